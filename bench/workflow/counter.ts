@@ -6,8 +6,8 @@
 import * as z from "zod";
 import { createService, definitionOf, Service, SILENT } from "../../mod.ts";
 import { type Flow, Workflow, type Workflows, workflows } from "../../os/mod.ts";
-import type { Ask } from "../../os/workflow/inspect/failure_groups.ts";
-import { joined } from "../../os/workflow/inspect/messages.ts";
+import type { SendOperatorRequest } from "../../os/workflow/inspect/failure_groups.ts";
+import { joinResponseMessages } from "../../os/workflow/inspect/messages.ts";
 import type { WorkflowScheduler } from "../../os/workflow/workflow.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 import { STEPS } from "./steps.ts";
@@ -36,13 +36,13 @@ export async function startCounter(url: string): Promise<Workflows<Counter>> {
 /** Starts the service, and returns its client with a function that asks about the runs of `count` as an operator does. */
 export async function startInspectedCounter(
   url: string,
-): Promise<{ readonly counter: Workflows<Counter>; readonly ask: Ask }> {
+): Promise<{ readonly counter: Workflows<Counter>; readonly ask: SendOperatorRequest }> {
   const service = createService({ ...inMemory(), log: SILENT, settings: { kv: url } }).handle(Counter);
   await service.start();
   const jobs = definitionOf(Counter).jobs!;
   const { scheduler } = jobs.find(({ member }) => member === "count")!;
-  const ask: Ask = async (request) =>
-    await joined(
+  const ask: SendOperatorRequest = async (request) =>
+    await joinResponseMessages(
       (await (service.use(scheduler) as WorkflowScheduler).inspectorOf("counter", jobs)).respond(request),
     );
   return { counter: workflows<Counter>(service, "counter"), ask };

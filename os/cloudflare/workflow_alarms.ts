@@ -8,7 +8,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { KvStep } from "../store/kv.ts";
-import { DUE, timeOf, workflowOf } from "../workflow/store/keys.ts";
+import { DUE_INDEX_PREFIX, timeOfDueKey, workflowOfDueKey } from "../workflow/store/keys.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
 /** Times in ms since the epoch, by `service/method`. */
@@ -43,14 +43,14 @@ export class WorkflowAlarms {
   note(steps: readonly KvStep[], { isRestore = false }: { readonly isRestore?: boolean } = {}): number {
     let earliest = Infinity;
     for (const { key, value } of steps) {
-      const job = value ? workflowOf(key) : undefined;
+      const job = value ? workflowOfDueKey(key) : undefined;
       if (job === undefined) continue;
       if (!isRestore && !this.#jobs.includes(job)) {
         const text =
           `The Worker of this store does not have the workflow ${job}. Add muon.flow=cloudflare: to MUON_KV`;
         throw new MuonError("failed_precondition", text, { id: "muon.cloudflare" });
       }
-      const time = timeOf(key);
+      const time = timeOfDueKey(key);
       earliest = Math.min(earliest, time);
       this.#dueSinceWake.set(job, Math.min(time, this.#dueSinceWake.get(job) ?? Infinity));
       if (time < (this.#readDueTimes().get(job) ?? Infinity)) this.#writeDueTime(job, time);
@@ -76,8 +76,8 @@ export class WorkflowAlarms {
   }
 
   #earliestDueTimeOf(job: string): number | undefined {
-    const [first] = this.#sql.list({ prefix: `${DUE}${job}/`, limit: 1 }).entries;
-    return first && timeOf(first.key);
+    const [first] = this.#sql.list({ prefix: `${DUE_INDEX_PREFIX}${job}/`, limit: 1 }).entries;
+    return first && timeOfDueKey(first.key);
   }
 
   #readDueTimes(): DueTimes {

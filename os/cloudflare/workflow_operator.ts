@@ -11,16 +11,16 @@ import { storedNameOf } from "../../runtime/model/job.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import { httpStatus } from "../../runtime/transport/http/errors.ts";
 import { toBase64 } from "../../runtime/util/bytes.ts";
-import { type Ask, countFailures } from "../workflow/inspect/failure_groups.ts";
+import { countFailures, type SendOperatorRequest } from "../workflow/inspect/failure_groups.ts";
 import {
   BULK_ACTIONS,
-  CHANGES,
-  joined,
+  joinResponseMessages,
   type OperatorRequest,
   PAGE_SIZE,
+  RUN_CHANGING_ACTIONS,
   type SelectedRun,
 } from "../workflow/inspect/messages.ts";
-import { valuesOf } from "../workflow/inspect/values.ts";
+import { recordedValuesOf } from "../workflow/inspect/values.ts";
 
 /**
  * Limits on the work of one request, which keep it to a few hundred store operations. Each store operation is a
@@ -70,7 +70,7 @@ async function performRequest(
     searchParams,
   );
   const { action = query.id === undefined ? "list" : "show" } = query;
-  const expectedMethod = CHANGES.includes(action) ? "POST" : "GET";
+  const expectedMethod = RUN_CHANGING_ACTIONS.includes(action) ? "POST" : "GET";
   if (method !== expectedMethod) {
     throw ownError("invalid_argument", `The action ${action} needs ${expectedMethod}`);
   }
@@ -79,7 +79,9 @@ async function performRequest(
       service: name,
       workflow: storedNameOf(job),
       ask: (async (operatorRequest) =>
-        await joined((await job.workflow!.inspect(invocation.mesh, name)).respond(operatorRequest))) as Ask,
+        await joinResponseMessages(
+          (await job.workflow!.inspect(invocation.mesh, name)).respond(operatorRequest),
+        )) as SendOperatorRequest,
     }))
   );
   if (search === "") {
@@ -106,7 +108,9 @@ async function performRequest(
     latest: latest === "true" || latest,
     olderThan: olderThan && Number(olderThan),
   } as OperatorRequest;
-  if (action === "values") return valuesOf(await target.ask({ ...operatorRequest, action: "export" }));
+  if (action === "values") {
+    return recordedValuesOf(await target.ask({ ...operatorRequest, action: "export" }));
+  }
   if (action === "select") return await selectRuns(target.ask, operatorRequest);
   const isBulk = query.id === undefined && BULK_ACTIONS.some((name) => name === action);
   return isBulk
@@ -115,7 +119,7 @@ async function performRequest(
 }
 
 /** Returns the runs that match a filter, with their count. */
-async function selectRuns(sendRequest: Ask, filter: OperatorRequest): Promise<unknown> {
+async function selectRuns(sendRequest: SendOperatorRequest, filter: OperatorRequest): Promise<unknown> {
   const runs: SelectedRun[] = [];
   let { after } = filter;
   for (
@@ -136,7 +140,7 @@ async function selectRuns(sendRequest: Ask, filter: OperatorRequest): Promise<un
  * be the body of the next request.
  */
 async function changeFirstRuns(
-  sendRequest: Ask,
+  sendRequest: SendOperatorRequest,
   operatorRequest: OperatorRequest,
   request: Request,
 ): Promise<unknown> {

@@ -9,7 +9,7 @@ import { edge } from "../../edge.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 import { shopWith } from "../../tests/support/worlds/workflow_world.ts";
-import { Keys } from "../workflow/store/keys.ts";
+import { WorkflowKeys } from "../workflow/store/keys.ts";
 import { cloudflare } from "./mod.ts";
 import { WorkflowAlarms } from "./workflow_alarms.ts";
 
@@ -160,7 +160,7 @@ describe("the alarms of a store", () => {
       }),
     };
     const due = (member, time, value = Uint8Array.of(1)) => {
-      const key = new Keys("shop", member).due(time, "a/b");
+      const key = new WorkflowKeys("shop", member).due(time, "a/b");
       stored[value === null ? "delete" : "add"](key);
       return { key, value };
     };

@@ -7,18 +7,23 @@
 import { ACCOUNT, decodeAccount } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { CALLER_NAME, RUN_ACCOUNT } from "./client.ts";
-import type { EngineParts } from "./parts.ts";
-import { decode, ERROR_ID, type Fact, type StartFact } from "./replay/facts.ts";
-import type { StoredHead } from "./store/head.ts";
+import { CALLER_ACCOUNT_HEADER, RUN_ACCOUNT_HEADER } from "./client.ts";
+import type { EngineDependencies } from "./dependencies.ts";
+import {
+  decode,
+  type JournalEntry,
+  type JournalStartEntry,
+  WORKFLOW_ERROR_ID,
+} from "./replay/journal_entries.ts";
+import type { StoredRunRecord } from "./store/run_record.ts";
 import { storedId } from "./store/run_id.ts";
-import type { Patience, RunStore } from "./store/run_store.ts";
+import type { RunStore, WorkflowStoreCall } from "./store/run_store.ts";
 
 /** The parts of a call's context that are needed to find its run. */
-export type RunCall = Patience & Pick<Context, "metadata" | "values">;
+export type RunCall = WorkflowStoreCall & Pick<Context, "metadata" | "values">;
 
 /** The run that a call refers to. */
-export interface Located {
+export interface LocatedRun {
   /** The id under which the run is stored. */
   readonly id: string;
   /** The account that the call acts for. @default {the caller is anonymous} */
@@ -33,11 +38,15 @@ const ALL_RUNS_SCOPE = "muon:runs";
  *
  * @throws {MuonError} If the caller has no account, or may not act for the account that it names.
  */
-export async function locate({ workflow, runs }: EngineParts, id: string, call: RunCall): Promise<Located> {
-  const caller = call.values.get(ACCOUNT)?.id ?? call.metadata.get(CALLER_NAME);
-  const requestedAccount = call.metadata.get(RUN_ACCOUNT);
+export async function locateRun(
+  { workflow, runs }: EngineDependencies,
+  id: string,
+  call: RunCall,
+): Promise<LocatedRun> {
+  const caller = call.values.get(ACCOUNT)?.id ?? call.metadata.get(CALLER_ACCOUNT_HEADER);
+  const requestedAccount = call.metadata.get(RUN_ACCOUNT_HEADER);
   const refusal = (status: MuonError["status"], text: string): MuonError =>
-    new MuonError(status, text, { id: ERROR_ID });
+    new MuonError(status, text, { id: WORKFLOW_ERROR_ID });
   if (!workflow.settings.perAccount) {
     if (requestedAccount === undefined) return { id, account: caller };
     throw refusal("invalid_argument", `The call names an account, but ${workflow.member} lacks perAccount`);
@@ -65,23 +74,23 @@ export async function locate({ workflow, runs }: EngineParts, id: string, call: 
   // that started it.
   const usesPlainId = runWithAccount === undefined && runWithPlainId !== undefined &&
     !runWithPlainId.head.deleting &&
-    await accountIn(runs, runWithPlainId, call) === account;
+    await readStarterAccount(runs, runWithPlainId, call) === account;
   return { id: usesPlainId ? id : idWithAccount, account };
 }
 
 /** Returns the account that started a run. Earlier releases recorded the account only in the first journal entry. */
-export async function accountIn(
+export async function readStarterAccount(
   runs: RunStore,
-  { id, head: runRecord }: StoredHead,
-  call?: Patience,
+  { id, head: runRecord }: StoredRunRecord,
+  call?: WorkflowStoreCall,
 ): Promise<string | undefined> {
   if (runRecord.account !== undefined) return runRecord.account;
   const entry = await runs.get(runs.keys.log(id, runRecord.firstEntry ?? 0), call);
-  const [start] = decode<readonly Fact[] | undefined>(entry?.value) ?? [];
-  return start?.kind === "start" ? accountAt(start) : undefined;
+  const [start] = decode<readonly JournalEntry[] | undefined>(entry?.value) ?? [];
+  return start?.kind === "start" ? accountOfStartEntry(start) : undefined;
 }
 
 /** Returns the id of the verified account in the first journal entry of a run. */
-export function accountAt({ account }: StartFact): string | undefined {
+export function accountOfStartEntry({ account }: JournalStartEntry): string | undefined {
   return account === undefined ? undefined : decodeAccount(account)?.id;
 }

@@ -7,9 +7,9 @@ import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { DAY, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { accountOf, allow, allowAnyone, auth, starterOf, workflowCallOf } from "../mod.ts";
-import { joined } from "./inspect/messages.ts";
+import { joinResponseMessages } from "./inspect/messages.ts";
 import { RUN_ID } from "./schemas.ts";
-import { isOwned, publicId, storedId } from "./store/run_id.ts";
+import { isAccountScopedId, publicId, storedId } from "./store/run_id.ts";
 
 const signals = { go: z.void() };
 const GUARDED = { signals, interceptors: [allow("*")] };
@@ -165,7 +165,7 @@ describe("with perAccount", () => {
     for (const caller of callers) await node.run().start(undefined, caller);
     await world.clock.advance(0);
     const request = { workflow: "order", action: "export", id: "1", account: "ada" };
-    const { facts } = await joined(await debugAsOwner(world, "Debug.Workflows", request));
+    const { facts } = await joinResponseMessages(await debugAsOwner(world, "Debug.Workflows", request));
     assert.deepEqual(facts.at(-1).child, { workflow: "pack", id: "r" }, "An export names no account");
     for (const caller of callers) await node.client.pack("r").send("go", undefined, caller);
     assert.deepEqual(await Promise.all(callers.map((caller) => node.run().result(caller))), [
@@ -206,7 +206,7 @@ describe("with perAccount", () => {
     const { run } = await world.node(() => {}, { perAccount: true });
     for (let n = 0; n < 11; n++) await run("1", { account: `user ${n}` }).start();
     const show = async () =>
-      await joined(
+      await joinResponseMessages(
         await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action: "show", id: "1" }),
       );
     await assert.rejects(show(), /These have a run "1": ("user \d+", ){10}and maybe others/);
@@ -263,7 +263,7 @@ test("no caller can give a stored id of an account, and no two pairs of id and a
     const [id, account] = [text(n % 2 ? 3 : 70), text(3)];
     if (!RUN_ID.accepts(id)) continue;
     const stored = storedId(id, account);
-    assert.deepEqual([RUN_ID.accepts(stored), isOwned(stored), publicId(stored), publicId(id)], [
+    assert.deepEqual([RUN_ID.accepts(stored), isAccountScopedId(stored), publicId(stored), publicId(id)], [
       false,
       true,
       id,

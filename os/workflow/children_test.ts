@@ -5,10 +5,10 @@ import { MuonError } from "../../mod.ts";
 import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { joined } from "./inspect/messages.ts";
-import { decode } from "./replay/facts.ts";
+import { joinResponseMessages } from "./inspect/messages.ts";
+import { decode } from "./replay/journal_entries.ts";
 import { RUN_ID } from "./schemas.ts";
-import { encodeHead } from "./store/head.ts";
+import { encodeRunRecord } from "./store/run_record.ts";
 
 const signals = { go: z.void() };
 const range = (length) => Array.from({ length }, (_, n) => n);
@@ -49,7 +49,9 @@ describe("a parent", () => {
     assert.deepEqual([state, type, child.workflow], ["waiting", "call", "pack"]);
     assert.match(child.id, /^1\/parcel\/[0-9a-f]{12}$/);
     const ask = async (action) =>
-      await joined(await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }));
+      await joinResponseMessages(
+        await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }),
+      );
     assert.deepEqual([await replay(Shop, await ask("export")), (await ask("show")).tasks[0].child], [[
       "parcel",
     ], child]);
@@ -581,7 +583,7 @@ for (const meanwhile of ["has ended", "is deleted"]) {
       const result = await perform();
       if (name !== "get" || !key.endsWith("/run/shop/pack/p")) return result;
       node.around = (next) => next();
-      const ended = encodeHead({ ...world.head("p", "pack"), state: "done", ended: 1, lastEntry: 1 });
+      const ended = encodeRunRecord({ ...world.head("p", "pack"), state: "done", ended: 1, lastEntry: 1 });
       world.memory.commit([{ key, value: meanwhile === "has ended" ? ended : null }]);
       return result;
     };

@@ -20,9 +20,9 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./contract.ts";
-import { memberOf } from "./endpoints.ts";
+import { operationMemberName } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";
-import type { NamedRun } from "./inspect/operator_call.ts";
+import type { OperatorRunChange } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
 
 /** A value and the options of its call. The value may be left out if its type allows `undefined`. */
@@ -152,24 +152,24 @@ export interface RunResult {
 }
 
 /** The metadata key that holds the name of a caller that a gateway has authenticated. */
-export const CALLER_NAME = "muon-account";
+export const CALLER_ACCOUNT_HEADER = "muon-account";
 /** The metadata key that holds {@link RunOptions.account}. */
-export const RUN_ACCOUNT = "muon-run-account";
+export const RUN_ACCOUNT_HEADER = "muon-run-account";
 
 /** The property of a step's context that holds the step's key. That key is the cause of any run that the step starts. */
-export const CAUSE: unique symbol = Symbol.for("muon.workflow.cause");
+export const STEP_KEY_PROPERTY: unique symbol = Symbol.for("muon.workflow.cause");
 
 /** The context of a step. */
-export interface HasCause {
+export interface HasStepKey {
   /** The key of the step. */
-  readonly [CAUSE]?: string | undefined;
+  readonly [STEP_KEY_PROPERTY]?: string | undefined;
 }
 
 /**
  * The metadata key that holds the cause of a start, as taken from the caller's context. It takes precedence over the
  * idempotency key that a client adds by itself.
  */
-export const CONTEXT_CAUSE = "muon-cause";
+export const START_CAUSE_HEADER = "muon-cause";
 
 type Endpoints = Record<string, (input: object, options?: CallOptions) => Promise<never>>;
 
@@ -232,9 +232,12 @@ export function workflows<T>(
       fields: object,
       options?: CallOptions,
     ): Promise<never> =>
-      await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, withAccount(account, options));
+      await endpoints[operationMemberName(workflow, operation)]!(
+        { id, ...fields },
+        withAccount(account, options),
+      );
     const asOperator = async (
-      request: Pick<NamedRun, "action" | "noEffect">,
+      request: Pick<OperatorRunChange, "action" | "noEffect">,
       options?: Pick<CallOptions, "signal" | "timeout">,
     ): Promise<void> => {
       warnOfNames(options, { names: ["signal", "timeout"], of: request.action });
@@ -285,15 +288,15 @@ export function workflows<T>(
  * start, unless the options have their own idempotency key.
  */
 function withCause(
-  caller: Caller & HasCause & Partial<Pick<Context, "uniqueEventId" | "metadata">>,
+  caller: Caller & HasStepKey & Partial<Pick<Context, "uniqueEventId" | "metadata">>,
   options: CallOptions | undefined,
 ): CallOptions | undefined {
-  const cause = caller[CAUSE] ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
+  const cause = caller[STEP_KEY_PROPERTY] ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
   if (cause === undefined || options?.idempotencyKey !== undefined) return options;
   const metadata = Metadata.from(options?.metadata);
   return metadata.has(IDEMPOTENCY_KEY)
     ? options
-    : { ...options, metadata: metadata.with({ [CONTEXT_CAUSE]: cause }) };
+    : { ...options, metadata: metadata.with({ [START_CAUSE_HEADER]: cause }) };
 }
 
 /**
@@ -302,7 +305,10 @@ function withCause(
  */
 function withAccount(account: string | undefined, options: CallOptions | undefined): CallOptions | undefined {
   if (account === undefined) return options;
-  const metadata = Metadata.from(options?.metadata).with({ [CALLER_NAME]: account, [RUN_ACCOUNT]: account });
+  const metadata = Metadata.from(options?.metadata).with({
+    [CALLER_ACCOUNT_HEADER]: account,
+    [RUN_ACCOUNT_HEADER]: account,
+  });
   return { ...options, metadata };
 }
 
@@ -310,7 +316,7 @@ function withAccount(account: string | undefined, options: CallOptions | undefin
  * Returns the longest time that one `result` request waits, in ms. It is much longer on a virtual clock, so that days
  * can pass with few requests.
  */
-export function longestWait(clock: Clock): number {
+export function maxResultWait(clock: Clock): number {
   return clock.virtual ? 86_400_000 : 25_000;
 }
 
@@ -333,7 +339,7 @@ async function pollForOutput(
     try {
       lastResult = await requestResult({
         ...options,
-        timeout: Math.ceil(Math.min(remaining, longestWait(clock))),
+        timeout: Math.ceil(Math.min(remaining, maxResultWait(clock))),
       });
       if (lastResult.state === "done") return lastResult.output;
       failingSince = undefined;

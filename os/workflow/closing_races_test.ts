@@ -6,7 +6,7 @@ import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { race } from "../mod.ts";
-import { joined } from "./inspect/messages.ts";
+import { joinResponseMessages } from "./inspect/messages.ts";
 
 const signals = { stop: z.number(), go: z.number() };
 const dropsIn = (world) => world.logged(/may drop a signal/).map((line) => JSON.parse(line));
@@ -64,7 +64,9 @@ describe("race", () => {
     const { open, unread } = await world.status(run(), MINUTE + 5_000);
     assert.deepEqual([open.map(({ name }) => name), unread], [["last"], ["stop"]]);
     const ask = async (action) =>
-      await joined(await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }));
+      await joinResponseMessages(
+        await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }),
+      );
     assert.deepEqual(await replay(Shop, await ask("export")), ["last"]);
     assert.deepEqual(
       Object.fromEntries((await ask("show")).tasks.map(({ name, outcome }) => [name, outcome])),

@@ -8,7 +8,7 @@ import { readMethod } from "../../decorators/endpoint.ts";
 import { Problems } from "../../decorators/problems.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { declaredMethodsOf } from "./endpoints.ts";
-import { settingsOf, type WorkflowOptions } from "./options.ts";
+import { type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 
 /**
  * The endpoint definition that was derived from each contract. Clients are cached by definition object, so a contract
@@ -29,7 +29,7 @@ export function workflowEndpointsOf(contract: ServiceDefinition): ServiceDefinit
   const endpoints = Object.entries(workflows).flatMap(([workflow, options]) =>
     // Pass `false`, because only the server knows whether its runs store the cause of their start. The server announces
     // that in its registry record.
-    declaredMethodsOf(workflow, { ...settingsOf(options as WorkflowOptions), remembersCauses: false })
+    declaredMethodsOf(workflow, { ...workflowSettingsOf(options as WorkflowOptions), remembersCauses: false })
       .map(({ member, note }) =>
         readMethod(note, { handler, member, at: `workflow "${workflow}"`, problems })
       )

@@ -11,8 +11,8 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
-import { OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
-import { RUN_ID, schemasOf } from "./schemas.ts";
+import { WORKFLOW_OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
+import { operationSchemasOf, RUN_ID } from "./schemas.ts";
 
 /** The workflow, the operation and the run that a call addresses. */
 export interface WorkflowCall {
@@ -85,7 +85,7 @@ export async function starterOf(call: Invocation): Promise<string | undefined> {
 }
 
 /** Returns the method name under which a client finds a workflow's operation, such as `fulfilStart`. */
-export function memberOf(workflow: string, operation: WorkflowOperation): string {
+export function operationMemberName(workflow: string, operation: WorkflowOperation): string {
   return workflow + operation[0]!.toUpperCase() + operation.slice(1);
 }
 
@@ -93,7 +93,7 @@ export function memberOf(workflow: string, operation: WorkflowOperation): string
 type ServedSettings = WorkflowSettings & { readonly remembersCauses: boolean };
 
 /** Returns the methods that a workflow adds to its service. */
-export function methodsOf(
+export function workflowMethodsOf(
   workflow: string,
   settings: ServedSettings,
   loadOperations: OperationsLoader,
@@ -111,13 +111,13 @@ export function declaredMethodsOf(
   settings: ServedSettings,
 ): (Omit<AddedMethod, "handle"> & { readonly operation: WorkflowOperation })[] {
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
-  const schemas = schemasOf(settings);
-  const operations = OPERATIONS.filter((operation) =>
+  const schemas = operationSchemasOf(settings);
+  const operations = WORKFLOW_OPERATIONS.filter((operation) =>
     operation !== "send" || Object.keys(signals).length > 0
   );
   return operations.map((operation) => ({
     operation,
-    member: memberOf(workflow, operation),
+    member: operationMemberName(workflow, operation),
     note: {
       as: "method",
       kind: "unary",

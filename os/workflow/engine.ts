@@ -8,66 +8,66 @@ import { serviceIn } from "../../runtime/mesh/own_parts.ts";
 import type { ResourceContext } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
-import { Operations } from "./operations.ts";
-import { settingsIn } from "./options.ts";
-import type { EngineParts } from "./parts.ts";
-import { ERROR_ID } from "./replay/facts.ts";
+import { WorkflowOperations } from "./operations.ts";
+import { withEditionDefaults } from "./options.ts";
+import type { EngineDependencies } from "./dependencies.ts";
+import { WORKFLOW_ERROR_ID } from "./replay/journal_entries.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import { ClaimOwners } from "./run/claim_owners.ts";
-import { Endings } from "./run/endings.ts";
-import { Worker } from "./run/worker.ts";
-import { Gates } from "./store/gates.ts";
-import { Keys } from "./store/keys.ts";
+import { RunEndNotifier } from "./run/run_end_notifier.ts";
+import { WorkflowWorker } from "./run/worker.ts";
+import { RunLimiters } from "./store/run_limiters.ts";
+import { WorkflowKeys } from "./store/keys.ts";
 import { checkAbilities, RunStore } from "./store/run_store.ts";
 
 /** The engine that runs one workflow on one node. */
 export interface Engine {
   /** The dependencies that all components of the engine share. */
-  readonly parts: EngineParts;
+  readonly parts: EngineDependencies;
   /** Executes the runs that are due. */
-  readonly worker: Worker;
+  readonly worker: WorkflowWorker;
   /** Serves the callers' operations, such as `start` and `cancel`. */
-  readonly operations: Operations;
+  readonly operations: WorkflowOperations;
 }
 
 /** Creates the engine of a workflow. It does nothing until its worker is started, or an operation is called. */
 export function createEngine(
   declared: NamedWorkflow,
-  { store, findSibling }: Pick<EngineParts, "findSibling"> & { readonly store: Store },
+  { store, findSibling }: Pick<EngineDependencies, "findSibling"> & { readonly store: Store },
   context: ResourceContext,
 ): Engine {
   const { system, log } = context;
   const { service, member } = declared;
   const edition = serviceIn(context, service)?.edition;
-  const workflow = { ...declared, settings: settingsIn({ edition }, declared.settings) };
+  const workflow = { ...declared, settings: withEditionDefaults({ edition }, declared.settings) };
   const { clock, platform } = system;
-  const runs = new RunStore(store, new Keys(service, member));
-  const dependencies: EngineParts = {
+  const runs = new RunStore(store, new WorkflowKeys(service, member));
+  const dependencies: EngineDependencies = {
     workflow,
     edition,
     runs,
-    gates: new Gates(runs, workflow, clock),
-    endings: new Endings(),
+    gates: new RunLimiters(runs, workflow, clock),
+    endings: new RunEndNotifier(),
     owners: new ClaimOwners(workflow, context),
     system,
     log: log.with({ service, workflow: member }),
     findSibling,
     nextTurn: () => clock.nextTurn?.() ?? new Promise((resolve) => platform.endOfTurn(resolve)),
   };
-  const worker = new Worker(dependencies);
-  return { parts: dependencies, worker, operations: new Operations(dependencies, worker) };
+  const worker = new WorkflowWorker(dependencies);
+  return { parts: dependencies, worker, operations: new WorkflowOperations(dependencies, worker) };
 }
 
 /**
  * Resolves if a store responds, supports what workflows need, and holds its runs in a format that this release can
  * read.
  */
-export async function checkStore(store: Store, { isolate }: ResourceContext): Promise<void> {
+export async function checkWorkflowStore(store: Store, { isolate }: ResourceContext): Promise<void> {
   await store.use(async (kv, { signal }) => {
     if (isolate !== undefined && kv.name !== "cloudflare") {
       const text =
         "On the edge, only the store cloudflare can wake runs. Add muon.flow=cloudflare: to MUON_KV";
-      throw new MuonError("unimplemented", text, { id: ERROR_ID });
+      throw new MuonError("unimplemented", text, { id: WORKFLOW_ERROR_ID });
     }
     checkAbilities(kv);
     const probeRead = store.defersChecks ? undefined : kv.get("muon.flow/ready", { signal, poll: true });

@@ -5,7 +5,7 @@ import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { notRetryable } from "../store/retries.ts";
-import { encode } from "./replay/facts.ts";
+import { encode } from "./replay/journal_entries.ts";
 
 const LOG = "muon.flow/log/shop/order/1/";
 

@@ -169,12 +169,12 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
  * The key of the method that implements {@link race} on a flow. It is a symbol, because a new member of
  * {@link FullFlow} would break users' fakes.
  */
-export const RACE: unique symbol = Symbol.for("muon.workflow.race");
+export const RACE_METHOD: unique symbol = Symbol.for("muon.workflow.race");
 
 /** A flow that muon has created, which unlike a fake implements {@link race}. */
 export interface RacingFlow {
   /** Implements {@link race}. */
-  [RACE](tasks: readonly Promise<unknown>[]): Promise<unknown>;
+  [RACE_METHOD](tasks: readonly Promise<unknown>[]): Promise<unknown>;
 }
 
 /**
@@ -195,7 +195,9 @@ export function race<T extends readonly Promise<unknown>[]>(
   flow: Pick<Flow, "step">,
   tasks: T,
 ): Promise<Awaited<T[number]>> {
-  return ((flow as Partial<RacingFlow>)[RACE]?.(tasks) ?? Promise.race(tasks)) as Promise<Awaited<T[number]>>;
+  return ((flow as Partial<RacingFlow>)[RACE_METHOD]?.(tasks) ?? Promise.race(tasks)) as Promise<
+    Awaited<T[number]>
+  >;
 }
 
 /** The states of a run. */

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { stores } from "../kv/stores.ts";
-import { decode, encode } from "./replay/facts.ts";
+import { decode, encode } from "./replay/journal_entries.ts";
 
 const by = (customer) => customer;
 

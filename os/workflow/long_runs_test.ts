@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { encode } from "./replay/facts.ts";
-import { ParkedRuns } from "./run/parked_runs.ts";
+import { encode } from "./replay/journal_entries.ts";
+import { ParkedRunCache } from "./run/parked_runs.ts";
 
 const signals = { next: z.void() };
 
@@ -98,7 +98,7 @@ describe("a run with many pauses", () => {
 });
 
 test("a node keeps only long parked runs, and forgets the oldest beyond 16 MiB", () => {
-  const parked = new ParkedRuns();
+  const parked = new ParkedRunCache();
   const runOf = (facts) => ({
     replay: {},
     unapplied: [],

@@ -1,7 +1,7 @@
 /** What a workflow tells its author: in the log, in errors, and in a test. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { decodeError } from "./replay/facts.ts";
+import { decodeError } from "./replay/journal_entries.ts";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";

@@ -7,44 +7,45 @@
 import { validate } from "../../runtime/model/schema/schema.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
-import { type EngineParts, getsFormat3 } from "./parts.ts";
-import { encodeValue, type StartFact } from "./replay/facts.ts";
-import type { Head, Parent } from "./store/head.ts";
-import { isOwned } from "./store/run_id.ts";
+import { type EngineDependencies, getsFormat3 } from "./dependencies.ts";
+import { encodeValue, type JournalStartEntry } from "./replay/journal_entries.ts";
+import type { ParentRunRef, RunRecord } from "./store/run_record.ts";
+import { isAccountScopedId } from "./store/run_id.ts";
 
 /** The validated input of a run, and the values that are derived from it. */
 export interface CheckedInput {
   /** The encoded input, as its schema has returned it. */
   readonly value: Uint8Array;
-  /** The digest of the input as it was sent, for {@link Head.input}. */
+  /** The digest of the input as it was sent, for {@link RunRecord.input}. */
   readonly digest: string;
   /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
   readonly gate: string | undefined;
 }
 
 /** A run that is not stored yet. */
-export interface NewRun extends Omit<CheckedInput, "value">, Pick<Head, "account" | "causes" | "parent"> {
+export interface NewRun
+  extends Omit<CheckedInput, "value">, Pick<RunRecord, "account" | "causes" | "parent"> {
   /** The id under which the run will be stored. */
   readonly id: string;
   /** The run's first journal entry. */
-  readonly fact: Omit<StartFact, "time">;
+  readonly fact: Omit<JournalStartEntry, "time">;
   /** The run record of the parent, if the run is a child. */
-  readonly parentHead?: Head;
+  readonly parentHead?: RunRecord;
 }
 
 /** The contents of the commit that creates a run. `steps` does not include the steps that write the run record. */
 interface NewRunCommit {
-  readonly head: Head;
-  readonly facts: readonly StartFact[];
+  readonly head: RunRecord;
+  readonly facts: readonly JournalStartEntry[];
   readonly entry: Uint8Array;
   readonly steps: readonly KvStep[];
 }
 
 /** @throws {MuonError} `invalid_argument`, if the input does not fit its schema, or cannot be recorded. */
-export async function inputOf(
-  { workflow: { member, settings }, gates }: EngineParts,
+export async function checkRunInput(
+  { workflow: { member, settings }, gates }: EngineDependencies,
   rawInput: unknown,
-  parent?: Parent,
+  parent?: ParentRunRef,
 ): Promise<CheckedInput> {
   const label = `input of ${member}`;
   const input = settings.input === undefined ? rawInput : await validate(settings.input, rawInput, label);
@@ -61,14 +62,14 @@ export async function inputOf(
  * Prepares the commit that stores a new run. The store refuses that commit if the run already exists, or its limiter
  * state has changed.
  */
-export async function creating(
-  dependencies: EngineParts,
+export async function prepareNewRun(
+  dependencies: EngineDependencies,
   { id, gate, account, causes, parent, ...run }: NewRun,
 ): Promise<NewRunCommit> {
   const { workflow: { settings: { version } }, gates, runs, system: { clock } } = dependencies;
-  const limiterEntry = gate === undefined ? undefined : await gates.entering(gate, id);
+  const limiterEntry = gate === undefined ? undefined : await gates.prepareEntry(gate, id);
   const time = Math.floor(clock.wall());
-  const runRecord: Head = {
+  const runRecord: RunRecord = {
     ...limiterEntry?.admission ?? { state: "running", due: time },
     version,
     started: time,
@@ -77,7 +78,7 @@ export async function creating(
     unclaimed: true,
     account,
     causes,
-    ...(parent !== undefined || isOwned(id)) && { parent, format: 2 },
+    ...(parent !== undefined || isAccountScopedId(id)) && { parent, format: 2 },
     ...getsFormat3(dependencies, run.parentHead) && { format: 3 },
   };
   const facts = [{ ...run.fact, time }];

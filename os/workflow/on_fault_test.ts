@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MuonError } from "../../mod.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { settingsOf } from "./options.ts";
+import { workflowSettingsOf } from "./options.ts";
 
 const BLOCK = { onFault: "block" };
 const HOUR = 60 * MINUTE;
@@ -180,7 +180,7 @@ test("attempts that are repeated do not count towards the facts of a journal", a
 
 test("onFault must be block or fail", () => {
   assert.throws(
-    () => settingsOf({ onFault: "blok" }),
+    () => workflowSettingsOf({ onFault: "blok" }),
     /onFault must be "block" or "fail": current value is "blok"/,
   );
 });

@@ -15,30 +15,30 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
-import { accountIn, locate } from "./accounts.ts";
+import { locateRun, readStarterAccount } from "./accounts.ts";
 import type { RunResult } from "./client.ts";
 import type { RunStatus } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
-import { type EngineParts, wakeParent } from "./parts.ts";
-import { decode, encode, encodeValue } from "./replay/facts.ts";
-import { resultOf } from "./result.ts";
+import { type EngineDependencies, wakeParent } from "./dependencies.ts";
+import { decode, encode, encodeValue } from "./replay/journal_entries.ts";
+import { waitForRunResult } from "./result.ts";
 import { withNewKey } from "./retry/new_key.ts";
 import { retryRun } from "./retry/retry.ts";
-import type { Worker } from "./run/worker.ts";
-import { Starter, type StartRequest } from "./start.ts";
+import type { WorkflowWorker } from "./run/worker.ts";
+import { RunStarter, type StartRequest } from "./start.ts";
 import { deleteRun } from "./store/deletion.ts";
 import {
-  endedHead,
-  type Head,
-  isAtGate,
+  endedRunRecord,
+  isWaitingToBegin,
+  type RunRecord,
   statusOf,
-  type StoredHead,
+  type StoredRunRecord,
   type StoredSignal,
-  woken,
-} from "./store/head.ts";
-import { notifying } from "./store/notices.ts";
+  wokenRunRecord,
+} from "./store/run_record.ts";
+import { parentNotificationSteps } from "./store/notices.ts";
 import { publicId } from "./store/run_id.ts";
-import type { Patience } from "./store/run_store.ts";
+import type { WorkflowStoreCall } from "./store/run_store.ts";
 
 /** A request that identifies a run. */
 export interface RunRequest {
@@ -56,7 +56,7 @@ export interface SendRequest extends RunRequest {
 
 /** A new run record, and further steps to commit with it. */
 interface RunUpdate {
-  readonly head: Head;
+  readonly head: RunRecord;
   readonly steps?: readonly KvStep[];
 }
 
@@ -67,15 +67,15 @@ interface RunUpdate {
 const MAX_UNREAD_SIGNALS = 1_000;
 
 /** The operations of one workflow. Their errors have the service's `id`, so that callers outside of the mesh see their texts. */
-export class Operations {
-  readonly #dependencies: EngineParts;
-  readonly #worker: Worker;
-  readonly #starter: Starter;
+export class WorkflowOperations {
+  readonly #dependencies: EngineDependencies;
+  readonly #worker: WorkflowWorker;
+  readonly #starter: RunStarter;
 
-  constructor(dependencies: EngineParts, worker: Worker) {
+  constructor(dependencies: EngineDependencies, worker: WorkflowWorker) {
     this.#dependencies = dependencies;
     this.#worker = worker;
-    this.#starter = new Starter(dependencies, worker);
+    this.#starter = new RunStarter(dependencies, worker);
   }
 
   /**
@@ -84,7 +84,7 @@ export class Operations {
    */
   async serve(operation: WorkflowOperation, request: SendRequest, ctx: Context): Promise<unknown> {
     if (operation === "start") return await this.start(request, ctx);
-    const { id } = await locate(this.#dependencies, request.id, ctx);
+    const { id } = await locateRun(this.#dependencies, request.id, ctx);
     return await this[operation]({ ...request, id }, ctx);
   }
 
@@ -96,8 +96,10 @@ export class Operations {
   /** For guards: returns the account that started the run which a request refers to. */
   async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
     const { runs } = this.#dependencies;
-    const stored = await runs.head((await locate(this.#dependencies, request.id, ctx)).id, ctx);
-    return stored === undefined || stored.head.deleting ? undefined : await accountIn(runs, stored, ctx);
+    const stored = await runs.head((await locateRun(this.#dependencies, request.id, ctx)).id, ctx);
+    return stored === undefined || stored.head.deleting
+      ? undefined
+      : await readStarterAccount(runs, stored, ctx);
   }
 
   /** Stores a signal, and wakes the run if it is waiting. */
@@ -135,9 +137,9 @@ export class Operations {
       }
       const inbox = [...runRecord.inbox, { signal, digest: signalDigest, time: now }];
       // Do not wake a run that is waiting for its limit to admit it.
-      const shouldWake = runRecord.state === "waiting" && !isAtGate(runRecord);
+      const shouldWake = runRecord.state === "waiting" && !isWaitingToBegin(runRecord);
       return {
-        head: { ...shouldWake ? woken(runRecord, now) : runRecord, inbox },
+        head: { ...shouldWake ? wokenRunRecord(runRecord, now) : runRecord, inbox },
         steps: [{
           key,
           value: encode({ ...sentSignal, restarts: runRecord.restarts ?? 0 }),
@@ -148,7 +150,10 @@ export class Operations {
   }
 
   /** Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. */
-  async cancel({ id, byParent }: RunRequest & Pick<Head, "byParent">, call: Patience): Promise<void> {
+  async cancel(
+    { id, byParent }: RunRequest & Pick<RunRecord, "byParent">,
+    call: WorkflowStoreCall,
+  ): Promise<void> {
     const { workflow: { settings: { retention } }, runs, gates, endings, owners } = this.#dependencies;
     const updated = await this.#update(id, call, async (runRecord, now) => {
       if (runRecord.canceled) return undefined;
@@ -156,16 +161,25 @@ export class Operations {
       // Do not wake a retried run that is waiting for its limit, because its undos also need a permit of the limit.
       if (!runRecord.unclaimed) {
         return {
-          head: { ...runRecord.requeued ? runRecord : woken(runRecord, now), canceled: true, byParent },
+          head: {
+            ...runRecord.requeued ? runRecord : wokenRunRecord(runRecord, now),
+            canceled: true,
+            byParent,
+          },
         };
       }
-      const endedRecord = endedHead(runRecord, { state: "canceled", ended: now, lastEntry: 1, retention });
+      const endedRecord = endedRunRecord(runRecord, {
+        state: "canceled",
+        ended: now,
+        lastEntry: 1,
+        retention,
+      });
       return {
         head: { ...endedRecord, canceled: true, byParent },
         steps: [
           runs.appending(id, 1, [{ kind: "end", time: now }]),
-          ...await gates.leaving(runRecord),
-          ...await notifying(runs, endedRecord, call),
+          ...await gates.prepareExit(runRecord),
+          ...await parentNotificationSteps(runs, endedRecord, call),
         ],
       };
     });
@@ -174,27 +188,27 @@ export class Operations {
   }
 
   /** Makes a blocked run due now. */
-  async resume({ id }: RunRequest, call: Patience): Promise<void> {
+  async resume({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
     await this.#update(id, call, (runRecord, now) => {
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be resumed");
       return runRecord.state === "blocked"
-        ? { head: { ...woken(runRecord, now), blocks: undefined } }
+        ? { head: { ...wokenRunRecord(runRecord, now), blocks: undefined } }
         : undefined;
     });
   }
 
   /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
-  async resumeWithNewKey({ id }: RunRequest, call: Patience): Promise<void> {
+  async resumeWithNewKey({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
     await this.#update(id, call, async (runRecord, now) => ({
       head: {
-        ...woken(await withNewKey(this.#dependencies.runs, { id, head: runRecord }), now),
+        ...wokenRunRecord(await withNewKey(this.#dependencies.runs, { id, head: runRecord }), now),
         blocks: undefined,
       },
     }));
   }
 
   /** For operators: continues a failed run, if it has undone nothing. */
-  async retry({ id }: RunRequest, call: Patience): Promise<void> {
+  async retry({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
     await retryRun({ parts: this.#dependencies, worker: this.#worker }, id, call);
   }
 
@@ -202,8 +216,8 @@ export class Operations {
    * Returns the status of a run. The reason is left out if `status` is exposed, because it may quote any error of a
    * step, which callers outside the mesh must not see.
    */
-  async status({ id }: RunRequest, call: Patience): Promise<RunStatus> {
-    const stored = await this.#dependencies.runs.existing(id, call);
+  async status({ id }: RunRequest, call: WorkflowStoreCall): Promise<RunStatus> {
+    const stored = await this.#dependencies.runs.getExisting(id, call);
     const open = this.#worker.slots?.executionOf(stored)?.openTasks() ?? stored.head.open;
     const reason = this.#dependencies.workflow.settings.expose.includes("status")
       ? undefined
@@ -213,14 +227,14 @@ export class Operations {
 
   /** Waits for the end of a run, for as long as one call may last. */
   result({ id }: RunRequest, ctx: Context): Promise<RunResult> {
-    return resultOf(this.#dependencies, {
+    return waitForRunResult(this.#dependencies, {
       id,
-      isHere: (stored) => this.#worker.slots?.executionOf(stored) !== undefined,
+      isOnThisNode: (stored) => this.#worker.slots?.executionOf(stored) !== undefined,
     }, ctx);
   }
 
   /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */
-  async delete({ id }: RunRequest, call: Patience): Promise<void> {
+  async delete({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
     const { runs, gates } = this.#dependencies;
     const markedRun = await this.#update(id, call, async (runRecord, now) => {
       if (runRecord.ended === undefined && (runRecord.state !== "blocked" || runRecord.owner !== undefined)) {
@@ -229,8 +243,16 @@ export class Operations {
           `The run "${publicId(id)}" has not ended and is not blocked: cancel it first`,
         );
       }
-      const endedRecord = endedHead(runRecord, { state: "canceled", ended: now, lastEntry: 0, retention: 0 });
-      const steps = [...await gates.leaving(runRecord), ...await notifying(runs, endedRecord, call)];
+      const endedRecord = endedRunRecord(runRecord, {
+        state: "canceled",
+        ended: now,
+        lastEntry: 0,
+        retention: 0,
+      });
+      const steps = [
+        ...await gates.prepareExit(runRecord),
+        ...await parentNotificationSteps(runs, endedRecord, call),
+      ];
       return { head: { ...endedRecord, deleting: true }, steps };
     });
     await deleteRun(runs, markedRun!);
@@ -239,12 +261,12 @@ export class Operations {
   /** Changes a run record, and retries after a conflict. `decide` returns `undefined` if there is nothing to change. */
   #update(
     id: string,
-    call: Patience,
-    decide: (runRecord: Head, now: number) => RunUpdate | undefined | Promise<RunUpdate | undefined>,
-  ): Promise<StoredHead | undefined> {
+    call: WorkflowStoreCall,
+    decide: (runRecord: RunRecord, now: number) => RunUpdate | undefined | Promise<RunUpdate | undefined>,
+  ): Promise<StoredRunRecord | undefined> {
     const { runs, system: { clock } } = this.#dependencies;
     return runs.store.turns.run(runs.keys.of("run", id), async () => {
-      const stored = await runs.existing(id, call);
+      const stored = await runs.getExisting(id, call);
       const update = await decide(stored.head, Math.floor(clock.wall()));
       if (update === undefined) return undefined;
       const revision = await runs.commit(
@@ -260,7 +282,7 @@ export class Operations {
   }
 }
 
-function tooLateError(id: string, { canceled, state }: Head, consequence: string): MuonError {
+function tooLateError(id: string, { canceled, state }: RunRecord, consequence: string): MuonError {
   const stateText = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
   return ownError("failed_precondition", `The run "${publicId(id)}" ${stateText}, so it ${consequence}`);
 }

@@ -18,7 +18,7 @@ import { isName } from "../store/names.ts";
 import type { Signals } from "./flow.ts";
 
 /** What callers can do with a run. Each operation is an endpoint. */
-export const OPERATIONS = ["start", "send", "cancel", "resume", "status", "result"] as const;
+export const WORKFLOW_OPERATIONS = ["start", "send", "cancel", "resume", "status", "result"] as const;
 
 export type { WorkflowOperation };
 
@@ -158,7 +158,7 @@ const NON_NUMERIC_OPTION_NAMES = [
  *
  * @throws {TypeError | RangeError} If an option is unknown or invalid.
  */
-export function settingsOf(options: WorkflowOptions): WorkflowSettings {
+export function workflowSettingsOf(options: WorkflowOptions): WorkflowSettings {
   checkNames(options, {
     names: [...NON_NUMERIC_OPTION_NAMES, ...Object.keys(NUMERIC_DEFAULTS)],
     of: "@Workflow",
@@ -176,7 +176,7 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   }
   const { version, concurrency, lease, retention, http = {}, signals = {}, expose = [] } = options;
   const routes = typeof http === "string" ? { start: http } : http;
-  checkNames(routes, { names: OPERATIONS, of: "http" });
+  checkNames(routes, { names: WORKFLOW_OPERATIONS, of: "http" });
   return {
     ...options,
     ...numbersOf<NumericOptions>({ version, concurrency, lease, retention }, {
@@ -191,7 +191,7 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
     }),
     signals,
     routes,
-    expose: OPERATIONS.filter((name) =>
+    expose: WORKFLOW_OPERATIONS.filter((name) =>
       name === "start" || expose.includes(name) || routes[name] !== undefined
     ),
     limit: options.limit === undefined ? undefined : limitOf(options.limit),
@@ -200,14 +200,14 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
 }
 
 /** Returns the settings of a workflow, with the default retention that its service's edition implies. */
-export function settingsIn(service: HasEdition, settings: WorkflowSettings): WorkflowSettings {
+export function withEditionDefaults(service: HasEdition, settings: WorkflowSettings): WorkflowSettings {
   const hasLongRetention = applies("longRetention", service) &&
     settings.editionRows?.includes("longRetention");
   return hasLongRetention ? { ...settings, retention: DEAD_LETTER_RETENTION } : settings;
 }
 
 /** Whether the runs of a workflow store the cause of their start: the idempotency key, event or step that triggered it. */
-export function remembersCauses(service: HasEdition, { reuseId }: WorkflowSettings): boolean {
+export function storesStartCauses(service: HasEdition, { reuseId }: WorkflowSettings): boolean {
   return reuseId === true || applies("repeatedStart", service);
 }
 
@@ -242,8 +242,10 @@ function signalsProblem(options: WorkflowOptions): string | undefined {
 }
 
 function exposeProblem(expose: unknown = []): string | undefined {
-  if (Array.isArray(expose) && expose.every((name) => OPERATIONS.includes(name))) return undefined;
-  return `expose must be a list of ${OPERATIONS.join(", ")}: current value is ${JSON.stringify(expose)}`;
+  if (Array.isArray(expose) && expose.every((name) => WORKFLOW_OPERATIONS.includes(name))) return undefined;
+  return `expose must be a list of ${WORKFLOW_OPERATIONS.join(", ")}: current value is ${
+    JSON.stringify(expose)
+  }`;
 }
 
 function onFaultProblem(onFault: unknown = "fail"): string | undefined {

@@ -5,9 +5,9 @@ import { MuonError } from "../../mod.ts";
 import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { joined } from "./inspect/messages.ts";
-import { decode } from "./replay/facts.ts";
-import { indexOf, Keys } from "./store/keys.ts";
+import { joinResponseMessages } from "./inspect/messages.ts";
+import { decode } from "./replay/journal_entries.ts";
+import { journalIndexOfKey, WorkflowKeys } from "./store/keys.ts";
 
 const signals = { add: z.number() };
 
@@ -190,7 +190,9 @@ describe("a run that restarts", () => {
     for (const data of [1, 2, 3]) await run().send("add", data);
     await world.clock.advance(0);
     const ask = async (action) =>
-      await joined(await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }));
+      await joinResponseMessages(
+        await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }),
+      );
     assert.deepEqual(await replay(Shop, await ask("export")), ["wait 1"]);
     assert.deepEqual((await ask("show")).tasks.map(({ name }) => name), ["wait 0", "book 0", "wait 1"]);
     isBroken = true;
@@ -233,8 +235,8 @@ describe("flow.restart", () => {
 
 test("the entries of a journal stay in order beyond a million", () => {
   const indexes = [0, 999_999, 1_000_000, 9_999_999, 10_000_000];
-  const keys = indexes.map((index) => new Keys("shop", "order").log("1", index));
-  assert.deepEqual(keys.toSorted().map(indexOf), indexes);
+  const keys = indexes.map((index) => new WorkflowKeys("shop", "order").log("1", index));
+  assert.deepEqual(keys.toSorted().map(journalIndexOfKey), indexes);
 });
 
 test("a run that ends with unread signals is logged", async () => {

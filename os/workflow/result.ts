@@ -6,14 +6,14 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { longestWait, type RunResult } from "./client.ts";
-import type { EngineParts } from "./parts.ts";
-import { decode, decodeError, ERROR_ID, type Fact } from "./replay/facts.ts";
-import type { RunEnd } from "./run/endings.ts";
+import { maxResultWait, type RunResult } from "./client.ts";
+import type { EngineDependencies } from "./dependencies.ts";
+import { decode, decodeError, type JournalEntry, WORKFLOW_ERROR_ID } from "./replay/journal_entries.ts";
+import type { RunEnd } from "./run/run_end_notifier.ts";
 import { Wakeup } from "./run/wakeup.ts";
-import type { Head, StoredHead } from "./store/head.ts";
+import type { RunRecord, StoredRunRecord } from "./store/run_record.ts";
 import { publicId } from "./store/run_id.ts";
-import type { Patience, RunStore } from "./store/run_store.ts";
+import type { RunStore, WorkflowStoreCall } from "./store/run_store.ts";
 
 /**
  * The first and the longest delay between two polls of the run record, in ms. Polling is needed because another node
@@ -28,7 +28,7 @@ export interface AwaitedRun {
   /** The id under which the run is stored. */
   readonly id: string;
   /** Whether this node is executing the run, and so will probably be the node that ends it. */
-  readonly isHere: (stored: StoredHead) => boolean;
+  readonly isOnThisNode: (stored: StoredRunRecord) => boolean;
 }
 
 /**
@@ -36,13 +36,13 @@ export interface AwaitedRun {
  *
  * @throws {MuonError} The error of a run that has failed, `canceled`, or `not_found`.
  */
-export async function resultOf(
-  dependencies: EngineParts,
-  { id, isHere }: AwaitedRun,
+export async function waitForRunResult(
+  dependencies: EngineDependencies,
+  { id, isOnThisNode: isHere }: AwaitedRun,
   ctx: Context,
 ): Promise<RunResult> {
   const { runs, endings, system: { clock } } = dependencies;
-  const maxWait = Math.min(ctx.remaining(), longestWait(clock));
+  const maxWait = Math.min(ctx.remaining(), maxResultWait(clock));
   const deadline = clock.now() + maxWait - Math.min(RESPONSE_MARGIN, maxWait / 5);
   const wakeup = new Wakeup();
   let endedHere: RunEnd | undefined;
@@ -61,9 +61,9 @@ export async function resultOf(
       waitSignal,
     );
     for (let pollDelay: number = POLL_DELAY.first;; pollDelay = Math.min(2 * pollDelay, POLL_DELAY.longest)) {
-      const stored = await runs.existing(id, ctx);
+      const stored = await runs.getExisting(id, ctx);
       if (stored.head.ended !== undefined) {
-        const end = await endOf(runs, stored, ctx);
+        const end = await readRunEnd(runs, stored, ctx);
         if (end !== undefined) return responseTo(id, end);
         await checkRetried(runs, stored, ctx);
         continue;
@@ -89,17 +89,17 @@ export async function resultOf(
 
 /** Returns the error that reports a canceled run. */
 export function canceledError(id: string): MuonError {
-  return new MuonError("canceled", `The run "${id}" was canceled`, { id: ERROR_ID });
+  return new MuonError("canceled", `The run "${id}" was canceled`, { id: WORKFLOW_ERROR_ID });
 }
 
 /** Reads how a run has ended. Returns `undefined` if the run has been deleted or retried since its run record was read. */
-export async function endOf(
+export async function readRunEnd(
   runs: RunStore,
-  { id, head: runRecord }: StoredHead,
-  call: Patience,
+  { id, head: runRecord }: StoredRunRecord,
+  call: WorkflowStoreCall,
 ): Promise<RunEnd | undefined> {
   const entry = await runs.get(runs.keys.log(id, runRecord.lastEntry!), call);
-  const end = decode<readonly Fact[] | undefined>(entry?.value)?.at(-1);
+  const end = decode<readonly JournalEntry[] | undefined>(entry?.value)?.at(-1);
   return end?.kind === "end" && end.time === runRecord.ended
     ? { state: runRecord.state, value: end.value }
     : undefined;
@@ -115,7 +115,7 @@ function responseTo(id: string, { state, value }: RunEnd): RunResult {
  * Whether a run is blocked, and is neither due nor claimed. The state alone is not enough: a resumed run still shows as
  * blocked until its replay has succeeded.
  */
-function staysBlocked({ state, owner, due = Infinity }: Head, now: number): boolean {
+function staysBlocked({ state, owner, due = Infinity }: RunRecord, now: number): boolean {
   return state === "blocked" && owner === undefined && due > now;
 }
 
@@ -124,8 +124,8 @@ function staysBlocked({ state, owner, due = Infinity }: Head, now: number): bool
  * it may quote any error of a step, which callers outside the mesh must not see.
  */
 function unfinishedResultOf(
-  { workflow: { settings: { expose } } }: EngineParts,
-  { state, reason }: Head,
+  { workflow: { settings: { expose } } }: EngineDependencies,
+  { state, reason }: RunRecord,
 ): RunResult {
   const isHidden = expose.includes("result") || expose.includes("status");
   return state === "blocked" && !isHidden ? { state, reason: reason! } : { state };
@@ -134,8 +134,8 @@ function unfinishedResultOf(
 /** @throws {MuonError} `not_found`, if the run has been deleted rather than retried. Its id may be in use again. */
 async function checkRetried(
   runs: RunStore,
-  { id, head: runRecord, revision }: StoredHead,
-  call: Patience,
+  { id, head: runRecord, revision }: StoredRunRecord,
+  call: WorkflowStoreCall,
 ): Promise<void> {
   const current = await runs.head(id, call);
   if (
@@ -143,5 +143,5 @@ async function checkRetried(
   ) {
     return;
   }
-  throw new MuonError("not_found", `The run "${publicId(id)}" has been deleted`, { id: ERROR_ID });
+  throw new MuonError("not_found", `The run "${publicId(id)}" has been deleted`, { id: WORKFLOW_ERROR_ID });
 }

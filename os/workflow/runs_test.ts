@@ -4,7 +4,7 @@ import { z } from "zod";
 import { seeded } from "../../testing.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { workflows } from "../mod.ts";
-import { idOf, Keys, timeOf } from "./store/keys.ts";
+import { idOfKey, timeOfDueKey, WorkflowKeys } from "./store/keys.ts";
 
 describe("a start", () => {
   test("does nothing the second time, and fails with another input", async () => {
@@ -58,8 +58,8 @@ describe("a start", () => {
       const id = Array.from({ length: 1 + round % 6 }, () => parts[Math.floor(random.next() * parts.length)])
         .join("");
       const time = Math.floor(10 ** (15.9 * random.next()));
-      const key = new Keys("shop", "order").due(time, id);
-      assert.deepEqual([idOf(key), timeOf(key)], [id, time]);
+      const key = new WorkflowKeys("shop", "order").due(time, id);
+      assert.deepEqual([idOfKey(key), timeOfDueKey(key)], [id, time]);
     }
   });
 });

@@ -32,7 +32,7 @@ const TEXT_LIST: Json = { type: "array", items: TEXT };
 const STATE: Json = { type: "string", enum: RUN_STATES };
 
 /** Returns the schemas of each operation. */
-export function schemasOf(
+export function operationSchemasOf(
   { input, output, signals }: WorkflowSettings,
 ): Record<WorkflowOperation, { readonly input: AnySchema; readonly output?: AnySchema }> {
   const id = RUN_ID.json;

@@ -17,18 +17,18 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";
-import { locate, type Located } from "./accounts.ts";
-import { CALLER_NAME, CONTEXT_CAUSE } from "./client.ts";
-import { type CheckedInput, creating, inputOf, type NewRun } from "./new_run.ts";
-import { remembersCauses } from "./options.ts";
-import type { EngineParts } from "./parts.ts";
-import { ERROR_ID, type StartFact } from "./replay/facts.ts";
-import { resultOf } from "./result.ts";
+import { type LocatedRun, locateRun } from "./accounts.ts";
+import { CALLER_ACCOUNT_HEADER, START_CAUSE_HEADER } from "./client.ts";
+import { type CheckedInput, checkRunInput, type NewRun, prepareNewRun } from "./new_run.ts";
+import { storesStartCauses } from "./options.ts";
+import type { EngineDependencies } from "./dependencies.ts";
+import { type JournalStartEntry, WORKFLOW_ERROR_ID } from "./replay/journal_entries.ts";
+import { waitForRunResult } from "./result.ts";
 import type { ClaimedRun } from "./run/execution.ts";
-import type { Worker } from "./run/worker.ts";
+import type { WorkflowWorker } from "./run/worker.ts";
 import { deleteRun } from "./store/deletion.ts";
-import type { StoredHead } from "./store/head.ts";
-import { isOwned } from "./store/run_id.ts";
+import type { StoredRunRecord } from "./store/run_record.ts";
+import { isAccountScopedId } from "./store/run_id.ts";
 import type { RunStore } from "./store/run_store.ts";
 
 /** The input of the operation `start`. */
@@ -42,7 +42,7 @@ export interface StartRequest {
 /** A validated request to start a run. */
 interface PreparedStart {
   readonly givenId: string;
-  readonly located: Located;
+  readonly located: LocatedRun;
   readonly input: Omit<CheckedInput, "value">;
   readonly fact: NewRun["fact"];
   /**
@@ -61,11 +61,11 @@ const ALREADY_DONE_WARNING =
   "a start has done nothing, because a run with its id is done: for a new run, put the month, the day or the event into the id";
 
 /** Starts the runs of one workflow. */
-export class Starter {
-  readonly #dependencies: EngineParts;
-  readonly #worker: Worker;
+export class RunStarter {
+  readonly #dependencies: EngineDependencies;
+  readonly #worker: WorkflowWorker;
 
-  constructor(dependencies: EngineParts, worker: Worker) {
+  constructor(dependencies: EngineDependencies, worker: WorkflowWorker) {
     this.#dependencies = dependencies;
     this.#worker = worker;
   }
@@ -77,7 +77,9 @@ export class Starter {
     if (undoingRunId === undefined) return;
     // Wait until the old run has finished its undos, because a start often follows a cancel immediately. How the old
     // run ends does not matter here.
-    await resultOf(this.#dependencies, { id: undoingRunId, isHere: () => false }, ctx).catch(() => {});
+    await waitForRunResult(this.#dependencies, { id: undoingRunId, isOnThisNode: () => false }, ctx).catch(
+      () => {},
+    );
     undoingRunId = await this.#tryStart(start, ctx);
     if (undoingRunId !== undefined) {
       throw cannotStartError(request.id, "is still undoing its steps. Start it when it has ended");
@@ -86,15 +88,15 @@ export class Starter {
 
   async #prepareStart({ id: givenId, input: rawInput }: StartRequest, ctx: Context): Promise<PreparedStart> {
     const dependencies = this.#dependencies;
-    const located = await locate(dependencies, givenId, ctx);
-    const { value, ...input } = await inputOf(dependencies, rawInput);
+    const located = await locateRun(dependencies, givenId, ctx);
+    const { value, ...input } = await checkRunInput(dependencies, rawInput);
     const verifiedAccount = ctx.values.get(ACCOUNT);
     // If a service starts a run for a user, give the steps the user's account without scopes or claims, so that they do
     // not mistake the service for the user.
     const account = verifiedAccount === undefined || verifiedAccount.id === located.account
       ? verifiedAccount
       : { id: located.account!, scopes: [], claims: {} };
-    const cause = remembersCauses(dependencies, dependencies.workflow.settings)
+    const cause = storesStartCauses(dependencies, dependencies.workflow.settings)
       ? digest(startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy), located.account).slice(0, 32)
       : undefined;
     const startEntry: NewRun["fact"] = {
@@ -120,7 +122,7 @@ export class Starter {
     let causes = cause === undefined ? undefined : [cause];
     const attempt = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
-      const predatesPerAccount = perAccount && !isOwned(id);
+      const predatesPerAccount = perAccount && !isAccountScopedId(id);
       if (
         !predatesPerAccount && await this.#create({ ...input, ...located, fact: startEntry, causes }, ctx)
       ) return;
@@ -132,7 +134,7 @@ export class Starter {
         if (cause === undefined || cause === earlierCauses[0] || !await isCanceledOrFailed(runs, stored)) {
           if (runRecord.input !== input.digest) {
             const text = `The run "${givenId}" was started with another input`;
-            throw new MuonError("already_exists", text, { id: ERROR_ID });
+            throw new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID });
           }
           const hasOtherCause = cause !== undefined && earlierCauses.length > 0 && cause !== earlierCauses[0];
           if (hasOtherCause && runRecord.state === "done") log.warn(ALREADY_DONE_WARNING, { run: givenId });
@@ -158,25 +160,25 @@ export class Starter {
         causes = [cause, ...earlierCauses].slice(0, MAX_STORED_CAUSES);
       }
       if (stored !== undefined) await deleteRun(runs, stored);
-      if (predatesPerAccount) located = await locate(this.#dependencies, givenId, ctx);
+      if (predatesPerAccount) located = await locateRun(this.#dependencies, givenId, ctx);
       return CONFLICT;
     };
     return input.gate === undefined
       ? runs.store.turns.run(runs.keys.of("run", located.id), attempt)
-      : gates.inTurn(input.gate, attempt);
+      : gates.commitExclusively(input.gate, attempt);
   }
 
   /** Commits a new run. Returns `false` if the run already exists, or its limiter state has changed. */
   async #create(run: NewRun, ctx: Context): Promise<boolean> {
     const { runs, system: { clock } } = this.#dependencies;
     const { id } = run;
-    const { facts, entry, ...created } = await creating(this.#dependencies, run);
+    const { facts, entry, ...created } = await prepareNewRun(this.#dependencies, run);
     const sentAt = clock.now();
     let { head: runRecord } = created;
     const started = Promise.withResolvers<ClaimedRun | undefined>();
     const slots = this.#worker.slotsForNewRuns();
     if (runRecord.state === "running" && slots?.reserve(id, started.promise)) {
-      runRecord = slots.claimed(runRecord);
+      runRecord = slots.withNewClaim(runRecord);
     }
     try {
       const steps = [...runs.replacing({ id, revision: 0 }, runRecord), ...created.steps];
@@ -202,12 +204,15 @@ export class Starter {
 
 /** Returns the cause of a start from the call's metadata. The quotes around the header `Idempotency-Key` are optional. */
 function startCauseOf(metadata: Metadata): string | undefined {
-  return (metadata.get(CONTEXT_CAUSE) ?? metadata.get(IDEMPOTENCY_KEY))?.replace(/^"(.*)"$/, "$1") ||
+  return (metadata.get(START_CAUSE_HEADER) ?? metadata.get(IDEMPOTENCY_KEY))?.replace(/^"(.*)"$/, "$1") ||
     undefined;
 }
 
 /** Whether a run is canceled or has failed, even if it is still undoing its steps. */
-async function isCanceledOrFailed(runs: RunStore, { id, head: runRecord }: StoredHead): Promise<boolean> {
+async function isCanceledOrFailed(
+  runs: RunStore,
+  { id, head: runRecord }: StoredRunRecord,
+): Promise<boolean> {
   if (runRecord.canceled || runRecord.state === "failed" || runRecord.state === "undoing") return true;
   // A blocked run also counts if its undos have begun, because a failed undo may have blocked it.
   return runRecord.state === "blocked" &&
@@ -222,9 +227,10 @@ function cannotStartError(id: string, reason: string): MuonError {
  * Returns the metadata that the steps inherit. muon's own keys, except the caller's name, are left out: they are proofs
  * and fences, which are valid only for this call.
  */
-function inheritedMetadataOf(ctx: StoreCall): StartFact["metadata"] {
+function inheritedMetadataOf(ctx: StoreCall): JournalStartEntry["metadata"] {
   const traceparent = (ctx.forwarded ?? ctx.metadata).get(TRACEPARENT)!;
   return [...ctx.metadata.with({ [TRACEPARENT]: traceparent })].filter(([key]) =>
-    key === CALLER_NAME || (!isCredential(key) && !key.startsWith("muon-") && key !== IDEMPOTENCY_KEY)
+    key === CALLER_ACCOUNT_HEADER ||
+    (!isCredential(key) && !key.startsWith("muon-") && key !== IDEMPOTENCY_KEY)
   );
 }

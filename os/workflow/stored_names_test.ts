@@ -5,7 +5,7 @@ import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { Every, Workflow, workflowCallOf, workflows } from "../mod.ts";
-import { joined } from "./inspect/messages.ts";
+import { joinResponseMessages } from "./inspect/messages.ts";
 
 const limit = { runs: 1 };
 
@@ -65,7 +65,9 @@ describe("a renamed workflow with its old name", () => {
       for (const id of ["1", "2"]) await workflows(old, "shop").order(id).start();
       await world.clock.advance(MINUTE / 2);
       const ask = async (action) =>
-        await joined(await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }));
+        await joinResponseMessages(
+          await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action, id: "1" }),
+        );
       assert.deepEqual(await replay(After, await ask("export")), ["first"]);
       await world.until(old.stop());
       const service = await serve(world, isRenamed ? After : Before);

@@ -5,8 +5,8 @@ import { definitionOf, Method, MuonError, Service } from "../../mod.ts";
 import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { once } from "../mod.ts";
 import { digest } from "../responses/digest.ts";
-import { joined } from "./inspect/messages.ts";
-import { decode } from "./replay/facts.ts";
+import { joinResponseMessages } from "./inspect/messages.ts";
+import { decode } from "./replay/journal_entries.ts";
 
 const HOUR = 60 * MINUTE;
 const EDITION = { service: { edition: 2027 } };
@@ -30,7 +30,7 @@ async function bank(method, { failing = [], options = {}, process = EDITION } = 
   await node.run().start();
   const ask = async (request) => {
     const inspector = await definitionOf(node.Shop).jobs[0].workflow.inspect(node.service, "shop");
-    return await joined(inspector.respond(request));
+    return await joinResponseMessages(inspector.respond(request));
   };
   return Object.assign(world, {
     calls,
@@ -359,5 +359,5 @@ test("runs that have ended do not wait for a higher version", async () => {
   await world.first.stop();
   const { Shop, service } = await world.node(() => {}, {}, EDITION);
   const inspector = await definitionOf(Shop).jobs[0].workflow.inspect(service, "shop");
-  assert.equal((await joined(inspector.respond({ action: "summary" }))).newer, 1);
+  assert.equal((await joinResponseMessages(inspector.respond({ action: "summary" }))).newer, 1);
 });

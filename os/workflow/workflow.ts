@@ -30,10 +30,10 @@ import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
 import { importApart } from "../../runtime/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
-import { methodsOf } from "./endpoints.ts";
+import { workflowMethodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
 import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
-import { remembersCauses, settingsOf, type WorkflowOptions } from "./options.ts";
+import { storesStartCauses, type WorkflowOptions, workflowSettingsOf } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 
 /** The name and settings of a workflow, as its decorator has declared them. */
@@ -130,7 +130,7 @@ export function Workflow(options: WorkflowOptions = {}, ...rest: unknown[]): unk
 
 function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
   try {
-    const settings = settingsOf(options);
+    const settings = workflowSettingsOf(options);
     let scheduler: Resource<WorkflowScheduler> | undefined;
     return {
       as: "workflow",
@@ -164,9 +164,9 @@ function partsOf(
   return {
     scheduler,
     ...storedName !== undefined && { storedName },
-    methods: methodsOf(
+    methods: workflowMethodsOf(
       member,
-      { ...settings, remembersCauses: remembersCauses({ edition }, settings) },
+      { ...settings, remembersCauses: storesStartCauses({ edition }, settings) },
       async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service, jobs)).operations,
     ),
     workflow: {
@@ -178,7 +178,7 @@ function partsOf(
       ...settings.perAccount && { perAccount: true },
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
       replay: async (journal, replayOptions) =>
-        (await import("./replay/exported.ts")).check(journal, { ...replayOptions, settings }),
+        (await import("./replay/exported.ts")).replayExportedJournal(journal, { ...replayOptions, settings }),
     },
   };
 }
@@ -203,8 +203,8 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
 
   /** Resolves if the store responds, and supports workflows. */
   async ready(): Promise<void> {
-    const { checkStore } = await this.#loadEngineModule();
-    await checkStore(this.#store, this.#context);
+    const { checkWorkflowStore } = await this.#loadEngineModule();
+    await checkWorkflowStore(this.#store, this.#context);
   }
 
   /**

@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { createService, definitionOf, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
-import { joined } from "../../os/workflow/inspect/messages.ts";
-import { decodeHead, encodeHead } from "../../os/workflow/store/head.ts";
-import { idOf } from "../../os/workflow/store/keys.ts";
+import { joinResponseMessages } from "../../os/workflow/inspect/messages.ts";
+import { decodeRunRecord, encodeRunRecord } from "../../os/workflow/store/run_record.ts";
+import { idOfKey } from "../../os/workflow/store/keys.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 import { without } from "../../tools/programs.ts";
@@ -42,12 +42,12 @@ async function currentNode(kv) {
   const scheduler = service.use(definitionOf(FailingOrders).jobs[0].scheduler);
   const { parts: { runs }, worker: { index } } = await scheduler.engineOf("orders");
   const inspector = await scheduler.inspectorOf("orders");
-  const ask = (request) => joined(inspector.respond(JSON.parse(JSON.stringify(request))));
+  const ask = (request) => joinResponseMessages(inspector.respond(JSON.parse(JSON.stringify(request))));
   const heads = async () =>
     new Map(
       (await runs.list(runs.keys.of("run"), { limit: 100_000 })).map((
         { key, value, revision },
-      ) => [idOf(key), { ...decodeHead(value), revision }]),
+      ) => [idOfKey(key), { ...decodeRunRecord(value), revision }]),
     );
 
   /** Each run that has not changed while a list was read must be in that list if it fits, and in its place. */
@@ -150,7 +150,7 @@ for (const old of releases) {
       const [due] = await Array.fromAsync(opened.kv.list("muon.flow/due/"));
       const head = await opened.kv.get("muon.flow/run/orders/fulfil/old");
       await opened.kv.commit([
-        { key: head.key, value: encodeHead({ ...decodeHead(head.value), ended: 1, due: 2 }) },
+        { key: head.key, value: encodeRunRecord({ ...decodeRunRecord(head.value), ended: 1, due: 2 }) },
         { key: due.key, value: null },
         { key: due.key.replace(/\d{16}/, "2".padStart(16, "0")), value: due.value },
       ]);

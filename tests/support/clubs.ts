@@ -7,7 +7,7 @@
 import { z } from "zod";
 import { type Mesh, Service } from "../../mod.ts";
 import { type FullFlow, Workflow, workflows } from "../../os/mod.ts";
-import { CALLER_NAME } from "../../os/workflow/client.ts";
+import { CALLER_ACCOUNT_HEADER } from "../../os/workflow/client.ts";
 
 /** A membership restarts twice, and then waits for a child that sleeps. */
 @Service("clubs", { version: "1.0.0" })
@@ -28,6 +28,6 @@ export class Clubs {
 export async function startClubs(mesh: Mesh): Promise<void> {
   const { member } = workflows<Clubs>(mesh, "clubs");
   for (const [id, account] of [["chess", "ada"], ["chess", "bob"], ["golf", "bob"]] as const) {
-    await member(id).start(1, { metadata: { [CALLER_NAME]: account } });
+    await member(id).start(1, { metadata: { [CALLER_ACCOUNT_HEADER]: account } });
   }
 }

@@ -16,7 +16,7 @@ import { decodeEvent, type EncodedEvent, encodeEvent } from "../../runtime/event
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { Value } from "../../runtime/protobuf/well_known.ts";
 import * as responses from "../../os/responses/response.ts";
-import * as facts from "../../os/workflow/replay/facts.ts";
+import * as facts from "../../os/workflow/replay/journal_entries.ts";
 import { tag, untag } from "../../web/client/tagged_json.ts";
 import { taggedJson } from "../../web/calls/typed_client.ts";
 import { jsonOfOutput } from "../../web/gateway/json_outputs.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { BulkAction, BulkOutcome } from "../../os/workflow/inspect/messages.ts";
-import { NO_OUTCOME } from "../../os/workflow/inspect/outcomes.ts";
+import { EMPTY_BULK_OUTCOME } from "../../os/workflow/inspect/outcomes.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { BulkChange } from "../inspect/bulk_change.ts";
 import { CommandError, interrupted, type Io, wrongUse } from "./command.ts";
@@ -49,7 +49,7 @@ export async function changeMany(
   };
   const runs = await change.select((count) => reportProgress(`Searching: ${runsText(count)} so far`));
   if (runs.length > 0 && !isConfirmed) await confirm(io, change, runs.length);
-  let summary: Summary = { action, selected: runs.length, ...NO_OUTCOME, left: runs.length };
+  let summary: Summary = { action, selected: runs.length, ...EMPTY_BULK_OUTCOME, left: runs.length };
   try {
     for await (const outcome of change.apply(runs)) {
       summary = { ...summary, ...outcome };

@@ -6,7 +6,7 @@
 
 import { isOnEdge } from "../../os/nodes/places.ts";
 import type { FailureGroup, RunPage } from "../../os/workflow/inspect/messages.ts";
-import { labelOf } from "../../os/workflow/replay/tasks.ts";
+import { taskLabelOf } from "../../os/workflow/replay/tasks.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import {
   isUnreachable,
@@ -101,7 +101,7 @@ async function retryFindingsOf(nodes: WorkflowNodes, target: KnownWorkflow): Pro
     return [{
       ok: "warn",
       isUrgent: true,
-      what: `${what}; ${labelOf(task)} has failed ${task.failures} times`,
+      what: `${what}; ${taskLabelOf(task)} has failed ${task.failures} times`,
       cause: task.reason,
       next: showCommand(service, { workflow, id, account }),
     }];

@@ -8,12 +8,12 @@ import { RUN_STATES, type RunState } from "../../os/workflow/flow.ts";
 import {
   BULK_ACTIONS,
   type BulkAction,
-  CHANGES,
   PAGE_SIZE,
+  RUN_CHANGING_ACTIONS,
   type RunCriteria,
   type RunFilter,
 } from "../../os/workflow/inspect/messages.ts";
-import { groupOfState } from "../../os/workflow/store/head.ts";
+import { groupOfState } from "../../os/workflow/store/run_record.ts";
 import type { OwnFlagValues } from "../../plugin.ts";
 import { wrongUse } from "./command.ts";
 import { OUT_FLAG } from "./output_file.ts";
@@ -64,7 +64,9 @@ export function isBulk(action: RunAction | undefined): action is BulkAction {
 
 /** @throws {CommandError} If an action has neither an id nor a filter. */
 export function readWords(words: readonly string[], flags: Flags): Words {
-  const action = [...CHANGES, "export"].find((name) => name === words[0]) as RunAction | undefined;
+  const action = [...RUN_CHANGING_ACTIONS, "export"].find((name) => name === words[0]) as
+    | RunAction
+    | undefined;
   // Skip an explicit `show`, which makes it possible to name a service that has the same name as an action.
   const [service, workflow, id, unexpectedWord] = words.slice(
     action !== undefined || words[0] === "show" ? 1 : 0,

@@ -10,7 +10,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/places.ts";
 import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
-import { valuesOf } from "../../os/workflow/inspect/values.ts";
+import { recordedValuesOf } from "../../os/workflow/inspect/values.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
 import { CommandError } from "../cli/command.ts";
@@ -201,7 +201,7 @@ async function forwardRunsRequest(line: CommandLine, body: unknown, signal: Abor
   if (request.action !== "values") {
     return jsonResponse(await nodes.ask(foundWorkflow, request as unknown as OperatorRequest));
   }
-  const values = valuesOf(await nodes.ask(foundWorkflow, { ...request, action: "export" }));
+  const values = recordedValuesOf(await nodes.ask(foundWorkflow, { ...request, action: "export" }));
   // Send the values as text, because a browser would round large integers when it parses JSON.
   return jsonResponse(
     values.map(({ value, ...rest }) => ({

@@ -5,16 +5,16 @@
  */
 
 import {
-  type Action,
   type BulkAction,
   type BulkOutcome,
-  MOST_CHANGED,
+  MAX_CHANGED_RUNS,
+  type OperatorAction,
   type OperatorRequest,
-  type Responses,
+  type OperatorResponses,
   type RunCriteria,
   type SelectedRun,
 } from "../../os/workflow/inspect/messages.ts";
-import { NO_OUTCOME, sumOfOutcomes } from "../../os/workflow/inspect/outcomes.ts";
+import { EMPTY_BULK_OUTCOME, sumOfOutcomes } from "../../os/workflow/inspect/outcomes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
@@ -81,9 +81,9 @@ export class BulkChange {
    * and the number of runs left.
    */
   async *apply(selected: readonly SelectedRun[]): AsyncIterable<BulkOutcome & { readonly left: number }> {
-    let outcome = NO_OUTCOME;
-    for (let offset = 0; offset < selected.length; offset += MOST_CHANGED) {
-      const runs = selected.slice(offset, offset + MOST_CHANGED);
+    let outcome = EMPTY_BULK_OUTCOME;
+    for (let offset = 0; offset < selected.length; offset += MAX_CHANGED_RUNS) {
+      const runs = selected.slice(offset, offset + MAX_CHANGED_RUNS);
       const part = await this.#requestWithRetries({
         ...this.#criteria,
         action: this.action,
@@ -95,7 +95,9 @@ export class BulkChange {
     }
   }
 
-  async #requestWithRetries<A extends Action>(request: OperatorRequest<A>): Promise<Responses[A]> {
+  async #requestWithRetries<A extends OperatorAction>(
+    request: OperatorRequest<A>,
+  ): Promise<OperatorResponses[A]> {
     const signal = this.#signal;
     for (let attempt = 0;; attempt++) {
       try {

@@ -9,17 +9,17 @@ import { streamAsOwner } from "../../os/nodes/owner_call.ts";
 import { isOnEdge, type Place, placesOf } from "../../os/nodes/places.ts";
 import { countFailures } from "../../os/workflow/inspect/failure_groups.ts";
 import {
-  type Action,
   type FailureCount,
-  joined,
+  joinResponseMessages,
+  OPERATOR_PROTOCOL_VERSION,
+  type OperatorAction,
   type OperatorRequest,
+  type OperatorResponses,
   type OrphanedWorkflow,
-  PROTOCOL,
-  type Responses,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
 import { refusesField } from "../../os/workflow/inspect/request.ts";
-import { ERROR_ID } from "../../os/workflow/replay/facts.ts";
+import { WORKFLOW_ERROR_ID } from "../../os/workflow/replay/journal_entries.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
@@ -108,10 +108,13 @@ export class WorkflowNodes {
    *
    * @throws {MuonError} The error of the last node, or `unimplemented` if all nodes are too old for the request.
    */
-  async ask<A extends Action>(target: KnownWorkflow, request: OperatorRequest<A>): Promise<Responses[A]> {
+  async ask<A extends OperatorAction>(
+    target: KnownWorkflow,
+    request: OperatorRequest<A>,
+  ): Promise<OperatorResponses[A]> {
     if (request.action === "summary") return await this.#sendWithFailover(target, request);
     try {
-      return await this.#sendWithFailover(target, { ...request, protocol: PROTOCOL });
+      return await this.#sendWithFailover(target, { ...request, protocol: OPERATOR_PROTOCOL_VERSION });
     } catch (error) {
       if (!(error instanceof TooOld)) throw error;
       if (isSupportedByAllReleases(request)) return await this.#sendWithFailover(target, request);
@@ -119,10 +122,10 @@ export class WorkflowNodes {
     }
   }
 
-  async #sendWithFailover<A extends Action>(
+  async #sendWithFailover<A extends OperatorAction>(
     { service, workflow, records }: KnownWorkflow,
     request: OperatorRequest<A>,
-  ): Promise<Responses[A]> {
+  ): Promise<OperatorResponses[A]> {
     const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
     const access = { caller: await this.#line.caller(), system, timeout };
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
@@ -134,7 +137,7 @@ export class WorkflowNodes {
     let hasOldNode = false;
     for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
-        return await joined<A>(streamAsOwner(access, candidateNode, call));
+        return await joinResponseMessages<A>(streamAsOwner(access, candidateNode, call));
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
@@ -230,7 +233,8 @@ export function isUnreachable({ status }: MuonError): boolean {
 /** Whether a node has refused a request because the request is too new for the node's muon release. */
 function isTooNew({ action, protocol, for: purpose }: OperatorRequest, error: MuonError): boolean {
   return error.status === "invalid_argument" &&
-    (action === "orphans" || action === "retried" || (protocol !== undefined && error.id !== ERROR_ID) ||
+    (action === "orphans" || action === "retried" ||
+      (protocol !== undefined && error.id !== WORKFLOW_ERROR_ID) ||
       refusesField(error, "noEffect", "latest", "olderThan") ||
       (purpose === "delete" && refusesField(error, "for")));
 }

@@ -5,8 +5,8 @@
  */
 
 import type { Store } from "../../os/kv/stores.ts";
-import { mendRuns } from "../../os/workflow/restore/mend.ts";
-import { idOf, Keys } from "../../os/workflow/store/keys.ts";
+import { repairRuns } from "../../os/workflow/restore/repair.ts";
+import { idOfKey, WorkflowKeys } from "../../os/workflow/store/keys.ts";
 import { checkAbilities, RunStore } from "../../os/workflow/store/run_store.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { onInterruption } from "./interruption.ts";
@@ -32,7 +32,7 @@ export async function transferWithWorkflows(
   options: TransferOptions,
 ): Promise<Transferred> {
   const { system: { clock }, signal, note } = options;
-  const keysByWorkflow = new Map<string, Keys>();
+  const keysByWorkflow = new Map<string, WorkflowKeys>();
   const checkedSource: Source = {
     ...source,
     async *entries() {
@@ -40,7 +40,7 @@ export async function transferWithWorkflows(
         const [, service, member] = /^muon\.flow\/\w+\/([^/]+)\/([^/]+)\//.exec(entry.key) ?? [];
         if (service !== undefined && !keysByWorkflow.has(`${service} ${member}`)) {
           checkTarget(target);
-          keysByWorkflow.set(`${service} ${member}`, new Keys(service, idOf(member!)));
+          keysByWorkflow.set(`${service} ${member}`, new WorkflowKeys(service, idOfKey(member!)));
         }
         yield entry;
       }
@@ -51,7 +51,7 @@ export async function transferWithWorkflows(
     const warn = (): void =>
       note(`The runs of ${name} are not checked, so some may be stuck: repeat the command with --force`);
     using _warning = onInterruption(signal, warn);
-    const repairs = await mendRuns(new RunStore(target.store, keys), {
+    const repairs = await repairRuns(new RunStore(target.store, keys), {
       now: Math.floor(clock.wall()),
       signal,
       onLoss: (id, loss) => note(`${name} ${id}: ${loss}`),

@@ -16,7 +16,7 @@ import type { DbField } from "../../store/db.ts";
 import { SharedWork } from "../../store/drivers/rows.ts";
 import type { KvDumped, KvOptions, KvStep } from "../../store/kv.ts";
 import { LIVE, type LiveStore, type SnapshotPage } from "../../store/live_store.ts";
-import { workflowOf } from "../../workflow/store/keys.ts";
+import { workflowOfDueKey } from "../../workflow/store/keys.ts";
 import type { Link } from "../link.ts";
 import { MAX_KEY, ObjectStore } from "../store.ts";
 import type { AdminLink, CommitOutcome } from "./operations.ts";
@@ -59,7 +59,7 @@ class RemoteStore extends ObjectStore {
   override async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     if (this.#fence === undefined) return await super.commit(steps, options);
     const revision = await super.commit([...steps, this.#fence], options).catch((cause) => {
-      const workflow = steps.map(({ key }) => workflowOf(key)).find((name) => name !== undefined);
+      const workflow = steps.map(({ key }) => workflowOfDueKey(key)).find((name) => name !== undefined);
       if (workflow === undefined || Object(cause).status !== "failed_precondition") throw cause;
       const text = `The Worker lacks the workflow ${workflow}, and its muon is too old to take such runs: ` +
         "deploy the Worker with this version of muon";

@@ -5,10 +5,10 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { accountIn } from "../accounts.ts";
-import { ERROR_ID } from "../replay/facts.ts";
-import type { Head, StoredHead } from "../store/head.ts";
-import { isOwned, publicId, storedId } from "../store/run_id.ts";
+import { readStarterAccount } from "../accounts.ts";
+import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
+import { isAccountScopedId, publicId, storedId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
 import type { RunAccount } from "./messages.ts";
 import { findRuns } from "./search.ts";
@@ -22,10 +22,10 @@ const MAX_LISTED_ACCOUNTS = 10;
 const MAX_SCANNED_RUNS = 2_000;
 
 /** Returns the account fields of a run, for lists and details. */
-export function accountOf(
-  { id, head: { account } }: { readonly id: string; readonly head: Pick<Head, "account"> },
+export function accountFieldsOf(
+  { id, head: { account } }: { readonly id: string; readonly head: Pick<RunRecord, "account"> },
 ): RunAccount {
-  return { ...account !== undefined && { account }, ...isOwned(id) && { isOwned: true } };
+  return { ...account !== undefined && { account }, ...isAccountScopedId(id) && { isOwned: true } };
 }
 
 /**
@@ -35,18 +35,22 @@ export function accountOf(
  * @throws {MuonError} `not_found` if the account has no such run, or `invalid_argument` if several accounts have a run
  *   with the id.
  */
-export async function storedIdOf(runs: RunStore, id: string, account: string | undefined): Promise<string> {
-  const isMatch = async (stored: StoredHead | undefined): Promise<boolean> =>
+export async function resolveStoredRunId(
+  runs: RunStore,
+  id: string,
+  account: string | undefined,
+): Promise<string> {
+  const isMatch = async (stored: StoredRunRecord | undefined): Promise<boolean> =>
     stored !== undefined && !stored.head.deleting &&
-    (account === undefined || await accountIn(runs, stored) === account);
-  if (account !== undefined && !isOwned(id)) {
+    (account === undefined || await readStarterAccount(runs, stored) === account);
+  if (account !== undefined && !isAccountScopedId(id)) {
     const idWithAccount = storedId(id, account);
     if (await isMatch(await runs.head(idWithAccount))) return idWithAccount;
   }
   if (await isMatch(await runs.head(id))) return id;
   if (account !== undefined) {
     throw new MuonError("not_found", `The account "${account}" has no run "${publicId(id)}"`, {
-      id: ERROR_ID,
+      id: WORKFLOW_ERROR_ID,
     });
   }
   const { found, next } = await findRuns(runs, {
@@ -65,7 +69,7 @@ export async function storedIdOf(runs: RunStore, id: string, account: string | u
     "invalid_argument",
     `Name an account. These have a run "${id}": ${accounts}${moreText}`,
     {
-      id: ERROR_ID,
+      id: WORKFLOW_ERROR_ID,
     },
   );
 }

@@ -9,29 +9,29 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import type { Engine } from "../engine.ts";
-import { Operations } from "../operations.ts";
-import type { EngineParts } from "../parts.ts";
-import { ERROR_ID } from "../replay/facts.ts";
+import { WorkflowOperations } from "../operations.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { deleteRun } from "../store/deletion.ts";
-import type { Head, StoredHead } from "../store/head.ts";
-import type { Group } from "../store/keys.ts";
-import { isAwaited } from "../store/notices.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
+import type { RunIndexGroup } from "../store/keys.ts";
+import { isResultAwaitedByParent } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
-import { type Patience, RunStore } from "../store/run_store.ts";
-import { withoutId } from "./causes.ts";
-import { NOT_AGAIN, warningOfDeletion } from "./deletion_warning.ts";
-import { findById, groupsFor } from "./indexed_search.ts";
+import { RunStore, type WorkflowStoreCall } from "../store/run_store.ts";
+import { maskRunId } from "./causes.ts";
+import { DELETED_RUN_WARNING, warningOfDeletion } from "./deletion_warning.ts";
+import { findRunsInIdOrder, indexGroupsFor } from "./indexed_search.ts";
 import type {
   BulkAction,
   BulkOutcome,
   OperatorRequest,
   RunCriteria,
   RunFilter,
+  RunSelection,
   SelectedRun,
-  Selection,
 } from "./messages.ts";
-import { NO_OUTCOME, sumOfOutcomes } from "./outcomes.ts";
-import { findRuns, fits } from "./search.ts";
+import { EMPTY_BULK_OUTCOME, sumOfOutcomes } from "./outcomes.ts";
+import { findRuns, matchesCriteria } from "./search.ts";
 
 /** The maximum number of entries that one request scans: run records (`heads`), or keys of an index. */
 const MAX_SCANNED_ENTRIES = { heads: 10_000, index: 1_000 } as const;
@@ -41,7 +41,7 @@ const MAX_SELECTED_RUNS = 1_000;
 const CHANGE_CONCURRENCY = 16;
 
 /** For each action, whether it can apply to a run in its current state. The action itself may still refuse the run. */
-const IS_APPLICABLE: Readonly<Record<BulkAction, (runRecord: Head) => boolean>> = {
+const IS_APPLICABLE: Readonly<Record<BulkAction, (runRecord: RunRecord) => boolean>> = {
   retry: ({ state }) => state === "failed",
   resume: ({ state }) => state === "blocked",
   cancel: ({ ended, canceled }) => ended === undefined && !canceled,
@@ -49,7 +49,7 @@ const IS_APPLICABLE: Readonly<Record<BulkAction, (runRecord: Head) => boolean>> 
 };
 
 /** For each action, the groups of the run index that contain the runs to which the action applies. */
-const INDEX_GROUPS_BY_ACTION: Readonly<Record<BulkAction, readonly Group[]>> = {
+const INDEX_GROUPS_BY_ACTION: Readonly<Record<BulkAction, readonly RunIndexGroup[]>> = {
   retry: ["failed"],
   resume: ["live"],
   cancel: ["live"],
@@ -64,19 +64,19 @@ export async function selectRuns(
   engine: Engine,
   action: BulkAction,
   { after, limit = MAX_SELECTED_RUNS, ...criteria }: RunFilter,
-): Promise<Selection> {
+): Promise<RunSelection> {
   const { runs, system: { clock } } = engine.parts;
   const now = clock.wall();
-  const keep = (stored: StoredHead): boolean =>
-    IS_APPLICABLE[action](stored.head) && fits(stored, criteria, now);
+  const keep = (stored: StoredRunRecord): boolean =>
+    IS_APPLICABLE[action](stored.head) && matchesCriteria(stored, criteria, now);
   const search = { prefix: criteria.prefix, after, limit, most: MAX_SCANNED_ENTRIES.index, keep };
-  const groups = groupsFor(criteria).filter((group) => INDEX_GROUPS_BY_ACTION[action].includes(group));
+  const groups = indexGroupsFor(criteria).filter((group) => INDEX_GROUPS_BY_ACTION[action].includes(group));
   const { found, ...rest } = action === "resume" || criteria.state === "blocked"
     ? await findRuns(runs, { ...search, area: "blocked" })
-    : await findById(engine, groups, search) ??
+    : await findRunsInIdOrder(engine, groups, search) ??
       await findRuns(runs, { ...search, area: "run", most: MAX_SCANNED_ENTRIES.heads });
   const isAwaitedByParent = action === "delete"
-    ? await Promise.all(found.map(({ head: runRecord }) => isAwaited(runs, runRecord)))
+    ? await Promise.all(found.map(({ head: runRecord }) => isResultAwaitedByParent(runs, runRecord)))
     : [];
   const selected = found.filter((_, position) => !isAwaitedByParent[position]);
   return {
@@ -121,20 +121,20 @@ async function changeSelectedRun(
     id,
     (stored) =>
       changeMarkOf(stored.head) === mark && IS_APPLICABLE[action](stored.head) &&
-      fits(stored, criteria, dependencies.system.clock.wall()),
+      matchesCriteria(stored, criteria, dependencies.system.clock.wall()),
   );
   try {
     if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id);
     const call = { service: dependencies.workflow.service, remaining: () => Infinity };
     const operation = noEffect ? "resumeWithNewKey" : action;
-    await new Operations({ ...dependencies, runs }, worker)[operation]({ id }, call);
+    await new WorkflowOperations({ ...dependencies, runs }, worker)[operation]({ id }, call);
     dependencies.log.info("an operator has changed a run", { run: id, action: operation });
-    return { ...NO_OUTCOME, done: 1 };
+    return { ...EMPTY_BULK_OUTCOME, done: 1 };
   } catch (error) {
     if (isUnavailable(error)) throw error;
-    if (runs.hasChanged) return { ...NO_OUTCOME, skipped: 1 };
-    const reason = withoutId(MuonError.from(error).detail.replaceAll(id, publicId(id)), publicId(id));
-    return { ...NO_OUTCOME, refused: [{ reason, count: 1, ids: [publicId(id)] }] };
+    if (runs.hasChanged) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
+    const reason = maskRunId(MuonError.from(error).detail.replaceAll(id, publicId(id)), publicId(id));
+    return { ...EMPTY_BULK_OUTCOME, refused: [{ reason, count: 1, ids: [publicId(id)] }] };
   }
 }
 
@@ -143,11 +143,11 @@ async function changeSelectedRun(
  * result yet.
  */
 async function deleteSelectedRun(
-  { runs, log, system: { clock } }: EngineParts,
+  { runs, log, system: { clock } }: EngineDependencies,
   id: string,
 ): Promise<BulkOutcome> {
-  const stored = await runs.existing(id);
-  if (await isAwaited(runs, stored.head)) return { ...NO_OUTCOME, skipped: 1 };
+  const stored = await runs.getExisting(id);
+  if (await isResultAwaitedByParent(runs, stored.head)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
   const warning = await warningOfDeletion(runs, stored);
   // Mark the run as due now, so that another node finishes the deletion if this node dies.
   const markedRun = await runs.replace(stored, {
@@ -155,17 +155,17 @@ async function deleteSelectedRun(
     deleting: true,
     due: Math.floor(clock.wall()),
   });
-  if (markedRun === undefined) return { ...NO_OUTCOME, skipped: 1 };
+  if (markedRun === undefined) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
   log.info("an operator has changed a run", { run: id, action: "delete" });
-  if (warning !== undefined) log.warn(NOT_AGAIN, { run: id, reason: warning });
+  if (warning !== undefined) log.warn(DELETED_RUN_WARNING, { run: id, reason: warning });
   await deleteRun(runs, markedRun);
-  if (warning === undefined) return { ...NO_OUTCOME, done: 1 };
-  const warningGroup = { reason: withoutId(warning, publicId(id)), count: 1, ids: [publicId(id)] };
-  return { ...NO_OUTCOME, done: 1, warned: [warningGroup] };
+  if (warning === undefined) return { ...EMPTY_BULK_OUTCOME, done: 1 };
+  const warningGroup = { reason: maskRunId(warning, publicId(id)), count: 1, ids: [publicId(id)] };
+  return { ...EMPTY_BULK_OUTCOME, done: 1, warned: [warningGroup] };
 }
 
 /** Returns the value of {@link SelectedRun.mark} for a run. */
-function changeMarkOf({ ended, started, newKeys = {} }: Head): number {
+function changeMarkOf({ ended, started, newKeys = {} }: RunRecord): number {
   return Object.values(newKeys).reduce((sum, count) => sum + count, ended ?? started);
 }
 
@@ -177,19 +177,19 @@ function changeMarkOf({ ended, started, newKeys = {} }: Head): number {
 class SelectedRunStore extends RunStore {
   hasChanged = false;
   readonly #id: string;
-  readonly #isSelected: (stored: StoredHead) => boolean;
+  readonly #isSelected: (stored: StoredRunRecord) => boolean;
 
-  constructor({ store, keys }: RunStore, id: string, isSelected: (stored: StoredHead) => boolean) {
+  constructor({ store, keys }: RunStore, id: string, isSelected: (stored: StoredRunRecord) => boolean) {
     super(store, keys);
     this.#id = id;
     this.#isSelected = isSelected;
   }
 
-  override async existing(id: string, call?: Patience): Promise<StoredHead> {
-    if (id !== this.#id) return await super.existing(id, call);
+  override async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
+    if (id !== this.#id) return await super.getExisting(id, call);
     const stored = await this.head(id, call);
     if (stored !== undefined && !stored.head.deleting && this.#isSelected(stored)) return stored;
     this.hasChanged = true;
-    throw new MuonError("not_found", "The run has changed since it was selected", { id: ERROR_ID });
+    throw new MuonError("not_found", "The run has changed since it was selected", { id: WORKFLOW_ERROR_ID });
   }
 }

@@ -5,13 +5,13 @@ import { z } from "zod";
 import { MuonError } from "../../../mod.ts";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
 import { away, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
-import { encode } from "../replay/facts.ts";
+import { encode } from "../replay/journal_entries.ts";
 import { countFailures } from "./failure_groups.ts";
-import { joined } from "./messages.ts";
-import { valuesOf } from "./values.ts";
+import { joinResponseMessages } from "./messages.ts";
+import { recordedValuesOf } from "./values.ts";
 
 const ask = async (world, request) =>
-  await joined(await debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request }));
+  await joinResponseMessages(await debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request }));
 const count = (world, searches = 9) =>
   countFailures((request) => ask(world, request), { searches, pages: 9 });
 const fails = (_, flow) => flow.step("ship", () => Promise.reject(new MuonError("not_found", "No street")));
@@ -115,7 +115,7 @@ test("the values of a run are decoded, and its error is there once", async () =>
     await run(id).start({ isBad: id === "bad" });
     await run(id).send("go", "now");
     await world.clock.advance(1);
-    return valuesOf(await ask(world, { action: "export", id })).map((
+    return recordedValuesOf(await ask(world, { action: "export", id })).map((
       { kind, name, value },
     ) => [kind, name, value]);
   };

@@ -7,12 +7,12 @@
 import type { Status } from "../../../runtime/model/errors.ts";
 import { statusInOldText } from "../../../runtime/model/deprecated/old_error_texts.ts";
 import { digest } from "../../responses/digest.ts";
-import { fieldsOf } from "../replay/explanation.ts";
-import type { StoredHead } from "../store/head.ts";
+import { reasonFieldsOf } from "../replay/explanation.ts";
+import type { StoredRunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
 
 /** Why a run has failed or is blocked. */
-export interface Cause {
+export interface FailureCause {
   /** Name of the step or other task. @default {the method itself has thrown the error} */
   readonly step: string | undefined;
   /** The error message, in which the run's id is replaced with `…`. */
@@ -43,9 +43,9 @@ const DELIBERATE_STATUSES: ReadonlySet<unknown> = new Set<Status>([
 const MAX_COMPARED_LENGTH = 200;
 
 /** Returns the step and the error that made a run fail or block, as parsed from its `reason`. */
-export function causeOf({ id, head: runRecord }: StoredHead): Cause {
-  const { step, status, isDeclared, errorAt } = fieldsOf(runRecord);
-  const error = withoutId(
+export function failureCauseOf({ id, head: runRecord }: StoredRunRecord): FailureCause {
+  const { step, status, isDeclared, errorAt } = reasonFieldsOf(runRecord);
+  const error = maskRunId(
     (runRecord.reason ?? "").slice(errorAt, errorAt + MAX_COMPARED_LENGTH * 2),
     publicId(id),
   );
@@ -56,7 +56,7 @@ export function causeOf({ id, head: runRecord }: StoredHead): Cause {
  * Replaces the parts of an error message that vary between runs with `…`, so that all errors of one bug have the same
  * text.
  */
-export function patternOf(text: string): string {
+export function errorPatternOf(text: string): string {
   return text.replaceAll(VARYING_PARTS, "…").replaceAll(/…(?:[\s,;]*…)+/g, "…").slice(0, MAX_COMPARED_LENGTH)
     .toWellFormed();
 }
@@ -67,22 +67,22 @@ export function stepPatternOf(step: string): string {
 }
 
 /** Whether a failure happened in a given step. `name` is the step's name, or its pattern from {@link stepPatternOf}. */
-export function isInStep({ step }: Cause, name: string): boolean {
+export function isInStep({ step }: FailureCause, name: string): boolean {
   return step !== undefined && (step === name || stepPatternOf(step) === name);
 }
 
 /** Returns the short id of the group of similar failures that a cause belongs to. The id is the same on all nodes. */
-export function groupOf({ step, error }: Cause): string {
-  return digest(step && stepPatternOf(step), patternOf(error)).slice(0, 8);
+export function failureGroupIdOf({ step, error }: FailureCause): string {
+  return digest(step && stepPatternOf(step), errorPatternOf(error)).slice(0, 8);
 }
 
 /** Whether a cause is a bug or an outage. */
-export function isFault({ error, status, isDeclared }: Cause): boolean {
+export function isFault({ error, status, isDeclared }: FailureCause): boolean {
   return !isDeclared && !DELIBERATE_STATUSES.has(status ?? statusInOldText(error));
 }
 
 /** Replaces a run's id in a text with `…`, except where the id is part of a longer word. */
-export function withoutId(text: string, id: string): string {
+export function maskRunId(text: string, id: string): string {
   const isWordCharacter = (character = ""): boolean => /[\p{L}\d_]/u.test(character);
   return text.replaceAll(
     id,

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { causeOf, groupOf, isFault, isInStep, patternOf } from "./causes.ts";
+import { errorPatternOf, failureCauseOf, failureGroupIdOf, isFault, isInStep } from "./causes.ts";
 import { countFailures } from "./failure_groups.ts";
 import { sumOfOutcomes } from "./outcomes.ts";
 
-const cause = (reason, id = "ada") => causeOf({ id, head: { reason } });
+const cause = (reason, id = "ada") => failureCauseOf({ id, head: { reason } });
 const failedIn = (step, error, id) =>
   cause(`The run has failed in the step ${JSON.stringify(step)}: ${error}`, id);
 
@@ -20,10 +20,10 @@ test("the step and the error are read from each kind of reason", () => {
 test("errors that differ in ids, numbers, addresses and quoted texts are one group", () => {
   const error = (id, n) => `Order ${id} of "${id}son" (${id}@example.com) lacks ${n}.5 kg at 10.0.0.${n}:80.`;
   const [one, other] = [["ada", 1], ["bob", 22]].map(([id, n]) => failedIn(`item-${n}`, error(id, n), id));
-  assert.equal(groupOf(one), groupOf(other));
-  assert.equal(patternOf(one.error), "Order … of … (…) lacks … kg at ….");
-  assert.notEqual(groupOf(one), groupOf({ ...one, step: "ship" }));
-  assert.notEqual(groupOf(one), groupOf({ ...one, error: "Another error" }));
+  assert.equal(failureGroupIdOf(one), failureGroupIdOf(other));
+  assert.equal(errorPatternOf(one.error), "Order … of … (…) lacks … kg at ….");
+  assert.notEqual(failureGroupIdOf(one), failureGroupIdOf({ ...one, step: "ship" }));
+  assert.notEqual(failureGroupIdOf(one), failureGroupIdOf({ ...one, error: "Another error" }));
   assert.deepEqual(["item-1", "item-…", "item-22"].map((name) => isInStep(one, name)), [true, true, false]);
 });
 

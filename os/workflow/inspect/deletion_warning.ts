@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { TaskFact } from "../replay/facts.ts";
-import { labelOf } from "../replay/tasks.ts";
-import type { StoredHead } from "../store/head.ts";
+import type { JournalTaskEntry } from "../replay/journal_entries.ts";
+import { taskLabelOf } from "../replay/tasks.ts";
+import type { StoredRunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
 
 /** The log message that accompanies the result of {@link warningOfDeletion}. */
-export const NOT_AGAIN = "a deleted run must not be started again with the same cause";
+export const DELETED_RUN_WARNING = "a deleted run must not be started again with the same cause";
 
 /**
  * Returns a warning if a run has undone something, and would get the same step keys if it were started again. A payment
@@ -19,18 +19,18 @@ export const NOT_AGAIN = "a deleted run must not be started again with the same 
  */
 export async function warningOfDeletion(
   runs: RunStore,
-  { id, head: runRecord }: StoredHead,
+  { id, head: runRecord }: StoredRunRecord,
 ): Promise<string | undefined> {
   // A run without a cause or a parent needs no warning: its step keys depend on its start time, so a new run gets new
   // keys.
   if ((runRecord.causes ?? runRecord.parent) === undefined) return undefined;
-  const undoEntry = (await runs.journal(id, runRecord)).facts.find((entry): entry is TaskFact =>
+  const undoEntry = (await runs.journal(id, runRecord)).facts.find((entry): entry is JournalTaskEntry =>
     "name" in entry && (entry.type === "undo" || (entry.type === "call" && entry.kind === "error"))
   );
   if (undoEntry === undefined) return undefined;
   const undoText = undoEntry.type === "undo"
-    ? `has run ${labelOf(undoEntry)}`
-    : `has a child that may have undone its steps, in ${labelOf(undoEntry)}`;
+    ? `has run ${taskLabelOf(undoEntry)}`
+    : `has a child that may have undone its steps, in ${taskLabelOf(undoEntry)}`;
   const restartText = runRecord.parent === undefined
     ? "the same event or request starts it again"
     : "its parent starts it again";

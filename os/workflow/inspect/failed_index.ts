@@ -6,12 +6,12 @@
  */
 
 import type { KvStep } from "../../store/kv.ts";
-import type { EngineParts } from "../parts.ts";
-import { indexValue, type StoredHead } from "../store/head.ts";
-import { idOf } from "../store/keys.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import { runIndexValueOf, type StoredRunRecord } from "../store/run_record.ts";
+import { idOfKey } from "../store/keys.ts";
 import type { RunIndex } from "../store/run_index.ts";
-import { causeOf, groupOf, isFault, stepPatternOf } from "./causes.ts";
-import { mergedGroups } from "./failure_groups.ts";
+import { failureCauseOf, failureGroupIdOf, isFault, stepPatternOf } from "./causes.ts";
+import { mergeFailureGroups } from "./failure_groups.ts";
 import { type FailureGroup, type FailurePage, PAGE_SIZE, type RunFilter } from "./messages.ts";
 import { findRuns } from "./search.ts";
 
@@ -27,8 +27,8 @@ const REPAIR_BATCH_SIZE = 50;
 const DAY = 86_400_000;
 
 /** One node's access to the index of a workflow's failed runs. */
-export class FailedIndex {
-  readonly #dependencies: EngineParts;
+export class FailedRunIndex {
+  readonly #dependencies: EngineDependencies;
   readonly #runIndex: RunIndex;
   /** The stored run id after which the search continues. */
   #searchCursor: string | undefined;
@@ -36,7 +36,7 @@ export class FailedIndex {
   #trustedUntil = -Infinity;
   #pendingSearch: Promise<boolean> | undefined;
 
-  constructor(dependencies: EngineParts, index: RunIndex) {
+  constructor(dependencies: EngineDependencies, index: RunIndex) {
     this.#dependencies = dependencies;
     this.#runIndex = index;
   }
@@ -60,7 +60,7 @@ export class FailedIndex {
   async page({ after, limit = PAGE_SIZE.most }: RunFilter): Promise<FailurePage> {
     const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
     const range = { after: after && runs.keys.of("failed", after), limit };
-    const ids = (await runs.list(runs.keys.of("failed"), range)).map(({ key }) => idOf(key));
+    const ids = (await runs.list(runs.keys.of("failed"), range)).map(({ key }) => idOfKey(key));
     const recentFrom = clock.wall() - Math.min(DAY, retention / 7);
     const groups: FailureGroup[] = [];
     for (let offset = 0; offset < ids.length; offset += REPAIR_BATCH_SIZE) {
@@ -69,7 +69,7 @@ export class FailedIndex {
         ids.slice(offset, offset + REPAIR_BATCH_SIZE).map(async (id) => {
           const stored = await runs.head(id);
           if (stored?.head.state !== "failed") {
-            cleanupSteps.push(runs.unchanged(stored ?? { id, revision: 0 }), {
+            cleanupSteps.push(runs.unchangedStep(stored ?? { id, revision: 0 }), {
               key: runs.keys.of("failed", id),
               value: null,
             });
@@ -79,7 +79,7 @@ export class FailedIndex {
       // Ignore a conflict: the next count removes the stale keys.
       if (cleanupSteps.length > 0) await runs.commit(cleanupSteps);
     }
-    return { groups: mergedGroups(groups), ...ids.length === limit && { next: ids.at(-1) } };
+    return { groups: mergeFailureGroups(groups), ...ids.length === limit && { next: ids.at(-1) } };
   }
 
   async #searchSlice(): Promise<boolean> {
@@ -95,7 +95,7 @@ export class FailedIndex {
     // Stale keys may push an existing key out of this range. That key is then written again, which does no harm.
     const range = { after: after && runs.keys.of("failed", after), limit: SEARCH_SLICE_LIMITS.failed };
     const entries = found.length === 0 ? [] : await runs.list(runs.keys.of("failed"), range);
-    const indexed = new Set(entries.map(({ key }) => idOf(key)));
+    const indexed = new Set(entries.map(({ key }) => idOfKey(key)));
     const missing = found.filter(({ id }) => !indexed.has(id));
     for (let offset = 0; offset < missing.length; offset += REPAIR_BATCH_SIZE) {
       const batch = missing.slice(offset, offset + REPAIR_BATCH_SIZE);
@@ -108,21 +108,21 @@ export class FailedIndex {
   }
 
   /** Adds the index keys of failed runs. Returns `false` if one of their run records has changed. */
-  async #addKeys(failed: readonly StoredHead[]): Promise<boolean> {
+  async #addKeys(failed: readonly StoredRunRecord[]): Promise<boolean> {
     const { runs } = this.#dependencies;
     const steps = failed.flatMap((stored): KvStep[] => [
-      runs.unchanged(stored),
-      { key: runs.keys.of("failed", stored.id), value: indexValue(stored.head) },
+      runs.unchangedStep(stored),
+      { key: runs.keys.of("failed", stored.id), value: runIndexValueOf(stored.head) },
     ]);
     return await runs.commit(steps) !== undefined;
   }
 }
 
-function singleRunGroupOf(stored: StoredHead, recentFrom: number): FailureGroup {
-  const cause = causeOf(stored);
+function singleRunGroupOf(stored: StoredRunRecord, recentFrom: number): FailureGroup {
+  const cause = failureCauseOf(stored);
   const latest = stored.head.ended!;
   return {
-    group: groupOf(cause),
+    group: failureGroupIdOf(cause),
     step: cause.step && stepPatternOf(cause.step),
     error: cause.error,
     count: 1,

@@ -4,17 +4,25 @@
  * @module
  */
 
-import { patternOf } from "./causes.ts";
-import type { Action, FailureCount, FailureGroup, OperatorRequest, Responses } from "./messages.ts";
+import { errorPatternOf } from "./causes.ts";
+import type {
+  FailureCount,
+  FailureGroup,
+  OperatorAction,
+  OperatorRequest,
+  OperatorResponses,
+} from "./messages.ts";
 
 /** The maximum number of failure groups that are reported for a whole workflow, and for one of its steps. */
 const MAX_FAILURE_GROUPS = { all: 10, ofStep: 4 } as const;
 
 /** Sends an operator's request to a node that serves a workflow. */
-export type Ask = <A extends Action>(request: OperatorRequest<A>) => Promise<Responses[A]>;
+export type SendOperatorRequest = <A extends OperatorAction>(
+  request: OperatorRequest<A>,
+) => Promise<OperatorResponses[A]>;
 
 /** Limits the work of {@link countFailures}. */
-export interface CountLimits {
+export interface FailureCountLimits {
   /** The maximum number of requests that are sent to complete the index of failed runs. */
   readonly searches: number;
   /** The maximum number of index pages that are read. */
@@ -25,8 +33,8 @@ export interface CountLimits {
 
 /** Counts the failed runs of a workflow. */
 export async function countFailures(
-  sendRequest: Ask,
-  { searches, pages, pageSize }: CountLimits,
+  sendRequest: SendOperatorRequest,
+  { searches, pages, pageSize }: FailureCountLimits,
 ): Promise<FailureCount> {
   let isComplete = false;
   for (let requests = 0; requests < searches && !isComplete; requests++) {
@@ -42,19 +50,19 @@ export async function countFailures(
   }
   return {
     failed: groups.reduce((sum, { count }) => sum + count, 0),
-    failures: topGroupsOf(mergedGroups(groups)),
+    failures: topGroupsOf(mergeFailureGroups(groups)),
     ...(!isComplete || after !== undefined) && { hasMoreFailed: true },
   };
 }
 
 /** Merges the partial groups that have the same group id. */
-export function mergedGroups(partialGroups: readonly FailureGroup[]): FailureGroup[] {
+export function mergeFailureGroups(partialGroups: readonly FailureGroup[]): FailureGroup[] {
   return [...Map.groupBy(partialGroups, ({ group }) => group).values()].map((sameIdGroups) => {
     const { error } = sameIdGroups[0]!;
     // Keep the full error message if all runs have the same message, because it says more than the pattern.
     return {
       ...sumGroups(sameIdGroups),
-      error: sameIdGroups.every((partial) => partial.error === error) ? error : patternOf(error),
+      error: sameIdGroups.every((partial) => partial.error === error) ? error : errorPatternOf(error),
     };
   });
 }

@@ -6,46 +6,57 @@
 
 import { byUtf8 } from "../../store/kv.ts";
 import type { Engine } from "../engine.ts";
-import { decode } from "../replay/facts.ts";
-import { decodeHead, groupOfState, type StoredHead } from "../store/head.ts";
-import { type Group, GROUPS, idOf, type Order, rankOf, startIn } from "../store/keys.ts";
-import { type Listed, unlist } from "../store/run_index.ts";
+import { decode } from "../replay/journal_entries.ts";
+import { decodeRunRecord, groupOfState, type StoredRunRecord } from "../store/run_record.ts";
+import {
+  idOfKey,
+  indexRankOf,
+  RUN_INDEX_GROUPS,
+  type RunIndexGroup,
+  type RunIndexOrder,
+  startTimeOfRank,
+} from "../store/keys.ts";
+import { removeStaleIndexKeys, type RunIndexValue } from "../store/run_index.ts";
 import type { RunStore } from "../store/run_store.ts";
 import type { RunCriteria } from "./messages.ts";
-import { wrongRequest } from "./request.ts";
-import { findRuns, type Found, type Search } from "./search.ts";
+import { invalidRequestError } from "./request.ts";
+import { findRuns, type RunSearchOptions, type RunSearchResult } from "./search.ts";
 
 /** How many index keys of each group are read at a time. Each key needs a further read for its run record. */
 const KEYS_PER_BATCH = 100;
 /** How many run records a search for the latest runs holds in memory for sorting. */
 const MAX_SORTED_RUNS = 5_000;
 
-type RunSearch = Omit<Search, "area">;
+type RunSearch = Omit<RunSearchOptions, "area">;
 
 /** Returns the index groups that together contain all runs which match the criteria. */
-export function groupsFor({ state, step, group, olderThan }: RunCriteria): readonly Group[] {
+export function indexGroupsFor({ state, step, group, olderThan }: RunCriteria): readonly RunIndexGroup[] {
   if (state !== undefined) return [groupOfState(state)];
   if (step !== undefined || group !== undefined) return ["live", "failed"];
-  return olderThan === undefined ? GROUPS : GROUPS.filter((candidate) => candidate !== "live");
+  return olderThan === undefined
+    ? RUN_INDEX_GROUPS
+    : RUN_INDEX_GROUPS.filter((candidate) => candidate !== "live");
 }
 
 /**
  * Returns runs, the most recently started first. The cursors `next` and `after` consist of a start time, a colon and an
  * id.
  */
-export async function findLatest(
+export async function findLatestRuns(
   { parts: { runs }, worker: { index } }: Engine,
-  groups: readonly Group[],
+  groups: readonly RunIndexGroup[],
   search: RunSearch,
-): Promise<Found> {
+): Promise<RunSearchResult> {
   const { prefix, after, limit, most: maxScanned, keep } = search;
   const [, started, id] = /^(\d{1,15}):(.+)$/s.exec(after ?? "") ?? [];
   if (after !== undefined && id === undefined) {
-    throw wrongRequest("To continue a list of the latest runs, give the value that its last page has named");
+    throw invalidRequestError(
+      "To continue a list of the latest runs, give the value that its last page has named",
+    );
   }
-  const afterRank = after && rankOf("latest", { id: id!, started: Number(started) });
+  const afterRank = after && indexRankOf("latest", { id: id!, started: Number(started) });
   const isIndexed = await index.update();
-  let latest: { readonly stored: StoredHead; readonly rank: string }[] = [];
+  let latest: { readonly stored: StoredRunRecord; readonly rank: string }[] = [];
   let scanCursor: string | undefined;
   // With a prefix, try a scan of the run records first. The matching runs may be few and old, and then the scan is
   // faster than the index.
@@ -78,13 +89,13 @@ export async function findLatest(
  * Returns runs in the order of their ids, using the index. Returns `undefined` if the index is incomplete or would save
  * no work.
  */
-export async function findById(
+export async function findRunsInIdOrder(
   { parts: { runs }, worker: { index } }: Engine,
-  groups: readonly Group[],
+  groups: readonly RunIndexGroup[],
   search: RunSearch,
-): Promise<Found | undefined> {
-  if (groups.length === GROUPS.length || !await index.update()) return undefined;
-  const afterRank = search.after && rankOf("state", { id: search.after, started: 0 });
+): Promise<RunSearchResult | undefined> {
+  if (groups.length === RUN_INDEX_GROUPS.length || !await index.update()) return undefined;
+  const afterRank = search.after && indexRankOf("state", { id: search.after, started: 0 });
   return await findInIndex(runs, { ...search, order: "state", groups, afterRank });
 }
 
@@ -95,13 +106,13 @@ export async function findById(
 async function findInIndex(
   runs: RunStore,
   { order, groups, prefix = "", afterRank, limit, most: maxScanned, keep }: RunSearch & {
-    readonly order: Order;
-    readonly groups: readonly Group[];
+    readonly order: RunIndexOrder;
+    readonly groups: readonly RunIndexGroup[];
     readonly afterRank: string | undefined;
   },
-): Promise<Found> {
+): Promise<RunSearchResult> {
   const { keys } = runs;
-  const found: StoredHead[] = [];
+  const found: StoredRunRecord[] = [];
   let lastRank = afterRank;
   for (
     let searched = 0, batchSize = Math.min(KEYS_PER_BATCH, limit + 1);
@@ -110,20 +121,20 @@ async function findInIndex(
   ) {
     const runsByRank = new Map<
       string,
-      { readonly id: string; readonly started: number; readonly group: Group }
+      { readonly id: string; readonly started: number; readonly group: RunIndexGroup }
     >();
     // Read the live group first, so that a run which ends meanwhile is found in its new group.
     for (const group of groups) {
-      const keyPrefix = keys.listed(order, group);
+      const keyPrefix = keys.indexKey(order, group);
       const range = { after: lastRank && keyPrefix + lastRank, limit: batchSize };
       for (
         const { key, value } of await runs.list(
-          keyPrefix + rankOf("state", { id: prefix, started: 0 }),
+          keyPrefix + indexRankOf("state", { id: prefix, started: 0 }),
           range,
         )
       ) {
-        const started = order === "state" ? decode<Listed>(value).started : startIn(key);
-        runsByRank.set(key.slice(keyPrefix.length), { id: idOf(key), started, group });
+        const started = order === "state" ? decode<RunIndexValue>(value).started : startTimeOfRank(key);
+        runsByRank.set(key.slice(keyPrefix.length), { id: idOfKey(key), started, group });
       }
     }
     const ranks = [...runsByRank.keys()].sort(byUtf8).slice(0, batchSize);
@@ -133,7 +144,7 @@ async function findInIndex(
     });
     const staleEntries = page.filter(({ started }, position) => records[position]?.head.started !== started);
     // Ignore a failure to remove stale keys. They do no harm, so a store that refuses writes must not fail the listing.
-    await unlist(runs, staleEntries).catch(() => {});
+    await removeStaleIndexKeys(runs, staleEntries).catch(() => {});
     for (const [position, stored] of records.entries()) {
       if (
         stored !== undefined && !stored.head.deleting && rankOfRun(order, stored) === ranks[position] &&
@@ -157,24 +168,24 @@ async function readRunRecords(
   runs: RunStore,
   ids: readonly string[],
   { mayBeDense }: { readonly mayBeDense: boolean },
-): Promise<(StoredHead | undefined)[]> {
+): Promise<(StoredRunRecord | undefined)[]> {
   const { keys } = runs;
   const range = mayBeDense && ids.length > 1
     ? await runs.list(keys.of("run"), { after: keys.of("run", ids[0]), limit: ids.length })
     : [];
-  const entriesById = new Map(range.map((entry) => [idOf(entry.key), entry]));
+  const entriesById = new Map(range.map((entry) => [idOfKey(entry.key), entry]));
   return await Promise.all(ids.map((id) => {
     const entry = entriesById.get(id);
     return entry === undefined
       ? runs.head(id)
-      : { id, head: decodeHead(entry.value), revision: entry.revision };
+      : { id, head: decodeRunRecord(entry.value), revision: entry.revision };
   }));
 }
 
-function rankOfRun(order: Order, { id, head: { started } }: StoredHead): string {
-  return rankOf(order, { id, started });
+function rankOfRun(order: RunIndexOrder, { id, head: { started } }: StoredRunRecord): string {
+  return indexRankOf(order, { id, started });
 }
 
-function cursorOf(order: Order, rank: string): string {
-  return order === "state" ? idOf(rank) : `${startIn(rank)}:${idOf(rank)}`;
+function cursorOf(order: RunIndexOrder, rank: string): string {
+  return order === "state" ? idOfKey(rank) : `${startTimeOfRank(rank)}:${idOfKey(rank)}`;
 }

@@ -8,18 +8,24 @@ import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { KvEntry } from "../../store/kv.ts";
 import type { Engine } from "../engine.ts";
-import type { EngineParts } from "../parts.ts";
-import { type Head, saysEnded, statusOf, type StoredHead, versionIn } from "../store/head.ts";
-import { idOf, timeOf } from "../store/keys.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import {
+  isMarkedAsEnded,
+  type RunRecord,
+  statusOf,
+  type StoredRunRecord,
+  versionOfIndexValue,
+} from "../store/run_record.ts";
+import { idOfKey, timeOfDueKey } from "../store/keys.ts";
 import type { RunStore } from "../store/run_store.ts";
-import { accountOf } from "./addressing.ts";
-import type { FailedIndex } from "./failed_index.ts";
-import { findById, findLatest, groupsFor } from "./indexed_search.ts";
+import { accountFieldsOf } from "./addressing.ts";
+import type { FailedRunIndex } from "./failed_index.ts";
+import { findLatestRuns, findRunsInIdOrder, indexGroupsFor } from "./indexed_search.ts";
 import { liveDueKeys } from "./live_keys.ts";
-import { findRuns, fits, type Found } from "./search.ts";
+import { findRuns, matchesCriteria, type RunSearchResult } from "./search.ts";
 import {
   type ListedRun,
-  MOST_COUNTED,
+  MAX_COUNTED_RUNS,
   PAGE_SIZE,
   type RunFilter,
   type RunPage,
@@ -41,61 +47,64 @@ const MAX_RETRYING_RUNS = 100;
 export async function listRuns(
   engine: Engine,
   { limit = PAGE_SIZE.usual, after, latest, ...criteria }: RunFilter,
-  failedIndex: FailedIndex,
+  failedIndex: FailedRunIndex,
 ): Promise<RunPage> {
   const { runs, system: { clock } } = engine.parts;
   const { state, prefix } = criteria;
   const now = clock.wall();
-  const keep = (stored: StoredHead): boolean => fits(stored, criteria, now);
+  const keep = (stored: StoredRunRecord): boolean => matchesCriteria(stored, criteria, now);
   const search = { prefix, after, limit, most: MAX_SCANNED_RUNS, keep };
-  const find = async (): Promise<Found> => {
-    if (latest) return await findLatest(engine, groupsFor(criteria), search);
+  const find = async (): Promise<RunSearchResult> => {
+    if (latest) return await findLatestRuns(engine, indexGroupsFor(criteria), search);
     if (state === "blocked") return await findRuns(runs, { ...search, area: state });
     if (state === "failed") {
       return await findRuns(runs, { ...search, area: await failedIndex.search() ? state : "run" });
     }
-    return await findById(engine, groupsFor(criteria), search) ??
+    return await findRunsInIdOrder(engine, indexGroupsFor(criteria), search) ??
       await findRuns(runs, { ...search, area: "run" });
   };
   const { found, ...rest } = await find();
   return { runs: found.map(toListedRun), ...rest };
 }
 
-function toListedRun(stored: StoredHead): ListedRun {
+function toListedRun(stored: StoredRunRecord): ListedRun {
   const { unread: _, ...status } = statusOf(stored);
-  return { ...status, ...accountOf(stored), open: status.open.slice(0, MAX_LISTED_TASKS) };
+  return { ...status, ...accountFieldsOf(stored), open: status.open.slice(0, MAX_LISTED_TASKS) };
 }
 
 /**
  * Returns the runs that will retry a failed step or undo, oldest first. Blocked runs are left out, because they have
  * their own index.
  */
-export async function retriedRuns(engine: Engine): Promise<ListedRun[]> {
+export async function listRetryingRuns(engine: Engine): Promise<ListedRun[]> {
   const { runs } = engine.parts;
   const dueKeys = await runs.list(runs.keys.of("due"), { limit: MAX_RETRYING_RUNS });
-  const records = await readRunRecords(runs, dueKeys.filter(({ value }) => !saysEnded(value)));
+  const records = await readRunRecords(runs, dueKeys.filter(({ value }) => !isMarkedAsEnded(value)));
   const mayHideLiveRuns = dueKeys.length === MAX_RETRYING_RUNS &&
     records.filter(isLive).length < dueKeys.length;
-  return mergeLiveRuns(records, mayHideLiveRuns ? await firstLiveRuns(engine, MOST_COUNTED) : [])
+  return mergeLiveRuns(records, mayHideLiveRuns ? await firstLiveRuns(engine, MAX_COUNTED_RUNS) : [])
     .filter(({ head: runRecord }) => isAwaitingRetry(runRecord)).map(toListedRun).sort((a, b) =>
       a.started - b.started
     )
     .slice(0, MAX_RETRYING_RUNS);
 }
 
-async function readRunRecords(runs: RunStore, keys: readonly KvEntry[]): Promise<(StoredHead | undefined)[]> {
-  const records: (StoredHead | undefined)[] = [];
+async function readRunRecords(
+  runs: RunStore,
+  keys: readonly KvEntry[],
+): Promise<(StoredRunRecord | undefined)[]> {
+  const records: (StoredRunRecord | undefined)[] = [];
   for (let offset = 0; offset < keys.length; offset += READ_CONCURRENCY) {
     records.push(
       ...await Promise.all(
-        keys.slice(offset, offset + READ_CONCURRENCY).map(({ key }) => runs.head(idOf(key))),
+        keys.slice(offset, offset + READ_CONCURRENCY).map(({ key }) => runs.head(idOfKey(key))),
       ),
     );
   }
   return records;
 }
 
-function isLive(stored: StoredHead | undefined): stored is StoredHead {
+function isLive(stored: StoredRunRecord | undefined): stored is StoredRunRecord {
   return stored !== undefined && stored.head.ended === undefined;
 }
 
@@ -103,32 +112,32 @@ function isLive(stored: StoredHead | undefined): stored is StoredHead {
  * Returns live runs from the run index, which lists them separately. In the due index, ended runs may fill the first
  * keys and hide the live runs after them.
  */
-async function firstLiveRuns(engine: Engine, limit: number): Promise<readonly StoredHead[]> {
-  return (await findById(engine, ["live"], { limit, most: limit, keep: isLive }))?.found ?? [];
+async function firstLiveRuns(engine: Engine, limit: number): Promise<readonly StoredRunRecord[]> {
+  return (await findRunsInIdOrder(engine, ["live"], { limit, most: limit, keep: isLive }))?.found ?? [];
 }
 
 function mergeLiveRuns(
-  records: readonly (StoredHead | undefined)[],
-  more: readonly StoredHead[],
-): StoredHead[] {
+  records: readonly (StoredRunRecord | undefined)[],
+  more: readonly StoredRunRecord[],
+): StoredRunRecord[] {
   return [...new Map([...records.filter(isLive), ...more].map((stored) => [stored.id, stored])).values()];
 }
 
 /** Whether a run is waiting to retry a step or an undo. Such a task has the time `until` only after a failed attempt. */
-function isAwaitingRetry({ state, ended, open = [] }: Head): boolean {
+function isAwaitingRetry({ state, ended, open = [] }: RunRecord): boolean {
   return state !== "blocked" && ended === undefined &&
     open.some(({ type, until }) => (type === "step" || type === "undo") && until !== undefined);
 }
 
 /** Counts the blocked runs, and finds the live run that has been due for longest. */
-export async function backlogOf({ runs, system: { clock } }: EngineParts): Promise<WorkflowBacklog> {
+export async function backlogOf({ runs, system: { clock } }: EngineDependencies): Promise<WorkflowBacklog> {
   const now = Math.floor(clock.wall());
   const poll = savesStatements(clock);
   const [blocked, [oldest]] = await Promise.all([
-    runs.list(runs.keys.of("blocked"), { limit: MOST_COUNTED, poll }),
+    runs.list(runs.keys.of("blocked"), { limit: MAX_COUNTED_RUNS, poll }),
     liveDueKeys(runs, { before: now, limit: 1, poll }),
   ]);
-  return { blocked: blocked.length, overdue: oldest === undefined ? 0 : now - timeOf(oldest.key) };
+  return { blocked: blocked.length, overdue: oldest === undefined ? 0 : now - timeOfDueKey(oldest.key) };
 }
 
 /**
@@ -137,26 +146,28 @@ export async function backlogOf({ runs, system: { clock } }: EngineParts): Promi
  * @param maxRecordReads How many runs of a higher version are read, to check whether they have ended and are due only for
  *   deletion.
  */
-export async function summaryOf(
+export async function workflowSummaryOf(
   engine: Engine,
-  maxRecordReads: number = MOST_COUNTED,
+  maxRecordReads: number = MAX_COUNTED_RUNS,
 ): Promise<WorkflowSummary> {
   const { runs, workflow: { settings: { version } } } = engine.parts;
   const [backlog, dueKeys] = await Promise.all([
     backlogOf(engine.parts),
-    runs.list(runs.keys.of("due"), { limit: MOST_COUNTED }),
+    runs.list(runs.keys.of("due"), { limit: MAX_COUNTED_RUNS }),
   ]);
-  const higherVersionKeys = dueKeys.filter(({ value }) => !saysEnded(value) && versionIn(value) > version);
+  const higherVersionKeys = dueKeys.filter(({ value }) =>
+    !isMarkedAsEnded(value) && versionOfIndexValue(value) > version
+  );
   const records = await readRunRecords(runs, higherVersionKeys.slice(0, maxRecordReads));
   const live = mergeLiveRuns(
     records,
-    dueKeys.length === MOST_COUNTED ? await firstLiveRuns(engine, maxRecordReads) : [],
+    dueKeys.length === MAX_COUNTED_RUNS ? await firstLiveRuns(engine, maxRecordReads) : [],
   );
   const newerRunCount =
     live.filter(({ head: runRecord }) => runRecord.version > version && runRecord.due !== undefined).length;
   return {
     version,
     ...backlog,
-    newer: Math.min(MOST_COUNTED, newerRunCount + higherVersionKeys.length - records.length),
+    newer: Math.min(MAX_COUNTED_RUNS, newerRunCount + higherVersionKeys.length - records.length),
   };
 }

@@ -6,8 +6,8 @@
  */
 
 import type { KvEntry } from "../../store/kv.ts";
-import { endedAmong } from "../run/due_runs.ts";
-import { saysEnded } from "../store/head.ts";
+import { findUnmarkedEndedRuns } from "../run/due_runs.ts";
+import { isMarkedAsEnded } from "../store/run_record.ts";
 import type { RunStore } from "../store/run_store.ts";
 
 /** The maximum number of index keys, and of run records (`heads`), that are read at a time. */
@@ -23,7 +23,7 @@ export interface LiveKeysOptions {
    * The maximum number of run records to read. Further runs count as live unless their index entries mark them as
    * ended. @default {Infinity}
    */
-  readonly mostRead?: number;
+  readonly maxRecordReads?: number;
   /** Passed on as the store's option `poll`. */
   readonly poll?: boolean;
 }
@@ -31,7 +31,7 @@ export interface LiveKeysOptions {
 /** Returns the keys of the live runs that have been due for longest. */
 export async function liveDueKeys(
   runs: RunStore,
-  { before, limit, mostRead = Infinity, poll }: LiveKeysOptions,
+  { before, limit, maxRecordReads: mostRead = Infinity, poll }: LiveKeysOptions,
 ): Promise<KvEntry[]> {
   const { keys } = runs;
   const live: KvEntry[] = [];
@@ -41,14 +41,14 @@ export async function liveDueKeys(
     pageSize = Math.min(4 * pageSize, READ_BATCH_SIZE.keys)
   ) {
     const page = await runs.list(keys.of("due"), { after, before: keys.due(before), limit: pageSize, poll });
-    const possiblyLive = page.filter(({ value }) => !saysEnded(value));
+    const possiblyLive = page.filter(({ value }) => !isMarkedAsEnded(value));
     for (
       let offset = 0;
       offset < possiblyLive.length && live.length < limit;
       offset += READ_BATCH_SIZE.heads
     ) {
       const batch = possiblyLive.slice(offset, offset + READ_BATCH_SIZE.heads);
-      const ended = await endedAmong(runs, batch.slice(0, Math.max(0, mostRead - readCount)));
+      const ended = await findUnmarkedEndedRuns(runs, batch.slice(0, Math.max(0, mostRead - readCount)));
       readCount += batch.length;
       live.push(...batch.filter((entry) => !ended.has(entry)));
     }

@@ -9,15 +9,15 @@ import type { ExportedJournal, WorkflowBacklog } from "../../../runtime/model/wo
 import type { ChildRun, OpenTask, RunState, RunStatus } from "../flow.ts";
 
 /** The actions that change a run. */
-export const CHANGES: readonly string[] = ["cancel", "resume", "retry", "delete"];
+export const RUN_CHANGING_ACTIONS: readonly string[] = ["cancel", "resume", "retry", "delete"];
 /** The actions that can change many runs with one request. */
 export const BULK_ACTIONS = ["retry", "resume", "cancel", "delete"] as const;
 /** The maximum number of runs that one request changes. */
-export const MOST_CHANGED = 100;
+export const MAX_CHANGED_RUNS = 100;
 /** The value of {@link OperatorRequest.protocol}. */
-export const PROTOCOL = 2;
+export const OPERATOR_PROTOCOL_VERSION = 2;
 /** Counting stops at this number of runs, so that a count stays cheap however many runs exist. */
-export const MOST_COUNTED = 1_000;
+export const MAX_COUNTED_RUNS = 1_000;
 /** The default and the largest number of runs on a page. */
 export const PAGE_SIZE = { usual: 50, most: 500 } as const;
 
@@ -25,7 +25,7 @@ export const PAGE_SIZE = { usual: 50, most: 500 } as const;
 export type BulkAction = typeof BULK_ACTIONS[number];
 
 /** The response to the change of one run. */
-export interface Changed {
+export interface RunChangeResponse {
   /** Id of the run. */
   readonly id: string;
   /** A warning for the operator about the consequences of the change. */
@@ -33,7 +33,7 @@ export interface Changed {
 }
 
 /** The response to each action. A change of several `runs` responds with a {@link BulkOutcome} instead. */
-export interface Responses extends Readonly<Record<BulkAction, Changed>> {
+export interface OperatorResponses extends Readonly<Record<BulkAction, RunChangeResponse>> {
   /** The figures that show whether the workflow needs attention. */
   readonly summary: WorkflowSummary;
   /** The runs that match a filter. */
@@ -43,7 +43,7 @@ export interface Responses extends Readonly<Record<BulkAction, Changed>> {
   /** The whole journal of a run. */
   readonly export: ExportedJournal;
   /** The runs that match a filter, and that an action can change. */
-  readonly select: Selection;
+  readonly select: RunSelection;
   /** Whether the index of failed runs is complete. If not, the next request continues the search. */
   readonly index: { readonly isComplete: boolean };
   /** The failure groups of the runs on one page of the index of failed runs. */
@@ -55,7 +55,7 @@ export interface Responses extends Readonly<Record<BulkAction, Changed>> {
 }
 
 /** The name of an action that an operator can request. */
-export type Action = keyof Responses;
+export type OperatorAction = keyof OperatorResponses;
 
 /** Criteria that select runs. A run must match all fields. */
 export interface RunCriteria {
@@ -87,7 +87,7 @@ export interface RunFilter extends RunCriteria {
  * A request of an operator. `list` and `select` take a filter, `failures` takes `after` and `limit`, `orphans` takes `served`,
  * and `summary`, `index` and `retried` take nothing. All other actions take the id of a run.
  */
-export interface OperatorRequest<A extends Action = Action> extends RunFilter {
+export interface OperatorRequest<A extends OperatorAction = OperatorAction> extends RunFilter {
   /** What to do. */
   readonly action: A;
   /** Id of the run. */
@@ -109,7 +109,7 @@ export interface OperatorRequest<A extends Action = Action> extends RunFilter {
    * Makes a node of the release preview 4 refuse the request, because that release does not know which account a run
    * belongs to.
    */
-  readonly protocol?: typeof PROTOCOL | undefined;
+  readonly protocol?: typeof OPERATOR_PROTOCOL_VERSION | undefined;
 }
 
 /** A run that was chosen for an action. */
@@ -124,13 +124,13 @@ export interface SelectedRun {
 }
 
 /** Runs that were chosen for an action, in the order of their ids. */
-export interface Selection extends Pick<RunPage, "next"> {
+export interface RunSelection extends Pick<RunPage, "next"> {
   /** The selected runs, up to the filter's limit. */
   readonly runs: readonly SelectedRun[];
 }
 
 /** A group of runs for which an action was refused for the same reason. */
-export interface Refusal {
+export interface RefusedRuns {
   /** The error message, without the id of the run. */
   readonly reason: string;
   /** Number of runs. */
@@ -146,9 +146,9 @@ export interface BulkOutcome {
   /** Number of runs that were skipped, because they had changed or been deleted since they were selected. */
   readonly skipped: number;
   /** The runs for which the action was refused, grouped by reason, the most frequent reason first. */
-  readonly refused: readonly Refusal[];
+  readonly refused: readonly RefusedRuns[];
   /** The deleted runs that must not be started again with the same cause, and why. @default {none} */
-  readonly warned?: readonly Refusal[];
+  readonly warned?: readonly RefusedRuns[];
 }
 
 /** Failed runs whose steps and errors differ at most in ids, numbers and quoted texts. */
@@ -208,7 +208,7 @@ export interface WorkflowSummary extends WorkflowBacklog {
   /** The version of the code on the node that responds. */
   readonly version: number;
   /**
-   * How many live runs have a higher version than the responding node. Only the {@link MOST_COUNTED} runs that are due
+   * How many live runs have a higher version than the responding node. Only the {@link MAX_COUNTED_RUNS} runs that are due
    * first are counted.
    */
   readonly newer: number;
@@ -220,7 +220,7 @@ export interface OrphanedWorkflow extends Pick<WorkflowBacklog, "overdue"> {
   readonly service: string;
   /** The name under which the workflow is stored. */
   readonly workflow: string;
-  /** The number of due runs, up to {@link MOST_COUNTED}. Ended runs are counted only if all due runs have ended. */
+  /** The number of due runs, up to {@link MAX_COUNTED_RUNS}. Ended runs are counted only if all due runs have ended. */
   readonly due: number;
   /** Whether all due runs have ended, and are due only for deletion. */
   readonly haveEnded: boolean;
@@ -280,10 +280,12 @@ export interface RunDetails extends RunStatus, RunAccount {
 }
 
 /** Assembles a response from its messages. Only an exported journal needs more than one message. */
-export async function joined<A extends Action>(messages: AsyncIterable<unknown>): Promise<Responses[A]> {
+export async function joinResponseMessages<A extends OperatorAction>(
+  messages: AsyncIterable<unknown>,
+): Promise<OperatorResponses[A]> {
   const chunks = await Array.fromAsync(messages) as ExportedJournal[];
   const response = chunks.length === 1
     ? chunks[0]
     : { ...chunks[0], facts: chunks.flatMap(({ facts }) => facts) };
-  return response as Responses[A];
+  return response as OperatorResponses[A];
 }

@@ -8,21 +8,21 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { traceIdOf, TRACEPARENT } from "../../../runtime/model/trace.ts";
 import { type ExportedJournal, REREAD, type WorkflowInspector } from "../../../runtime/model/workflow.ts";
-import { accountIn } from "../accounts.ts";
+import { readStarterAccount } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";
-import { ERROR_ID, type Fact } from "../replay/facts.ts";
-import { MOST_LISTED } from "../run/heads.ts";
-import { statusOf } from "../store/head.ts";
-import { isOwned, publicId } from "../store/run_id.ts";
-import { accountOf, storedIdOf } from "./addressing.ts";
+import { type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
+import { MAX_LISTED_OPEN_TASKS } from "../run/run_records.ts";
+import { statusOf } from "../store/run_record.ts";
+import { isAccountScopedId, publicId } from "../store/run_id.ts";
+import { accountFieldsOf, resolveStoredRunId } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
-import { NOT_AGAIN, warningOfDeletion } from "./deletion_warning.ts";
-import { FailedIndex } from "./failed_index.ts";
-import { backlogOf, listRuns, retriedRuns, summaryOf } from "./listing.ts";
-import { BULK_ACTIONS, type BulkAction, type Changed, type RunDetails } from "./messages.ts";
-import { orphansOf } from "./orphans.ts";
-import { requestOf, wrongRequest } from "./request.ts";
+import { DELETED_RUN_WARNING, warningOfDeletion } from "./deletion_warning.ts";
+import { FailedRunIndex } from "./failed_index.ts";
+import { backlogOf, listRetryingRuns, listRuns, workflowSummaryOf } from "./listing.ts";
+import { BULK_ACTIONS, type BulkAction, type RunChangeResponse, type RunDetails } from "./messages.ts";
+import { findOrphanedWorkflows } from "./orphans.ts";
+import { invalidRequestError, parseOperatorRequest } from "./request.ts";
 import { timeLineOf, withClosedPauses } from "./time_line.ts";
 
 /** The maximum number of tasks on a run's timeline, in addition to the tasks that are open. */
@@ -37,11 +37,11 @@ const EXPORT_MESSAGE_LIMITS = { facts: 100, bytes: 128 * 1_024 } as const;
  * The index of failed runs of each engine. It is cached here because its search continues over several requests, and
  * each request gets a new inspector.
  */
-const failedIndexes = new WeakMap<Engine, FailedIndex>();
+const failedIndexes = new WeakMap<Engine, FailedRunIndex>();
 
 /** Returns the inspector of a workflow. */
 export function inspectorOf(engine: Engine): WorkflowInspector {
-  const failedIndex = failedIndexes.get(engine) ?? new FailedIndex(engine.parts, engine.worker.index);
+  const failedIndex = failedIndexes.get(engine) ?? new FailedRunIndex(engine.parts, engine.worker.index);
   failedIndexes.set(engine, failedIndex);
   return {
     ended: engine.parts.endings.counts,
@@ -55,37 +55,41 @@ export function inspectorOf(engine: Engine): WorkflowInspector {
  *
  * @throws {MuonError} `invalid_argument` if the request is not a valid `OperatorRequest`, or the error of the action.
  */
-async function* respond(engine: Engine, failedIndex: FailedIndex, request: unknown): AsyncIterable<unknown> {
+async function* respond(
+  engine: Engine,
+  failedIndex: FailedRunIndex,
+  request: unknown,
+): AsyncIterable<unknown> {
   const { parts: dependencies } = engine;
   if (Object(request).action === REREAD) return void engine.worker.slots?.touch(Object(request).id);
   const { action, id, exact, runs, noEffect, for: selectedFor, served = [], protocol: _, ...filter } =
-    requestOf(
+    parseOperatorRequest(
       request,
     );
-  if (noEffect && action !== "resume") throw wrongRequest("Only resume takes noEffect");
-  if (filter.latest && action !== "list") throw wrongRequest("Only list takes latest");
+  if (noEffect && action !== "resume") throw invalidRequestError("Only resume takes noEffect");
+  if (filter.latest && action !== "list") throw invalidRequestError("Only list takes latest");
   if (runs !== undefined) {
     const bulkAction = BULK_ACTIONS.find((name) => name === action);
     if (bulkAction === undefined || id !== undefined) {
-      throw wrongRequest(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
+      throw invalidRequestError(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
     }
     yield await changeRuns(engine, bulkAction, { ...filter, runs, noEffect });
-  } else if (action === "summary") yield await summaryOf(engine, filter.limit);
+  } else if (action === "summary") yield await workflowSummaryOf(engine, filter.limit);
   else if (action === "list") yield await listRuns(engine, filter, failedIndex);
   else if (action === "index") yield { isComplete: await failedIndex.search() };
   else if (action === "failures") yield await failedIndex.page(filter);
-  else if (action === "orphans") yield { orphans: await orphansOf(dependencies, served) };
-  else if (action === "retried") yield { runs: await retriedRuns(engine) };
+  else if (action === "orphans") yield { orphans: await findOrphanedWorkflows(dependencies, served) };
+  else if (action === "retried") yield { runs: await listRetryingRuns(engine) };
   else if (action === "select") {
     if (selectedFor === undefined) {
-      throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
+      throw invalidRequestError(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
     }
     yield await selectRuns(engine, selectedFor, filter);
-  } else if (id === undefined) throw wrongRequest(`The action ${action} needs the id of a run`);
+  } else if (id === undefined) throw invalidRequestError(`The action ${action} needs the id of a run`);
   else {
     const runId = exact && filter.account === undefined
       ? id
-      : await storedIdOf(dependencies.runs, id, filter.account);
+      : await resolveStoredRunId(dependencies.runs, id, filter.account);
     if (action === "show") yield await detailsOf(engine, runId);
     else if (action === "export") yield* exportJournalInChunks(engine, runId);
     else yield await changeRun(engine, noEffect ? "resumeWithNewKey" : action, runId);
@@ -96,31 +100,31 @@ async function changeRun(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
   action: BulkAction | "resumeWithNewKey",
   id: string,
-): Promise<Changed> {
+): Promise<RunChangeResponse> {
   if (action === "resume") {
     // Refuse to resume a run that is not blocked. The operation would do nothing, and the operator might think that it
     // has ended a wait.
-    const { state } = (await runs.existing(id)).head;
+    const { state } = (await runs.getExisting(id)).head;
     if (state !== "blocked") {
       throw new MuonError(
         "failed_precondition",
         `The run "${publicId(id)}" is not blocked: its state is ${state}`,
         {
-          id: ERROR_ID,
+          id: WORKFLOW_ERROR_ID,
         },
       );
     }
   }
-  const warning = action === "delete" ? await warningOfDeletion(runs, await runs.existing(id)) : undefined;
+  const warning = action === "delete" ? await warningOfDeletion(runs, await runs.getExisting(id)) : undefined;
   await operations[action]({ id }, { service, remaining: () => Infinity });
   log.info("an operator has changed a run", { run: id, action });
   if (warning === undefined) return { id: publicId(id) };
-  log.warn(NOT_AGAIN, { run: id, reason: warning });
+  log.warn(DELETED_RUN_WARNING, { run: id, reason: warning });
   return { id: publicId(id), warning };
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {
-  const stored = await runs.existing(id);
+  const stored = await runs.getExisting(id);
   const { head: runRecord } = stored;
   const openTasksInMemory = worker.slots?.executionOf(stored)?.openTasks();
   const open = openTasksInMemory ?? runRecord.open ?? [];
@@ -129,7 +133,7 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
   // The list of open tasks is reliable only if this node executes the run, or the run is waiting. In other states, the
   // list in the run record may be older than the journal.
   const isOpenListComplete = (openTasksInMemory !== undefined || runRecord.state === "waiting") &&
-    open.length < MOST_LISTED;
+    open.length < MAX_LISTED_OPEN_TASKS;
   const allTasks = isOpenListComplete
     ? withClosedPauses(timeLineOf(facts, open), open)
     : timeLineOf(facts, open);
@@ -139,14 +143,14 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
   );
   return {
     ...statusOf({ ...stored, head: { ...runRecord, open, reason: runRecord.reason ?? damage } }),
-    ...accountOf({ id, head: { account: await accountIn(runs, stored) } }),
+    ...accountFieldsOf({ id, head: { account: await readStarterAccount(runs, stored) } }),
     now: Math.floor(system.clock.wall()),
     canceled: runRecord.canceled === true,
     due: runRecord.owner === undefined ? runRecord.due : undefined,
     parent: runRecord.parent && {
       workflow: runRecord.parent.workflow,
       id: publicId(runRecord.parent.id),
-      ...isOwned(runRecord.parent.id) && { account: runRecord.account },
+      ...isAccountScopedId(runRecord.parent.id) && { account: runRecord.account },
     },
     trace: start?.kind === "start" ? traceIdOf(new Map(start.metadata).get(TRACEPARENT)) : undefined,
     tasks,
@@ -158,11 +162,11 @@ async function* exportJournalInChunks(
   { parts: { runs, workflow } }: Engine,
   id: string,
 ): AsyncIterable<ExportedJournal> {
-  const { head: runRecord } = await runs.existing(id);
+  const { head: runRecord } = await runs.getExisting(id);
   const { version, begun } = runRecord;
   const { facts, damage } = await runs.journal(id, runRecord);
   // Refuse to export a damaged journal. A replay of only its first entries would pass, and prove nothing.
-  if (damage !== undefined) throw new MuonError("data_loss", damage, { id: ERROR_ID });
+  if (damage !== undefined) throw new MuonError("data_loss", damage, { id: WORKFLOW_ERROR_ID });
   const run = {
     service: workflow.service,
     workflow: workflow.member,
@@ -170,7 +174,7 @@ async function* exportJournalInChunks(
     version,
     begun,
   };
-  let chunk: Fact[] = [];
+  let chunk: JournalEntry[] = [];
   let bytes = 0;
   for (const journalEntry of facts) {
     if (chunk.length === EXPORT_MESSAGE_LIMITS.facts || bytes >= EXPORT_MESSAGE_LIMITS.bytes) {

@@ -12,13 +12,13 @@ import { ownError } from "../../../runtime/model/own_errors.ts";
 import { callAsOwner } from "../../nodes/owner_call.ts";
 import { placesOf, recordsOf } from "../../nodes/places.ts";
 import { isUnavailable } from "../../store/kv.ts";
-import { ERROR_ID } from "../replay/facts.ts";
+import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
 import type { OperatorRequest } from "./messages.ts";
 import { refusesField } from "./request.ts";
 
 /** Identifies a run of a service, and the operator's action to apply to it. */
-export interface NamedRun
+export interface OperatorRunChange
   extends
     Pick<OperatorRequest<"retry" | "resume">, "action" | "noEffect">,
     Readonly<Record<"service" | "workflow" | "id", string>> {
@@ -34,7 +34,7 @@ const nodeAccess: Resource<Pick<ResourceContext, "caller" | "registry" | "system
 /** Sends an operator's action to the service's nodes one after another, until a node that supports the action responds. */
 export async function changeAsOperator(
   process: Pick<Caller, "use">,
-  { service, account, ...run }: NamedRun,
+  { service, account, ...run }: OperatorRunChange,
   { signal = new AbortController().signal, timeout = 5_000 }: Pick<CallOptions, "signal" | "timeout"> = {},
 ): Promise<void> {
   // Accept only ids that an ordinary caller could give. Operators may pass the stored id of any account's run, but a
@@ -48,14 +48,14 @@ export async function changeAsOperator(
     input: { exact: true, ...run, ...account !== undefined && { account } },
     signal,
   };
-  let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: ERROR_ID });
+  let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: WORKFLOW_ERROR_ID });
   for (const nodeLocation of placesOf(await recordsOf(registry, { service, signal }))) {
     try {
       return void await callAsOwner({ caller, system, timeout }, nodeLocation, call);
     } catch (error) {
       const refusal = MuonError.from(error);
       const isTooOld = refusal.status === "invalid_argument" &&
-        (refusal.id !== ERROR_ID || refusesField(refusal, "noEffect"));
+        (refusal.id !== WORKFLOW_ERROR_ID || refusesField(refusal, "noEffect"));
       // With `noEffect`, try another node only if the request was certainly not processed. Otherwise that node could
       // replace a key whose step has taken effect meanwhile.
       const mayTryNextNode = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);

@@ -6,12 +6,12 @@ import { replay } from "../../../testing.ts";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, never, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { workflowCallOf } from "../../mod.ts";
-import { encode } from "../replay/facts.ts";
-import { joined } from "./messages.ts";
+import { encode } from "../replay/journal_entries.ts";
+import { joinResponseMessages } from "./messages.ts";
 
 const messagesOf = (world, request) =>
   debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request });
-const ask = async (world, request) => await joined(await messagesOf(world, request));
+const ask = async (world, request) => await joinResponseMessages(await messagesOf(world, request));
 const sleeps = (isBroken, flow) => isBroken ? assert.fail("a bug") : flow.sleep("a day", DAY);
 
 test("the owner passes the guards of a workflow, and a stranger gets nothing", async () => {
@@ -100,7 +100,7 @@ test("a long journal is shown in part, and exported whole in small messages", as
   assert.deepEqual([tasks[0].name, tasks[1].name, omitted], ["end", "10", 10]);
   const messages = await messagesOf(world, { action: "export", id: "1" });
   assert.ok(messages.every((message) => JSON.stringify(message).length < 600_000));
-  assert.deepEqual(await replay(Shop, await joined(messages)), ["end"]);
+  assert.deepEqual(await replay(Shop, await joinResponseMessages(messages)), ["end"]);
 
   world.memory.commit([{ key: "muon.flow/log/shop/order/1/000002", value: null }]);
   await assert.rejects(ask(world, { action: "export", id: "1" }), { status: "data_loss" });

@@ -2,20 +2,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
 import { WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
-import { encodeHead, indexValue } from "../store/head.ts";
-import { Keys } from "../store/keys.ts";
+import { encodeRunRecord, runIndexValueOf } from "../store/run_record.ts";
+import { WorkflowKeys } from "../store/keys.ts";
 
 test("the search for runs without code tells ended runs from others, and reads few entries", async () => {
   await using world = new WorkflowWorld();
   const node = await world.node(() => {});
   const now = Math.floor(world.clock.wall());
   const store = (service, workflow, { count, due = now - 500, unfinished = () => true }) => {
-    const keys = new Keys(service, workflow);
+    const keys = new WorkflowKeys(service, workflow);
     for (let n = 0; n < count; n++) {
       const head = { version: 1, ...!unfinished(n) && { ended: 1 } };
       world.memory.commit([
-        { key: keys.of("run", `${n}`), value: encodeHead(head) },
-        { key: keys.due(due + n % 400, `${n}`), value: indexValue(head) },
+        { key: keys.of("run", `${n}`), value: encodeRunRecord(head) },
+        { key: keys.due(due + n % 400, `${n}`), value: runIndexValueOf(head) },
       ]);
     }
   };

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { patternOf } from "./causes.ts";
-import type { BulkOutcome, Refusal } from "./messages.ts";
+import { errorPatternOf } from "./causes.ts";
+import type { BulkOutcome, RefusedRuns } from "./messages.ts";
 
 /** The outcome of an action on zero runs. */
-export const NO_OUTCOME: BulkOutcome = { done: 0, skipped: 0, refused: [] };
+export const EMPTY_BULK_OUTCOME: BulkOutcome = { done: 0, skipped: 0, refused: [] };
 
 /** The maximum number of run ids that are listed for one refusal reason. */
 const MAX_IDS_PER_REASON = 5;
@@ -18,7 +18,7 @@ const OTHER_REASONS_LABEL = "Other reasons";
 
 /** Merges several outcomes into one. */
 export function sumOfOutcomes(outcomes: readonly BulkOutcome[]): BulkOutcome {
-  const warned = mergeByReason(outcomes.flatMap(({ warned = [] }): readonly Refusal[] => warned));
+  const warned = mergeByReason(outcomes.flatMap(({ warned = [] }): readonly RefusedRuns[] => warned));
   return {
     done: outcomes.reduce((sum, { done }) => sum + done, 0),
     skipped: outcomes.reduce((sum, { skipped }) => sum + skipped, 0),
@@ -27,8 +27,8 @@ export function sumOfOutcomes(outcomes: readonly BulkOutcome[]): BulkOutcome {
   };
 }
 
-function mergeByReason(refusals: readonly Refusal[]): Refusal[] {
-  const sums = [...Map.groupBy(refusals, ({ reason }) => patternOf(reason))].map(([pattern, similar]) =>
+function mergeByReason(refusals: readonly RefusedRuns[]): RefusedRuns[] {
+  const sums = [...Map.groupBy(refusals, ({ reason }) => errorPatternOf(reason))].map(([pattern, similar]) =>
     sumRefusals(
       similar,
       similar.every(({ reason }) => reason === similar[0]!.reason) ? similar[0]!.reason : pattern,
@@ -40,7 +40,7 @@ function mergeByReason(refusals: readonly Refusal[]): Refusal[] {
   return sums;
 }
 
-function sumRefusals(refusals: readonly Refusal[], reason: string): Refusal {
+function sumRefusals(refusals: readonly RefusedRuns[], reason: string): RefusedRuns {
   return {
     reason,
     count: refusals.reduce((sum, { count }) => sum + count, 0),

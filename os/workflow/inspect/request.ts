@@ -21,15 +21,15 @@ import {
 } from "../../service/fields.ts";
 import { isKey } from "../../store/names.ts";
 import { RUN_STATES } from "../flow.ts";
-import { ERROR_ID } from "../replay/facts.ts";
+import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
 import {
   BULK_ACTIONS,
-  CHANGES,
-  MOST_CHANGED,
+  MAX_CHANGED_RUNS,
+  OPERATOR_PROTOCOL_VERSION,
   type OperatorRequest,
   PAGE_SIZE,
-  PROTOCOL,
+  RUN_CHANGING_ACTIONS,
 } from "./messages.ts";
 
 /** Validates the id under which a run is stored. That id is longer than a caller's id if the run belongs to an account. */
@@ -62,7 +62,7 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
     "failures",
     "orphans",
     "retried",
-    ...CHANGES,
+    ...RUN_CHANGING_ACTIONS,
   ]),
   id: optional(STORED_ID),
   prefix: optional(RUN_ID),
@@ -77,22 +77,22 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
   exact: optional(BOOLEAN),
   noEffect: optional(BOOLEAN),
   for: optional(oneOf(BULK_ACTIONS)),
-  runs: optional(listOf(SELECTED_RUN, MOST_CHANGED)),
+  runs: optional(listOf(SELECTED_RUN, MAX_CHANGED_RUNS)),
   served: optional(listOf(TEXT, 100_000)),
-  protocol: optional(integer(PROTOCOL, PROTOCOL)),
+  protocol: optional(integer(OPERATOR_PROTOCOL_VERSION, OPERATOR_PROTOCOL_VERSION)),
 });
 
 /**
  * Validates an operator's request, and returns it.
  *
- * @throws {MuonError} The error of {@link wrongRequest}, if a field is invalid.
+ * @throws {MuonError} The error of {@link invalidRequestError}, if a field is invalid.
  */
-export function requestOf(input: unknown): OperatorRequest {
+export function parseOperatorRequest(input: unknown): OperatorRequest {
   try {
     return checked(REQUEST_SCHEMA, input, "request");
   } catch (error) {
     const { detail, details } = MuonError.from(error);
-    throw wrongRequest(detail, details);
+    throw invalidRequestError(detail, details);
   }
 }
 
@@ -112,6 +112,6 @@ export function refusesField(
  * Returns the error for an invalid request. Tools use its `id` to distinguish it from the error of a node that is too
  * old.
  */
-export function wrongRequest(detail: string, details: MuonError["details"] = []): MuonError {
-  return new MuonError("invalid_argument", detail, { id: ERROR_ID, details });
+export function invalidRequestError(detail: string, details: MuonError["details"] = []): MuonError {
+  return new MuonError("invalid_argument", detail, { id: WORKFLOW_ERROR_ID, details });
 }

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { decodeHead, type StoredHead } from "../store/head.ts";
-import { idOf } from "../store/keys.ts";
+import { decodeRunRecord, type StoredRunRecord } from "../store/run_record.ts";
+import { idOfKey } from "../store/keys.ts";
 import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
-import { causeOf, groupOf, isInStep } from "./causes.ts";
+import { failureCauseOf, failureGroupIdOf, isInStep } from "./causes.ts";
 import type { RunCriteria } from "./messages.ts";
 
 /**
@@ -18,7 +18,7 @@ import type { RunCriteria } from "./messages.ts";
 const READ_BATCH_SIZE = { heads: 500, index: 100 } as const;
 
 /** Where to search, and for what. */
-export interface Search {
+export interface RunSearchOptions {
   /** What to scan: all run records (`run`), or the index of blocked or of failed runs. */
   readonly area: "run" | "blocked" | "failed";
   /** Only runs whose stored ids begin with this prefix. */
@@ -30,13 +30,13 @@ export interface Search {
   /** The maximum number of store entries to scan. */
   readonly most: number;
   /** Whether a run matches the search. Runs that are being deleted are never returned. */
-  keep(stored: StoredHead): boolean;
+  keep(stored: StoredRunRecord): boolean;
 }
 
 /** The result of a search for runs. */
-export interface Found {
+export interface RunSearchResult {
   /** The matching runs, up to the search's limit. */
-  readonly found: readonly StoredHead[];
+  readonly found: readonly StoredRunRecord[];
   /** The cursor to pass as `after` to the next search, if there may be more runs. */
   readonly next?: string | undefined;
 }
@@ -44,17 +44,19 @@ export interface Found {
 /** Returns runs in the order of their stored ids. */
 export async function findRuns(
   runs: RunStore,
-  { area, prefix, after, limit, most: maxScanned, keep }: Search,
-): Promise<Found> {
+  { area, prefix, after, limit, most: maxScanned, keep }: RunSearchOptions,
+): Promise<RunSearchResult> {
   const batchSize = area === "run" ? READ_BATCH_SIZE.heads : READ_BATCH_SIZE.index;
-  const found: StoredHead[] = [];
+  const found: StoredRunRecord[] = [];
   let lastId = after;
   for (let searched = 0; searched < maxScanned; searched += batchSize) {
     const range = { after: lastId && runs.keys.of(area, lastId), limit: batchSize };
     const entries = await runs.list(runs.keys.of(area, prefix), range);
     const records = await Promise.all(
       entries.map(({ key, value, revision }) =>
-        area === "run" ? { id: idOf(key), head: decodeHead(value), revision } : runs.head(idOf(key))
+        area === "run"
+          ? { id: idOfKey(key), head: decodeRunRecord(value), revision }
+          : runs.head(idOfKey(key))
       ),
     );
     for (const [index, stored] of records.entries()) {
@@ -62,7 +64,7 @@ export async function findRuns(
         if (found.length === limit) return { found, next: lastId };
         found.push(stored);
       }
-      lastId = idOf(entries[index]!.key);
+      lastId = idOfKey(entries[index]!.key);
     }
     if (entries.length < batchSize) return { found };
   }
@@ -70,8 +72,8 @@ export async function findRuns(
 }
 
 /** Whether a run matches all criteria. `now` is in ms since the epoch. */
-export function fits(
-  stored: StoredHead,
+export function matchesCriteria(
+  stored: StoredRunRecord,
   { prefix, state, account, step, group, olderThan }: RunCriteria,
   now: number,
 ): boolean {
@@ -88,6 +90,7 @@ export function fits(
   if (account !== undefined && runRecord.account !== account) return false;
   if (step === undefined && group === undefined) return true;
   if (runRecord.state !== "failed" && runRecord.state !== "blocked") return false;
-  const cause = causeOf(stored);
-  return (step === undefined || isInStep(cause, step)) && (group === undefined || groupOf(cause) === group);
+  const cause = failureCauseOf(stored);
+  return (step === undefined || isInStep(cause, step)) &&
+    (group === undefined || failureGroupIdOf(cause) === group);
 }

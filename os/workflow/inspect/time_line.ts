@@ -6,7 +6,7 @@
  */
 
 import type { OpenTask } from "../flow.ts";
-import type { Fact, TaskFact } from "../replay/facts.ts";
+import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import type { TimedTask } from "./messages.ts";
 
 /** The maximum number of failed attempts whose times are listed for a task. */
@@ -18,7 +18,7 @@ const MAX_LISTED_FAILURES = 20;
  * @param open The open tasks, according to the run record or the run's owner. They are needed because a step has no
  *   journal entry until its first attempt has ended.
  */
-export function timeLineOf(facts: readonly Fact[], open: readonly OpenTask[] = []): TimedTask[] {
+export function timeLineOf(facts: readonly JournalEntry[], open: readonly OpenTask[] = []): TimedTask[] {
   const tasks = new Map<string, TimedTask>();
   for (const journalEntry of facts) {
     if ("name" in journalEntry) {
@@ -63,7 +63,7 @@ function taskKeyOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
   return `${type} ${name}`;
 }
 
-function applyJournalEntry(previous: TimedTask | undefined, journalEntry: TaskFact): TimedTask {
+function applyJournalEntry(previous: TimedTask | undefined, journalEntry: JournalTaskEntry): TimedTask {
   const { kind, type, name, time, until, signal } = journalEntry;
   const { began = journalEntry.began ?? time, failures = 0, failedAt = [], reason } = previous ?? {};
   const attempts = kind === "retry" || kind === "error"

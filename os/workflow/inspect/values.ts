@@ -7,7 +7,7 @@
 
 import type { ExportedJournal } from "../../../runtime/model/workflow.ts";
 import { fromBase64 } from "../../../runtime/util/bytes.ts";
-import { decode, decodeError, type Fact } from "../replay/facts.ts";
+import { decode, decodeError, type JournalEntry } from "../replay/journal_entries.ts";
 
 /** A value that a run has recorded. */
 export interface RunValue {
@@ -29,13 +29,13 @@ export interface RunValue {
 }
 
 /** Returns the values of a run in the order in which they were recorded. */
-export function valuesOf({ facts }: ExportedJournal): RunValue[] {
+export function recordedValuesOf({ facts }: ExportedJournal): RunValue[] {
   const values: RunValue[] = [];
   let hasFailed = false;
   for (const exported of facts) {
     if (exported.value === undefined) continue;
     const bytes = fromBase64(exported.value);
-    const journalEntry = exported as unknown as Fact;
+    const journalEntry = exported as unknown as JournalEntry;
     const { time } = journalEntry;
     if (journalEntry.kind === "start") values.push({ kind: "input", time, value: decode(bytes) });
     else if ("name" in journalEntry) {

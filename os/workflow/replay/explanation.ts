@@ -22,7 +22,7 @@ export interface ReasonFields {
 }
 
 /** The reason of a run, as it is stored in a journal entry or a run record. */
-export interface Explanation {
+export interface RunExplanation {
   /** Why the run is blocked, has failed, or waits for a limit, for people. */
   readonly reason?: string | undefined;
   /**
@@ -39,7 +39,11 @@ export interface Explanation {
  *
  * @param prefix The words before the error.
  */
-export function explained(prefix: string, error: string, fields: Omit<ReasonFields, "errorAt">): Explanation {
+export function explainError(
+  prefix: string,
+  error: string,
+  fields: Omit<ReasonFields, "errorAt">,
+): RunExplanation {
   const reason = prefix + error;
   return { reason, reasonFields: { ...fields, errorAt: prefix.length, digest: shortDigest(reason) } };
 }
@@ -48,7 +52,7 @@ export function explained(prefix: string, error: string, fields: Omit<ReasonFiel
  * Returns the fields of a reason: the stored fields if they match the text, and otherwise fields that are parsed from
  * the text.
  */
-export function fieldsOf({ reason = "", reasonFields }: Explanation): ReasonFields {
+export function reasonFieldsOf({ reason = "", reasonFields }: RunExplanation): ReasonFields {
   return reasonFields?.digest === shortDigest(reason) ? reasonFields : leadOfOldRun(reason);
 }
 

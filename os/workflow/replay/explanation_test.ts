@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../../mod.ts";
 import { away, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
-import { causeOf, isFault } from "../inspect/causes.ts";
-import { explained } from "./explanation.ts";
-import { decode, encode } from "./facts.ts";
+import { failureCauseOf, isFault } from "../inspect/causes.ts";
+import { explainError } from "./explanation.ts";
+import { decode, encode } from "./journal_entries.ts";
 
 const STEP = 'mail "a": b';
 const OLD_REASON = String.raw`The run has failed in the step "mail \"a\": b": [not_found] a typo`;
-const causeIn = (head) => causeOf({ id: "1", head });
+const causeIn = (head) => failureCauseOf({ id: "1", head });
 
 /** Fails a run with an error that is not its last fact, so that only the explanation names the step. */
 async function failedRun(world) {
@@ -37,7 +37,7 @@ function changeUndo(world, change) {
 const JOURNALS = {
   "in other words": ({ reasonFields: { step, status }, ...fact }) => ({
     ...fact,
-    ...explained("Other words: ", "a typo", { step, status }),
+    ...explainError("Other words: ", "a typo", { step, status }),
   }),
   "of an earlier release": ({ kind, time, value }) => ({ kind, time, value, reason: OLD_REASON }),
 };
@@ -80,13 +80,13 @@ test("the head of a blocked run names the step or the undo", async () => {
 });
 
 test("the cause of a run does not depend on the wording", () => {
-  const cause = causeIn(explained("Other words: ", "a typo", { step: STEP, status: "not_found" }));
+  const cause = causeIn(explainError("Other words: ", "a typo", { step: STEP, status: "not_found" }));
   assert.deepEqual([cause.step, cause.error, isFault(cause)], [STEP, "a typo", false]);
 });
 
 test("fields do not count after an earlier release has replaced the reason", () => {
   const head = {
-    ...explained("Other words: ", "no", { step: "ship", status: "internal" }),
+    ...explainError("Other words: ", "no", { step: "ship", status: "internal" }),
     reason: OLD_REASON,
   };
   assert.deepEqual([causeIn(head).step, isFault(causeIn(head))], [STEP, false]);

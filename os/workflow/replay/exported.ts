@@ -9,13 +9,13 @@ import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import type { ExportedJournal } from "../../../runtime/model/workflow.ts";
 import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { WorkflowSettings } from "../options.ts";
-import { ERROR_ID, type Fact } from "./facts.ts";
+import { type JournalEntry, WORKFLOW_ERROR_ID } from "./journal_entries.ts";
 import { Replay, type ReplayOptions } from "./replay.ts";
 
 /** Returns a journal as JSON. The account and the metadata are left out: a replay does not need them. */
 export function exportJournal(
   run: Omit<ExportedJournal, "format" | "facts">,
-  facts: readonly Fact[],
+  facts: readonly JournalEntry[],
 ): ExportedJournal {
   return {
     format: 1,
@@ -29,7 +29,7 @@ export function exportJournal(
   };
 }
 
-function withoutReasonFields(journalEntry: Fact): Fact {
+function withoutReasonFields(journalEntry: JournalEntry): JournalEntry {
   if (!("reasonFields" in journalEntry)) return journalEntry;
   const { reasonFields: _, ...rest } = journalEntry;
   return rest;
@@ -40,7 +40,7 @@ function withoutReasonFields(journalEntry: Fact): Fact {
  *
  * @throws {MuonError} `failed_precondition`, if this code could not continue the run.
  */
-export async function check(
+export async function replayExportedJournal(
   { format, service, workflow: member, id, version, begun, facts }: ExportedJournal,
   { settings, method, nextTurn }: Pick<ReplayOptions, "method"> & {
     readonly settings: WorkflowSettings;
@@ -53,7 +53,7 @@ export async function check(
       "failed_precondition",
       `This code cannot continue the run "${id}" of ${member}. ${reason}`,
       {
-        id: ERROR_ID,
+        id: WORKFLOW_ERROR_ID,
       },
     );
   if (version > settings.version) {
@@ -73,7 +73,7 @@ export async function check(
   });
   for (const { value, ...journalEntry } of facts) {
     await replay.apply(
-      { ...journalEntry, value: value === undefined ? undefined : fromBase64(value) } as Fact,
+      { ...journalEntry, value: value === undefined ? undefined : fromBase64(value) } as JournalEntry,
     );
   }
   if (replay.mismatch !== undefined) throw cannotContinueError(replay.mismatch);

@@ -8,7 +8,7 @@ import type { LogArguments } from "../../../runtime/system/log_fields.ts";
 import { type Logger, type LogLevel, writes } from "../../../runtime/system/logger.ts";
 
 /** Returns a logger that forwards its lines to `log` only while a condition is true. */
-export function logWhile(isEnabled: () => boolean, log: Logger): Logger {
+export function conditionalLogger(isEnabled: () => boolean, log: Logger): Logger {
   const methodFor = (level: LogLevel) => (...args: LogArguments): void => {
     if (isEnabled()) log[level](...args);
   };
@@ -17,7 +17,7 @@ export function logWhile(isEnabled: () => boolean, log: Logger): Logger {
     info: methodFor("info"),
     warn: methodFor("warn"),
     error: methodFor("error"),
-    with: (fields) => logWhile(isEnabled, log.with(fields)),
+    with: (fields) => conditionalLogger(isEnabled, log.with(fields)),
     enabled: (level) => isEnabled() && writes(log, level),
   };
 }

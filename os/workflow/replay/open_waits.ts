@@ -6,8 +6,8 @@
  */
 
 import type { Logger } from "../../../runtime/system/log.ts";
-import type { TaskFact } from "./facts.ts";
-import type { Pause, Task } from "./tasks.ts";
+import type { JournalTaskEntry } from "./journal_entries.ts";
+import type { SleepOrWait, Task } from "./tasks.ts";
 
 /** The workflows for which this node has already warned of a restart with an open wait that had not received a signal. */
 const warnedWorkflows = new WeakSet<object>();
@@ -16,9 +16,9 @@ const warnedWorkflows = new WeakSet<object>();
 export class OpenWaits {
   readonly #log: Logger;
   /** The waits that began in earlier ticks of the event loop, and have not ended. */
-  readonly #earlierWaits = new Set<Pause>();
+  readonly #earlierWaits = new Set<SleepOrWait>();
   /** The waits that were still open when the method went on to further tasks. */
-  readonly #waitsLeftOpen = new Set<Pause>();
+  readonly #waitsLeftOpen = new Set<SleepOrWait>();
   /** The signals that were received by waits which the method had left open. */
   readonly #signalsAtRisk: { readonly wait: string; readonly signal: string }[] = [];
 
@@ -27,12 +27,12 @@ export class OpenWaits {
   }
 
   /** Call this when the journal records the beginning of a wait. */
-  noteBeginning(wait: Pause): void {
+  onWaitBegun(wait: SleepOrWait): void {
     this.#earlierWaits.add(wait);
   }
 
   /** Call this when a sleep or wait has ended, or a race has closed it. */
-  noteEnd(pause: Pause, { signal }: Pick<TaskFact, "signal"> = {}): void {
+  onWaitEnded(pause: SleepOrWait, { signal }: Pick<JournalTaskEntry, "signal"> = {}): void {
     this.#earlierWaits.delete(pause);
     if (this.#waitsLeftOpen.delete(pause) && signal !== undefined) {
       this.#signalsAtRisk.push({ wait: pause.name, signal });
@@ -43,7 +43,7 @@ export class OpenWaits {
    * Call this when the method begins a task. Warns if an earlier open wait would receive a signal that the new task
    * waits for.
    */
-  noteTask(task: Task): void {
+  onTaskRequested(task: Task): void {
     for (const earlierWait of this.#earlierWaits) this.#waitsLeftOpen.add(earlierWait);
     if (task.type !== "wait") return;
     const earlierWait = [...this.#earlierWaits].find(({ signals }) =>

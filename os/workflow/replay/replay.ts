@@ -14,7 +14,7 @@ import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
 import {
   type FullFlow,
-  RACE,
+  RACE_METHOD,
   type RacingFlow,
   type Restart,
   type Signals,
@@ -26,28 +26,28 @@ import {
   decode,
   decodeError,
   encodeValue,
-  type Fact,
-  reasonOf,
-  type RunFact,
-  type StartFact,
-  type TaskFact,
-} from "./facts.ts";
-import { logWhile } from "./first_time_log.ts";
+  type JournalEntry,
+  type JournalRunEntry,
+  type JournalStartEntry,
+  type JournalTaskEntry,
+  reasonTextOf,
+} from "./journal_entries.ts";
+import { conditionalLogger } from "./first_time_log.ts";
 import { OpenWaits } from "./open_waits.ts";
 import {
-  type Call,
-  callOf,
-  isPause,
+  type ChildCall,
+  createCallTask,
+  createSleepTask,
+  createStepTask,
+  createUndoTask,
+  createWaitTask,
+  isSleepOrWait,
   isStep,
-  labelOf,
-  type Pause,
-  racersOf,
-  sleepOf,
+  type SleepOrWait,
   type Step,
-  stepOf,
   type Task,
-  undoOf,
-  waitOf,
+  taskLabelOf,
+  tasksOfRace,
 } from "./tasks.ts";
 
 /** A workflow of a service. */
@@ -82,14 +82,14 @@ export interface ReplayOptions {
 }
 
 /** How a workflow's method has ended. After that, the method receives no further journal entries. */
-export type Outcome =
+export type MethodOutcome =
   | { readonly as: "returned"; readonly output: unknown }
   | { readonly as: "restarted"; readonly input: Uint8Array }
-  | { readonly as: "failed" } & Uncaught
+  | { readonly as: "failed" } & UncaughtError
   | { readonly as: "bug"; readonly reason: string; readonly error?: unknown };
 
 /** An error that the method has not handled. */
-export interface Uncaught {
+export interface UncaughtError {
   /** The error, as the method has received it or would receive it. */
   readonly error: MuonError;
   /** The task that has failed. @default {the method itself has created the error} */
@@ -100,7 +100,7 @@ export interface Uncaught {
 interface PendingTask extends PromiseWithResolvers<unknown> {
   readonly task: Task;
   /** The sleeps and waits that race against this task. They are closed when this task ends. */
-  readonly rivals: Pause[];
+  readonly rivals: SleepOrWait[];
 }
 
 const AWAIT_ONLY_FLOW_HINT =
@@ -109,15 +109,15 @@ const AWAIT_ONLY_FLOW_HINT =
 /** The state of a run's method after some journal entries have been applied. */
 export class Replay {
   /** The first journal entry. */
-  start: StartFact | undefined;
+  start: JournalStartEntry | undefined;
   /** How the method has ended. */
-  outcome: Outcome | undefined;
+  outcome: MethodOutcome | undefined;
   /** The errors with which the method has failed. */
-  thrown: readonly Uncaught[] = [];
+  thrown: readonly UncaughtError[] = [];
   /** The errors of tasks that failed after the method had already failed. */
-  readonly lateErrors: Uncaught[] = [];
+  readonly lateErrors: UncaughtError[] = [];
   /** The journal entry that began the undos, if they have begun. */
-  undoing: RunFact | undefined;
+  undoing: JournalRunEntry | undefined;
   /** Whether the run, or a child that has ended with it, has called an undo. The run then cannot be retried. */
   hasUndone = false;
   /** Why the stored run is damaged, or does not match the code. In that case, not even the run's undos are known. */
@@ -133,7 +133,7 @@ export class Replay {
   /** Maps each promise that `flow` has returned to its task. */
   readonly #tasksByPromise = new WeakMap<Promise<unknown>, Task>();
   /** The sleeps and waits that were created in this tick of the event loop, and are not in a race yet. */
-  readonly #freshPauses = new Set<Pause>();
+  readonly #freshPauses = new Set<SleepOrWait>();
   /** The undos that have not succeeded, in the order in which the method reached their steps. */
   readonly #pendingUndos: Step[] = [];
   readonly #failedTasks = new WeakMap<MuonError, Task>();
@@ -150,7 +150,7 @@ export class Replay {
   constructor(options: ReplayOptions) {
     this.#options = options;
     this.#now = options.begun ?? 0;
-    this.#log = logWhile(() => this.#isNewEntry && this.#isInMethodTick, options.log ?? SILENT);
+    this.#log = conditionalLogger(() => this.#isNewEntry && this.#isInMethodTick, options.log ?? SILENT);
     this.#waits = new OpenWaits(this.#log);
   }
 
@@ -170,7 +170,7 @@ export class Replay {
    *
    * @param isNew Whether the entry is applied for the first time, rather than replayed.
    */
-  apply(journalEntry: Fact, isNew = false): Promise<void> | undefined {
+  apply(journalEntry: JournalEntry, isNew = false): Promise<void> | undefined {
     this.#isNewEntry = isNew;
     if (this.mismatch !== undefined) return undefined;
     switch (journalEntry.kind) {
@@ -196,7 +196,7 @@ export class Replay {
    * Applies a journal entry of an undo. The undo is matched by its name alone, because the fix for a failed undo may
    * remove that undo, or add others.
    */
-  #applyToUndo({ kind, name, until }: TaskFact): undefined {
+  #applyToUndo({ kind, name, until }: JournalTaskEntry): undefined {
     this.hasUndone = true;
     const index = this.#pendingUndos.findLastIndex((undo) => undo.name === name);
     const undo = this.#pendingUndos[index];
@@ -207,14 +207,16 @@ export class Replay {
     undo.until = until;
   }
 
-  #applyToTask(journalEntry: TaskFact): Promise<void> | undefined {
+  #applyToTask(journalEntry: JournalTaskEntry): Promise<void> | undefined {
     const task = this.#openTasks.get(journalEntry.name)?.task;
     if (
       task?.type !== journalEntry.type || task.name !== journalEntry.name ||
       !acceptsSignal(task, journalEntry.signal)
     ) {
       const signal = journalEntry.signal === undefined ? "" : ` with the signal "${journalEntry.signal}"`;
-      this.mismatch = `The journal has ${labelOf(journalEntry)}${signal}, but ${this.#describePosition()}`;
+      this.mismatch = `The journal has ${
+        taskLabelOf(journalEntry)
+      }${signal}, but ${this.#describePosition()}`;
     } else if (journalEntry.kind === "ok" || journalEntry.kind === "error") {
       return this.#endTask(task, journalEntry);
     } else if (task.type === "call") applyToCall(task, journalEntry);
@@ -223,15 +225,15 @@ export class Replay {
       if (isStep(task)) {
         task.failures++;
         task.neededOperator ||= journalEntry.neededOperator;
-      } else if (task.type === "wait") this.#waits.noteBeginning(task);
+      } else if (task.type === "wait") this.#waits.onWaitBegun(task);
     }
     return undefined;
   }
 
-  #endTask(task: Task, journalEntry: TaskFact): Promise<void> | undefined {
+  #endTask(task: Task, journalEntry: JournalTaskEntry): Promise<void> | undefined {
     const { resolve, reject, rivals } = this.#openTasks.get(task.name)!;
     this.#openTasks.delete(task.name);
-    if (isPause(task)) this.#waits.noteEnd(task, journalEntry);
+    if (isSleepOrWait(task)) this.#waits.onWaitEnded(task, journalEntry);
     else if (task.undo !== undefined && journalEntry.kind === "ok") {
       this.#pendingUndos.findLast(({ name }) => name === task.name)!.output = journalEntry.value;
     }
@@ -259,7 +261,7 @@ export class Replay {
   }
 
   /** Lets the method run for one tick of the event loop, until it waits again. */
-  async #runTick({ time }: Fact, continueMethod: () => void): Promise<void> {
+  async #runTick({ time }: JournalEntry, continueMethod: () => void): Promise<void> {
     // Never let `flow.now()` go backwards, although the clocks of nodes differ.
     this.#now = Math.max(this.#now, time);
     this.#isInMethodTick = true;
@@ -281,7 +283,7 @@ export class Replay {
         first === undefined
           ? {
             as: "bug",
-            reason: `The method has thrown an error that is no MuonError: ${reasonOf(thrown)}`,
+            reason: `The method has thrown an error that is no MuonError: ${reasonTextOf(thrown)}`,
             error: thrown,
           }
           : { as: "failed", ...first },
@@ -289,7 +291,7 @@ export class Replay {
     }
   }
 
-  #outcomeOf(output: unknown): Outcome {
+  #outcomeOf(output: unknown): MethodOutcome {
     const input = this.#restarts.get(output);
     if (input !== undefined) {
       if (this.#isNewEntry) this.#waits.warnOfRestart(this.#options.workflow);
@@ -302,7 +304,7 @@ export class Replay {
     };
   }
 
-  #setOutcome(outcome: Outcome): void {
+  #setOutcome(outcome: MethodOutcome): void {
     if (this.outcome !== undefined) return;
     if (this.#isInMethodTick) {
       this.outcome = outcome;
@@ -325,20 +327,21 @@ export class Replay {
       log: this.#log,
       now: () => this.#now,
       step: (name, work, options) =>
-        this.#beginTask("step", name, () => stepOf(name, work, options as StepOptions<unknown>)),
-      sleep: (name, time) => this.#beginTask("sleep", name, () => sleepOf(name, time)),
+        this.#beginTask("step", name, () => createStepTask(name, work, options as StepOptions<unknown>)),
+      sleep: (name, time) => this.#beginTask("sleep", name, () => createSleepTask(name, time)),
       wait: (
         name: string,
         signalNames: string | readonly string[],
         options?: { readonly timeout?: number | Date },
-      ) => this.#beginTask("wait", name, () => waitOf(name, { wanted: signalNames, declared }, options)),
+      ) =>
+        this.#beginTask("wait", name, () => createWaitTask(name, { wanted: signalNames, declared }, options)),
       call: (name: string, method: unknown, ...[input, options]: [input?: unknown, options?: object]) =>
         this.#beginTask("call", name, () => {
           const { seed, time, metadata, isCaused } = this.start!;
           const tag = digest(service, member, id, seed ?? time, isCaused ? [] : metadata, name).slice(0, 32);
-          return callOf({ name, tag }, { method, input }, options);
+          return createCallTask({ name, tag }, { method, input }, options);
         }),
-      [RACE]: (promises) => this.#race(promises),
+      [RACE_METHOD]: (promises) => this.#race(promises),
       restart: (input) => this.#restart(input),
       error: (type: string, data?: unknown) => declaredError({ type, data }, { service, endpoint }),
     };
@@ -349,7 +352,7 @@ export class Replay {
     try {
       this.#restarts.set(restart, encodeValue(input, "input of flow.restart"));
     } catch (error) {
-      this.#setOutcome({ as: "bug", reason: reasonOf(error) });
+      this.#setOutcome({ as: "bug", reason: reasonTextOf(error) });
     }
     return restart;
   }
@@ -364,7 +367,7 @@ export class Replay {
       if (!this.#isInMethodTick) {
         throw new TypeError(`it is asked for after other work. ${AWAIT_ONLY_FLOW_HINT}`);
       }
-      tasks = racersOf(promises, {
+      tasks = tasksOfRace(promises, {
         asked: this.#tasksByPromise,
         isFresh: (pause) => this.#freshPauses.has(pause),
       });
@@ -372,7 +375,7 @@ export class Replay {
       this.#reportMisuse(`Cannot begin a race: ${messageOf(error)}`);
       return new Promise(() => {});
     }
-    const losers = tasks.filter(isPause);
+    const losers = tasks.filter(isSleepOrWait);
     // A sleep or wait may take part in only one race.
     for (const pause of losers) this.#freshPauses.delete(pause);
     const winner = Promise.race(promises);
@@ -383,13 +386,15 @@ export class Replay {
     return winner;
   }
 
-  #closeLosers(losers: readonly Pause[]): void {
+  #closeLosers(losers: readonly SleepOrWait[]): void {
     for (const pause of losers) {
       const open = this.#openTasks.get(pause.name);
       this.#openTasks.delete(pause.name);
-      this.#waits.noteEnd(pause);
+      this.#waits.onWaitEnded(pause);
       // Reject the promise. If it stayed pending, a method that awaits it again could hang for ever without an error.
-      open?.reject(new TypeError(`A race has closed ${labelOf(pause)}, so it cannot be awaited any more`));
+      open?.reject(
+        new TypeError(`A race has closed ${taskLabelOf(pause)}, so it cannot be awaited any more`),
+      );
     }
   }
 
@@ -409,11 +414,11 @@ export class Replay {
       this.#usedNames.add(name);
       this.#openTasks.set(name, { ...pending, task, rivals: [] });
       this.#tasksByPromise.set(pending.promise, task);
-      this.#waits.noteTask(task);
-      if (isPause(task)) this.#freshPauses.add(task);
-      else if (task.undo !== undefined) this.#pendingUndos.push(undoOf(task));
+      this.#waits.onTaskRequested(task);
+      if (isSleepOrWait(task)) this.#freshPauses.add(task);
+      else if (task.undo !== undefined) this.#pendingUndos.push(createUndoTask(task));
     } catch (error) {
-      this.#reportMisuse(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
+      this.#reportMisuse(`Cannot begin ${taskLabelOf({ type, name })}: ${messageOf(error)}`);
     }
     return pending.promise as Promise<never>;
   }
@@ -423,7 +428,7 @@ export class Replay {
    * would continue along a wrong path.
    */
   #reportMisuse(mistake: string): void {
-    const reason = reasonOf(mistake);
+    const reason = reasonTextOf(mistake);
     if (this.undoing === undefined) this.#setOutcome({ as: "bug", reason });
     else this.onLateBug?.(reason);
   }
@@ -433,7 +438,7 @@ export class Replay {
     if (this.undoing === undefined && this.outcome?.as === "bug") {
       return `the code does not get there. ${this.outcome.reason}`;
     }
-    const requestedLabels = this.tasks().slice(0, 3).map(labelOf);
+    const requestedLabels = this.tasks().slice(0, 3).map(taskLabelOf);
     return `the code ${
       requestedLabels.length === 0 ? "has ended before it" : `asks for ${requestedLabels.join(" and ")}`
     }`;
@@ -444,13 +449,13 @@ export class Replay {
  * Applies a journal entry to a child call. After a `retry` entry, the child is started again if it is missing, and
  * otherwise its result is read again.
  */
-function applyToCall(call: Call, { kind, child, time }: TaskFact): void {
+function applyToCall(call: ChildCall, { kind, child, time }: JournalTaskEntry): void {
   if (kind === "cancel") call.isCanceled = true;
   else Object.assign(call, { child: kind === "open" ? child : undefined, began: time });
 }
 
 function acceptsSignal(task: Task, signal: string | undefined): boolean {
-  return signal === undefined || (isPause(task) && task.signals.includes(signal));
+  return signal === undefined || (isSleepOrWait(task) && task.signals.includes(signal));
 }
 
 /**

@@ -13,7 +13,7 @@ import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/mo
 import { MAX_DELAY } from "../../../runtime/system/clock.ts";
 import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
 import { RUN_ID } from "../schemas.ts";
-import { encodeValue } from "./facts.ts";
+import { encodeValue } from "./journal_entries.ts";
 
 /** A step, or the undo of a step. */
 export interface Step {
@@ -44,7 +44,7 @@ export interface Step {
 }
 
 /** A sleep, or a wait for a signal. */
-export interface Pause {
+export interface SleepOrWait {
   /** Whether `flow.sleep` or `flow.wait` has created the task. */
   readonly type: "sleep" | "wait";
   /** The name that the method has given the task. */
@@ -63,7 +63,7 @@ export interface Pause {
 }
 
 /** A task that starts a child run and waits for its end. */
-export interface Call {
+export interface ChildCall {
   /** Distinguishes a call from the other tasks. */
   readonly type: "call";
   /** The name that the method has given the call. */
@@ -89,7 +89,7 @@ export interface Call {
 }
 
 /** A named unit of a run's work: a step, an undo, a sleep, a wait or a child call. */
-export type Task = Step | Pause | Call;
+export type Task = Step | SleepOrWait | ChildCall;
 
 /** Whether a task is a step or an undo. */
 export function isStep(task: Task): task is Step {
@@ -97,12 +97,12 @@ export function isStep(task: Task): task is Step {
 }
 
 /** Whether a task is a sleep or a wait. */
-export function isPause(task: Task): task is Pause {
+export function isSleepOrWait(task: Task): task is SleepOrWait {
   return task.type === "sleep" || task.type === "wait";
 }
 
 /** Returns a label for a task in messages, such as `the step "charge"`. */
-export function labelOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
+export function taskLabelOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
   return `the ${type === "undo" ? "undo of" : type} ${valueText(name)}`;
 }
 
@@ -119,7 +119,7 @@ export function describeTask(task: Task): OpenTask {
 }
 
 /** @throws {TypeError | RangeError} If an argument of `flow.step` is invalid. */
-export function stepOf(name: string, work: Step["work"], options: StepOptions<unknown> = {}): Step {
+export function createStepTask(name: string, work: Step["work"], options: StepOptions<unknown> = {}): Step {
   checkNames(options, { names: ["undo", "retry", "retryAfter", "timeout"], of: "step" });
   const { undo, retryAfter, timeout = EVENT_TIMEOUT } = options;
   if (typeof work !== "function") {
@@ -146,8 +146,8 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
  * Returns the undo of a step or a call. If the step allows fewer attempts than the default, the undo gets the default
  * policy: even a step that must not be repeated needs an undo that outlasts a short outage.
  */
-export function undoOf(task: Step | Call): Step {
-  const step = task.type === "call" ? { ...stepOf(task.name, () => {}), undo: task.undo } : task;
+export function createUndoTask(task: Step | ChildCall): Step {
+  const step = task.type === "call" ? { ...createStepTask(task.name, () => {}), undo: task.undo } : task;
   const hasFewAttempts = step.retry.attempts < STORED_RETRY.attempts;
   return {
     ...step,
@@ -159,11 +159,11 @@ export function undoOf(task: Step | Call): Step {
 }
 
 /** @throws {TypeError | RangeError | MuonError} If an argument of `flow.call` is invalid. */
-export function callOf(
-  { name, tag }: Pick<Call, "name" | "tag">,
+export function createCallTask(
+  { name, tag }: Pick<ChildCall, "name" | "tag">,
   { method, input }: Readonly<Record<"method" | "input", unknown>>,
   options: ChildOptions<unknown> = {},
-): Call {
+): ChildCall {
   checkNames(options, { names: ["id", "undo"], of: "call" });
   const { id, undo } = options;
   const workflow = typeof method === "function" ? method.name : method;
@@ -176,19 +176,19 @@ export function callOf(
 }
 
 /** @throws {RangeError} If the time of `flow.sleep` is invalid. */
-export function sleepOf(name: string, time: number | Date): Pause {
+export function createSleepTask(name: string, time: number | Date): SleepOrWait {
   return { type: "sleep", name, signals: [], deadlineFrom: deadlineOf(time) };
 }
 
 /** @throws {TypeError | RangeError} If an argument of `flow.wait` is invalid. */
-export function waitOf(
+export function createWaitTask(
   name: string,
   { wanted: signalNames, declared: declaredSignals }: {
     readonly wanted: string | readonly string[];
     readonly declared: Signals;
   },
   options: { readonly timeout?: number | Date } = {},
-): Pause {
+): SleepOrWait {
   checkNames(options, { names: ["timeout"], of: "wait" });
   const signals = [...new Set([signalNames].flat())];
   if (signals.length === 0 || !signals.every((signal) => Object.hasOwn(declaredSignals, signal))) {
@@ -214,11 +214,11 @@ export function waitOf(
  *
  * @throws {TypeError} If the race could not close a wait, or a wait could have received its signal before the race.
  */
-export function racersOf(
+export function tasksOfRace(
   promises: readonly Promise<unknown>[],
   { asked: tasksByPromise, isFresh }: {
     readonly asked: WeakMap<Promise<unknown>, Task>;
-    readonly isFresh: (pause: Pause) => boolean;
+    readonly isFresh: (pause: SleepOrWait) => boolean;
   },
 ): Task[] {
   if (!Array.isArray(promises) || promises.length === 0) {
@@ -232,9 +232,11 @@ export function racersOf(
           "Remove any .then, and turn an async function into a child workflow",
       );
     }
-    if (isPause(task) && !isFresh(task)) {
+    if (isSleepOrWait(task) && !isFresh(task)) {
       throw new TypeError(
-        `${labelOf(task)} has begun earlier, or is in another race. Begin a new one in the list of each race`,
+        `${
+          taskLabelOf(task)
+        } has begun earlier, or is in another race. Begin a new one in the list of each race`,
       );
     }
     return task;

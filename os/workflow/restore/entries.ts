@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { ERROR_ID } from "../replay/facts.ts";
+import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import type { RunStore } from "../store/run_store.ts";
 
 const PAGE_SIZE = 64;
@@ -45,7 +45,7 @@ export class RestoredEntries {
     this.repairs++;
     if (await this.runs.commit(steps) !== undefined) return;
     throw new MuonError("aborted", "A node works on the restored runs: stop the services first", {
-      id: ERROR_ID,
+      id: WORKFLOW_ERROR_ID,
     });
   }
 }

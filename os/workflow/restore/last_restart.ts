@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Head, StoredHead } from "../store/head.ts";
-import { indexOf } from "../store/keys.ts";
-import { factsIn } from "../store/run_store.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
+import { journalIndexOfKey } from "../store/keys.ts";
+import { decodeJournalBatch } from "../store/run_store.ts";
 import type { RestoredEntries } from "./entries.ts";
 
 /**
@@ -15,19 +15,19 @@ import type { RestoredEntries } from "./entries.ts";
  * contains a start or a restart, because a node deletes old journal entries only after it has written a restart under a
  * later key.
  */
-export async function atLastRestart(
+export async function alignWithLastRestart(
   entries: RestoredEntries,
-  stored: StoredHead,
+  stored: StoredRunRecord,
   now: number,
-): Promise<StoredHead> {
+): Promise<StoredRunRecord> {
   const { runs } = entries;
   const { id, head: runRecord } = stored;
   if (runRecord.ended !== undefined) return stored;
-  let lastStartFields: Partial<Head> | undefined;
+  let lastStartFields: Partial<RunRecord> | undefined;
   let unread: readonly string[] = [];
   for await (const page of entries.pages(runs.keys.under("log", id))) {
     for (const { key, value } of page) {
-      const [journalEntry] = factsIn(value) ?? [];
+      const [journalEntry] = decodeJournalBatch(value) ?? [];
       // Check the start time, because entries of another run with the same id may be left in the store.
       if (
         journalEntry?.kind !== "start" ||
@@ -38,7 +38,7 @@ export async function atLastRestart(
         restarts: undefined,
         version: runRecord.firstVersion ?? runRecord.version,
         ...journalEntry.restart,
-        firstEntry: indexOf(key),
+        firstEntry: journalIndexOfKey(key),
       };
     }
   }
@@ -67,5 +67,5 @@ export async function atLastRestart(
       due: now,
     }),
   );
-  return await runs.existing(id);
+  return await runs.getExisting(id);
 }

@@ -7,15 +7,15 @@
 
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import { timeLineOf } from "../inspect/time_line.ts";
-import type { Fact } from "../replay/facts.ts";
-import type { Head, UnreadSignal } from "../store/head.ts";
+import type { JournalEntry } from "../replay/journal_entries.ts";
+import type { RunRecord, UnreadSignal } from "../store/run_record.ts";
 
 /** The restored data of a run that has not ended. */
 export interface RestoredRun {
   /** The run record, which may be older or newer than the journal. */
-  readonly head: Head;
+  readonly head: RunRecord;
   /** The journal entries up to the first gap. */
-  readonly facts: readonly Fact[];
+  readonly facts: readonly JournalEntry[];
   /** Whether the journal continued after a gap. */
   readonly hasGap: boolean;
   /** The data of the run's stored signals, by digest. */
@@ -28,9 +28,9 @@ export interface RestoredRun {
 }
 
 /** How a restored run continues. */
-export interface Reconciled {
+export interface ReconciledRun {
   /** The run record to store. It is the same object as before if the run needs no repair. */
-  readonly head: Head;
+  readonly head: RunRecord;
   /** The digests of the stored signals to delete. Otherwise a repeated `send` would be mistaken for a duplicate. */
   readonly strays: readonly string[];
   /** A description of what was lost. A person must be informed, because no node can recover it. */
@@ -38,7 +38,7 @@ export interface Reconciled {
 }
 
 /** Returns the run record with which a restored run continues, or is visibly blocked. */
-export function reconcile(run: RestoredRun, now: number): Reconciled {
+export function reconcile(run: RestoredRun, now: number): ReconciledRun {
   const { head: runRecord, facts, hasGap } = run;
   const { inbox, missing, strays: straySignals } = matchSignals(run);
   const losses = new Set([
@@ -59,7 +59,7 @@ export function reconcile(run: RestoredRun, now: number): Reconciled {
   if (loss === undefined && isInboxUnchanged && !isInconsistent) {
     return { head: runRecord, strays: straySignals };
   }
-  const resetRecord: Head = {
+  const resetRecord: RunRecord = {
     ...runRecord,
     inbox,
     owner: undefined,
@@ -93,7 +93,7 @@ function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
  */
 function matchSignals(
   { head: runRecord, facts, signals, spent = new Map() }: RestoredRun,
-): Readonly<Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<Reconciled, "strays">> {
+): Readonly<Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<ReconciledRun, "strays">> {
   const receivedDigests = new Set(
     facts.map((journalEntry) => journalEntry.kind === "ok" ? journalEntry.digest : undefined),
   );

@@ -6,9 +6,9 @@
  */
 
 import { ownError } from "../../../runtime/model/own_errors.ts";
-import { fieldsOf } from "../replay/explanation.ts";
-import type { TaskFact } from "../replay/facts.ts";
-import type { Head, StoredHead } from "../store/head.ts";
+import { reasonFieldsOf } from "../replay/explanation.ts";
+import type { JournalTaskEntry } from "../replay/journal_entries.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
 import type { RunStore } from "../store/run_store.ts";
 
@@ -21,12 +21,12 @@ import type { RunStore } from "../store/run_store.ts";
  */
 export async function withNewKey(
   runs: RunStore,
-  { id, head: runRecord }: Omit<StoredHead, "revision">,
-): Promise<Head> {
-  const { step } = fieldsOf(runRecord);
+  { id, head: runRecord }: Omit<StoredRunRecord, "revision">,
+): Promise<RunRecord> {
+  const { step } = reasonFieldsOf(runRecord);
   const waitsForOperator = runRecord.state === "blocked" && runRecord.due === undefined;
   const facts = waitsForOperator ? (await runs.journal(id, runRecord)).facts : [];
-  const lastStepEntry = facts.findLast((journalEntry): journalEntry is TaskFact =>
+  const lastStepEntry = facts.findLast((journalEntry): journalEntry is JournalTaskEntry =>
     "name" in journalEntry && journalEntry.name === step
   );
   if (

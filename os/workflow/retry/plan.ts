@@ -6,40 +6,49 @@
 
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { ChildRun } from "../flow.ts";
-import type { Sibling } from "../parts.ts";
-import { fieldsOf } from "../replay/explanation.ts";
-import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
-import { labelOf } from "../replay/tasks.ts";
-import type { StoredHead } from "../store/head.ts";
+import type { SiblingEngine } from "../dependencies.ts";
+import { reasonFieldsOf } from "../replay/explanation.ts";
+import {
+  decode,
+  type JournalEntry,
+  type JournalTaskEntry,
+  WORKFLOW_ERROR_ID,
+} from "../replay/journal_entries.ts";
+import { taskLabelOf } from "../replay/tasks.ts";
+import type { StoredRunRecord } from "../store/run_record.ts";
 import { publicId, storedId } from "../store/run_id.ts";
-import type { Entry, Patience } from "../store/run_store.ts";
-import { entriesIn, errorsIn, replayed, rewritten } from "./rewriting.ts";
+import type { JournalBatch, WorkflowStoreCall } from "../store/run_store.ts";
+import { errorEntriesIn, journalBatchesOf, rewriteErrorsAsAttempts, trialReplay } from "./rewriting.ts";
 
 /** The parts of a workflow's engine that a retry needs. */
-export type RetryingEngine = Pick<Sibling, "parts" | "worker">;
+export type RetryingEngine = Pick<SiblingEngine, "parts" | "worker">;
 
 /** What a retry changes in one run. */
-export interface Plan {
+export interface RetryPlan {
   /** The engine of the run's workflow. */
   readonly engine: RetryingEngine;
   /** The run, which has ended. */
-  readonly stored: StoredHead;
+  readonly stored: StoredRunRecord;
   /** The name of the limiter state for the run's key. @default {no limit applies to the run} */
   readonly gate: string | undefined;
   /** The journal batches to replace first, while the run still counts as ended. There may be too many for one commit. */
-  readonly first: readonly Entry[];
+  readonly earlyRewrites: readonly JournalBatch[];
   /** The journal batches to replace in the same commit as the run record. */
-  readonly last: readonly Entry[];
+  readonly finalRewrites: readonly JournalBatch[];
   /** The plans for the children whose errors made the run fail, and for the children that the run has canceled. */
-  readonly children: readonly Plan[];
+  readonly children: readonly RetryPlan[];
 }
 
 /**
  * Plans the retry of a run that has failed, or of a child that its parent has canceled.
  *
- * @throws {MuonError} The error of {@link refusal}, if the run cannot be retried.
+ * @throws {MuonError} The error of {@link cannotRetryError}, if the run cannot be retried.
  */
-export async function planOf(engine: RetryingEngine, stored: StoredHead, call: Patience): Promise<Plan> {
+export async function planRetry(
+  engine: RetryingEngine,
+  stored: StoredRunRecord,
+  call: WorkflowStoreCall,
+): Promise<RetryPlan> {
   const { id, head: runRecord } = stored;
   const batches = await readBatches(engine, stored);
   // The `undo` entry may be missing: a child that was canceled before it began has none.
@@ -47,7 +56,7 @@ export async function planOf(engine: RetryingEngine, stored: StoredHead, call: P
   const batchesBeforeUndo = batches.filter(({ index }) => index < (undoBatch?.index ?? Infinity));
   const batchesAfterUndo = batches.filter(({ index }) => index > (undoBatch?.index ?? Infinity));
   const undoTaskEntry = taskEntriesIn(batchesAfterUndo).find(({ type }) => type === "undo");
-  if (undoTaskEntry !== undefined) throw refusal(id, `it has run ${labelOf(undoTaskEntry)}`);
+  if (undoTaskEntry !== undefined) throw cannotRetryError(id, `it has run ${taskLabelOf(undoTaskEntry)}`);
 
   const failure = undoBatch?.facts[0]?.kind === "undo" ? undoBatch.facts[0] : undefined;
   // The last batch before the undos made the method fail, so no later entry depends on its errors. Skip the empty
@@ -55,40 +64,42 @@ export async function planOf(engine: RetryingEngine, stored: StoredHead, call: P
   const causeBatch = failure?.reason === undefined
     ? undefined
     : batchesBeforeUndo.findLast(({ facts }) => facts.length > 0);
-  const errorsToRetry = new Set(errorsIn([...causeBatch ? [causeBatch] : [], ...batchesAfterUndo]));
-  const step = failure && fieldsOf(failure).step;
-  const failedStepEntry = errorsIn(batchesBeforeUndo).find(({ name }) => name === step);
+  const errorsToRetry = new Set(errorEntriesIn([...causeBatch ? [causeBatch] : [], ...batchesAfterUndo]));
+  const step = failure && reasonFieldsOf(failure).step;
+  const failedStepEntry = errorEntriesIn(batchesBeforeUndo).find(({ name }) => name === step);
   if (failedStepEntry !== undefined && !errorsToRetry.has(failedStepEntry)) {
-    const continuesWith = (errors: ReadonlySet<Fact>): Promise<boolean> =>
+    const continuesWith = (errors: ReadonlySet<JournalEntry>): Promise<boolean> =>
       wouldContinue(
         engine,
         stored,
-        [...batchesBeforeUndo, ...batchesAfterUndo].flatMap((batch) => rewritten(batch, errors).facts),
+        [...batchesBeforeUndo, ...batchesAfterUndo].flatMap((batch) =>
+          rewriteErrorsAsAttempts(batch, errors).facts
+        ),
       );
     if (await continuesWith(new Set([...errorsToRetry, failedStepEntry]))) errorsToRetry.add(failedStepEntry);
     else if (!await continuesWith(errorsToRetry)) {
-      throw refusal(id, `it has gone on after the error of ${labelOf(failedStepEntry)}`);
+      throw cannotRetryError(id, `it has gone on after the error of ${taskLabelOf(failedStepEntry)}`);
     }
   }
 
-  const children: Plan[] = [];
+  const children: RetryPlan[] = [];
   for (const { child } of errorsToRetry) {
     if (child !== undefined) children.push(...await planChildRetry(engine, child, call));
   }
   const changedBatches = batches.filter(({ facts }) =>
     facts.some((journalEntry) =>
-      journalEntry.kind === "cancel" || errorsToRetry.has(journalEntry as TaskFact)
+      journalEntry.kind === "cancel" || errorsToRetry.has(journalEntry as JournalTaskEntry)
     )
   );
   return {
     engine,
     stored,
     gate: engine.parts.gates.nameFor(decode(batches[0]!.facts[0]!.value), runRecord.parent),
-    first: changedBatches.filter((batch) => batch !== causeBatch).map((batch) =>
-      rewritten(batch, errorsToRetry)
+    earlyRewrites: changedBatches.filter((batch) => batch !== causeBatch).map((batch) =>
+      rewriteErrorsAsAttempts(batch, errorsToRetry)
     ),
-    last: [
-      ...causeBatch ? [rewritten(causeBatch, errorsToRetry)] : [],
+    finalRewrites: [
+      ...causeBatch ? [rewriteErrorsAsAttempts(causeBatch, errorsToRetry)] : [],
       ...undoBatch ? [{ ...undoBatch, facts: [] }] : [],
     ],
     children,
@@ -96,9 +107,9 @@ export async function planOf(engine: RetryingEngine, stored: StoredHead, call: P
 }
 
 /** Returns the error for a run that cannot be retried. */
-export function refusal(id: string, reason: string): MuonError {
+export function cannotRetryError(id: string, reason: string): MuonError {
   return new MuonError("failed_precondition", `The run "${publicId(id)}" cannot be retried: ${reason}`, {
-    id: ERROR_ID,
+    id: WORKFLOW_ERROR_ID,
   });
 }
 
@@ -106,27 +117,29 @@ export function refusal(id: string, reason: string): MuonError {
 async function planChildRetry(
   parent: RetryingEngine,
   { workflow, id, account }: ChildRun,
-  call: Patience,
-): Promise<Plan[]> {
+  call: WorkflowStoreCall,
+): Promise<RetryPlan[]> {
   const engine = parent.parts.findSibling(workflow);
-  if (engine === undefined) throw refusal(id, `this code lacks its workflow ${workflow}`);
+  if (engine === undefined) throw cannotRetryError(id, `this code lacks its workflow ${workflow}`);
   const stored = await engine.parts.runs.head(storedId(id, account), call);
-  if (stored?.head.parent === undefined || stored.head.deleting) throw refusal(id, "it has been deleted");
+  if (stored?.head.parent === undefined || stored.head.deleting) {
+    throw cannotRetryError(id, "it has been deleted");
+  }
   const { state, canceled, byParent } = stored.head;
-  if (canceled && !byParent) throw refusal(id, "a caller has canceled it");
-  return state === "canceled" || state === "failed" ? [await planOf(engine, stored, call)] : [];
+  if (canceled && !byParent) throw cannotRetryError(id, "a caller has canceled it");
+  return state === "canceled" || state === "failed" ? [await planRetry(engine, stored, call)] : [];
 }
 
 /** Returns the batches of a journal, without the last batch, which ends the run. */
 async function readBatches(
   { parts: { runs } }: RetryingEngine,
-  { id, head: runRecord }: StoredHead,
-): Promise<Entry[]> {
+  { id, head: runRecord }: StoredRunRecord,
+): Promise<JournalBatch[]> {
   const journal = await runs.journal(id, runRecord);
   if (journal.damage !== undefined || journal.entries !== runRecord.lastEntry! + 1) {
-    throw refusal(id, "it has just been changed, or its journal is damaged");
+    throw cannotRetryError(id, "it has just been changed, or its journal is damaged");
   }
-  return entriesIn(journal, runRecord).slice(0, -1);
+  return journalBatchesOf(journal, runRecord).slice(0, -1);
 }
 
 /**
@@ -135,14 +148,14 @@ async function readBatches(
  */
 async function wouldContinue(
   { parts: dependencies, worker: { method } }: RetryingEngine,
-  stored: StoredHead,
-  facts: readonly Fact[],
+  stored: StoredRunRecord,
+  facts: readonly JournalEntry[],
 ): Promise<boolean> {
   if (method === undefined || stored.head.version > dependencies.workflow.settings.version) return false;
-  const { mismatch, outcome } = await replayed({ parts: dependencies, method }, stored, facts);
+  const { mismatch, outcome } = await trialReplay({ parts: dependencies, method }, stored, facts);
   return mismatch === undefined && outcome?.as !== "failed";
 }
 
-function taskEntriesIn(batches: readonly Entry[]): TaskFact[] {
+function taskEntriesIn(batches: readonly JournalBatch[]): JournalTaskEntry[] {
   return batches.flatMap(({ facts }) => facts.filter((journalEntry) => "name" in journalEntry));
 }

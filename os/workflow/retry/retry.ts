@@ -7,25 +7,25 @@
 
 import { CONFLICT } from "../../kv/turns.ts";
 import type { KvStep } from "../../store/kv.ts";
-import { encode } from "../replay/facts.ts";
-import type { Head } from "../store/head.ts";
+import { encode } from "../replay/journal_entries.ts";
+import type { RunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
-import type { Entry, Patience } from "../store/run_store.ts";
-import { type Plan, planOf, refusal, type RetryingEngine } from "./plan.ts";
+import type { JournalBatch, WorkflowStoreCall } from "../store/run_store.ts";
+import { cannotRetryError, planRetry, type RetryingEngine, type RetryPlan } from "./plan.ts";
 
 /**
  * Makes a failed run due again, or puts it into the queue of its limit.
  *
  * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
  */
-export function retryRun(engine: RetryingEngine, id: string, call: Patience): Promise<void> {
+export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStoreCall): Promise<void> {
   const { runs } = engine.parts;
   return runs.store.turns.run(runs.keys.of("run", id), async () => {
-    const stored = await runs.existing(id, call);
+    const stored = await runs.getExisting(id, call);
     const { parent, state } = stored.head;
-    if (state !== "failed") throw refusal(id, `its state is ${state}`);
-    if (parent === undefined) return await applyRetryPlan(await planOf(engine, stored, call), call);
-    throw refusal(
+    if (state !== "failed") throw cannotRetryError(id, `its state is ${state}`);
+    if (parent === undefined) return await applyRetryPlan(await planRetry(engine, stored, call), call);
+    throw cannotRetryError(
       id,
       `it is a child. Retry its parent, the run "${publicId(parent.id)}" of ${parent.workflow}`,
     );
@@ -33,19 +33,21 @@ export function retryRun(engine: RetryingEngine, id: string, call: Patience): Pr
 }
 
 /** Applies a retry plan. Only the last commit changes what callers see, so an interrupted retry can be repeated. */
-async function applyRetryPlan(plan: Plan, call: Patience): Promise<void | typeof CONFLICT> {
+async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise<void | typeof CONFLICT> {
   const { engine: { parts: { runs, gates, system: { clock } }, worker }, stored, gate } = plan;
   const { id, head: endedRecord } = stored;
-  const writeStepOf = ({ index, facts }: Entry): KvStep => ({
+  const writeStepOf = ({ index, facts }: JournalBatch): KvStep => ({
     key: runs.keys.log(id, index),
     value: encode(facts),
   });
   for (const child of plan.children) if (await applyRetryPlan(child, call) === CONFLICT) return CONFLICT;
-  for (const batch of plan.first) {
-    if (await runs.commit([runs.unchanged(stored), writeStepOf(batch)], call) === undefined) return CONFLICT;
+  for (const batch of plan.earlyRewrites) {
+    if (await runs.commit([runs.unchangedStep(stored), writeStepOf(batch)], call) === undefined) {
+      return CONFLICT;
+    }
   }
-  const limiterEntry = gate === undefined ? undefined : await gates.entering(gate, id);
-  const runRecord: Head = {
+  const limiterEntry = gate === undefined ? undefined : await gates.prepareEntry(gate, id);
+  const runRecord: RunRecord = {
     ...endedRecord,
     ended: undefined,
     lastEntry: undefined,
@@ -63,7 +65,7 @@ async function applyRetryPlan(plan: Plan, call: Patience): Promise<void | typeof
   };
   const revision = await runs.commit([
     ...runs.replacing(stored, runRecord),
-    ...plan.last.map(writeStepOf),
+    ...plan.finalRewrites.map(writeStepOf),
     { key: runs.keys.log(id, endedRecord.lastEntry!), value: null },
     ...limiterEntry?.steps ?? [],
   ], call);

@@ -5,16 +5,16 @@
  */
 
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
-import type { EngineParts } from "../parts.ts";
-import type { Fact, TaskFact } from "../replay/facts.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import type { JournalEntry, JournalTaskEntry } from "../replay/journal_entries.ts";
 import { Replay } from "../replay/replay.ts";
-import { methodTurns } from "../run/method_turns.ts";
-import type { Head, StoredHead } from "../store/head.ts";
+import { createMethodTickRunner } from "../run/method_ticks.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
-import type { Entry, Journal } from "../store/run_store.ts";
+import type { Journal, JournalBatch } from "../store/run_store.ts";
 
 /** Splits a journal into its batches, each of which holds the entries of one commit. */
-export function entriesIn({ facts, lengths }: Journal, { firstEntry = 0 }: Head): Entry[] {
+export function journalBatchesOf({ facts, lengths }: Journal, { firstEntry = 0 }: RunRecord): JournalBatch[] {
   let offset = 0;
   return lengths.map((length, position) => ({
     index: firstEntry + position,
@@ -23,24 +23,27 @@ export function entriesIn({ facts, lengths }: Journal, { firstEntry = 0 }: Head)
 }
 
 /** Returns a journal batch in which the given errors are failed attempts, and the cancellations of children are removed. */
-export function rewritten({ index, facts }: Entry, errors: ReadonlySet<Fact>): Entry {
+export function rewriteErrorsAsAttempts(
+  { index, facts }: JournalBatch,
+  errors: ReadonlySet<JournalEntry>,
+): JournalBatch {
   return {
     index,
     facts: facts.filter(({ kind }) => kind !== "cancel").map((journalEntry) => {
       if (!errors.has(journalEntry)) return journalEntry;
-      const { value: _, ...attempt } = journalEntry as TaskFact;
+      const { value: _, ...attempt } = journalEntry as JournalTaskEntry;
       return { ...attempt, kind: "retry", until: journalEntry.time };
     }),
   };
 }
 
 /** Replays journal entries of a run with the current code, to check whether they match it. */
-export async function replayed(
-  { parts: dependencies, method }: { readonly parts: EngineParts; readonly method: WorkflowMethod },
-  { id, head: { version, begun } }: Omit<StoredHead, "revision">,
-  facts: readonly Fact[],
+export async function trialReplay(
+  { parts: dependencies, method }: { readonly parts: EngineDependencies; readonly method: WorkflowMethod },
+  { id, head: { version, begun } }: Omit<StoredRunRecord, "revision">,
+  facts: readonly JournalEntry[],
 ): Promise<Replay> {
-  const runInTick = methodTurns(dependencies, dependencies.log.with({ run: publicId(id) }));
+  const runInTick = createMethodTickRunner(dependencies, dependencies.log.with({ run: publicId(id) }));
   const replay = new Replay({
     workflow: dependencies.workflow,
     method,
@@ -54,8 +57,8 @@ export async function replayed(
 }
 
 /** Returns the `error` entries of the tasks in the given journal batches. */
-export function errorsIn(batches: readonly Entry[]): TaskFact[] {
+export function errorEntriesIn(batches: readonly JournalBatch[]): JournalTaskEntry[] {
   return batches.flatMap(({ facts }) =>
-    facts.filter((journalEntry): journalEntry is TaskFact => journalEntry.kind === "error")
+    facts.filter((journalEntry): journalEntry is JournalTaskEntry => journalEntry.kind === "error")
   );
 }

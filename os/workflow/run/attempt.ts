@@ -20,40 +20,40 @@ import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts
 import type { Logger } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isFailure } from "../../responses/failures.ts";
-import { CAUSE, type HasCause } from "../client.ts";
-import type { EngineParts } from "../parts.ts";
+import { type HasStepKey, STEP_KEY_PROPERTY } from "../client.ts";
+import type { EngineDependencies } from "../dependencies.ts";
 import {
   decode,
   encodeError,
   encodeValue,
-  ERROR_ID,
   isPlainObject,
-  loggable,
-  reasonOf,
-  type StartFact,
-  type TaskFact,
-} from "../replay/facts.ts";
-import { labelOf, type Step } from "../replay/tasks.ts";
-import type { Head } from "../store/head.ts";
+  type JournalStartEntry,
+  type JournalTaskEntry,
+  reasonTextOf,
+  toLoggableError,
+  WORKFLOW_ERROR_ID,
+} from "../replay/journal_entries.ts";
+import { type Step, taskLabelOf } from "../replay/tasks.ts";
+import type { RunRecord } from "../store/run_record.ts";
 import { publicId } from "../store/run_id.ts";
 import { isDeliberate } from "./uncaught_faults.ts";
 
 /** The run that an attempt belongs to. */
 export interface AttemptScope {
   /** The dependencies of the workflow's engine. */
-  readonly parts: EngineParts;
+  readonly parts: EngineDependencies;
   /** The method, and what the context of a step needs. */
   readonly host: JobHost;
   /** The id under which the run is stored. */
   readonly id: string;
   /** The run's first journal entry, which has the metadata and the account that steps inherit. */
-  readonly start: StartFact;
+  readonly start: JournalStartEntry;
   /** The run's effective `onFault` setting. */
   readonly onFault: "block" | "fail" | undefined;
   /** Whether only a deliberate error may fail the run, as the edition's rules require. */
   readonly judgesErrors: boolean;
   /** How often an operator has given each task a new key, from the run record. */
-  readonly newKeys: Head["newKeys"];
+  readonly newKeys: RunRecord["newKeys"];
 }
 
 /**
@@ -68,8 +68,8 @@ const MAX_SPAN_DETAIL_LENGTH = 10_000;
  * The context of a step. Its logger adds the run and the step to each line, instead of the topic that an event's logger
  * adds.
  */
-class StepContext extends ServerCall implements HasCause {
-  [CAUSE]: string | undefined;
+class StepContext extends ServerCall implements HasStepKey {
+  [STEP_KEY_PROPERTY]: string | undefined;
   readonly #log: () => Logger;
 
   constructor({ parts: dependencies, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
@@ -99,7 +99,7 @@ class StepContext extends ServerCall implements HasCause {
 }
 
 /** An attempt that has not ended. */
-export class Attempt implements Carrier {
+export class RunningAttempt implements Carrier {
   readonly peer = { address: "workflow" };
   readonly deadline: number | undefined;
   /** Whether the attempt has ended with a fault that blocks its run. */
@@ -144,13 +144,13 @@ export class Attempt implements Carrier {
   }
 
   /** Aborts the signal of the step's work, and fails the attempt without waiting for the work. */
-  giveUp(reason: MuonError): void {
+  abandon(reason: MuonError): void {
     this.#result.reject(reason);
     this.abort(reason);
   }
 
   /** Runs the step's work, and returns the journal entry to record. Never rejects. */
-  async run(): Promise<TaskFact> {
+  async run(): Promise<JournalTaskEntry> {
     const { parts: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
     const { type, name, timeout } = this.#step;
     const ctx = new StepContext(this.#scope, this.#step, this);
@@ -162,8 +162,8 @@ export class Attempt implements Carrier {
     }
     const began = Math.floor(clock.wall());
     const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
-      const message = `The timeout of ${labelOf(this.#step)} is over after ${timeout} ms`;
-      this.giveUp(new MuonError("deadline_exceeded", message, { id: ERROR_ID }));
+      const message = `The timeout of ${taskLabelOf(this.#step)} is over after ${timeout} ms`;
+      this.abandon(new MuonError("deadline_exceeded", message, { id: WORKFLOW_ERROR_ID }));
     });
     let spanEnd: SpanEnd = {};
     let failure: unknown;
@@ -176,7 +176,7 @@ export class Attempt implements Carrier {
       clock.track?.(this.#result.promise);
       const output = await this.#result.promise;
       hasReturned = true;
-      const value = type === "undo" ? undefined : encodeValue(output, `output of ${labelOf(this.#step)}`);
+      const value = type === "undo" ? undefined : encodeValue(output, `output of ${taskLabelOf(this.#step)}`);
       return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
     } catch (thrown) {
       const error = MuonError.from(thrown);
@@ -188,7 +188,7 @@ export class Attempt implements Carrier {
       };
       ctx.log.warn(`${type} failed`, {
         attempt: this.#step.failures + 1,
-        error: loggable(failure),
+        error: toLoggableError(failure),
         ...hintFor(thrown),
       });
       if (ctx.span === undefined) {
@@ -200,7 +200,7 @@ export class Attempt implements Carrier {
       return {
         ...this.#failureEntryOf(error, () => this.#customRetryDelay(thrown, ctx.log)),
         began,
-        reason: reasonOf(thrown),
+        reason: reasonTextOf(thrown),
         ...this.needsOperator && { neededOperator: true },
       };
     } finally {
@@ -218,7 +218,7 @@ export class Attempt implements Carrier {
       return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...task);
     };
     const attempt = { key: stepKeyOf(type), attempt: failures + 1 };
-    ctx[CAUSE] = attempt.key;
+    ctx[STEP_KEY_PROPERTY] = attempt.key;
     return await (type === "step"
       ? work(ctx, attempt)
       : undo!(ctx, decode(output), { ...attempt, stepKey: stepKeyOf("step") }));
@@ -246,7 +246,7 @@ export class Attempt implements Carrier {
       ((isSchemaViolation || SETUP_FAULT_STATUSES.includes(error.status)) && declaredOf(error) === undefined);
   }
 
-  #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): TaskFact {
+  #failureEntryOf(error: MuonError, customRetryDelay: () => number | undefined): JournalTaskEntry {
     const { clock, random } = this.#scope.parts.system;
     const { type, name, retry, failures } = this.#step;
     const time = Math.floor(clock.wall());
@@ -272,7 +272,7 @@ export class Attempt implements Carrier {
       if (delay === undefined || Number.isFinite(delay)) return delay && Math.max(0, delay);
       throw new RangeError(`It must return a number of ms, or undefined: it returned ${valueText(delay)}`);
     } catch (error) {
-      log.warn("retryAfter has failed; the step gets its usual pause", { error: loggable(error) });
+      log.warn("retryAfter has failed; the step gets its usual pause", { error: toLoggableError(error) });
       return undefined;
     }
   }

@@ -4,24 +4,24 @@
  * @module
  */
 
-import type { Call } from "../replay/tasks.ts";
-import type { Head } from "../store/head.ts";
+import type { ChildCall } from "../replay/tasks.ts";
+import type { RunRecord } from "../store/run_record.ts";
 
 /** A child task: one action that a parent performs on the child runs of several calls. */
-export interface Errand {
+export interface ChildTask {
   /**
    * The action. `collect` reads the results of children. `check` finds children that have ended without notifying the
    * parent.
    */
   readonly to: "start" | "collect" | "cancel" | "check";
   /** The calls whose children the action applies to. */
-  readonly calls: readonly Call[];
+  readonly calls: readonly ChildCall[];
 }
 
 /** The next child task, and when it is due. */
-export interface DueErrand {
+export interface DueChildTask {
   /** What to do. */
-  readonly errand: Errand;
+  readonly errand: ChildTask;
   /**
    * When the child task is due. The time may be in the past if no node was running, so that a child that ended in time
    * still wins its race.
@@ -33,7 +33,7 @@ export interface DueErrand {
  * The maximum number of children that are started, read or canceled at a time. A commit may have 100 steps, and
  * starting a child needs 3.
  */
-export const MOST_CHILDREN = 30;
+export const MAX_CHILDREN_PER_TASK = 30;
 /**
  * The shortest and the longest interval between two checks for children that have ended without notifying their parent,
  * in ms.
@@ -45,12 +45,12 @@ const CHILD_CHECK_INTERVAL = { first: 60_000, longest: 86_400_000 } as const;
  *
  * @param until Children that have ended after this time are left for later.
  */
-export function nextErrand(
-  calls: readonly Call[],
+export function nextChildTask(
+  calls: readonly ChildCall[],
   { head: runRecord, isUndoing, now, until }:
     & Readonly<Record<"now" | "until", number>>
-    & { readonly head: Head; readonly isUndoing: boolean },
-): DueErrand | undefined {
+    & { readonly head: RunRecord; readonly isUndoing: boolean },
+): DueChildTask | undefined {
   if (calls.length === 0) return undefined;
   const unstarted = calls.filter(({ child }) => child === undefined);
   const startedCallsByTag = new Map(
@@ -61,16 +61,18 @@ export function nextErrand(
   );
   // Start children before collecting results, unless many notifications have piled up: each child that ends rewrites
   // all notifications in the run record.
-  if (notices.length >= (unstarted.length === 0 ? 1 : MOST_CHILDREN)) {
-    const endedCalls = notices.slice(0, MOST_CHILDREN).map(({ call }) => startedCallsByTag.get(call)!);
+  if (notices.length >= (unstarted.length === 0 ? 1 : MAX_CHILDREN_PER_TASK)) {
+    const endedCalls = notices.slice(0, MAX_CHILDREN_PER_TASK).map(({ call }) =>
+      startedCallsByTag.get(call)!
+    );
     return { errand: { to: "collect", calls: endedCalls }, at: Math.min(now, notices[0]!.time) };
   }
   if (unstarted.length > 0) {
-    return { errand: { to: "start", calls: unstarted.slice(0, MOST_CHILDREN) }, at: now };
+    return { errand: { to: "start", calls: unstarted.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
   }
   const uncanceled = isUndoing ? calls.filter(({ isCanceled }) => !isCanceled) : [];
   if (uncanceled.length > 0) {
-    return { errand: { to: "cancel", calls: uncanceled.slice(0, MOST_CHILDREN) }, at: now };
+    return { errand: { to: "cancel", calls: uncanceled.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
   }
   return { errand: { to: "check", calls }, at: nextCheckTime(calls, runRecord) };
 }
@@ -79,7 +81,7 @@ export function nextErrand(
  * Returns when to check the children next. The checks become rarer over time. They are needed because a restore, a
  * failover or a node of the release preview 4 can end or lose a child without a notification.
  */
-function nextCheckTime(calls: readonly Call[], { checked = 0 }: Head): number {
+function nextCheckTime(calls: readonly ChildCall[], { checked = 0 }: RunRecord): number {
   const oldestStart = calls.reduce((earliest, { began }) => Math.min(earliest, began!), Infinity);
   return checked +
     Math.min(Math.max(CHILD_CHECK_INTERVAL.first, checked - oldestStart), CHILD_CHECK_INTERVAL.longest);

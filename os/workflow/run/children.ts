@@ -8,42 +8,42 @@
 import { MuonError, valueText } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
-import { accountAt } from "../accounts.ts";
+import { accountOfStartEntry } from "../accounts.ts";
 import type { ChildRun } from "../flow.ts";
-import { type EngineParts, onFaultOf } from "../parts.ts";
+import { type EngineDependencies, onFaultOf } from "../dependencies.ts";
 import {
   decode,
   encodeError,
-  ERROR_ID,
-  MAX_VALUE,
-  reasonOf,
-  type StartFact,
-  type TaskFact,
-} from "../replay/facts.ts";
-import { type Call, labelOf } from "../replay/tasks.ts";
-import { canceledError, endOf } from "../result.ts";
-import { type CheckedInput, creating, inputOf } from "../new_run.ts";
+  type JournalStartEntry,
+  type JournalTaskEntry,
+  MAX_VALUE_BYTES,
+  reasonTextOf,
+  WORKFLOW_ERROR_ID,
+} from "../replay/journal_entries.ts";
+import { type ChildCall, taskLabelOf } from "../replay/tasks.ts";
+import { canceledError, readRunEnd } from "../result.ts";
+import { type CheckedInput, checkRunInput, prepareNewRun } from "../new_run.ts";
 import { deleteRun } from "../store/deletion.ts";
-import type { Head, Notice, Parent, StoredHead } from "../store/head.ts";
+import type { ChildNotification, ParentRunRef, RunRecord, StoredRunRecord } from "../store/run_record.ts";
 import { withNotice } from "../store/notices.ts";
-import { LONGEST_ID, publicId, storedId } from "../store/run_id.ts";
-import type { Patience } from "../store/run_store.ts";
-import { type Errand, MOST_CHILDREN } from "./calls.ts";
+import { MAX_RUN_ID_BYTES, publicId, storedId } from "../store/run_id.ts";
+import type { WorkflowStoreCall } from "../store/run_store.ts";
+import { type ChildTask, MAX_CHILDREN_PER_TASK } from "./calls.ts";
 
 /** The parent run on whose children a child task works. */
-export interface Family {
+export interface ParentRunContext {
   /** The dependencies of the parent's engine. */
-  readonly parts: EngineParts;
+  readonly parts: EngineDependencies;
   /** The id under which the parent is stored. */
   readonly id: string;
   /** The parent's run record. */
-  readonly head: Head;
+  readonly head: RunRecord;
   /** The parent's first journal entry, which has the metadata and the account that its children inherit. */
-  readonly start: StartFact;
+  readonly start: JournalStartEntry;
   /** Whether the parent has failed or is canceled. */
   readonly isUndoing: boolean;
   /** The timeout for store operations. */
-  readonly patience: Patience;
+  readonly patience: WorkflowStoreCall;
   /** The current time, in ms since the epoch. */
   readonly now: number;
 }
@@ -56,15 +56,15 @@ export interface CallFault {
    * A journal entry to record together with the block. If it is set, the run waits for an operator.
    * @default {the run is tried again later}
    */
-  readonly fact?: TaskFact;
+  readonly fact?: JournalTaskEntry;
 }
 
 /** What to commit after a child task. */
-export interface Report {
+export interface ChildTaskResult {
   /** The journal entries of the calls. */
-  readonly facts: readonly TaskFact[];
+  readonly facts: readonly JournalTaskEntry[];
   /** The new list of child notifications for the run record. @default {the list is unchanged} */
-  readonly notices?: readonly Notice[];
+  readonly notices?: readonly ChildNotification[];
   /** The commit steps that store new children. */
   readonly steps?: readonly KvStep[];
   /** A function to call after the commit has succeeded. */
@@ -74,17 +74,20 @@ export interface Report {
 }
 
 /** Performs a child task, and returns what to commit. It is safe to repeat. */
-export function perform(parentRun: Family, { to, calls }: Errand): Promise<Report> {
+export function performChildTask(
+  parentRun: ParentRunContext,
+  { to, calls }: ChildTask,
+): Promise<ChildTaskResult> {
   return { start, collect, cancel, check }[to](parentRun, calls);
 }
 
 /** Starts the first child, and as many of the following children as can share its commit. */
-async function start(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+async function start(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
   const callsInCommit = callsSharingCommit(parentRun, calls);
   const reports = await Promise.all(callsInCommit.map((call) => startChild(parentRun, call)));
   const steps = reports.flatMap(({ steps = [] }) => steps);
   const bytes = steps.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
-  if (bytes > MAX_VALUE || reports.some(({ fault, notices }) => (fault ?? notices) !== undefined)) {
+  if (bytes > MAX_VALUE_BYTES || reports.some(({ fault, notices }) => (fault ?? notices) !== undefined)) {
     return reports[0]!;
   }
   return {
@@ -98,17 +101,20 @@ async function start(parentRun: Family, calls: readonly Call[]): Promise<Report>
  * Returns the first calls whose children can be started in one commit. A commit can change each key only once, so it
  * has at most one child with a limit, and no id twice.
  */
-function callsSharingCommit({ parts: dependencies }: Family, calls: readonly Call[]): readonly Call[] {
+function callsSharingCommit(
+  { parts: dependencies }: ParentRunContext,
+  calls: readonly ChildCall[],
+): readonly ChildCall[] {
   let bytes = 0;
   const end = calls.findIndex(({ workflow, id, input }, index) =>
     dependencies.findSibling(workflow)?.parts.workflow.settings.limit !== undefined ||
     (id !== undefined && calls.findIndex((other) => other.id === id) < index) ||
-    (bytes += input.length) > MAX_VALUE / 2
+    (bytes += input.length) > MAX_VALUE_BYTES / 2
   );
   return end < 0 ? calls : calls.slice(0, Math.max(1, end));
 }
 
-async function startChild(parentRun: Family, call: Call): Promise<Report> {
+async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise<ChildTaskResult> {
   const {
     parts: dependencies,
     id,
@@ -118,11 +124,11 @@ async function startChild(parentRun: Family, call: Call): Promise<Report> {
     now,
   } = parentRun;
   const { workflow, tag } = call;
-  const parent: Parent = {
+  const parent: ParentRunRef = {
     workflow: dependencies.workflow.member,
     id,
     call: tag,
-    places: dependencies.gates.placesOf(runRecord),
+    places: dependencies.gates.permitsOf(runRecord),
     onFault: onFaultOf(dependencies, runRecord),
   };
   const engine = dependencies.findSibling(workflow);
@@ -131,30 +137,32 @@ async function startChild(parentRun: Family, call: Call): Promise<Report> {
   }
   let input: CheckedInput;
   try {
-    input = await inputOf(engine.parts, decode(call.input), parent);
+    input = await checkRunInput(engine.parts, decode(call.input), parent);
   } catch (error) {
-    return cannotBeginResult(call, reasonOf(error));
+    return cannotBeginResult(call, reasonTextOf(error));
   }
   const { runs, workflow: { member, settings } } = engine.parts;
-  const starterAccount = runRecord.account ?? accountAt(parentRun.start);
+  const starterAccount = runRecord.account ?? accountOfStartEntry(parentRun.start);
   const child: ChildRun = {
     workflow: member,
     id: call.id ?? defaultId(publicId(id), call),
     ...settings.perAccount && starterAccount !== undefined && { account: starterAccount },
   };
   const childId = storedId(child.id, child.account);
-  const openEntry: TaskFact = { ...callEntryOf(call, "open", now), child };
+  const openEntry: JournalTaskEntry = { ...callEntryOf(call, "open", now), child };
   const existing = await runs.head(childId, storeCallOptions);
   const isChildOfThisCall = existing?.head.parent?.call === tag;
   // A restore may have brought back the run record of an ended child without its result. Delete such a child, and start
   // it again.
   const isLost = isChildOfThisCall && existing.head.ended !== undefined &&
-    await endOf(runs, existing, storeCallOptions) === undefined;
+    await readRunEnd(runs, existing, storeCallOptions) === undefined;
   if (existing?.head.deleting || isLost) await deleteRun(runs, existing);
   else if (isChildOfThisCall) return { facts: [openEntry], notices: withNoticesFor(parentRun, [call]) };
   else if (existing !== undefined) {
     const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
-    return { facts: [errorEntryOf(call, new MuonError("already_exists", text, { id: ERROR_ID }), now)] };
+    return {
+      facts: [errorEntryOf(call, new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID }), now)],
+    };
   }
   const startEntry = {
     kind: "start",
@@ -164,7 +172,7 @@ async function startChild(parentRun: Family, call: Call): Promise<Report> {
     seed: tag,
     ...isCaused && { isCaused },
   } as const;
-  const created = await creating(engine.parts, {
+  const created = await prepareNewRun(engine.parts, {
     ...input,
     id: childId,
     fact: startEntry,
@@ -179,22 +187,22 @@ async function startChild(parentRun: Family, call: Call): Promise<Report> {
   };
 }
 
-function cannotBeginResult(call: Call, reason: string): Report {
-  return { facts: [], fault: { reason: `Cannot begin ${labelOf(call)}: ${reason}` } };
+function cannotBeginResult(call: ChildCall, reason: string): ChildTaskResult {
+  return { facts: [], fault: { reason: `Cannot begin ${taskLabelOf(call)}: ${reason}` } };
 }
 
 /**
  * Returns the default id of a child. The call's tag makes the id unique for each start and restart of the parent, and
  * prevents other callers from taking the id first.
  */
-function defaultId(parentId: string, { name, tag }: Call): string {
+function defaultId(parentId: string, { name, tag }: ChildCall): string {
   const suffix = `/${tag.slice(0, 12)}`;
-  const characters = [...`${parentId}/${name}`].slice(0, LONGEST_ID);
-  while (utf8(characters.join("") + suffix).length > LONGEST_ID) characters.pop();
+  const characters = [...`${parentId}/${name}`].slice(0, MAX_RUN_ID_BYTES);
+  while (utf8(characters.join("") + suffix).length > MAX_RUN_ID_BYTES) characters.pop();
   return characters.join("") + suffix;
 }
 
-async function collect(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+async function collect(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
   const results = await Promise.all(calls.map((call) => readChildResult(parentRun, call)));
   const facts = results.filter((journalEntry) => journalEntry !== undefined);
   const missing = facts.find(({ kind }) => kind === "retry");
@@ -206,15 +214,20 @@ async function collect(parentRun: Family, calls: readonly Call[]): Promise<Repor
 }
 
 /** Returns the journal entry for a child's result, or `undefined` if the child has not ended. */
-async function readChildResult(parentRun: Family, call: Call): Promise<TaskFact | undefined> {
+async function readChildResult(
+  parentRun: ParentRunContext,
+  call: ChildCall,
+): Promise<JournalTaskEntry | undefined> {
   const { parts: dependencies, isUndoing, patience: storeCallOptions, now } = parentRun;
   const { workflow, id } = call.child!;
   const stored = await readChild(parentRun, call);
   if (stored !== undefined && stored.head.ended === undefined) return undefined;
-  const end = stored && await endOf(dependencies.runs.ofSibling(workflow), stored, storeCallOptions);
+  const end = stored && await readRunEnd(dependencies.runs.ofSibling(workflow), stored, storeCallOptions);
   if (end === undefined) {
     const missing = `The child "${id}" of ${workflow} has been deleted or lost`;
-    if (isUndoing) return errorEntryOf(call, new MuonError("not_found", missing, { id: ERROR_ID }), now);
+    if (isUndoing) {
+      return errorEntryOf(call, new MuonError("not_found", missing, { id: WORKFLOW_ERROR_ID }), now);
+    }
     return { ...callEntryOf(call, "retry", now), reason: `${missing}. To start it again, resume this run` };
   }
   if (end.state === "done") return { ...callEntryOf(call, "ok", now), value: end.value };
@@ -225,7 +238,7 @@ async function readChildResult(parentRun: Family, call: Call): Promise<TaskFact 
 }
 
 /** Cancels children. The parent gets a notification for each child, because the child may have ended already. */
-async function cancel(parentRun: Family, calls: readonly Call[]): Promise<Report> {
+async function cancel(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
   const { parts: dependencies, patience: storeCallOptions, now } = parentRun;
   const uncancelable: string[] = [];
   await Promise.all(calls.map(async (call) => {
@@ -249,11 +262,11 @@ async function cancel(parentRun: Family, calls: readonly Call[]): Promise<Report
   };
 }
 
-async function check(parentRun: Family, calls: readonly Call[]): Promise<Report> {
-  const endedOrLostCalls: Call[] = [];
-  for (let offset = 0; offset < calls.length; offset += MOST_CHILDREN) {
+async function check(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
+  const endedOrLostCalls: ChildCall[] = [];
+  for (let offset = 0; offset < calls.length; offset += MAX_CHILDREN_PER_TASK) {
     await Promise.all(
-      calls.slice(offset, offset + MOST_CHILDREN).map(async (call) => {
+      calls.slice(offset, offset + MAX_CHILDREN_PER_TASK).map(async (call) => {
         const stored = await readChild(parentRun, call);
         if (stored === undefined || stored.head.ended !== undefined) endedOrLostCalls.push(call);
       }),
@@ -267,9 +280,9 @@ async function check(parentRun: Family, calls: readonly Call[]): Promise<Report>
  * the id after the child is deleted.
  */
 async function readChild(
-  { parts: dependencies, patience: storeCallOptions }: Family,
-  { child, tag }: Call,
-): Promise<StoredHead | undefined> {
+  { parts: dependencies, patience: storeCallOptions }: ParentRunContext,
+  { child, tag }: ChildCall,
+): Promise<StoredRunRecord | undefined> {
   const stored = await dependencies.runs.ofSibling(child!.workflow).head(
     storedId(child!.id, child!.account),
     storeCallOptions,
@@ -277,14 +290,21 @@ async function readChild(
   return stored?.head.parent?.call === tag && !stored.head.deleting ? stored : undefined;
 }
 
-function withNoticesFor({ head: { notices = [] }, now }: Family, calls: readonly Call[]): readonly Notice[] {
+function withNoticesFor(
+  { head: { notices = [] }, now }: ParentRunContext,
+  calls: readonly ChildCall[],
+): readonly ChildNotification[] {
   return calls.reduce((all, { tag }) => withNotice(all, { call: tag, time: now }), notices);
 }
 
-function callEntryOf({ type, name }: Call, kind: TaskFact["kind"], time: number): TaskFact {
+function callEntryOf(
+  { type, name }: ChildCall,
+  kind: JournalTaskEntry["kind"],
+  time: number,
+): JournalTaskEntry {
   return { kind, type, name, time };
 }
 
-function errorEntryOf(call: Call, error: MuonError, time: number): TaskFact {
-  return { ...callEntryOf(call, "error", time), value: encodeError(error), reason: reasonOf(error) };
+function errorEntryOf(call: ChildCall, error: MuonError, time: number): JournalTaskEntry {
+  return { ...callEntryOf(call, "error", time), value: encodeError(error), reason: reasonTextOf(error) };
 }

@@ -10,7 +10,7 @@ import { REREAD } from "../../../runtime/model/workflow.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { callTo, placesOf, recordsOf } from "../../nodes/places.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
-import type { StoredHead } from "../store/head.ts";
+import type { StoredRunRecord } from "../store/run_record.ts";
 
 /** How long the owning node has to respond to a notification, in ms. */
 const NOTIFY_TIMEOUT = 2_000;
@@ -38,7 +38,7 @@ export class ClaimOwners {
    * Requests the node that owns a run to read the run record again. This never rejects, because the owner also notices
    * the change when it next renews its lease.
    */
-  async notify({ id, head: { owner = "" } }: StoredHead): Promise<void> {
+  async notify({ id, head: { owner = "" } }: StoredRunRecord): Promise<void> {
     const { caller, registry, log } = this.#context;
     const { service, member } = this.#workflow;
     const address = owner.replace(/^[^@]*@?/, "");

@@ -11,29 +11,29 @@ import { ownError } from "../../../runtime/model/own_errors.ts";
 import { validate } from "../../../runtime/model/schema/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isFailure } from "../../responses/failures.ts";
-import { explained } from "../replay/explanation.ts";
-import { encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
-import type { NamedWorkflow, Outcome } from "../replay/replay.ts";
-import { labelOf } from "../replay/tasks.ts";
-import type { Conclusion } from "./decision.ts";
+import { explainError } from "../replay/explanation.ts";
+import { encodeError, encodeValue, reasonTextOf } from "../replay/journal_entries.ts";
+import type { MethodOutcome, NamedWorkflow } from "../replay/replay.ts";
+import { taskLabelOf } from "../replay/tasks.ts";
+import type { MethodConclusion } from "./decision.ts";
 import { isDeliberate } from "./uncaught_faults.ts";
 
 /**
  * Returns what to record for the end of a method. An output that cannot be recorded counts as a bug, which a deploy can
  * fix.
  */
-export async function concluded(
-  outcome: Outcome,
+export async function conclusionOf(
+  outcome: MethodOutcome,
   { member, settings: { output, errors } }: NamedWorkflow,
   service: ServiceDefinition,
-): Promise<Conclusion> {
+): Promise<MethodConclusion> {
   if (outcome.as === "bug") return outcome;
   if (outcome.as === "restarted") return { as: "restarted", value: outcome.input };
   if (outcome.as === "failed") {
     const definition = { name: member, member, idempotent: false, errors };
     const reply = asReply(outcome.error, { entry: { service, definition }, over: false });
     const { task } = outcome;
-    const failureText = `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
+    const failureText = `The run has failed${task === undefined ? "" : ` in ${taskLabelOf(task)}`}`;
     // Replace a status such as `unavailable` with `aborted`. Otherwise callers would retry, and consider the responding
     // node broken.
     const error = isFailure(reply) ? abortedError(outcome.error, failureText, service) : reply;
@@ -45,7 +45,7 @@ export async function concluded(
     return {
       as: "failed",
       value: encodeError(error),
-      ...explained(`${failureText}: `, reasonOf(outcome.error), fields),
+      ...explainError(`${failureText}: `, reasonTextOf(outcome.error), fields),
     };
   }
   try {
@@ -55,7 +55,7 @@ export async function concluded(
       : await validate(output, outcome.output, label, "internal");
     return { as: "returned", value: encodeValue(checked, label) };
   } catch (error) {
-    return { as: "bug", reason: reasonOf(error) };
+    return { as: "bug", reason: reasonTextOf(error) };
   }
 }
 

@@ -8,32 +8,46 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
-import { explained } from "../replay/explanation.ts";
-import { encodeError, ERROR_ID, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
+import { explainError } from "../replay/explanation.ts";
+import {
+  encodeError,
+  type JournalRunEntry,
+  type JournalTaskEntry,
+  reasonTextOf,
+  WORKFLOW_ERROR_ID,
+} from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
-import { isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
-import { dueAt, endedHead, type Head } from "../store/head.ts";
-import type { Attempt } from "./attempt.ts";
-import { type Errand, nextErrand } from "./calls.ts";
+import { isSleepOrWait, isStep, type Step, type Task, taskLabelOf } from "../replay/tasks.ts";
+import { endedRunRecord, type RunRecord, toDueTime } from "../store/run_record.ts";
+import type { RunningAttempt } from "./attempt.ts";
+import { type ChildTask, nextChildTask } from "./calls.ts";
 import type { CallFault } from "./children.ts";
-import { activeHead, blockedHead, type Recording, restartedHead } from "./heads.ts";
+import {
+  activeRunRecord,
+  blockedRunRecord,
+  type EntriesToRecord,
+  restartedRunRecord,
+} from "./run_records.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
-import { beginningOf, endedPauses } from "./pauses.ts";
+import { endedSleepsAndWaits, openEntryOf } from "./pauses.ts";
 
 /** What the owner knows about a run, after all recorded journal entries have been applied to the method. */
-export interface Situation {
+export interface RunSituation {
   /** The state of the method, including its open tasks. */
   readonly replay: Replay;
   /** How the method has ended, ready to be recorded. */
-  readonly conclusion: Conclusion | undefined;
+  readonly conclusion: MethodConclusion | undefined;
   /** The run record as the owner last saw it. */
-  readonly head: Head;
+  readonly head: RunRecord;
   /** The size of the journal. The count `facts` leaves out the entries of failed attempts that are retried. */
   readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
   /** The attempts that are running, or whose results are not recorded yet, by step name. */
-  readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun" | "needsOperator" | "hasUnknownOutcome">>;
+  readonly busy: ReadonlyMap<
+    string,
+    Pick<RunningAttempt, "blocksRun" | "needsOperator" | "hasUnknownOutcome">
+  >;
   /** The journal entries of finished attempts that are not recorded yet, oldest first. */
-  readonly finished: readonly TaskFact[];
+  readonly finished: readonly JournalTaskEntry[];
   /** A problem that a child task has found, and that a deploy or an operator must fix. */
   readonly callFault: CallFault | undefined;
   /** The version of this node's code. */
@@ -51,10 +65,10 @@ export interface Situation {
 }
 
 /** The content of the journal entries `undo` and `end`. */
-type RunEndFields = Omit<RunFact, "kind" | "time">;
+type RunEndFields = Omit<JournalRunEntry, "kind" | "time">;
 
 /** The end of a method: its encoded output or next input, the encoded error for its callers, or what blocks the run. */
-export interface Conclusion extends RunEndFields {
+export interface MethodConclusion extends RunEndFields {
   /** How the method has ended. A `fault` is a `MuonError` that is not deliberate. */
   readonly as: "returned" | "restarted" | "failed" | "fault" | "bug";
 }
@@ -63,13 +77,13 @@ export interface Conclusion extends RunEndFields {
  * What the owner of a run does next. If the decision has no journal entries, no run record, no child task and no block,
  * the owner waits.
  */
-export interface Decision extends Recording {
+export interface Decision extends EntriesToRecord {
   /** The steps to begin. */
   readonly begin?: readonly Step[];
   /** The child task to perform, which produces the next journal entries. */
-  readonly errand?: Errand;
+  readonly errand?: ChildTask;
   /** The run record to write when the owner releases the run, because it is parked, blocked, restarted or ended. */
-  readonly leave?: Head;
+  readonly leave?: RunRecord;
   /** Whether to block the run for the fault that its method has thrown. */
   readonly blocksForThrown?: true;
   /** The latest time at which the owner must decide again. */
@@ -80,9 +94,9 @@ export interface Decision extends Recording {
  * A run fails or is blocked when its journal reaches this number of entries (`facts`) or bytes. Its undos may then add
  * the same amount again.
  */
-export const MAX_JOURNAL = { facts: 10_000, bytes: 16 * 2 ** 20 } as const;
+export const MAX_JOURNAL_SIZE = { facts: 10_000, bytes: 16 * 2 ** 20 } as const;
 const FULL_JOURNAL_MESSAGE =
-  `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run return flow.restart(…), or start a successor`;
+  `The journal has reached its limit of ${MAX_JOURNAL_SIZE.facts} facts or 16 MiB. Let a long run return flow.restart(…), or start a successor`;
 /**
  * A commit is full after this many journal entries (`facts`) or bytes of values. This keeps the stored batch below 900
  * kB.
@@ -90,15 +104,15 @@ const FULL_JOURNAL_MESSAGE =
 const COMMIT_LIMITS = { facts: 64, bytes: 256 * 1_024 } as const;
 
 /** Returns the fraction of the maximum journal size that a run has used. 1 means that the journal is full. */
-export function shareOfLimit({ facts, bytes }: Situation["size"]): number {
-  return Math.max(facts / MAX_JOURNAL.facts, bytes / MAX_JOURNAL.bytes);
+export function journalUsageOf({ facts, bytes }: RunSituation["size"]): number {
+  return Math.max(facts / MAX_JOURNAL_SIZE.facts, bytes / MAX_JOURNAL_SIZE.bytes);
 }
 
 /** Returns what to do next. */
-export function decide(situation: Situation): Decision {
+export function decide(situation: RunSituation): Decision {
   const { replay, conclusion, head: runRecord, busy: activeAttempts, finished: finishedEntries, now } =
     situation;
-  if (replay.mismatch !== undefined) return { leave: blockedHead(runRecord, replay.mismatch, now) };
+  if (replay.mismatch !== undefined) return { leave: blockedRunRecord(runRecord, replay.mismatch, now) };
   if (replay.undoing !== undefined) return blockForCall(situation) ?? decideUndo(situation);
   // Record the `undo` entry before the results of running steps, so that the method reaches no further step.
   const failure = failureOf(situation);
@@ -114,10 +128,10 @@ export function decide(situation: Situation): Decision {
     if (finishedEntries.some(({ name }) => activeAttempts.get(name)!.needsOperator)) {
       return blockForFault(situation)!;
     }
-    if (activeAttempts.size > 0) return { facts: batchOf(finishedEntries) };
+    if (activeAttempts.size > 0) return { facts: firstCommitBatchOf(finishedEntries) };
     return conclusion.as === "fault"
       ? { blocksForThrown: true }
-      : { leave: blockedHead(runRecord, conclusion.reason!, now) };
+      : { leave: blockedRunRecord(runRecord, conclusion.reason!, now) };
   }
   // Before the run ends, a step that the method has not awaited, such as the loser of a race, still gets its first
   // attempt, and a child may still finish.
@@ -131,17 +145,17 @@ export function decide(situation: Situation): Decision {
 }
 
 function failureOf(
-  { head: runRecord, conclusion, size, blocksWhenFull }: Situation,
+  { head: runRecord, conclusion, size, blocksWhenFull }: RunSituation,
 ): RunEndFields | undefined {
   if (runRecord.canceled) return {};
   if (conclusion?.as === "failed") return conclusion;
-  if (conclusion !== undefined || blocksWhenFull || shareOfLimit(size) < 1) return undefined;
+  if (conclusion !== undefined || blocksWhenFull || journalUsageOf(size) < 1) return undefined;
   const error = new MuonError(
     "out_of_range",
     FULL_JOURNAL_MESSAGE,
-    { id: ERROR_ID },
+    { id: WORKFLOW_ERROR_ID },
   );
-  return { value: encodeError(error), ...explained("", reasonOf(error), { status: error.status }) };
+  return { value: encodeError(error), ...explainError("", reasonTextOf(error), { status: error.status }) };
 }
 
 /**
@@ -150,27 +164,29 @@ function failureOf(
  * otherwise be due immediately.
  */
 function blockForFault(
-  { replay, head: runRecord, size, busy: activeAttempts, finished: finishedEntries, now }: Situation,
+  { replay, head: runRecord, size, busy: activeAttempts, finished: finishedEntries, now }: RunSituation,
 ): Decision | undefined {
   const faults = finishedEntries.filter(({ name }) => activeAttempts.get(name)!.blocksRun);
   const [fault] = faults;
-  if (fault === undefined && shareOfLimit(size) < 1) return undefined;
+  if (fault === undefined && journalUsageOf(size) < 1) return undefined;
   if (activeAttempts.size > faults.length) {
-    return { facts: batchOf(finishedEntries.filter(({ name }) => !activeAttempts.get(name)!.blocksRun)) };
+    return {
+      facts: firstCommitBatchOf(finishedEntries.filter(({ name }) => !activeAttempts.get(name)!.blocksRun)),
+    };
   }
-  const activeRecord = activeHead(runRecord, replay, replay.tasks());
+  const activeRecord = activeRunRecord(runRecord, replay, replay.tasks());
   // A run with a full journal waits for an operator, because retrying later would not help.
   if (fault === undefined) {
-    return { leave: { ...blockedHead(activeRecord, FULL_JOURNAL_MESSAGE, now), due: undefined } };
+    return { leave: { ...blockedRunRecord(activeRecord, FULL_JOURNAL_MESSAGE, now), due: undefined } };
   }
   const faultsNeedingOperator = faults.filter(({ name }) => activeAttempts.get(name)!.needsOperator);
-  const facts = batchOf([
+  const facts = firstCommitBatchOf([
     ...faults.filter((journalEntry) => !faultsNeedingOperator.includes(journalEntry)),
     ...faultsNeedingOperator,
   ]);
   if (facts.length < faults.length) return { facts };
   if (faultsNeedingOperator[0] !== undefined) {
-    const prefix = `Only resume repeats ${labelOf(faultsNeedingOperator[0])}: `;
+    const prefix = `Only resume repeats ${taskLabelOf(faultsNeedingOperator[0])}: `;
     const advice = noEffectAdvice(
       faultsNeedingOperator[0],
       otherFailedSteps(faultsNeedingOperator[0], replay.tasks(), faults),
@@ -186,25 +202,29 @@ function blockForFault(
 }
 
 function blockedByAttempt(
-  runRecord: Head,
-  attempt: TaskFact,
-  { lead: prefix = `An attempt of ${labelOf(attempt)} has failed: `, advice = "", now }: {
+  runRecord: RunRecord,
+  attempt: JournalTaskEntry,
+  { lead: prefix = `An attempt of ${taskLabelOf(attempt)} has failed: `, advice = "", now }: {
     readonly lead?: string;
     readonly advice?: string;
     readonly now: number;
   },
-): Head {
-  const { reason, reasonFields } = explained(prefix, attempt.reason! + advice, { step: attempt.name });
-  return { ...blockedHead(runRecord, reason!, now), reasonFields };
+): RunRecord {
+  const { reason, reasonFields } = explainError(prefix, attempt.reason! + advice, { step: attempt.name });
+  return { ...blockedRunRecord(runRecord, reason!, now), reasonFields };
 }
 
 /** Blocks a run whose child cannot be started, found or canceled, after its running steps have been recorded. */
 function blockForCall(
-  { replay, head: runRecord, callFault, busy: activeAttempts, finished: finishedEntries, now }: Situation,
+  { replay, head: runRecord, callFault, busy: activeAttempts, finished: finishedEntries, now }: RunSituation,
 ): Decision | undefined {
   if (callFault === undefined) return undefined;
-  if (activeAttempts.size > 0) return { facts: batchOf(finishedEntries) };
-  const blockedRecord = blockedHead(activeHead(runRecord, replay, replay.tasks()), callFault.reason, now);
+  if (activeAttempts.size > 0) return { facts: firstCommitBatchOf(finishedEntries) };
+  const blockedRecord = blockedRunRecord(
+    activeRunRecord(runRecord, replay, replay.tasks()),
+    callFault.reason,
+    now,
+  );
   return callFault.fact === undefined
     ? { leave: blockedRecord }
     : { facts: [callFault.fact], leave: { ...blockedRecord, due: undefined } };
@@ -214,13 +234,13 @@ function blockForCall(
  * Decides the next action of a run that is undoing. Undos run one at a time, after the last step and the last child
  * have ended.
  */
-function decideUndo(situation: Situation): Decision {
+function decideUndo(situation: RunSituation): Decision {
   const { replay, head: runRecord, size, busy: activeAttempts, finished: finishedEntries, now } = situation;
   const [first] = finishedEntries;
   if (first?.type === "undo") {
     const { blocksRun, hasUnknownOutcome } = activeAttempts.get(first.name)!;
-    if (first.kind === "error" || (first.kind === "retry" && shareOfLimit(size) >= 2)) {
-      const prefix = `The last attempt of ${labelOf(first)} has failed: `;
+    if (first.kind === "error" || (first.kind === "retry" && journalUsageOf(size) >= 2)) {
+      const prefix = `The last attempt of ${taskLabelOf(first)} has failed: `;
       const blockedRecord = blockedByAttempt(runRecord, first, {
         lead: prefix,
         advice: hasUnknownOutcome ? noEffectAdvice(first) : "",
@@ -231,33 +251,35 @@ function decideUndo(situation: Situation): Decision {
     if (blocksRun) return { facts: [first], leave: blockedByAttempt(runRecord, first, { now }) };
   }
   const tasks = replay.tasks();
-  if (activeAttempts.size > 0 && tasks[0]?.type !== "call") return { facts: batchOf(finishedEntries) };
+  if (activeAttempts.size > 0 && tasks[0]?.type !== "call") {
+    return { facts: firstCommitBatchOf(finishedEntries) };
+  }
   if (tasks.length > 0) return decideOpenTasks(situation, tasks);
   return runRecord.canceled
     ? decideEnd(situation, "canceled", {})
     : decideEnd(situation, "failed", replay.undoing!);
 }
 
-function decideOpenTasks(situation: Situation, tasks: readonly Task[]): Decision {
+function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decision {
   const { replay, head: runRecord, busy: activeAttempts, finished: finishedEntries, isStopping, now } =
     situation;
   const idleSteps = tasks.filter(isStep).filter(({ name }) => !activeAttempts.has(name));
   const stepsToBegin = isStopping ? [] : idleSteps.filter(({ until = now }) => until <= now);
-  const pauses = tasks.filter(isPause);
+  const pauses = tasks.filter(isSleepOrWait);
   // End only one sleep or wait per commit, because the method may then wait for a signal that arrived before the next
   // sleep or wait ended.
-  const [endedPause] = endedPauses(pauses, runRecord.inbox, now);
+  const [endedPause] = endedSleepsAndWaits(pauses, runRecord.inbox, now);
   const unopened = pauses.filter((pause) => pause.until === undefined && pause !== endedPause?.pause);
-  const openEntries = unopened.map((pause) => beginningOf(pause, now));
+  const openEntries = unopened.map((pause) => openEntryOf(pause, now));
   const calls = tasks.filter((task) => task.type === "call");
   const isUndoing = replay.undoing !== undefined;
   const { errand: childTask, at: childTaskAt = Infinity } =
-    nextErrand(calls, { head: runRecord, isUndoing, now, until: endedPause?.at ?? Infinity }) ?? {};
+    nextChildTask(calls, { head: runRecord, isUndoing, now, until: endedPause?.at ?? Infinity }) ?? {};
   if (childTaskAt <= now && !isStopping && finishedEntries.every(({ time }) => time > childTaskAt)) {
     // Record new sleeps and waits before the child task, so that they begin when the method requests them, however long
     // the child tasks take.
     return openEntries.length > 0
-      ? { begin: stepsToBegin, facts: batchOf(openEntries) }
+      ? { begin: stepsToBegin, facts: firstCommitBatchOf(openEntries) }
       : { begin: stepsToBegin, errand: childTask! };
   }
   if (
@@ -267,7 +289,7 @@ function decideOpenTasks(situation: Situation, tasks: readonly Task[]): Decision
     return {
       begin: stepsToBegin,
       taken: receivedSignal,
-      facts: [...batchOf(openEntries), {
+      facts: [...firstCommitBatchOf(openEntries), {
         kind: "ok",
         type,
         name,
@@ -276,7 +298,7 @@ function decideOpenTasks(situation: Situation, tasks: readonly Task[]): Decision
       }],
     };
   }
-  const facts = batchOf([...openEntries, ...finishedEntries]);
+  const facts = firstCommitBatchOf([...openEntries, ...finishedEntries]);
   const waitingTasks = [
     ...idleSteps,
     ...pauses.map((pause) => ({ ...pause, until: pause.until ?? pause.deadlineFrom(now) })),
@@ -286,14 +308,14 @@ function decideOpenTasks(situation: Situation, tasks: readonly Task[]): Decision
     return { begin: stepsToBegin, facts, next: childTaskAt > now ? Math.min(next, childTaskAt) : next };
   }
   const due = Math.max(now, Math.min(earliestDeadlineOf(waitingTasks, now), childTaskAt));
-  const activeRecord = activeHead(runRecord, replay, [...waitingTasks, ...calls]);
+  const activeRecord = activeRunRecord(runRecord, replay, [...waitingTasks, ...calls]);
   const state = activeRecord.state === "running" && due > now ? "waiting" : activeRecord.state;
   return {
     facts,
     leave: {
       ...activeRecord,
       state,
-      due: dueAt(due),
+      due: toDueTime(due),
       owner: undefined,
       takeovers: undefined,
       blocks: undefined,
@@ -306,7 +328,7 @@ function decideOpenTasks(situation: Situation, tasks: readonly Task[]): Decision
  * not starve the others.
  */
 function restart(
-  { replay, head: runRecord, size, version, format, now }: Situation,
+  { replay, head: runRecord, size, version, format, now }: RunSituation,
   value: Uint8Array,
 ): Decision {
   const { seed, isCaused, time, metadata, account } = replay.start!;
@@ -324,19 +346,19 @@ function restart(
       restart,
       unread,
     }],
-    leave: restartedHead(runRecord, { ...restart, format, firstEntry: size.entries, due: now }),
+    leave: restartedRunRecord(runRecord, { ...restart, format, firstEntry: size.entries, due: now }),
   };
 }
 
 function decideEnd(
-  { replay: { hasUndone }, head: runRecord, size, retention, now }: Situation,
+  { replay: { hasUndone }, head: runRecord, size, retention, now }: RunSituation,
   state: RunState,
   { value, reason, reasonFields }: RunEndFields,
 ): Decision {
   return {
     facts: [{ kind: "end", time: now, value, reason }],
     leave: {
-      ...endedHead(runRecord, {
+      ...endedRunRecord(runRecord, {
         state,
         reason,
         reasonFields,
@@ -354,8 +376,8 @@ function earliestDeadlineOf(tasks: readonly Task[], now: number): number {
 }
 
 /** Returns as many of the first journal entries as fit into one commit. */
-export function batchOf(facts: readonly TaskFact[]): TaskFact[] {
-  const batch: TaskFact[] = [];
+export function firstCommitBatchOf(facts: readonly JournalTaskEntry[]): JournalTaskEntry[] {
+  const batch: JournalTaskEntry[] = [];
   let bytes = 0;
   for (const journalEntry of facts) {
     bytes += journalEntry.value?.length ?? 0;

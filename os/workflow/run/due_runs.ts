@@ -6,8 +6,13 @@
 
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { indexValue, saysEnded, type StoredHead, versionIn } from "../store/head.ts";
-import { idOf, timeOf } from "../store/keys.ts";
+import {
+  isMarkedAsEnded,
+  runIndexValueOf,
+  type StoredRunRecord,
+  versionOfIndexValue,
+} from "../store/run_record.ts";
+import { idOfKey, timeOfDueKey } from "../store/keys.ts";
 import type { RunStore } from "../store/run_store.ts";
 
 /** A run that is due. */
@@ -21,7 +26,7 @@ export interface DueRun {
 }
 
 /** The result of a scan of the due index. */
-export interface Look {
+export interface DueScanResult {
   /** The runs to claim, oldest first. */
   readonly due: readonly DueRun[];
   /** When the next run is due, within the scanned range, or `Infinity` if none was found. */
@@ -30,16 +35,16 @@ export interface Look {
    * The range of due times of the ended runs that the scan has skipped, and that are due for deletion.
    * @default {there are none}
    */
-  readonly expired?: Span | undefined;
+  readonly expired?: TimeRange | undefined;
 }
 
 /** A range of times, including both ends. */
-export type Span = Readonly<Record<"from" | "to", number>>;
+export type TimeRange = Readonly<Record<"from" | "to", number>>;
 
 /** The options of a scan of the due index. */
-export interface LookOptions {
+export interface DueScanOptions {
   /** The maximum number of runs to return. */
-  readonly room: number;
+  readonly capacity: number;
   /** How far into the future to scan, in ms. */
   readonly ahead: number;
   /** Whether to skip a run in this scan. */
@@ -66,7 +71,7 @@ const EXPIRY_BATCH_WINDOW = 1_000;
  * Scans the due index of one workflow. A scan begins where the previous scan ended, because SQL servers still have to
  * step over deleted keys for a while.
  */
-export class DueRuns {
+export class DueRunScanner {
   readonly #runs: RunStore;
   readonly #clock: Clock;
   readonly #version: number;
@@ -98,7 +103,7 @@ export class DueRuns {
   }
 
   /** Returns the live runs that have been due for longest. */
-  async look({ room: capacity, ahead, skips, poll }: LookOptions): Promise<Look> {
+  async scan({ capacity, ahead, skips, poll }: DueScanOptions): Promise<DueScanResult> {
     const { keys } = this.#runs;
     const now = this.#clock.wall();
     if (this.#clock.now() - this.#lastFullScanAt >= FULL_SCAN_INTERVAL) {
@@ -110,20 +115,23 @@ export class DueRuns {
     let oldestDueTime = now;
     let next = Infinity;
     let nextExpiry = Infinity;
-    let expired: Span | undefined;
+    let expired: TimeRange | undefined;
     const shouldReadRecords = this.#shouldReadRecords;
     this.#shouldReadRecords = false;
     const due: DueRun[] = [];
     for (let limit = Math.min(MAX_PAGE_SIZE, capacity + 1);; limit = Math.min(MAX_PAGE_SIZE, 4 * limit)) {
       const page = await this.#runs.list(keys.of("due"), { after, before, limit, poll });
-      const supportedEntries = page.filter(({ value }) => versionIn(value) <= this.#version);
+      const supportedEntries = page.filter(({ value }) => versionOfIndexValue(value) <= this.#version);
       const ended = shouldReadRecords
-        ? await endedAmong(this.#runs, supportedEntries.filter(({ key }) => timeOf(key) <= now))
+        ? await findUnmarkedEndedRuns(
+          this.#runs,
+          supportedEntries.filter(({ key }) => timeOfDueKey(key) <= now),
+        )
         : undefined;
       if (ended?.size) this.#shouldReadRecords = true;
       for (const entry of supportedEntries) {
-        const run = { id: idOf(entry.key), time: timeOf(entry.key), entry };
-        if (saysEnded(entry.value) || ended?.has(entry)) {
+        const run = { id: idOfKey(entry.key), time: timeOfDueKey(entry.key), entry };
+        if (isMarkedAsEnded(entry.value) || ended?.has(entry)) {
           if (run.time > now) nextExpiry = Math.min(nextExpiry, Math.max(run.time, this.#batchExpiriesUntil));
           else {
             expired = { from: expired?.from ?? run.time, to: run.time };
@@ -139,7 +147,7 @@ export class DueRuns {
       }
       if (next < Infinity || page.length < limit) break;
       after = page.at(-1)!.key;
-      if (timeOf(after) >= nextExpiry) break;
+      if (timeOfDueKey(after) >= nextExpiry) break;
     }
     // Move the cursor past a live run only when its key is gone, because claiming the run may fail.
     this.#cursor = oldestDueTime;
@@ -148,9 +156,12 @@ export class DueRuns {
 }
 
 /** Returns the entries of the due index whose runs have ended although the entries do not show that. */
-export async function endedAmong(runs: RunStore, entries: readonly KvEntry[]): Promise<ReadonlySet<KvEntry>> {
-  const possiblyLive = entries.filter(({ value }) => !saysEnded(value));
-  const records = await Promise.all(possiblyLive.map(({ key }) => runs.head(idOf(key))));
+export async function findUnmarkedEndedRuns(
+  runs: RunStore,
+  entries: readonly KvEntry[],
+): Promise<ReadonlySet<KvEntry>> {
+  const possiblyLive = entries.filter(({ value }) => !isMarkedAsEnded(value));
+  const records = await Promise.all(possiblyLive.map(({ key }) => runs.head(idOfKey(key))));
   return new Set(possiblyLive.filter((_, position) => records[position]?.head.ended !== undefined));
 }
 
@@ -159,14 +170,18 @@ export async function endedAmong(runs: RunStore, entries: readonly KvEntry[]): P
  * has moved the key since the scan, and then the commit is refused. A key can disagree with its run record permanently
  * only after a restore from a backup that was not a snapshot.
  */
-export function mendingDueKey(runs: RunStore, entry: KvEntry, stored: StoredHead | undefined): KvStep[] {
-  const id = idOf(entry.key);
+export function dueKeyRepairSteps(
+  runs: RunStore,
+  entry: KvEntry,
+  stored: StoredRunRecord | undefined,
+): KvStep[] {
+  const id = idOfKey(entry.key);
   const due = stored?.head.due;
   const correctSteps = due === undefined
     ? []
-    : [{ key: runs.keys.due(due, id), value: indexValue(stored!.head) }];
+    : [{ key: runs.keys.due(due, id), value: runIndexValueOf(stored!.head) }];
   return [
-    runs.unchanged(stored ?? { id, revision: 0 }),
+    runs.unchangedStep(stored ?? { id, revision: 0 }),
     {
       key: entry.key,
       value: null,

@@ -9,25 +9,36 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { captureContext } from "../../../runtime/system/async_context.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { getsFormat3, judgesErrors, onFaultOf } from "../parts.ts";
-import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
-import { type Outcome, Replay } from "../replay/replay.ts";
+import { getsFormat3, onFaultOf, requiresDeliberateErrors } from "../dependencies.ts";
+import {
+  decode,
+  type JournalEntry,
+  type JournalTaskEntry,
+  WORKFLOW_ERROR_ID,
+} from "../replay/journal_entries.ts";
+import { type MethodOutcome, Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
-import type { Head, StoredSignal, UnreadSignal } from "../store/head.ts";
-import { spending } from "../store/restarts.ts";
+import type { RunRecord, StoredSignal, UnreadSignal } from "../store/run_record.ts";
+import { dropSignalDataStep } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal } from "../store/run_store.ts";
-import { Attempt, type AttemptScope } from "./attempt.ts";
-import type { Errand } from "./calls.ts";
-import { type CallFault, perform } from "./children.ts";
-import { concluded } from "./conclusion.ts";
-import { batchOf, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
-import { activeHead, blockedHead, changesHead, headAfter } from "./heads.ts";
-import { logLeaving } from "./leaving_log.ts";
-import { methodTurns } from "./method_turns.ts";
-import { type Claim, LostRun, Ownership } from "./ownership.ts";
+import { type AttemptScope, RunningAttempt } from "./attempt.ts";
+import type { ChildTask } from "./calls.ts";
+import { type CallFault, performChildTask } from "./children.ts";
+import { conclusionOf } from "./conclusion.ts";
+import {
+  decide,
+  type Decision,
+  firstCommitBatchOf,
+  journalUsageOf,
+  type MethodConclusion,
+} from "./decision.ts";
+import { activeRunRecord, blockedRunRecord, changesRunRecord, runRecordAfter } from "./run_records.ts";
+import { logRunRelease } from "./release_log.ts";
+import { createMethodTickRunner } from "./method_ticks.ts";
+import { LostRun, type RunClaim, RunOwnership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
-import { blockOf, isDeliberate } from "./uncaught_faults.ts";
+import { isDeliberate, planRunBlock } from "./uncaught_faults.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** What an {@link Execution} needs from its worker. */
@@ -39,7 +50,7 @@ export interface ExecutionOptions extends Pick<AttemptScope, "parts" | "host"> {
 /** A run that this node has just claimed, or started as its owner. */
 export interface ClaimedRun {
   /** The run record with the claim that this node has written. */
-  readonly claim: Claim;
+  readonly claim: RunClaim;
   /** The run's journal. If `parked` is set, it has only the entries that were added since. */
   readonly journal: Journal;
   /** The cached state of the run, if this node has parked it earlier. @default {the method is replayed from the start} */
@@ -50,17 +61,17 @@ export interface ClaimedRun {
 export class Execution {
   readonly #options: ExecutionOptions;
   readonly #id: string;
-  readonly #ownership: Ownership;
+  readonly #ownership: RunOwnership;
   readonly #replay: Replay;
   readonly #wakeup = new Wakeup();
   /** The attempts that are running, or whose results are not recorded yet, by step name. */
-  readonly #activeAttempts = new Map<string, Attempt>();
-  #finishedEntries: TaskFact[] = [];
+  readonly #activeAttempts = new Map<string, RunningAttempt>();
+  #finishedEntries: JournalTaskEntry[] = [];
   /** The recorded journal entries that have not been applied to the replay yet. */
-  #unappliedEntries: readonly Fact[];
+  #unappliedEntries: readonly JournalEntry[];
   /** Whether the unapplied journal entries are new, rather than replayed. */
   #areEntriesNew: boolean;
-  #conclusion: Conclusion | undefined;
+  #conclusion: MethodConclusion | undefined;
   #callFault: CallFault | undefined;
   #restart: Execution["restart"];
   #isHeadStale = false;
@@ -73,7 +84,7 @@ export class Execution {
     const { parts: dependencies, host, isStopping } = options;
     this.#options = options;
     this.#id = claim.id;
-    this.#ownership = new Ownership(
+    this.#ownership = new RunOwnership(
       { parts: dependencies, isStopping, onLapse: (error) => this.#onLeaseExpired(error) },
       claim,
       journal,
@@ -88,7 +99,7 @@ export class Execution {
       version: claim.head.version,
       begun: claim.head.begun,
       log,
-      inTurn: methodTurns(dependencies, log),
+      inTurn: createMethodTickRunner(dependencies, log),
     });
     this.#replay.onLateBug = (reason) => void this.#blockForLateBug(reason);
     this.#replay.mismatch = journal.damage;
@@ -100,7 +111,7 @@ export class Execution {
   }
 
   /** The run record as this node last saw it. */
-  get head(): Head {
+  get head(): RunRecord {
     return this.#ownership.head;
   }
 
@@ -124,10 +135,10 @@ export class Execution {
   }
 
   /** Describes the tasks that have not ended; `undefined` during a replay. */
-  openTasks(): Head["open"] {
+  openTasks(): RunRecord["open"] {
     return this.#unappliedEntries.length > 0
       ? undefined
-      : activeHead(this.head, this.#replay, this.#replay.tasks()).open;
+      : activeRunRecord(this.head, this.#replay, this.#replay.tasks()).open;
   }
 
   /** Makes the execution read the run record again immediately, because a call to this node has changed it. */
@@ -205,7 +216,7 @@ export class Execution {
     if (replay.outcome !== undefined) this.#conclusion ??= await this.#conclude(replay.outcome);
     if (this.#isAbandoned) return;
     if (this.head.canceled && replay.undoing === undefined) {
-      const reason = new MuonError("canceled", "The run is canceled", { id: ERROR_ID });
+      const reason = new MuonError("canceled", "The run is canceled", { id: WORKFLOW_ERROR_ID });
       for (const attempt of this.#activeAttempts.values()) attempt.abort(reason);
     }
     const now = Math.floor(clock.wall());
@@ -227,9 +238,9 @@ export class Execution {
     for (const step of decision.begin ?? []) if (ownership.isSure()) this.#beginStep(step);
     if (decision.errand !== undefined) return await this.#runChildTask(decision.errand, now);
     if (decision.blocksForThrown) return await this.#blockForThrown(now);
-    const mustWriteRecord = changesHead(this.head, replay, decision) || ownership.untilRenewal() <= 0;
+    const mustWriteRecord = changesRunRecord(this.head, replay, decision) || ownership.untilRenewal() <= 0;
     const runRecord = decision.leave ??
-      (mustWriteRecord ? headAfter(this.head, replay, decision) : undefined);
+      (mustWriteRecord ? runRecordAfter(this.head, replay, decision) : undefined);
     if (runRecord !== undefined || decision.facts?.length) return await this.#record(decision, runRecord);
     const delay = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
     await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(delay)), raise));
@@ -251,36 +262,36 @@ export class Execution {
     this.#replayed.resolve();
   }
 
-  async #conclude(outcome: Outcome): Promise<Conclusion> {
+  async #conclude(outcome: MethodOutcome): Promise<MethodConclusion> {
     const { parts: dependencies, host } = this.#options;
-    const isFault = outcome.as === "failed" && judgesErrors(dependencies, this.head) &&
+    const isFault = outcome.as === "failed" && requiresDeliberateErrors(dependencies, this.head) &&
       !this.#replay.thrown.every(({ error }) => isDeliberate(error));
-    return isFault ? { as: "fault" } : await concluded(outcome, dependencies.workflow, host.service);
+    return isFault ? { as: "fault" } : await conclusionOf(outcome, dependencies.workflow, host.service);
   }
 
   async #blockForThrown(now: number): Promise<void> {
     const { parts: dependencies, host: { method } } = this.#options;
     const run = { parts: dependencies, method, id: this.#id, head: this.head, replay: this.#replay, now };
-    const journal = await this.#ownership.untilStoreResponds(() =>
+    const journal = await this.#ownership.retryWhileStoreIsDown(() =>
       dependencies.runs.journal(run.id, run.head)
     );
-    const { entries, head: runRecord } = await blockOf(run, journal);
+    const { entries, head: runRecord } = await planRunBlock(run, journal);
     for (const replaced of entries.slice(0, -1)) {
       if (!await this.#ownership.commit({ facts: [], replaced })) return;
     }
     if (!await this.#ownership.commit({ facts: [], replaced: entries.at(-1), head: runRecord })) return;
-    logLeaving(this.#log, runRecord, this.#replay.outcome);
+    logRunRelease(this.#log, runRecord, this.#replay.outcome);
   }
 
   #beginStep(step: Step): void {
     const { parts: dependencies, host } = this.#options;
-    const attempt = new Attempt({
+    const attempt = new RunningAttempt({
       parts: dependencies,
       host,
       id: this.#id,
       start: this.#replay.start!,
       onFault: onFaultOf(dependencies, this.head),
-      judgesErrors: judgesErrors(dependencies, this.head),
+      judgesErrors: requiresDeliberateErrors(dependencies, this.head),
       newKeys: this.head.newKeys,
     }, step);
     this.#activeAttempts.set(step.name, attempt);
@@ -294,7 +305,7 @@ export class Execution {
     });
   }
 
-  async #runChildTask(childTask: Errand, now: number): Promise<void> {
+  async #runChildTask(childTask: ChildTask, now: number): Promise<void> {
     const { head: runRecord } = this;
     const { start, undoing } = this.#replay;
     const parentRun = {
@@ -305,13 +316,13 @@ export class Execution {
       isUndoing: undoing !== undefined,
       now,
     };
-    const childTaskResult = await this.#ownership.untilStoreResponds(async (storeCallOptions) =>
-      await perform({ ...parentRun, patience: storeCallOptions }, childTask)
+    const childTaskResult = await this.#ownership.retryWhileStoreIsDown(async (storeCallOptions) =>
+      await performChildTask({ ...parentRun, patience: storeCallOptions }, childTask)
     );
     this.#callFault = childTaskResult.fault;
     if (childTaskResult.fault !== undefined) return;
-    const facts = batchOf(childTaskResult.facts);
-    const recordWithNotices: Head = {
+    const facts = firstCommitBatchOf(childTaskResult.facts);
+    const recordWithNotices: RunRecord = {
       ...runRecord,
       format: runRecord.format ?? 2,
       notices: childTaskResult.notices ?? runRecord.notices,
@@ -319,7 +330,7 @@ export class Execution {
     };
     await this.#record(
       { facts },
-      headAfter(recordWithNotices, this.#replay, { facts }),
+      runRecordAfter(recordWithNotices, this.#replay, { facts }),
       childTaskResult.steps,
     );
     if (this.#unappliedEntries.length > 0) childTaskResult.onCommit?.();
@@ -327,7 +338,7 @@ export class Execution {
 
   async #record(
     { facts: decidedEntries = [], taken: receivedSignal }: Decision,
-    runRecord: Head | undefined,
+    runRecord: RunRecord | undefined,
     extraSteps: readonly KvStep[] = [],
   ): Promise<void> {
     const { endings, workflow: { settings: { retention } } } = this.#options.parts;
@@ -342,9 +353,11 @@ export class Execution {
         return;
       }
       facts.push({ ...facts.pop()!, value });
-      if (this.head.restarts !== undefined) steps.push(spending(entry!, { spentBy: entries, retention }));
+      if (this.head.restarts !== undefined) {
+        steps.push(dropSignalDataStep(entry!, { spentBy: entries, retention }));
+      }
     }
-    const usageBefore = shareOfLimit(this.#ownership.size);
+    const usageBefore = journalUsageOf(this.#ownership.size);
     if (!await this.#ownership.commit({ facts, head: runRecord, steps })) return;
     this.#unappliedEntries = facts;
     this.#areEntriesNew = true;
@@ -359,14 +372,14 @@ export class Execution {
     this.#finishedEntries = this.#finishedEntries.filter((journalEntry) =>
       this.#activeAttempts.has(journalEntry.name)
     );
-    if (usageBefore < 0.5 && shareOfLimit(this.#ownership.size) >= 0.5) {
+    if (usageBefore < 0.5 && journalUsageOf(this.#ownership.size) >= 0.5) {
       this.#log.warn(
         "the journal of a run has half of its largest size; return flow.restart(…), or start a successor",
         this.#ownership.size,
       );
     }
     if (runRecord === undefined || runRecord.owner !== undefined) return;
-    logLeaving(this.#log, runRecord, this.#replay.outcome);
+    logRunRelease(this.#log, runRecord, this.#replay.outcome);
     if (runRecord.ended !== undefined) {
       endings.ended(this.#id, { state: runRecord.state, value: facts.at(-1)?.value });
     }
@@ -375,7 +388,7 @@ export class Execution {
   #readSignalEntry({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
     const { runs } = this.#options.parts;
     const key = runs.keys.under("in", this.#id) + digest;
-    return this.#ownership.untilStoreResponds((storeCallOptions) => runs.get(key, storeCallOptions));
+    return this.#ownership.retryWhileStoreIsDown((storeCallOptions) => runs.get(key, storeCallOptions));
   }
 
   /** Abandons running attempts. Their results are not recorded, so their steps run again without losing an attempt. */
@@ -385,7 +398,7 @@ export class Execution {
       if (finishedNames.has(name)) continue;
       const attempt = this.#activeAttempts.get(name)!;
       this.#activeAttempts.delete(name);
-      attempt.giveUp(new MuonError("canceled", reason, { id: ERROR_ID }));
+      attempt.abandon(new MuonError("canceled", reason, { id: WORKFLOW_ERROR_ID }));
     }
   }
 
@@ -405,7 +418,7 @@ export class Execution {
     this.#wakeup.raise();
     await this.#released.promise;
     if (this.head.state !== "waiting") return;
-    const runRecord = blockedHead(this.head, reason, this.#options.parts.system.clock.wall());
+    const runRecord = blockedRunRecord(this.head, reason, this.#options.parts.system.clock.wall());
     await this.#record({}, runRecord).catch((error) =>
       this.#log.error("a run cannot go on", { reason, error })
     );

@@ -8,16 +8,16 @@
 import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import type { EngineParts } from "../parts.ts";
-import { deleteRun, deleting } from "../store/deletion.ts";
-import { dueAt, saysEnded, versionIn } from "../store/head.ts";
-import { idOf, timeOf } from "../store/keys.ts";
-import { isAwaited } from "../store/notices.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import { deleteRun, prepareDeletionCommit } from "../store/deletion.ts";
+import { isMarkedAsEnded, toDueTime, versionOfIndexValue } from "../store/run_record.ts";
+import { idOfKey, timeOfDueKey } from "../store/keys.ts";
+import { isResultAwaitedByParent } from "../store/notices.ts";
 import { publicId } from "../store/run_id.ts";
 import { commitEach } from "../store/shared_commits.ts";
-import { mendingDueKey, type Span } from "./due_runs.ts";
+import { dueKeyRepairSteps, type TimeRange } from "./due_runs.ts";
 
-/** Options of {@link Expiry}. */
+/** Options of {@link ExpiredRunSweeper}. */
 export interface ExpiryOptions {
   /** Whether the node is executing live runs. */
   readonly isBusy: () => boolean;
@@ -38,15 +38,15 @@ const RETRY_DELAY = 1_000;
 const BUSY_PAUSE_FACTOR = 3;
 
 /** Deletes the expired runs of one workflow. */
-export class Expiry {
-  readonly #dependencies: EngineParts;
+export class ExpiredRunSweeper {
+  readonly #dependencies: EngineDependencies;
   readonly #options: ExpiryOptions;
   readonly #inOwnContext: RunInContext;
   /** The range of due times that has not been swept yet. */
-  #pendingRange: Span | undefined;
+  #pendingRange: TimeRange | undefined;
   #activeSweep: Promise<void> | undefined;
 
-  constructor(dependencies: EngineParts, options: ExpiryOptions) {
+  constructor(dependencies: EngineDependencies, options: ExpiryOptions) {
     this.#dependencies = dependencies;
     this.#options = options;
     this.#inOwnContext = captureContext(dependencies.system.platform);
@@ -63,7 +63,7 @@ export class Expiry {
   }
 
   /** Deletes, in the background, the ended runs that became due in a range of time. */
-  sweep({ from, to }: Span, stopping: AbortSignal): void {
+  sweep({ from, to }: TimeRange, stopping: AbortSignal): void {
     this.#pendingRange = {
       from: Math.min(from, this.#pendingRange?.from ?? from),
       to: Math.max(to, this.#pendingRange?.to ?? to),
@@ -88,7 +88,7 @@ export class Expiry {
     this.#activeSweep = undefined;
   }
 
-  async #sweep({ from, to }: Span, stopping: AbortSignal): Promise<void> {
+  async #sweep({ from, to }: TimeRange, stopping: AbortSignal): Promise<void> {
     const { runs, endings, workflow: { settings: { version } }, system: { clock } } = this.#dependencies;
     const countEnded = (): number => [...endings.counts.values()].reduce((sum, count) => sum + count);
     const endedBefore = countEnded();
@@ -97,11 +97,11 @@ export class Expiry {
     for (let after = runs.keys.due(from), swept = 0; !stopping.aborted;) {
       const began = clock.now();
       const page = await runs.list(runs.keys.of("due"), { after, before, limit: RUNS_PER_BATCH });
-      const supportedEntries = page.filter(({ value }) => versionIn(value) <= version);
+      const supportedEntries = page.filter(({ value }) => versionOfIndexValue(value) <= version);
       // Continue after an error, so that one unreadable run does not prevent the deletion of the runs after it.
       const stepsOf = (entry: KvEntry): Promise<readonly KvStep[]> =>
         this.#expiryStepsOf(entry).catch((cause): KvStep[] => {
-          failure = { error: new Error(`The run "${publicId(idOf(entry.key))}" is left`, { cause }) };
+          failure = { error: new Error(`The run "${publicId(idOfKey(entry.key))}" is left`, { cause }) };
           return [];
         });
       await commitEach(runs, supportedEntries, { stepsOf, attempts: 2 });
@@ -120,27 +120,29 @@ export class Expiry {
   /** Returns the steps that delete the run of a due key, or that extend its retention. */
   async #expiryStepsOf(entry: KvEntry): Promise<readonly KvStep[]> {
     const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
-    const stored = await runs.head(idOf(entry.key));
-    if (stored?.head.ended === undefined || stored.head.due !== timeOf(entry.key)) {
+    const stored = await runs.head(idOfKey(entry.key));
+    if (stored?.head.ended === undefined || stored.head.due !== timeOfDueKey(entry.key)) {
       // Leave the key of a live run to the scan for due runs. But repair a key that is marked as ended here, because
       // that scan skips it.
-      if (!saysEnded(entry.value) && stored?.head.ended === undefined) return [];
+      if (!isMarkedAsEnded(entry.value) && stored?.head.ended === undefined) return [];
       if ((await runs.get(entry.key))?.revision !== entry.revision) return [];
-      await runs.commit(mendingDueKey(runs, entry, stored));
+      await runs.commit(dueKeyRepairSteps(runs, entry, stored));
       this.#options.onDue(stored?.head.due ?? Infinity);
       return [];
     }
     const { head: runRecord } = stored;
     // Compute the expiry again, because the retention may have been raised since the run ended.
     let retainUntil = runRecord.deleting ? -Infinity : runRecord.ended! + retention;
-    if (!runRecord.deleting && retainUntil <= clock.wall() && await isAwaited(runs, runRecord)) {
+    if (
+      !runRecord.deleting && retainUntil <= clock.wall() && await isResultAwaitedByParent(runs, runRecord)
+    ) {
       retainUntil = clock.wall() + EXTRA_RETENTION_FOR_PARENT;
     }
     if (retainUntil > clock.wall()) {
       this.#options.onDue(retainUntil);
-      return runs.replacing(stored, { ...runRecord, due: dueAt(retainUntil) });
+      return runs.replacing(stored, { ...runRecord, due: toDueTime(retainUntil) });
     }
-    const deletion = await deleting(runs, stored);
+    const deletion = await prepareDeletionCommit(runs, stored);
     if (deletion.head === undefined) return deletion.steps;
     await deleteRun(runs, stored);
     return [];

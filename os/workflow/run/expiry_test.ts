@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
 import { WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
-import { encode } from "../replay/facts.ts";
-import { indexValue } from "../store/head.ts";
+import { encode } from "../replay/journal_entries.ts";
+import { runIndexValueOf } from "../store/run_record.ts";
 
 const ask = async (world, request) =>
   (await world.until(debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request })))[0];
@@ -54,7 +54,7 @@ for (const byRelease of [false, true]) {
     const now = Math.floor(world.clock.wall());
     const store = (id, due, fields) => {
       const head = { version: 1, due, ...fields };
-      const value = byRelease ? encode(1) : indexValue(head);
+      const value = byRelease ? encode(1) : runIndexValueOf(head);
       world.memory.commit([{ key: `muon.flow/due/shop/order/${`${due}`.padStart(16, "0")}/${id}`, value }]);
       world.changeHead(head, id);
     };
@@ -100,7 +100,7 @@ test("a live run goes on although its due key says that it has ended", async () 
   await using world = new WorkflowWorld();
   await leaveExpired(world, { count: 0 });
   const { key } = world.memory.list("muon.flow/due/").find(({ key }) => key.endsWith("/late"));
-  world.memory.commit([{ key, value: indexValue({ version: 1, ended: 1 }) }]);
+  world.memory.commit([{ key, value: runIndexValueOf({ version: 1, ended: 1 }) }]);
   const node = await world.node((_, flow) => flow.sleep("nap", 5_000));
   assert.equal(await world.state(node.run("late")), "done");
 });

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { TaskFact } from "../replay/facts.ts";
-import { isStep, labelOf, type Task } from "../replay/tasks.ts";
+import type { JournalTaskEntry } from "../replay/journal_entries.ts";
+import { isStep, type Task, taskLabelOf } from "../replay/tasks.ts";
 
 /** The maximum number of other steps that the advice lists. It is limited because the text is stored in the run record. */
 const MAX_LISTED_STEPS = 100;
@@ -17,24 +17,24 @@ const MAX_LISTED_STEPS = 100;
  * @param failed The failed attempts that the open tasks may not count yet.
  */
 export function otherFailedSteps(
-  blockingAttempt: TaskFact,
+  blockingAttempt: JournalTaskEntry,
   open: readonly Task[],
-  failed: readonly TaskFact[],
+  failed: readonly JournalTaskEntry[],
 ): string[] {
-  const labels = [...failed, ...open.filter((task) => isStep(task) && task.failures > 0)].map(labelOf);
-  return [...new Set(labels)].filter((label) => label !== labelOf(blockingAttempt));
+  const labels = [...failed, ...open.filter((task) => isStep(task) && task.failures > 0)].map(taskLabelOf);
+  return [...new Set(labels)].filter((label) => label !== taskLabelOf(blockingAttempt));
 }
 
 /**
  * Returns the advice to append to the error of a step that `--no_effect` would give a new key. A plain `resume` would
  * send the same key again.
  */
-export function noEffectAdvice(blockingAttempt: TaskFact, others: readonly string[] = []): string {
+export function noEffectAdvice(blockingAttempt: JournalTaskEntry, others: readonly string[] = []): string {
   if (others.length === 0) return ". If the step has not taken effect, resume the run with --no_effect";
   const listedSteps = others.slice(0, MAX_LISTED_STEPS).join(", ");
   const moreText = others.length > MAX_LISTED_STEPS ? ` and ${others.length - MAX_LISTED_STEPS} more` : "";
   return `. These may have taken effect, too, and every resume repeats them with their old keys: ${listedSteps}${moreText}. ` +
     `Only ${
-      labelOf(blockingAttempt)
+      taskLabelOf(blockingAttempt)
     } can get a new key. If that step has not taken effect, resume the run with --no_effect`;
 }

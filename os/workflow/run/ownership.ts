@@ -10,34 +10,34 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
-import type { EngineParts } from "../parts.ts";
-import { encode, ERROR_ID, type Fact } from "../replay/facts.ts";
-import { type Head, leaseOf, type StoredHead } from "../store/head.ts";
-import { notifying } from "../store/notices.ts";
-import type { Entry, Journal, JournalEnd, Patience, RunStore } from "../store/run_store.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import { encode, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
+import { leaseDurationOf, type RunRecord, type StoredRunRecord } from "../store/run_record.ts";
+import { parentNotificationSteps } from "../store/notices.ts";
+import type { Journal, JournalBatch, JournalEnd, RunStore, WorkflowStoreCall } from "../store/run_store.ts";
 
 /** A run that this node has claimed. */
-export interface Claim extends StoredHead {
+export interface RunClaim extends StoredRunRecord {
   /** When the commit of the claim was sent, on the steady clock. */
   readonly sentAt: number;
 }
 
 /** What the owner of a run writes in one commit. */
-export interface Change {
+export interface OwnerCommit {
   /** The entries to add to the journal. */
-  readonly facts: readonly Fact[];
+  readonly facts: readonly JournalEntry[];
   /** The new run record. If it has an owner, the lease is renewed. @default {the run record is unchanged} */
-  readonly head?: Head | undefined;
+  readonly head?: RunRecord | undefined;
   /** An existing journal batch to overwrite. Such a commit adds no journal entries. */
-  readonly replaced?: Entry | undefined;
+  readonly replaced?: JournalBatch | undefined;
   /** Further steps of the commit. */
   readonly steps?: readonly KvStep[] | undefined;
 }
 
-/** Options of {@link Ownership}. */
+/** Options of {@link RunOwnership}. */
 export interface OwnershipOptions {
   /** The dependencies of the workflow's engine. */
-  readonly parts: EngineParts;
+  readonly parts: EngineDependencies;
   /** Whether the node is stopping, and so waits for the store only while the lease lasts. */
   readonly isStopping: () => boolean;
   /** Called if the store is still unreachable when the lease expires. Another node may then take over the run. */
@@ -51,7 +51,7 @@ export class LostRun extends Error {}
 const RETRY_DELAY = 200;
 
 /** This node's right to add entries to the journal of a run. */
-export class Ownership {
+export class RunOwnership {
   readonly #options: OwnershipOptions;
   readonly #runs: RunStore;
   readonly #clock: Clock;
@@ -60,14 +60,14 @@ export class Ownership {
    * lease longer.
    */
   readonly #configuredLease: number;
-  readonly #storeCallOptions: Patience;
-  #stored: StoredHead;
+  readonly #storeCallOptions: WorkflowStoreCall;
+  #stored: StoredRunRecord;
   #renewedAt: number;
   #size: { readonly facts: number; readonly entries: number; readonly bytes: number };
   #lastRevision: number;
   #lastEntry: Uint8Array;
 
-  constructor(options: OwnershipOptions, claim: Claim, journal: Journal) {
+  constructor(options: OwnershipOptions, claim: RunClaim, journal: Journal) {
     const { parts: dependencies } = options;
     this.#options = options;
     this.#runs = dependencies.runs;
@@ -91,7 +91,7 @@ export class Ownership {
   }
 
   /** The run record as this node last saw it. */
-  get head(): Head {
+  get head(): RunRecord {
     return this.#stored.head;
   }
 
@@ -134,7 +134,7 @@ export class Ownership {
    * @throws {LostRun}
    */
   async refresh(): Promise<void> {
-    const stored = await this.untilStoreResponds((storeCallOptions) =>
+    const stored = await this.retryWhileStoreIsDown((storeCallOptions) =>
       this.#runs.head(this.#stored.id, storeCallOptions)
     );
     if (this.head.owner === undefined || stored?.head.owner !== this.head.owner) throw new LostRun();
@@ -146,7 +146,7 @@ export class Ownership {
    *
    * @throws {LostRun}
    */
-  commit(change: Change): Promise<boolean> {
+  commit(change: OwnerCommit): Promise<boolean> {
     const { gates } = this.#options.parts;
     const { gate, parent } = this.head;
     const { head: runRecord } = change;
@@ -154,12 +154,12 @@ export class Ownership {
     const commitEnd = async (): Promise<boolean> =>
       await this.#commit(
         change,
-        await this.untilStoreResponds(async (storeCallOptions) => [
-          ...await gates.leaving(this.head),
-          ...await notifying(this.#runs, runRecord, storeCallOptions),
+        await this.retryWhileStoreIsDown(async (storeCallOptions) => [
+          ...await gates.prepareExit(this.head),
+          ...await parentNotificationSteps(this.#runs, runRecord, storeCallOptions),
         ]),
       );
-    if (gate !== undefined) return gates.inTurn(gate, commitEnd);
+    if (gate !== undefined) return gates.commitExclusively(gate, commitEnd);
     if (parent === undefined) return this.#commit(change, []);
     return this.#runs.store.turns.run(
       this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id),
@@ -171,7 +171,7 @@ export class Ownership {
    * Retries an operation while the store is unreachable. It continues even after the lease has expired, because other
    * nodes may be cut off, too.
    */
-  async untilStoreResponds<T>(operation: (storeCallOptions: Patience) => Promise<T>): Promise<T> {
+  async retryWhileStoreIsDown<T>(operation: (storeCallOptions: WorkflowStoreCall) => Promise<T>): Promise<T> {
     const { isStopping, onLapse } = this.#options;
     for (let isReported = false;;) {
       try {
@@ -188,7 +188,7 @@ export class Ownership {
     }
   }
 
-  async #commit(change: Change, extraSteps: readonly KvStep[]): Promise<boolean> {
+  async #commit(change: OwnerCommit, extraSteps: readonly KvStep[]): Promise<boolean> {
     const runs = this.#runs;
     const { id } = this.#stored;
     const { facts, entries, bytes } = this.#size;
@@ -202,14 +202,16 @@ export class Ownership {
       : { ...change.head ?? this.head, mebibytes };
     const runRecord = recordWithSize?.owner === undefined ? recordWithSize : {
       ...recordWithSize,
-      due: Math.ceil(this.#clock.wall() + leaseOf(recordWithSize, this.#configuredLease)),
+      due: Math.ceil(this.#clock.wall() + leaseDurationOf(recordWithSize, this.#configuredLease)),
     };
     const lastKey = runs.keys.log(id, entries - 1);
     const { replaced } = change;
     const rewrite = replaced && { key: runs.keys.log(id, replaced.index), value: encode(replaced.facts) };
     const lastRewrite = rewrite?.key === lastKey ? rewrite : undefined;
     const steps = [
-      ...runRecord === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, runRecord),
+      ...runRecord === undefined
+        ? [runs.unchangedStep(this.#stored)]
+        : runs.replacing(this.#stored, runRecord),
       // Make the commit conditional on the journal's last batch. A failover may lose the last batches but keep the run
       // record, and the next batch must then not leave a gap.
       ...this.#lastRevision === 0 ? [] : [{ ...lastRewrite, key: lastKey, revision: this.#lastRevision }],
@@ -218,7 +220,9 @@ export class Ownership {
       ...extraSteps,
     ];
     // Retrying is safe: each attempt sends identical steps, so it does not matter which one takes effect.
-    let revision = await this.untilStoreResponds((storeCallOptions) => runs.commit(steps, storeCallOptions));
+    let revision = await this.retryWhileStoreIsDown((storeCallOptions) =>
+      runs.commit(steps, storeCallOptions)
+    );
     if (revision === undefined) {
       await this.refresh();
       revision = await this.#revisionIfWritten(entry);
@@ -251,7 +255,7 @@ export class Ownership {
     const { entries } = this.#size;
     const [last, next] = await Promise.all(
       [entries - 1, entries].map((index) =>
-        this.untilStoreResponds((storeCallOptions) =>
+        this.retryWhileStoreIsDown((storeCallOptions) =>
           this.#runs.get(this.#runs.keys.log(this.#stored.id, index), storeCallOptions)
         )
       ),
@@ -262,12 +266,12 @@ export class Ownership {
       if (entry?.value.length === length && hasAt(next.value, 0, entry.value, length)) return next.revision;
     }
     throw new MuonError("data_loss", "The journal in the store is not what this node has written", {
-      id: ERROR_ID,
+      id: WORKFLOW_ERROR_ID,
     });
   }
 
   get #leaseDuration(): number {
-    return leaseOf(this.head, this.#configuredLease);
+    return leaseDurationOf(this.head, this.#configuredLease);
   }
 
   /**
@@ -286,6 +290,6 @@ export class Ownership {
  * Counts journal entries toward the size limit. Failed attempts that are retried do not count, or else an outage would
  * fill the journal. The byte limit still applies to them.
  */
-function countLimitedEntries(facts: readonly Fact[]): number {
+function countLimitedEntries(facts: readonly JournalEntry[]): number {
   return facts.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
 }

@@ -4,14 +4,14 @@ import { describe, test } from "node:test";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { KvMemory } from "../../store/drivers/memory.ts";
-import { encode } from "../replay/facts.ts";
-import { encodeHead } from "../store/head.ts";
-import { Keys } from "../store/keys.ts";
+import { encode } from "../replay/journal_entries.ts";
+import { encodeRunRecord } from "../store/run_record.ts";
+import { WorkflowKeys } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
-import { LostRun, Ownership } from "./ownership.ts";
+import { LostRun, RunOwnership } from "./ownership.ts";
 
 const LEASE = 9_000;
-const keys = new Keys("shop", "order");
+const keys = new WorkflowKeys("shop", "order");
 const ok = (name) => ({ kind: "ok", name, time: 1 });
 
 /** Claims a run that has one entry. With `losesResponse`, the next commit takes effect, and seems to fail. */
@@ -41,9 +41,9 @@ async function claimedRun() {
     clock,
     runs,
     losesResponse: false,
-    owner: new Ownership({ parts, isStopping: () => false, onLapse() {} }, claim, await runs.journal("1")),
+    owner: new RunOwnership({ parts, isStopping: () => false, onLapse() {} }, claim, await runs.journal("1")),
     changeHead: (fields) =>
-      memory.commit([{ key: keys.of("run", "1"), value: encodeHead({ ...head, ...fields }) }]),
+      memory.commit([{ key: keys.of("run", "1"), value: encodeRunRecord({ ...head, ...fields }) }]),
     deleteHead: () => memory.commit([{ key: keys.of("run", "1"), value: null }]),
     putEntry: (index, value) => memory.commit([{ key: keys.log("1", index), value }]),
     names: async () => (await runs.journal("1")).facts.slice(1).map(({ name }) => name),

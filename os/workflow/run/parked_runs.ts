@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Fact } from "../replay/facts.ts";
+import type { JournalEntry } from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
 import type { JournalEnd } from "../store/run_store.ts";
 
@@ -14,7 +14,7 @@ export interface ParkedRun {
   /** The state of the run's method. */
   readonly replay: Replay;
   /** The recorded journal entries that have not been applied to the replay yet. */
-  readonly unapplied: readonly Fact[];
+  readonly unapplied: readonly JournalEntry[];
   /** The end of the journal, including the unapplied entries. */
   readonly end: JournalEnd;
   /** The index of the journal's first batch. */
@@ -32,7 +32,7 @@ const MIN_CACHED_JOURNAL_LENGTH = 64;
 const MAX_CACHED_BYTES = 16 * 2 ** 20;
 
 /** The parked runs of one workflow. It is only a cache: any node may claim these runs. */
-export class ParkedRuns {
+export class ParkedRunCache {
   /** The cached runs, in the order in which they were parked. */
   readonly #runs = new Map<string, ParkedRun>();
   #bytes = 0;

@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { TaskFact } from "../replay/facts.ts";
-import type { Pause } from "../replay/tasks.ts";
-import type { UnreadSignal } from "../store/head.ts";
+import type { JournalTaskEntry } from "../replay/journal_entries.ts";
+import type { SleepOrWait } from "../replay/tasks.ts";
+import type { UnreadSignal } from "../store/run_record.ts";
 
 /** A sleep or wait that is over. */
-export interface EndedPause {
+export interface EndedSleepOrWait {
   /** The task that ends. */
-  readonly pause: Pause;
+  readonly pause: SleepOrWait;
   /** When the sleep or wait was over. That may be long ago, if no node was running. */
   readonly at: number;
   /** The signal that the wait receives. @default {the deadline has passed} */
@@ -22,13 +22,13 @@ export interface EndedPause {
  * Returns the sleeps and waits that are over, in the order in which they ended. After an outage, a signal that arrived
  * in time still wins against its timeout, and a late signal does not.
  */
-export function endedPauses(
-  pauses: readonly Pause[],
+export function endedSleepsAndWaits(
+  pauses: readonly SleepOrWait[],
   inbox: readonly UnreadSignal[],
   now: number,
-): EndedPause[] {
+): EndedSleepOrWait[] {
   const unread = [...inbox];
-  const ended: EndedPause[] = [];
+  const ended: EndedSleepOrWait[] = [];
   for (const pause of pauses) {
     const index = unread.findIndex(({ signal, time }) =>
       pause.signals.includes(signal) && time <= (pause.until ?? pause.date ?? Infinity)
@@ -40,13 +40,13 @@ export function endedPauses(
     } else if (deadline <= now) ended.push({ pause, at: deadline });
   }
   // Signals that were sent in the same millisecond keep their order in the inbox.
-  const rankOf = ({ taken: receivedSignal }: EndedPause): number =>
+  const rankOf = ({ taken: receivedSignal }: EndedSleepOrWait): number =>
     receivedSignal === undefined ? inbox.length : inbox.indexOf(receivedSignal);
   return ended.sort((a, b) => a.at - b.at || rankOf(a) - rankOf(b));
 }
 
 /** Returns the journal entry that begins a sleep or wait. */
-export function beginningOf({ type, name, date, deadlineFrom }: Pause, now: number): TaskFact {
+export function openEntryOf({ type, name, date, deadlineFrom }: SleepOrWait, now: number): JournalTaskEntry {
   const until = date ?? deadlineFrom(now);
   return { kind: "open", type, name, time: now, ...until < Infinity && { until } };
 }

@@ -6,9 +6,9 @@
  */
 
 import type { Timer } from "../../../runtime/system/clock.ts";
-import type { EngineParts } from "../parts.ts";
-import { DueRuns } from "./due_runs.ts";
-import type { Slots } from "./slots.ts";
+import type { EngineDependencies } from "../dependencies.ts";
+import { DueRunScanner } from "./due_runs.ts";
+import type { RunSlots } from "./slots.ts";
 
 /**
  * How long a run must have waited for a slot before a warning is logged, in ms. It is also the interval of the checks
@@ -17,18 +17,18 @@ import type { Slots } from "./slots.ts";
 const SLOT_WAIT_WARNING_THRESHOLD = 30_000;
 
 /** Monitors the concurrency slots of one workflow. It reads the store only while all slots are taken. */
-export class SlotWaits {
-  readonly #dependencies: EngineParts;
+export class SlotWaitMonitor {
+  readonly #dependencies: EngineDependencies;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  constructor(dependencies: EngineParts) {
+  constructor(dependencies: EngineDependencies) {
     this.#dependencies = dependencies;
   }
 
   /** Schedules a check if all slots are taken. */
-  watch(slots: Slots): void {
-    if (slots.room > 0 || this.#isStopped) return;
+  watch(slots: RunSlots): void {
+    if (slots.freeSlots > 0 || this.#isStopped) return;
     const options = { background: true, routine: true };
     this.#timer ??= this.#dependencies.system.clock.after(
       SLOT_WAIT_WARNING_THRESHOLD,
@@ -43,12 +43,12 @@ export class SlotWaits {
     this.#timer?.cancel();
   }
 
-  async #check(slots: Slots): Promise<void> {
+  async #check(slots: RunSlots): Promise<void> {
     const { runs, log, workflow: { settings: { concurrency, version } }, system: { clock } } =
       this.#dependencies;
     // Ignore errors here, because the worker already reports a store that is down.
-    const scan = slots.room > 0 ? undefined : await new DueRuns(runs, clock, version)
-      .look({ room: 1, ahead: 0, skips: (id) => slots.skips(id) }).catch((): undefined => undefined);
+    const scan = slots.freeSlots > 0 ? undefined : await new DueRunScanner(runs, clock, version)
+      .scan({ capacity: 1, ahead: 0, skips: (id) => slots.skips(id) }).catch((): undefined => undefined);
     const waited = clock.wall() - (scan?.due[0]?.time ?? Infinity);
     this.#timer = undefined;
     if (waited < SLOT_WAIT_WARNING_THRESHOLD || this.#isStopped) return this.watch(slots);

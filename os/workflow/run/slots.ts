@@ -6,17 +6,23 @@
 
 import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
 import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import { wakeParent } from "../parts.ts";
-import { type Head, leaseOf, MAX_TAKEOVERS, type StoredHead, SUSPECT_TAKEOVERS } from "../store/head.ts";
-import { tidyAfterRestart } from "../store/restarts.ts";
+import { wakeParent } from "../dependencies.ts";
+import {
+  leaseDurationOf,
+  MAX_TAKEOVERS,
+  type RunRecord,
+  type StoredRunRecord,
+  SUSPECT_TAKEOVERS,
+} from "../store/run_record.ts";
+import { cleanUpAfterRestart } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
-import { type DueRun, mendingDueKey } from "./due_runs.ts";
+import { dueKeyRepairSteps, type DueRun } from "./due_runs.ts";
 import { type ClaimedRun, Execution, type ExecutionOptions } from "./execution.ts";
-import type { Claim } from "./ownership.ts";
-import { ParkedRuns } from "./parked_runs.ts";
+import type { RunClaim } from "./ownership.ts";
+import { ParkedRunCache } from "./parked_runs.ts";
 import { ReplayBudget } from "./replay_budget.ts";
 
-/** Options of {@link Slots}. */
+/** Options of {@link RunSlots}. */
 export interface SlotsOptions extends ExecutionOptions {
   /** Called when a slot is free again, with the time at which a run is next due. */
   readonly onFree: (due: number | undefined) => void;
@@ -48,7 +54,7 @@ const OUTAGE_GRACE_PERIOD = 1_000;
 const HAND_OVER_TIMEOUT = 1_000;
 
 /** The concurrency slots of one workflow on this node. Each taken slot holds a run that the node is executing. */
-export class Slots {
+export class RunSlots {
   readonly #options: SlotsOptions;
   readonly #slotsByRunId = new Map<string, Slot>();
   /**
@@ -60,7 +66,7 @@ export class Slots {
   #suspectSlot: Slot | undefined;
   /** The ids of further suspect runs, which wait until the suspect slot is free. */
   readonly #otherSuspects = new Set<string>();
-  readonly #parkedRuns = new ParkedRuns();
+  readonly #parkedRuns = new ParkedRunCache();
   readonly #replayBudget = new ReplayBudget();
   /** Until when this node takes over no run from another owner, on the steady clock. */
   #graceEnd = -Infinity;
@@ -72,7 +78,7 @@ export class Slots {
   }
 
   /** The number of free slots, which is how many more runs this node may claim. */
-  get room(): number {
+  get freeSlots(): number {
     return this.#options.isStopping()
       ? 0
       : this.#options.parts.workflow.settings.concurrency - this.#slotsByRunId.size;
@@ -89,7 +95,7 @@ export class Slots {
   }
 
   /** Returns the run record with a new claim by this node. */
-  claimed(runRecord: Head): Head {
+  withNewClaim(runRecord: RunRecord): RunRecord {
     const { system: { clock }, workflow, owners } = this.#options.parts;
     const takeovers = runRecord.owner === undefined ? runRecord.takeovers : (runRecord.takeovers ?? 0) + 1;
     return {
@@ -97,7 +103,7 @@ export class Slots {
       // A blocked run stays blocked until its replay has succeeded.
       ...runRecord.state === "waiting" && { state: "running", reason: undefined },
       owner: owners.newOwner(),
-      due: Math.ceil(clock.wall() + leaseOf({ takeovers }, workflow.settings.lease)),
+      due: Math.ceil(clock.wall() + leaseDurationOf({ takeovers }, workflow.settings.lease)),
       unclaimed: undefined,
       requeued: undefined,
       begun: runRecord.unclaimed ? Math.floor(clock.wall()) : runRecord.begun,
@@ -120,7 +126,7 @@ export class Slots {
       const { runs } = this.#options.parts;
       const stored = await runs.head(run.id);
       if (stored?.head.due === run.time) await this.#claim(slot, stored);
-      else await runs.commit(mendingDueKey(runs, run.entry, stored));
+      else await runs.commit(dueKeyRepairSteps(runs, run.entry, stored));
     });
   }
 
@@ -128,7 +134,7 @@ export class Slots {
    * Continues a run, if it is due, after a call to this node has changed its record. Returns `false` if the run is due,
    * but has to wait for a slot.
    */
-  wake(stored: StoredHead): boolean {
+  wake(stored: StoredRunRecord): boolean {
     const { system: { clock }, workflow } = this.#options.parts;
     const { owner, due = Infinity, version } = stored.head;
     if (this.touch(stored.id)) return true;
@@ -146,7 +152,7 @@ export class Slots {
   }
 
   /** Returns the execution of a run, if its record names this node as the owner. */
-  executionOf({ id, head: runRecord }: StoredHead): Execution | undefined {
+  executionOf({ id, head: runRecord }: StoredRunRecord): Execution | undefined {
     const execution = this.#slotsByRunId.get(id)?.execution;
     return runRecord.owner !== undefined && execution?.head.owner === runRecord.owner ? execution : undefined;
   }
@@ -160,7 +166,7 @@ export class Slots {
    * Starts a grace period without takeovers, because the store responds again. A lease that expired during the outage
    * does not show that its owner is dead.
    */
-  noteEndOfOutage(): void {
+  onOutageEnded(): void {
     this.#graceEnd = this.#options.parts.system.clock.now() + OUTAGE_GRACE_PERIOD;
   }
 
@@ -176,7 +182,7 @@ export class Slots {
   }
 
   #occupy(id: string, work: (slot: Slot) => Promise<void>): boolean {
-    if (this.room <= 0 || this.#slotsByRunId.has(id)) return false;
+    if (this.freeSlots <= 0 || this.#slotsByRunId.has(id)) return false;
     const { parts: { log, system: { clock } }, onFree, isStopping } = this.#options;
     const { promise: freed, resolve } = Promise.withResolvers<void>();
     const slot: Slot = { freed };
@@ -201,7 +207,7 @@ export class Slots {
     return true;
   }
 
-  async #claim(slot: Slot, stored: StoredHead): Promise<void> {
+  async #claim(slot: Slot, stored: StoredRunRecord): Promise<void> {
     const { runs, gates, log, system: { clock } } = this.#options.parts;
     if (stored.head.ended !== undefined) return this.#options.onEnded();
     // Put a queued run back to sleep. A node of the release preview 4 has woken it, because that release does not know
@@ -215,12 +221,12 @@ export class Slots {
     // Wait out the grace period. If the owner renews its lease meanwhile, the store refuses this claim.
     const graceLeft = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
     if (graceLeft > 0) await sleep(clock, graceLeft);
-    if (await gates.beginning(stored.head)) this.#options.onAdmitted();
-    const runRecord = this.claimed(stored.head);
+    if (await gates.admitNextOnBegin(stored.head)) this.#options.onAdmitted();
+    const runRecord = this.withNewClaim(stored.head);
     const { takeovers = 0 } = runRecord;
     if (takeovers >= MAX_TAKEOVERS) {
       const reason = `${takeovers} nodes in a row have died or frozen while they worked on the run`;
-      const blockedRecord: Head = {
+      const blockedRecord: RunRecord = {
         ...runRecord,
         state: "blocked",
         reason,
@@ -249,7 +255,7 @@ export class Slots {
    * Claims a run with a large journal once the replay budget has capacity. Waiting before the claim means that no lease
    * expires meanwhile, and that another node may take the run.
    */
-  async #claimWithinReplayBudget(slot: Slot, { id, head: runRecord }: StoredHead): Promise<void> {
+  async #claimWithinReplayBudget(slot: Slot, { id, head: runRecord }: StoredRunRecord): Promise<void> {
     const { parts: { runs, workflow, system: { clock } }, isStopping } = this.#options;
     slot.endReplay = await this.#replayBudget.take(runRecord.mebibytes!);
     if (isStopping() || this.#isAbandoned) return;
@@ -260,7 +266,7 @@ export class Slots {
   }
 
   /** Reads the journal of a run, or only its new entries if this node has cached the state of the run's method. */
-  async #readJournal({ id, head: runRecord }: StoredHead): Promise<Omit<ClaimedRun, "claim">> {
+  async #readJournal({ id, head: runRecord }: StoredRunRecord): Promise<Omit<ClaimedRun, "claim">> {
     const { runs } = this.#options.parts;
     const parked = this.#parkedRuns.take(id);
     const journal =
@@ -276,7 +282,7 @@ export class Slots {
       : this.#run(slot, new Execution(this.#options, run), run.claim);
   }
 
-  async #run(slot: Slot, execution: Execution, claim: Claim): Promise<void> {
+  async #run(slot: Slot, execution: Execution, claim: RunClaim): Promise<void> {
     slot.execution = execution;
     void execution.replayed.then(slot.endReplay);
     if (slot.isTouched) execution.refresh();
@@ -289,7 +295,7 @@ export class Slots {
     if (execution.head.ended !== undefined) wakeParent(this.#options.parts, execution.head);
     const { restart } = execution;
     const { runs, workflow: { settings: { retention } } } = this.#options.parts;
-    if (restart !== undefined) await tidyAfterRestart(runs, claim.id, { ...restart, retention });
+    if (restart !== undefined) await cleanUpAfterRestart(runs, claim.id, { ...restart, retention });
   }
 
   /** Whether a suspect run occupies a slot. A run stops being a suspect once it has recorded a journal entry. */

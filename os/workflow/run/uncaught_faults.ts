@@ -9,19 +9,24 @@ import type { MuonError } from "../../../runtime/model/errors.ts";
 import { hasUnknownOutcome, isOwnError } from "../../../runtime/model/own_errors.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { isFailure } from "../../responses/failures.ts";
-import { explained, type Explanation } from "../replay/explanation.ts";
-import { reasonOf, type TaskFact } from "../replay/facts.ts";
-import type { Replay, Uncaught } from "../replay/replay.ts";
-import { isStep, labelOf } from "../replay/tasks.ts";
-import { entriesIn, errorsIn, replayed, rewritten } from "../retry/rewriting.ts";
-import type { Head } from "../store/head.ts";
-import type { Entry, Journal } from "../store/run_store.ts";
-import type { Family } from "./children.ts";
-import { activeHead, blockedHead } from "./heads.ts";
+import { explainError, type RunExplanation } from "../replay/explanation.ts";
+import { type JournalTaskEntry, reasonTextOf } from "../replay/journal_entries.ts";
+import type { Replay, UncaughtError } from "../replay/replay.ts";
+import { isStep, taskLabelOf } from "../replay/tasks.ts";
+import {
+  errorEntriesIn,
+  journalBatchesOf,
+  rewriteErrorsAsAttempts,
+  trialReplay,
+} from "../retry/rewriting.ts";
+import type { RunRecord } from "../store/run_record.ts";
+import type { Journal, JournalBatch } from "../store/run_store.ts";
+import type { ParentRunContext } from "./children.ts";
+import { activeRunRecord, blockedRunRecord } from "./run_records.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 
 /** A run whose method has thrown a fault, and whose running steps are recorded. */
-export interface FaultedRun extends Pick<Family, "parts" | "id" | "head" | "now"> {
+export interface FaultedRun extends Pick<ParentRunContext, "parts" | "id" | "head" | "now"> {
   /** The workflow's method, which is the user's code. */
   readonly method: WorkflowMethod;
   /** The state of the method, including the errors that it has thrown. */
@@ -29,11 +34,11 @@ export interface FaultedRun extends Pick<Family, "parts" | "id" | "head" | "now"
 }
 
 /** The writes that block a run. */
-export interface Block {
+export interface RunBlockPlan {
   /** The journal batches to replace, one per commit, in this order. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly JournalBatch[];
   /** The run record for the last commit. */
-  readonly head: Head;
+  readonly head: RunRecord;
 }
 
 const HOW_TO_UNDO_HINT =
@@ -48,46 +53,50 @@ export function isDeliberate(error: MuonError): boolean {
  * Plans how to block a run. The errors of its steps are rewritten as failed attempts, unless later journal entries
  * depend on them.
  */
-export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block> {
+export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<RunBlockPlan> {
   const { head: runRecord, replay, now } = run;
   const faults = [...replay.thrown, ...replay.lateErrors].filter(({ error }) => !isDeliberate(error));
-  const [{ error, task }] = faults as [Uncaught];
-  const batches = entriesIn(journal, runRecord);
+  const [{ error, task }] = faults as [UncaughtError];
+  const batches = journalBatchesOf(journal, runRecord);
   const errorEntriesByName = new Map(
-    errorsIn(batches).map((journalEntry) => [journalEntry.name, journalEntry]),
+    errorEntriesIn(batches).map((journalEntry) => [journalEntry.name, journalEntry]),
   );
   const failedTaskEntry = task && errorEntriesByName.get(task.name);
-  const explain = (prefix: string, advice = ""): Explanation =>
-    explained(prefix, (failedTaskEntry?.reason ?? reasonOf(error)) + advice, { step: task?.name });
-  const blockedRecordOf = (methodState: Replay, { reason, reasonFields }: Explanation): Head => ({
-    ...blockedHead(activeHead(runRecord, methodState, methodState.tasks()), reason!, now),
+  const explain = (prefix: string, advice = ""): RunExplanation =>
+    explainError(prefix, (failedTaskEntry?.reason ?? reasonTextOf(error)) + advice, { step: task?.name });
+  const blockedRecordOf = (methodState: Replay, { reason, reasonFields }: RunExplanation): RunRecord => ({
+    ...blockedRunRecord(activeRunRecord(runRecord, methodState, methodState.tasks()), reason!, now),
     reasonFields,
   });
   // Do not rewrite the error of a child, because a child that has ended would only return the same error again.
   if (failedTaskEntry === undefined || failedTaskEntry.child !== undefined) {
     const prefix = task === undefined
       ? "The method has thrown an error that is not deliberate: "
-      : `The method has not caught the error of ${labelOf(task)}: `;
+      : `The method has not caught the error of ${taskLabelOf(task)}: `;
     return { entries: [], head: blockedRecordOf(replay, explain(prefix, HOW_TO_UNDO_HINT)) };
   }
 
-  const stepErrorEntriesOf = (errors: readonly Uncaught[]): Set<TaskFact> =>
+  const stepErrorEntriesOf = (errors: readonly UncaughtError[]): Set<JournalTaskEntry> =>
     new Set(
       errors.flatMap(({ task }) => task && errorEntriesByName.get(task.name) || []).filter(({ child }) =>
         !child
       ),
     );
   const errorsToRetry = stepErrorEntriesOf(faults);
-  const trial = await replayed(run, run, batches.flatMap((batch) => rewritten(batch, errorsToRetry).facts));
+  const trial = await trialReplay(
+    run,
+    run,
+    batches.flatMap((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry).facts),
+  );
   if (trial.mismatch !== undefined) {
-    const prefix = `The method has gone on after the error of ${labelOf(failedTaskEntry)} ` +
+    const prefix = `The method has gone on after the error of ${taskLabelOf(failedTaskEntry)} ` +
       "with another task, as in catch or finally. " +
       "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
     return { entries: [], head: blockedRecordOf(replay, explain(prefix)) };
   }
 
   const errorsNeedingOperator = stepErrorEntriesOf(faults.filter(needsOperator));
-  const hasAny = (facts: ReadonlySet<unknown>) => (batch: Entry): boolean =>
+  const hasAny = (facts: ReadonlySet<unknown>) => (batch: JournalBatch): boolean =>
     batch.facts.some((journalEntry) => facts.has(journalEntry));
   const changedBatches = batches.filter(hasAny(errorsToRetry));
   // Rewrite the errors that need an operator last. If this node dies between two commits, the next owner must still
@@ -105,10 +114,12 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
     ? noEffectAdvice(first, otherSteps)
     : "";
   const explanation = first === undefined
-    ? explain(`An attempt of ${labelOf(failedTaskEntry)} has failed: `)
-    : explained(`Only resume repeats ${labelOf(first)}: `, first.reason! + advice, { step: first.name });
+    ? explain(`An attempt of ${taskLabelOf(failedTaskEntry)} has failed: `)
+    : explainError(`Only resume repeats ${taskLabelOf(first)}: `, first.reason! + advice, {
+      step: first.name,
+    });
   return {
-    entries: ordered.map((batch) => rewritten(batch, errorsToRetry)),
+    entries: ordered.map((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry)),
     head: {
       ...blockedRecordOf(trial, explanation),
       ...first !== undefined && { due: undefined },
@@ -121,7 +132,7 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
  * Whether an operator must decide about another attempt, because it could take effect twice, or would exceed the
  * attempts that the method has allowed.
  */
-function needsOperator({ error, task }: Uncaught): boolean {
+function needsOperator({ error, task }: UncaughtError): boolean {
   if (hasUnknownOutcome(error)) return true;
   return task !== undefined && isStep(task) && task.hasOwnAttempts &&
     task.failures + 1 >= task.retry.attempts;

@@ -11,12 +11,12 @@ import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/b
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../store/announcements.ts";
 import { bucketOf } from "../../store/kv.ts";
-import type { EngineParts } from "../parts.ts";
+import type { EngineDependencies } from "../dependencies.ts";
 import { RunIndex } from "../store/run_index.ts";
-import { DueRuns } from "./due_runs.ts";
-import { SlotWaits } from "./slot_waits.ts";
-import { Expiry } from "./expiry.ts";
-import { Slots } from "./slots.ts";
+import { DueRunScanner } from "./due_runs.ts";
+import { SlotWaitMonitor } from "./slot_waits.ts";
+import { ExpiredRunSweeper } from "./expiry.ts";
+import { RunSlots } from "./slots.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** The interval between two scans for due runs that other nodes have released, in ms. */
@@ -33,14 +33,14 @@ const LIMITER_CHECK_INTERVAL = { least: 5_000, page: 1_000 } as const;
 const EDGE_WORK_DURATION = 9 * 60_000;
 
 /** Executes the runs of one workflow on this node. */
-export class Worker {
+export class WorkflowWorker {
   /** The index that finds runs by their state and their start time. */
   readonly index: RunIndex;
-  readonly #dependencies: EngineParts;
-  readonly #expiry: Expiry;
-  readonly #dueRuns: DueRuns;
+  readonly #dependencies: EngineDependencies;
+  readonly #expiry: ExpiredRunSweeper;
+  readonly #dueRuns: DueRunScanner;
   readonly #wakeup = new Wakeup();
-  #slots: Slots | undefined;
+  #slots: RunSlots | undefined;
   #method: WorkflowMethod | undefined;
   /** When the next run is known to be due, in ms since the epoch. */
   #nextDueAt = Infinity;
@@ -50,15 +50,15 @@ export class Worker {
   /** Whether the store notifies this node of the changes that other nodes make to runs. */
   #receivesAnnouncements = false;
 
-  constructor(dependencies: EngineParts) {
+  constructor(dependencies: EngineDependencies) {
     this.#dependencies = dependencies;
-    this.#dueRuns = new DueRuns(
+    this.#dueRuns = new DueRunScanner(
       dependencies.runs,
       dependencies.system.clock,
       dependencies.workflow.settings.version,
     );
     this.index = new RunIndex(dependencies);
-    this.#expiry = new Expiry(dependencies, {
+    this.#expiry = new ExpiredRunSweeper(dependencies, {
       isBusy: () => this.#slots?.isEmpty === false,
       onDue: (time) => {
         if (time <= dependencies.system.clock.wall()) this.#dueRuns.rewind();
@@ -76,7 +76,7 @@ export class Worker {
    * The slots of the runs that this node is executing. It is `undefined` before the worker starts, and in a request on
    * the edge.
    */
-  get slots(): Slots | undefined {
+  get slots(): RunSlots | undefined {
     return this.#slots;
   }
 
@@ -89,7 +89,7 @@ export class Worker {
    * Returns the slots for a new run, or `undefined` if due runs are waiting for them. A stream of new runs must not
    * starve older runs.
    */
-  slotsForNewRuns(): Slots | undefined {
+  slotsForNewRuns(): RunSlots | undefined {
     return this.#isBehind ? undefined : this.#slots;
   }
 
@@ -101,7 +101,7 @@ export class Worker {
   };
 
   /** Notifies the worker that this node has changed the record of a run, which may now be due. */
-  noteChangeOf(id: string): void {
+  onRunChanged(id: string): void {
     if (!this.#slots?.touch(id)) this.expect(this.#dependencies.system.clock.wall());
   }
 
@@ -122,8 +122,8 @@ export class Worker {
     await this.#work(job, { stopping: timeLimit.signal, endsWhenIdle: true });
     timer.cancel();
     this.#dueRuns.rewind();
-    const { next: nextDueAt, expired } = await this.#dueRuns.look({
-      room: 0,
+    const { next: nextDueAt, expired } = await this.#dueRuns.scan({
+      capacity: 0,
       ahead: Infinity,
       skips: () => false,
     });
@@ -173,7 +173,7 @@ export class Worker {
   ): Promise<void> {
     const { runs: { store, keys }, system: { clock }, nextTurn } = this.#dependencies;
     const wakeup = this.#wakeup;
-    const slots = new Slots({
+    const slots = new RunSlots({
       parts: this.#dependencies,
       host: job.host,
       isStopping: () => stopping.aborted,
@@ -192,7 +192,7 @@ export class Worker {
     stopping.addEventListener("abort", wakeup.raise);
     const isNotified = !endsWhenIdle &&
       await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);
-    const slotWaitMonitor = new SlotWaits(this.#dependencies);
+    const slotWaitMonitor = new SlotWaitMonitor(this.#dependencies);
     let pollAt = -Infinity;
     const onAnnouncement = (): void => {
       pollAt = Math.min(pollAt, clock.now() + untilBeat(clock, POLL_INTERVAL));
@@ -202,7 +202,7 @@ export class Worker {
       // Wait for the end of this tick of the event loop, so that runs which end in the same tick share one scan.
       await nextTurn();
       wakeup.clear();
-      if (slots.room > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#nextDueAt)) {
+      if (slots.freeSlots > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#nextDueAt)) {
         const pollInterval = this.#receivesAnnouncements && slots.isEmpty ? SLOW_BEAT : POLL_INTERVAL;
         pollAt = clock.now() + untilBeat(clock, pollInterval);
         void this.#followAnnouncements(onAnnouncement, stopping);
@@ -210,8 +210,8 @@ export class Worker {
       }
       if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#nextDueAt > clock.wall())) break;
       // A node without free slots has skipped its scan, so make it scan as soon as a slot is free.
-      if (slots.room === 0 && (isNotified || clock.now() >= pollAt)) this.#nextDueAt = -Infinity;
-      const needsSlot = slots.room === 0 && this.#nextDueAt <= clock.wall();
+      if (slots.freeSlots === 0 && (isNotified || clock.now() >= pollAt)) this.#nextDueAt = -Infinity;
+      const needsSlot = slots.freeSlots === 0 && this.#nextDueAt <= clock.wall();
       this.#isBehind ||= needsSlot;
       slotWaitMonitor.watch(slots);
       await wakeup.wait((raise): Timer | undefined => {
@@ -243,7 +243,7 @@ export class Worker {
 
   async #scanDueRuns(
     job: HostedJob,
-    slots: Slots,
+    slots: RunSlots,
     { ahead, stopping }: { readonly ahead: number; readonly stopping: AbortSignal },
   ): Promise<void> {
     const { log, system: { clock } } = this.#dependencies;
@@ -251,13 +251,13 @@ export class Worker {
     this.#nextDueAt = Infinity;
     let nextDueAt = clock.wall() + POLL_INTERVAL;
     try {
-      const scan = await this.#dueRuns.look({
-        room: slots.room,
+      const scan = await this.#dueRuns.scan({
+        capacity: slots.freeSlots,
         ahead,
         poll,
         skips: (id) => slots.skips(id),
       });
-      if (this.#isFailing) slots.noteEndOfOutage();
+      if (this.#isFailing) slots.onOutageEnded();
       this.#isFailing = false;
       if ((scan.due.length === 0 && scan.expired === undefined) || !await job.isLeftToOthers?.()) {
         if (scan.expired !== undefined) this.#expiry.sweep(scan.expired, stopping);

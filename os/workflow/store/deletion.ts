@@ -5,7 +5,7 @@
  */
 
 import type { KvStep } from "../../store/kv.ts";
-import type { Head, StoredHead } from "./head.ts";
+import type { RunRecord, StoredRunRecord } from "./run_record.ts";
 import type { RunStore } from "./run_store.ts";
 
 /** The maximum number of journal batches that one commit deletes. It deletes up to the same number of signals. */
@@ -15,7 +15,7 @@ const DELETIONS_PER_COMMIT = 46;
 interface DeletionCommit {
   readonly steps: readonly KvStep[];
   /** The run record after the commit, or `undefined` if the commit completes the deletion. */
-  readonly head: Head | undefined;
+  readonly head: RunRecord | undefined;
 }
 
 /**
@@ -23,10 +23,10 @@ interface DeletionCommit {
  * slow node cannot delete the entries of a later run with the same id. If the node dies, the run is still due, and
  * another node deletes the rest.
  */
-export async function deleteRun(runs: RunStore, endedRun: StoredHead): Promise<void> {
+export async function deleteRun(runs: RunStore, endedRun: StoredRunRecord): Promise<void> {
   let stored = endedRun;
   for (;;) {
-    const { steps, head: runRecord } = await deleting(runs, stored);
+    const { steps, head: runRecord } = await prepareDeletionCommit(runs, stored);
     const revision = await runs.commit(steps);
     if (revision === undefined || runRecord === undefined) return;
     stored = { id: stored.id, head: runRecord, revision };
@@ -34,7 +34,10 @@ export async function deleteRun(runs: RunStore, endedRun: StoredHead): Promise<v
 }
 
 /** Prepares the next commit of the deletion of a run. */
-export async function deleting(runs: RunStore, stored: StoredHead): Promise<DeletionCommit> {
+export async function prepareDeletionCommit(
+  runs: RunStore,
+  stored: StoredRunRecord,
+): Promise<DeletionCommit> {
   const pages = await Promise.all(
     (["log", "in"] as const).map((area) =>
       runs.list(runs.keys.under(area, stored.id), { limit: DELETIONS_PER_COMMIT })

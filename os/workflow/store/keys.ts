@@ -5,25 +5,35 @@
  */
 
 /** The kinds of store entries that a workflow has. Each kind has its own key prefix. */
-export type Area = "run" | "log" | "in" | "due" | "blocked" | "failed" | "gate" | "queue" | "indexed" | Order;
+export type WorkflowKeyArea =
+  | "run"
+  | "log"
+  | "in"
+  | "due"
+  | "blocked"
+  | "failed"
+  | "gate"
+  | "queue"
+  | "indexed"
+  | RunIndexOrder;
 
 /** The two sort orders of the run index: by id (`state`), and the latest start first (`latest`). */
-export type Order = "state" | "latest";
+export type RunIndexOrder = "state" | "latest";
 
 /**
  * The groups of the run index. All runs that have not ended share the group `live`, because they change their state too
  * often to be moved each time.
  */
-export const GROUPS = ["live", "done", "failed", "canceled"] as const;
+export const RUN_INDEX_GROUPS = ["live", "done", "failed", "canceled"] as const;
 
-/** One of {@link GROUPS}. */
-export type Group = typeof GROUPS[number];
+/** One of {@link RUN_INDEX_GROUPS}. */
+export type RunIndexGroup = typeof RUN_INDEX_GROUPS[number];
 
 /** The common prefix of the due index of all workflows. A key in that index wakes its run at a given time. */
-export const DUE = "muon.flow/due/";
+export const DUE_INDEX_PREFIX = "muon.flow/due/";
 
 /** Builds the store keys of one workflow. */
-export class Keys {
+export class WorkflowKeys {
   readonly #service: string;
   readonly #workflowPath: string;
 
@@ -33,12 +43,12 @@ export class Keys {
   }
 
   /** Returns the key builder of another workflow of the same service. */
-  ofSibling(member: string): Keys {
-    return new Keys(this.#service, member);
+  ofSibling(member: string): WorkflowKeys {
+    return new WorkflowKeys(this.#service, member);
   }
 
   /** Returns the prefix of a kind of entries, or the key of the entry with an id. */
-  of(area: Area, id = ""): string {
+  of(area: WorkflowKeyArea, id = ""): string {
     return `muon.flow/${area}/${this.#workflowPath}/${escapeKeyPart(id)}`;
   }
 
@@ -62,16 +72,18 @@ export class Keys {
   }
 
   /**
-   * Returns the key of a run in the run index, given its {@link rankOf}. Without a rank, returns the prefix of the
+   * Returns the key of a run in the run index, given its {@link indexRankOf}. Without a rank, returns the prefix of the
    * group.
    */
-  listed(order: Order, group: Group, rank = ""): string {
+  indexKey(order: RunIndexOrder, group: RunIndexGroup, rank = ""): string {
     return `${this.of(order)}${group}/${rank}`;
   }
 
   /** Returns the keys of a run in both sort orders of the run index. */
-  bothListed(group: Group, run: { readonly id: string; readonly started: number }): string[] {
-    return (["state", "latest"] as const).map((order) => this.listed(order, group, rankOf(order, run)));
+  bothIndexKeys(group: RunIndexGroup, run: { readonly id: string; readonly started: number }): string[] {
+    return (["state", "latest"] as const).map((order) =>
+      this.indexKey(order, group, indexRankOf(order, run))
+    );
   }
 
   /** Returns the key of the entry that records how far the run index is complete. */
@@ -92,8 +104,8 @@ export class Keys {
  * Returns a run's sort key for an order of the run index. Stores list keys only in ascending order, so the start time
  * is inverted to put the latest run first.
  */
-export function rankOf(
-  order: Order,
+export function indexRankOf(
+  order: RunIndexOrder,
   { id, started }: { readonly id: string; readonly started: number },
 ): string {
   if (order === "state") return escapeKeyPart(id);
@@ -101,27 +113,27 @@ export function rankOf(
 }
 
 /** Returns the start time of a run from its rank, or from its key in the order `latest`. */
-export function startIn(rank: string): number {
-  return Number.MAX_SAFE_INTEGER - timeOf(rank);
+export function startTimeOfRank(rank: string): number {
+  return Number.MAX_SAFE_INTEGER - timeOfDueKey(rank);
 }
 
 /** Returns the run id at the end of a key. */
-export function idOf(key: string): string {
+export function idOfKey(key: string): string {
   return key.slice(key.lastIndexOf("/") + 1).replaceAll("%2F", "/").replaceAll("%25", "%");
 }
 
 /** Returns the index of a journal batch from its key. */
-export function indexOf(logKey: string): number {
-  return Number(idOf(logKey).replace("x", ""));
+export function journalIndexOfKey(logKey: string): number {
+  return Number(idOfKey(logKey).replace("x", ""));
 }
 
 /** Returns the time in a key of the due index. */
-export function timeOf(dueKey: string): number {
+export function timeOfDueKey(dueKey: string): number {
   return Number(dueKey.split("/").at(-2));
 }
 
 /** Returns `service/method` from a key of the due index, or `undefined` for any other key. */
-export function workflowOf(key: string): string | undefined {
+export function workflowOfDueKey(key: string): string | undefined {
   return /^muon\.flow\/due\/([^/]+\/[^/]+)\//.exec(key)?.[1];
 }
 

@@ -6,11 +6,21 @@
  */
 
 import type { KvStep } from "../../store/kv.ts";
-import { type Head, type Notice, type Parent, type StoredHead, woken } from "./head.ts";
-import type { Patience, RunStore } from "./run_store.ts";
+import {
+  type ChildNotification,
+  type ParentRunRef,
+  type RunRecord,
+  type StoredRunRecord,
+  wokenRunRecord,
+} from "./run_record.ts";
+import type { RunStore, WorkflowStoreCall } from "./run_store.ts";
 
 /** Returns the steps that notify a run's parent that the run has ended. There are none if the run has no parent. */
-export async function notifying(runs: RunStore, { parent, ended }: Head, call?: Patience): Promise<KvStep[]> {
+export async function parentNotificationSteps(
+  runs: RunStore,
+  { parent, ended }: RunRecord,
+  call?: WorkflowStoreCall,
+): Promise<KvStep[]> {
   const stored = await readLiveParent(runs, parent, call);
   // Do not notify a parent that was retried and requeued, because it checks its children by itself. Also, the same
   // commit may change its record, to admit it under its limit.
@@ -21,26 +31,29 @@ export async function notifying(runs: RunStore, { parent, ended }: Head, call?: 
   };
   return runs.ofSibling(parent!.workflow).replacing(
     stored,
-    runRecord.state === "blocked" ? runRecord : woken(runRecord, ended!),
+    runRecord.state === "blocked" ? runRecord : wokenRunRecord(runRecord, ended!),
   );
 }
 
 /** Whether the parent of an ended run has yet to read the run's result. */
-export async function isAwaited(runs: RunStore, { parent }: Head): Promise<boolean> {
+export async function isResultAwaitedByParent(runs: RunStore, { parent }: RunRecord): Promise<boolean> {
   const { notices = [], requeued = false } = (await readLiveParent(runs, parent))?.head ?? {};
   return requeued || notices.some(({ call }) => call === parent!.call);
 }
 
 /** Adds a notification to the list, unless there already is one for the same call. */
-export function withNotice(notices: readonly Notice[] = [], notice: Notice): readonly Notice[] {
+export function withNotice(
+  notices: readonly ChildNotification[] = [],
+  notice: ChildNotification,
+): readonly ChildNotification[] {
   return notices.some(({ call }) => call === notice.call) ? notices : [...notices, notice];
 }
 
 async function readLiveParent(
   runs: RunStore,
-  parent: Parent | undefined,
-  call?: Patience,
-): Promise<StoredHead | undefined> {
+  parent: ParentRunRef | undefined,
+  call?: WorkflowStoreCall,
+): Promise<StoredRunRecord | undefined> {
   const stored = parent && await runs.ofSibling(parent.workflow).head(parent.id, call);
   return stored?.head.ended === undefined ? stored : undefined;
 }

@@ -10,7 +10,7 @@
 import { nextTurn, type RateNow, restedAtFor, takeTurn, type TurnCount } from "../../limits/gate.ts";
 
 /** The fields of a stored limiter state that concern its rate limit. Times are in ms since the epoch. */
-export interface Pacing extends TurnCount {
+export interface RunRateState extends TurnCount {
   /**
    * The last time slot that was assigned, with the usage before that assignment, so that it can be revoked.
    * @default {the last slot was not in the future}
@@ -35,18 +35,18 @@ export interface Pacing extends TurnCount {
 const BOOKING_WINDOW = 500;
 
 /** Updates a limiter state for the time slots that an earlier release has assigned. Call it after each read. */
-export function noteForeignTurns(limiter: Pacing): void {
+export function adoptLegacyTimeSlots(limiter: RunRateState): void {
   if (limiter.restedAt === limiter.counted) return;
   Object.assign(limiter, { counted: limiter.restedAt, fixedUntil: limiter.restedAt, booked: undefined });
 }
 
 /** Whether further runs must stay in the queue, because a run already holds a distant time slot. */
-export function isBookedOut({ booked }: Pacing, now: number): boolean {
+export function isBookedOut({ booked }: RunRateState, now: number): boolean {
   return booked !== undefined && booked.at > now + BOOKING_WINDOW;
 }
 
 /** Assigns the next time slot to a run, and returns its time. */
-export function bookTurn(limiter: Pacing, id: string, { pace, now }: RateNow): number {
+export function bookTimeSlot(limiter: RunRateState, id: string, { pace, now }: RateNow): number {
   limiter.booked = undefined;
   if (pace.rate === Infinity) return now;
   const hasLegacySlots = (limiter.fixedUntil ?? 0) > now;
@@ -62,16 +62,16 @@ export function bookTurn(limiter: Pacing, id: string, { pace, now }: RateNow): n
   return at;
 }
 
-/** Revokes the time slot in {@link Pacing.booked}. */
-export function cancelTurn(limiter: Pacing): void {
+/** Revokes the time slot in {@link RunRateState.booked}. */
+export function cancelBookedTimeSlot(limiter: RunRateState): void {
   const { restedAt, raised } = limiter.booked!.before;
   Object.assign(limiter, { restedAt, raised, counted: restedAt, booked: undefined });
 }
 
 /** Whether a run waits for a distant time slot, and would get an earlier slot at the current rate. */
-export function canBeginSooner(limiter: Pacing, { pace, now }: RateNow): boolean {
+export function canBeginSooner(limiter: RunRateState, { pace, now }: RateNow): boolean {
   if (!isBookedOut(limiter, now)) return false;
   const trial = { ...limiter };
-  cancelTurn(trial);
-  return bookTurn(trial, limiter.booked!.id, { pace, now }) < limiter.booked!.at;
+  cancelBookedTimeSlot(trial);
+  return bookTimeSlot(trial, limiter.booked!.id, { pace, now }) < limiter.booked!.at;
 }

@@ -6,9 +6,9 @@
  */
 
 import { type KvEntry, type KvStep, MAX_TTL } from "../../store/kv.ts";
-import { decode, encode } from "../replay/facts.ts";
-import type { StoredSignal } from "./head.ts";
-import { idOf } from "./keys.ts";
+import { decode, encode } from "../replay/journal_entries.ts";
+import type { StoredSignal } from "./run_record.ts";
+import { idOfKey } from "./keys.ts";
 import type { RunStore } from "./run_store.ts";
 
 /** The maximum number of store entries that one commit deletes or replaces. */
@@ -24,7 +24,7 @@ type RestartInfo = Readonly<Record<"index" | "revision" | "retention", number>>;
  * @param spentBy The index of a journal batch that proves that the signal was received. See
  *   {@link StoredSignal.spentBy}.
  */
-export function spending(
+export function dropSignalDataStep(
   { key, value }: Pick<KvEntry, "key" | "value">,
   { spentBy, retention }: Readonly<Record<"spentBy" | "retention", number>>,
 ): KvStep {
@@ -36,7 +36,7 @@ export function spending(
  * Deletes the journal batches before a restart, including those that a dead node has left. Each commit is conditional
  * on the restart's batch, so a slow node cannot delete the entries of a later run with the same id.
  */
-export async function tidyAfterRestart(
+export async function cleanUpAfterRestart(
   runs: RunStore,
   id: string,
   { index, revision, retention }: RestartInfo,
@@ -72,8 +72,10 @@ async function dropReceivedSignalData(
     // Read the run record after the signals, so that its inbox includes every listed signal that is still unread.
     const unread = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
     const steps = page
-      .filter(({ key, value }) => !unread.has(idOf(key)) && decode<StoredSignal>(value).spentBy === undefined)
-      .map((signal): KvStep => ({ ...spending(signal, dropOptions), revision: signal.revision }));
+      .filter(({ key, value }) =>
+        !unread.has(idOfKey(key)) && decode<StoredSignal>(value).spentBy === undefined
+      )
+      .map((signal): KvStep => ({ ...dropSignalDataStep(signal, dropOptions), revision: signal.revision }));
     if (steps.length > 0 && await runs.commit(steps) === undefined) continue;
     if (page.length < ENTRIES_PER_COMMIT) return;
     after = page.at(-1)!.key;

@@ -8,7 +8,7 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import { digest } from "../../responses/digest.ts";
 
 /** The maximum length of an id that a caller gives, in bytes. It is the same in all releases. */
-export const LONGEST_ID = 128;
+export const MAX_RUN_ID_BYTES = 128;
 const ACCOUNT_DIGEST_LENGTH = 32;
 
 /**
@@ -19,15 +19,15 @@ const ACCOUNT_DIGEST_LENGTH = 32;
 export function storedId(id: string, account: string | undefined): string {
   if (account === undefined) return id;
   const idWithAccount = `${id}@${digest(account).slice(0, ACCOUNT_DIGEST_LENGTH)}`;
-  return idWithAccount + ".".repeat(Math.max(0, LONGEST_ID + 1 - utf8(idWithAccount).length));
+  return idWithAccount + ".".repeat(Math.max(0, MAX_RUN_ID_BYTES + 1 - utf8(idWithAccount).length));
 }
 
 /** Whether a stored id identifies a run that belongs to an account. */
-export function isOwned(stored: string): boolean {
-  return stored.includes("@") && utf8(stored).length > LONGEST_ID;
+export function isAccountScopedId(stored: string): boolean {
+  return stored.includes("@") && utf8(stored).length > MAX_RUN_ID_BYTES;
 }
 
 /** Returns the id that callers and the method see. */
 export function publicId(stored: string): string {
-  return isOwned(stored) ? stored.slice(0, stored.lastIndexOf("@")) : stored;
+  return isAccountScopedId(stored) ? stored.slice(0, stored.lastIndexOf("@")) : stored;
 }

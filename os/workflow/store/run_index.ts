@@ -14,9 +14,9 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
 import { type WithWrittenSince, type Writes, WRITTEN_SINCE } from "../../store/written_since.ts";
-import { decode, encode } from "../replay/facts.ts";
-import { decodeHead, groupOfState, indexValue, type StoredHead } from "./head.ts";
-import { type Group, GROUPS, idOf, rankOf } from "./keys.ts";
+import { decode, encode } from "../replay/journal_entries.ts";
+import { decodeRunRecord, groupOfState, runIndexValueOf, type StoredRunRecord } from "./run_record.ts";
+import { idOfKey, indexRankOf, RUN_INDEX_GROUPS, type RunIndexGroup } from "./keys.ts";
 import { RunStore } from "./run_store.ts";
 import { commitEach } from "./shared_commits.ts";
 
@@ -34,7 +34,7 @@ interface IndexProgress {
 }
 
 /** The value of an index key in the order `state`. */
-export interface Listed {
+export interface RunIndexValue {
   /** The run's start time, from which its key in the order `latest` is derived. */
   readonly started: number;
   /** The revision of the run record that was indexed. */
@@ -213,9 +213,9 @@ export class RunIndex {
   }
 
   async #withDeferred(
-    written: readonly StoredHead[],
+    written: readonly StoredRunRecord[],
     deferred: readonly string[] = [],
-  ): Promise<StoredHead[]> {
+  ): Promise<StoredRunRecord[]> {
     const writtenIds = new Set(written.map(({ id }) => id));
     const deferredRecords = await Promise.all(
       deferred.filter((id) => !writtenIds.has(id)).map((id) => this.#runs.head(id)),
@@ -239,10 +239,10 @@ export class RunIndex {
   }
 
   /** Makes the index agree with the next run records after an id, and returns these records. */
-  async #compareRecordsAfter(after: string): Promise<readonly StoredHead[]> {
+  async #compareRecordsAfter(after: string): Promise<readonly StoredRunRecord[]> {
     const runs = this.#runs;
     const { keys } = runs;
-    const rank = (id: string): string => rankOf("state", { id, started: 0 });
+    const rank = (id: string): string => indexRankOf("state", { id, started: 0 });
     const records =
       (await runs.list(keys.of("run"), { after: keys.of("run", after), limit: RECORDS_PER_BATCH })).map(
         decodeStoredRecord,
@@ -250,24 +250,24 @@ export class RunIndex {
     const unindexed = new Map(records.map((stored) => [stored.id, stored]));
     const byId = new Map(unindexed);
     const lastRank = records.length === RECORDS_PER_BATCH ? rank(records.at(-1)!.id) : undefined;
-    for (const group of GROUPS) {
-      const prefix = keys.listed("state", group);
+    for (const group of RUN_INDEX_GROUPS) {
+      const prefix = keys.indexKey("state", group);
       for (let from: string | undefined = prefix + rank(after); from !== undefined;) {
         const page: readonly KvEntry[] = (await runs.list(prefix, { after: from, limit: RECORDS_PER_BATCH }))
           .filter((
             { key },
           ) => lastRank === undefined || byUtf8(key, prefix + lastRank) <= 0);
         const stale = page.filter(({ key, value }) => {
-          const stored = byId.get(idOf(key));
-          const { started, revision } = decode<Listed>(value);
+          const stored = byId.get(idOfKey(key));
+          const { started, revision } = decode<RunIndexValue>(value);
           // A run counts as indexed only if the revision matches. A restore changes the revision, and may have brought
           // back only one of the two keys, so both are written again.
           if (stored?.revision === revision) unindexed.delete(stored.id);
           return !matchesIndexEntry(stored, group, started);
         });
-        await unlist(
+        await removeStaleIndexKeys(
           runs,
-          stale.map(({ key, value }) => ({ ...decode<Listed>(value), id: idOf(key), group })),
+          stale.map(({ key, value }) => ({ ...decode<RunIndexValue>(value), id: idOfKey(key), group })),
         );
         from = page.length === RECORDS_PER_BATCH ? page.at(-1)!.key : undefined;
       }
@@ -277,38 +277,38 @@ export class RunIndex {
   }
 
   async #indexRuns(
-    records: readonly StoredHead[],
+    records: readonly StoredRunRecord[],
     { trustsLiveKeys }: { readonly trustsLiveKeys: boolean },
   ): Promise<void> {
     const runs = this.#runs;
-    const stepsOf = async (initialRecord: StoredHead, isRepeat: boolean): Promise<readonly KvStep[]> => {
+    const stepsOf = async (initialRecord: StoredRunRecord, isRepeat: boolean): Promise<readonly KvStep[]> => {
       const stored = isRepeat ? await runs.head(initialRecord.id) : initialRecord;
       if (stored === undefined || stored.head.deleting) return [];
       const { id, head: runRecord, revision } = stored;
       const group = groupOfState(runRecord.state);
-      const keysIn = (group: Group): string[] =>
-        runs.keys.bothListed(group, { id, started: runRecord.started });
+      const keysIn = (group: RunIndexGroup): string[] =>
+        runs.keys.bothIndexKeys(group, { id, started: runRecord.started });
       const [byId, latest] = keysIn(group) as [string, string];
       const mayBeInLiveGroup = !trustsLiveKeys || await runs.get(keysIn("live")[1]!) !== undefined;
       // Most writes of a live run leave its index keys unchanged.
       if (group === "live" && trustsLiveKeys && mayBeInLiveGroup) return [];
       // Only a retry takes a run out of a final state, so a run without rewrites can have old keys only in the group
       // `live`.
-      const earlierGroups: readonly Group[] = runRecord.rewrites !== undefined
-        ? GROUPS
+      const earlierGroups: readonly RunIndexGroup[] = runRecord.rewrites !== undefined
+        ? RUN_INDEX_GROUPS
         : mayBeInLiveGroup
         ? ["live"]
         : [];
       return [
-        runs.unchanged(stored),
-        { key: byId, value: encode({ started: runRecord.started, revision } satisfies Listed) },
+        runs.unchangedStep(stored),
+        { key: byId, value: encode({ started: runRecord.started, revision } satisfies RunIndexValue) },
         { key: latest, value: new Uint8Array() },
         ...earlierGroups.filter((other) => other !== group).flatMap(keysIn).map((key) => ({
           key,
           value: null,
         })),
         // Also write the key in the index of failed runs, which the release preview 4 does not write.
-        ...group === "failed" ? [{ key: runs.keys.of("failed", id), value: indexValue(runRecord) }] : [],
+        ...group === "failed" ? [{ key: runs.keys.of("failed", id), value: runIndexValueOf(runRecord) }] : [],
       ];
     };
     if (!await commitEach(runs, records, { stepsOf, attempts: MAX_INDEXING_ATTEMPTS })) {
@@ -321,33 +321,36 @@ export class RunIndex {
  * Removes the index keys that no longer match their runs. An earlier release leaves such keys behind when it deletes a
  * run.
  */
-export async function unlist(
+export async function removeStaleIndexKeys(
   runs: RunStore,
-  indexEntries: readonly { readonly id: string; readonly started: number; readonly group: Group }[],
+  indexEntries: readonly { readonly id: string; readonly started: number; readonly group: RunIndexGroup }[],
 ): Promise<void> {
   await commitEach(runs, indexEntries, {
     attempts: 2,
     async stepsOf({ id, started, group }): Promise<readonly KvStep[]> {
       const stored = await runs.head(id);
       if (matchesIndexEntry(stored, group, started)) return [];
-      const [byId, latest] = runs.keys.bothListed(group, { id, started }) as [string, string];
+      const [byId, latest] = runs.keys.bothIndexKeys(group, { id, started }) as [string, string];
       // Keep the key in the order `state` if a later run with the same id is in this group, because both runs share
       // that key.
       const keys = matchesIndexEntry(stored, group, stored?.head.started) ? [latest] : [byId, latest];
-      return [runs.unchanged(stored ?? { id, revision: 0 }), ...keys.map((key) => ({ key, value: null }))];
+      return [
+        runs.unchangedStep(stored ?? { id, revision: 0 }),
+        ...keys.map((key) => ({ key, value: null })),
+      ];
     },
   });
 }
 
 function matchesIndexEntry(
-  stored: StoredHead | undefined,
-  group: Group,
+  stored: StoredRunRecord | undefined,
+  group: RunIndexGroup,
   started: number | undefined,
 ): boolean {
   return stored !== undefined && !stored.head.deleting && groupOfState(stored.head.state) === group &&
     stored.head.started === started;
 }
 
-function decodeStoredRecord({ key, value, revision }: KvEntry): StoredHead {
-  return { id: idOf(key), head: decodeHead(value), revision };
+function decodeStoredRecord({ key, value, revision }: KvEntry): StoredRunRecord {
+  return { id: idOfKey(key), head: decodeRunRecord(value), revision };
 }

@@ -4,11 +4,11 @@ import { MuonError } from "../../../mod.ts";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
 import { WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { RUN_STATES } from "../flow.ts";
-import { encode } from "../replay/facts.ts";
-import { decodeHead, encodeHead } from "./head.ts";
-import { idOf, Keys } from "./keys.ts";
+import { encode } from "../replay/journal_entries.ts";
+import { decodeRunRecord, encodeRunRecord } from "./run_record.ts";
+import { idOfKey, WorkflowKeys } from "./keys.ts";
 
-const keys = new Keys("shop", "order");
+const keys = new WorkflowKeys("shop", "order");
 const ask = async (world, request) =>
   (await world.until(debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request })))[0];
 const indexKeys = (world) => [...world.keys("state/"), ...world.keys("latest/")];
@@ -16,7 +16,7 @@ const indexKeys = (world) => [...world.keys("state/"), ...world.keys("latest/")]
 /** Writes a head as an earlier release does: without the index. */
 function write(world, id, { state, started = 1, ...more }) {
   const ended = ["done", "failed", "canceled"].includes(state) ? started : undefined;
-  const value = encodeHead({ state, started, ended, version: 1, inbox: [], input: "", ...more });
+  const value = encodeRunRecord({ state, started, ended, version: 1, inbox: [], input: "", ...more });
   world.memory.commit([{ key: keys.of("run", id), value }, {
     key: keys.of("blocked", id),
     value: state === "blocked" ? encode(1) : null,
@@ -33,7 +33,10 @@ async function listed(world, filter) {
 }
 
 function expected(world, { state, prefix = "", latest }) {
-  return world.memory.list(keys.of("run")).map(({ key, value }) => ({ id: idOf(key), ...decodeHead(value) }))
+  return world.memory.list(keys.of("run")).map(({ key, value }) => ({
+    id: idOfKey(key),
+    ...decodeRunRecord(value),
+  }))
     .filter((run) => run.state === (state ?? run.state) && run.id.startsWith(prefix)).sort((a, b) =>
       latest ? b.started - a.started : 0
     ).map(({ id }) => id);

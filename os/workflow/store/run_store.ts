@@ -9,13 +9,20 @@ import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { Store, StoreCall } from "../../kv/stores.ts";
 import { sqliteFor, weaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
-import { decode, encode, ERROR_ID, type Fact } from "../replay/facts.ts";
-import { decodeHead, encodeHead, groupOfState, type Head, indexValue, type StoredHead } from "./head.ts";
-import type { Keys } from "./keys.ts";
+import { decode, encode, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
+import {
+  decodeRunRecord,
+  encodeRunRecord,
+  groupOfState,
+  runIndexValueOf,
+  type RunRecord,
+  type StoredRunRecord,
+} from "./run_record.ts";
+import type { WorkflowKeys } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
 /** The options of a store operation: the time that it may take, and the service and span that it is traced under. */
-export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
+export type WorkflowStoreCall = Pick<StoreCall, "remaining" | "service" | "span">;
 
 /**
  * The journal of a run, and what its owner needs to append to it. The journal is stored in batches: one store entry for
@@ -23,7 +30,7 @@ export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
  */
 export interface Journal {
   /** The journal entries that were read, oldest first. */
-  readonly facts: readonly Fact[];
+  readonly facts: readonly JournalEntry[];
   /** How many journal entries each batch has. */
   readonly lengths: readonly number[];
   /** The count {@link JournalEnd.facts} of the earlier batches, which were not read because the reader already had them. */
@@ -41,11 +48,11 @@ export interface Journal {
 }
 
 /** A journal batch: the journal entries of one commit, which are stored under one key. */
-export interface Entry {
+export interface JournalBatch {
   /** The position of the batch in the journal. */
   readonly index: number;
   /** The journal entries, oldest first. */
-  readonly facts: readonly Fact[];
+  readonly facts: readonly JournalEntry[];
 }
 
 /** Where a journal ended when it was last read or written. */
@@ -55,14 +62,16 @@ export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> 
 }
 
 /** The number of steps per commit, and the size of a value in bytes, that a store must support for workflows. */
-export const NEEDS = { steps: 100, maxValue: 900_000 } as const;
+export const STORE_REQUIREMENTS = { steps: 100, maxValue: 900_000 } as const;
 const JOURNAL_PAGE_SIZE = 256;
 
 /** @throws {MuonError} `unimplemented`, if a store lacks an ability that workflows need. */
 export function checkAbilities(kv: Kv): void {
   const { name, can } = kv;
   const weakness = weaknessOf(can) ?? (can.ranges !== true ? "cannot list ranges of keys" : undefined) ??
-    (can.steps < NEEDS.steps || can.maxValue < NEEDS.maxValue ? "allows only small commits" : undefined);
+    (can.steps < STORE_REQUIREMENTS.steps || can.maxValue < STORE_REQUIREMENTS.maxValue
+      ? "allows only small commits"
+      : undefined);
   if (weakness === undefined) return;
   throw new MuonError(
     "unimplemented",
@@ -70,18 +79,18 @@ export function checkAbilities(kv: Kv): void {
       sqliteFor(kv)
     }postgres, mysql, redis or etcd for them: ` +
       "--kv muon.flow=URL",
-    { id: ERROR_ID },
+    { id: WORKFLOW_ERROR_ID },
   );
 }
 
 /** Gives access to the store entries of one workflow. */
 export class RunStore {
   readonly store: Store;
-  readonly keys: Keys;
+  readonly keys: WorkflowKeys;
   /** Called before each commit, with the number of its writes. */
   onCommit: ((writes: number) => void) | undefined;
 
-  constructor(store: Store, keys: Keys) {
+  constructor(store: Store, keys: WorkflowKeys) {
     this.store = store;
     this.keys = keys;
   }
@@ -92,7 +101,7 @@ export class RunStore {
   }
 
   /** Reads a store entry. */
-  get(key: string, call?: Patience): Promise<KvEntry | undefined> {
+  get(key: string, call?: WorkflowStoreCall): Promise<KvEntry | undefined> {
     return this.store.use((kv, options) => kv.get(key, options), call, "get muon.flow");
   }
 
@@ -112,7 +121,7 @@ export class RunStore {
   }
 
   /** Commits steps as {@link Kv.commit} does. Returns the new revision, or `undefined` after a conflict. */
-  commit(steps: readonly KvStep[], call?: Patience): Promise<number | undefined> {
+  commit(steps: readonly KvStep[], call?: WorkflowStoreCall): Promise<number | undefined> {
     this.onCommit?.(steps.reduce((count, { value }) => value === undefined ? count : count + 1, 0));
     return this.store.use(
       async (kv, options) => {
@@ -126,9 +135,9 @@ export class RunStore {
   }
 
   /** Reads the record of a run, even if the run is being deleted. */
-  async head(id: string, call?: Patience): Promise<StoredHead | undefined> {
+  async head(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord | undefined> {
     const entry = await this.get(this.keys.of("run", id), call);
-    return entry && { id, head: decodeHead(entry.value), revision: entry.revision };
+    return entry && { id, head: decodeRunRecord(entry.value), revision: entry.revision };
   }
 
   /**
@@ -136,15 +145,15 @@ export class RunStore {
    *
    * @throws {MuonError} `not_found`, if there is no such run.
    */
-  async existing(id: string, call?: Patience): Promise<StoredHead> {
+  async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
     const stored = await this.head(id, call);
     if (stored !== undefined && !stored.head.deleting) return stored;
     const text = `There is no run "${publicId(id)}": it was not started, or has been deleted`;
-    throw new MuonError("not_found", text, { id: ERROR_ID });
+    throw new MuonError("not_found", text, { id: WORKFLOW_ERROR_ID });
   }
 
   /** Returns the step that lets a commit succeed only if a run record is unchanged. */
-  unchanged({ id, revision }: Pick<StoredHead, "id" | "revision">): KvStep {
+  unchangedStep({ id, revision }: Pick<StoredRunRecord, "id" | "revision">): KvStep {
     return { key: this.keys.of("run", id), revision };
   }
 
@@ -156,8 +165,8 @@ export class RunStore {
    * @param runRecord The new run record, or `undefined` to delete the record.
    */
   replacing(
-    from: Omit<StoredHead, "head"> & { readonly head?: Head },
-    runRecord: Head | undefined,
+    from: Omit<StoredRunRecord, "head"> & { readonly head?: RunRecord },
+    runRecord: RunRecord | undefined,
   ): KvStep[] {
     const oldIndexKeys = this.#indexKeys(from.id, from.head);
     const newIndexKeys = this.#indexKeys(from.id, runRecord);
@@ -168,29 +177,33 @@ export class RunStore {
       ? newIndexKeys.filter((key) => !oldIndexKeys.includes(key))
       : newIndexKeys;
     return [
-      { ...this.unchanged(from), value: runRecord === undefined ? null : encodeHead(runRecord) },
+      { ...this.unchangedStep(from), value: runRecord === undefined ? null : encodeRunRecord(runRecord) },
       ...oldIndexKeys.filter((key) => !newIndexKeys.includes(key)).map((key): KvStep => ({
         key,
         value: null,
       })),
-      ...keysToWrite.map((key) => ({ key, value: indexValue(runRecord!) })),
+      ...keysToWrite.map((key) => ({ key, value: runIndexValueOf(runRecord!) })),
       ...runRecord === undefined || runRecord.deleting ? this.#indexRemovalSteps(from.id, from.head) : [],
     ];
   }
 
   /** Replaces a run record. Returns `undefined` if the record has changed since it was read. */
-  async replace(from: StoredHead, runRecord: Head): Promise<StoredHead | undefined> {
+  async replace(from: StoredRunRecord, runRecord: RunRecord): Promise<StoredRunRecord | undefined> {
     const revision = await this.commit(this.replacing(from, runRecord));
     return revision === undefined ? undefined : { id: from.id, head: runRecord, revision };
   }
 
   /** Returns the step that appends a batch of entries to a journal. */
-  appending(id: string, index: number, facts: readonly Fact[]): KvStep & { readonly value: Uint8Array } {
+  appending(
+    id: string,
+    index: number,
+    facts: readonly JournalEntry[],
+  ): KvStep & { readonly value: Uint8Array } {
     return { key: this.keys.log(id, index), value: encode(facts), revision: 0 };
   }
 
   /** Reads the journal of a run, from its start or its last restart. */
-  journal(id: string, { firstEntry: entries = 0 }: Pick<Head, "firstEntry"> = {}): Promise<Journal> {
+  journal(id: string, { firstEntry: entries = 0 }: Pick<RunRecord, "firstEntry"> = {}): Promise<Journal> {
     return this.#journalFrom(id, { skipped: 0, entries, bytes: 0, revision: 0, last: new Uint8Array() });
   }
 
@@ -206,7 +219,7 @@ export class RunStore {
   }
 
   async #journalFrom(id: string, knownEnd: Omit<Journal, "facts" | "lengths" | "damage">): Promise<Journal> {
-    const journal = { ...knownEnd, facts: [] as Fact[], lengths: [] as number[] };
+    const journal = { ...knownEnd, facts: [] as JournalEntry[], lengths: [] as number[] };
     const damagedJournal = (): Journal => ({
       ...journal,
       damage: `Entry ${journal.entries} of the journal is missing or damaged`,
@@ -215,7 +228,7 @@ export class RunStore {
     for (;;) {
       const page = await this.list(this.keys.under("log", id), { after, limit: JOURNAL_PAGE_SIZE });
       for (const { key, value, revision } of page) {
-        const facts = key === this.keys.log(id, journal.entries) ? factsIn(value) : undefined;
+        const facts = key === this.keys.log(id, journal.entries) ? decodeJournalBatch(value) : undefined;
         if (facts === undefined) return damagedJournal();
         journal.facts.push(...facts);
         journal.lengths.push(facts.length);
@@ -233,14 +246,14 @@ export class RunStore {
    * Returns the steps that remove a run from the run index. A deletion must do this itself, because the index only
    * learns about run records that exist.
    */
-  #indexRemovalSteps(id: string, runRecord: Head | undefined): KvStep[] {
+  #indexRemovalSteps(id: string, runRecord: RunRecord | undefined): KvStep[] {
     if (runRecord === undefined || runRecord.deleting) return [];
     return [...new Set(["live", groupOfState(runRecord.state)] as const)]
-      .flatMap((group): string[] => this.keys.bothListed(group, { id, started: runRecord.started }))
+      .flatMap((group): string[] => this.keys.bothIndexKeys(group, { id, started: runRecord.started }))
       .map((key): KvStep => ({ key, value: null }));
   }
 
-  #indexKeys(id: string, runRecord: Head | undefined): string[] {
+  #indexKeys(id: string, runRecord: RunRecord | undefined): string[] {
     return [
       ...runRecord?.due === undefined ? [] : [this.keys.due(runRecord.due, id)],
       ...runRecord?.state === "blocked" ? [this.keys.of("blocked", id)] : [],
@@ -250,7 +263,7 @@ export class RunStore {
 }
 
 /** Decodes a journal batch into its entries. Returns `undefined` if the batch is damaged. */
-export function factsIn(entry: Uint8Array): readonly Fact[] | undefined {
+export function decodeJournalBatch(entry: Uint8Array): readonly JournalEntry[] | undefined {
   try {
     const facts = decode(entry);
     return Array.isArray(facts) ? facts : undefined;

@@ -5,7 +5,7 @@
  */
 
 import type { KvStep } from "../../store/kv.ts";
-import { NEEDS, type RunStore } from "./run_store.ts";
+import { type RunStore, STORE_REQUIREMENTS } from "./run_store.ts";
 
 /** Options of {@link commitEach}. */
 export interface SharedCommitOptions<T> {
@@ -31,7 +31,8 @@ export async function commitEach<T>(
     if (steps.length === 0) continue;
     // Start a new commit if this one is full or already has one of the keys, because a commit must not name a key
     // twice.
-    const needsNewCommit = keys.size + steps.length > NEEDS.steps || steps.some(({ key }) => keys.has(key));
+    const needsNewCommit = keys.size + steps.length > STORE_REQUIREMENTS.steps ||
+      steps.some(({ key }) => keys.has(key));
     if (commits.length === 0 || needsNewCommit) {
       commits.push({ items: [], steps: [] });
       keys = new Set();

@@ -17,6 +17,16 @@ import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
 export const MOVED: Moves = {
+  "os/workflow/parts.ts": "os/workflow/dependencies.ts",
+  "os/workflow/replay/facts.ts": "os/workflow/replay/journal_entries.ts",
+  "os/workflow/restore/mend.ts": "os/workflow/restore/repair.ts",
+  "os/workflow/restore/places.ts": "os/workflow/restore/limiter_repair.ts",
+  "os/workflow/run/endings.ts": "os/workflow/run/run_end_notifier.ts",
+  "os/workflow/run/heads.ts": "os/workflow/run/run_records.ts",
+  "os/workflow/run/leaving_log.ts": "os/workflow/run/release_log.ts",
+  "os/workflow/run/method_turns.ts": "os/workflow/run/method_ticks.ts",
+  "os/workflow/store/gates.ts": "os/workflow/store/run_limiters.ts",
+  "os/workflow/store/head.ts": "os/workflow/store/run_record.ts",
   "runtime/rest/empty_answer.ts": "runtime/rest/empty_response.ts",
   "runtime/rest/front_door.ts": "runtime/rest/entry_checks.ts",
   "runtime/rest/route_answer.ts": "runtime/rest/route_response.ts",

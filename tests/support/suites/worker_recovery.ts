@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { KvEntry, KvStep } from "../../../os/store/kv.ts";
-import { encode } from "../../../os/workflow/replay/facts.ts";
-import { Keys } from "../../../os/workflow/store/keys.ts";
+import { encode } from "../../../os/workflow/replay/journal_entries.ts";
+import { WorkflowKeys } from "../../../os/workflow/store/keys.ts";
 import { looseText, utf8 } from "../../../runtime/util/bytes.ts";
 import { backupSource } from "../../../toolkit/store/backup_file.ts";
 import type { ownerOf } from "../worlds/admin_world.ts";
@@ -97,7 +97,7 @@ export async function assertEachLoss(owner: Owner, action: "restore" | "copy", l
   const source = `${action}-${loss.replace(" ", "-")}`;
   // The check of the runs removes this gate, with a condition that holds only once.
   const gate = {
-    key: new Keys("shop", "gone").of("gate", "g"),
+    key: new WorkflowKeys("shop", "gone").of("gate", "g"),
     value: encode({ running: 1, waiting: 0, last: 0 }),
   };
   await owner.perform(source, "commit", [put("users/a", { email: "a" }), put("notes/a", 1), gate]);

@@ -16,8 +16,8 @@ import {
   workflows,
 } from "../../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
-import { decode, type Fact } from "../../../os/workflow/replay/facts.ts";
-import { decodeHead, encodeHead, type Head } from "../../../os/workflow/store/head.ts";
+import { decode, type JournalEntry } from "../../../os/workflow/replay/journal_entries.ts";
+import { decodeRunRecord, encodeRunRecord, type RunRecord } from "../../../os/workflow/store/run_record.ts";
 import type { WorkflowScheduler } from "../../../os/workflow/workflow.ts";
 import { definePlugin, type PluginContext } from "../../../plugin.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
@@ -220,20 +220,22 @@ export class WorkflowWorld extends AuthWorld {
 
   /** Returns the stored facts of a run. */
   facts(id = "1") {
-    return this.memory.list(`muon.flow/log/shop/order/${id}/`).flatMap(({ value }) => decode<Fact[]>(value));
+    return this.memory.list(`muon.flow/log/shop/order/${id}/`).flatMap(({ value }) =>
+      decode<JournalEntry[]>(value)
+    );
   }
 
   /** Changes fields of the stored head of a run. */
-  changeHead(fields: Partial<Head>, id = "1") {
+  changeHead(fields: Partial<RunRecord>, id = "1") {
     this.memory.commit([{
       key: `muon.flow/run/shop/order/${id}`,
-      value: encodeHead({ ...this.head(id), ...fields }),
+      value: encodeRunRecord({ ...this.head(id), ...fields }),
     }]);
   }
 
   /** Returns the stored head of a run. */
   head(id = "1", workflow = "order") {
     const entry = this.memory.get(`muon.flow/run/shop/${workflow}/${id}`);
-    return (entry && decodeHead(entry.value))!;
+    return (entry && decodeRunRecord(entry.value))!;
   }
 }

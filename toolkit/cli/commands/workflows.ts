@@ -1,6 +1,11 @@
 /** `muon workflows` */
-import { CHANGES, type ListedRun, PAGE_SIZE, type RunPage } from "../../../os/workflow/inspect/messages.ts";
-import { valuesOf } from "../../../os/workflow/inspect/values.ts";
+import {
+  type ListedRun,
+  PAGE_SIZE,
+  RUN_CHANGING_ACTIONS,
+  type RunPage,
+} from "../../../os/workflow/inspect/messages.ts";
+import { recordedValuesOf } from "../../../os/workflow/inspect/values.ts";
 import { BulkChange } from "../../inspect/bulk_change.ts";
 import { type KnownWorkflow, WorkflowNodes } from "../../inspect/workflows.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
@@ -55,7 +60,7 @@ export default defineCommand({
     "delete then takes only runs that have ended.\n" +
     "export prints the journal for replay() of @muon/muon/testing. Runs are listed in the order of their ids, or with --latest.",
   needs: "mesh",
-  changes: (_, [action = ""]) => CHANGES.includes(action),
+  changes: (_, [action = ""]) => RUN_CHANGING_ACTIONS.includes(action),
   async run(io, line) {
     const { flags } = line;
     const words = readWords(line.words, flags);
@@ -142,7 +147,7 @@ async function actOnRun(
   if (action === undefined) {
     const run = await nodes.ask(known, { action: "show", id, account });
     const values = showsValues
-      ? valuesOf(await nodes.ask(known, { action: "export", id, account }))
+      ? recordedValuesOf(await nodes.ask(known, { action: "export", id, account }))
       : undefined;
     const details = values === undefined ? "" : `\n${valuesText(values, io)}`;
     io.out(io.json ? `${jsonLine({ ...run, values })}\n` : runText(run, known.service, io) + details);

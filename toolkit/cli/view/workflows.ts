@@ -7,7 +7,7 @@
 import type { ChildRun, OpenTask, RunState } from "../../../os/workflow/flow.ts";
 import {
   type FailureGroup,
-  MOST_COUNTED,
+  MAX_COUNTED_RUNS,
   type OrphanedWorkflow,
   type RunDetails,
   type RunPage,
@@ -26,7 +26,7 @@ const TIME_LINE_WIDTH = 20;
 
 /** Formats a count of runs, with a `+` if counting stopped at its limit. */
 export function countText(count: number): string {
-  return count < MOST_COUNTED ? String(count) : `${MOST_COUNTED}+`;
+  return count < MAX_COUNTED_RUNS ? String(count) : `${MAX_COUNTED_RUNS}+`;
 }
 
 /** Returns the table of workflows, and the groups of their failed runs. */

@@ -8,7 +8,7 @@
 import { ask } from "./asked.js";
 import { html, useEffect, useState } from "./preact.js";
 
-/** @import { BulkOutcome, Refusal, RunCriteria, SelectedRun, Selection } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { BulkOutcome, RefusedRuns, RunCriteria, SelectedRun, RunSelection } from "../../../os/workflow/inspect/messages.ts" */
 
 /** @typedef {keyof typeof VERBS} BulkAction */
 
@@ -89,7 +89,7 @@ export function Bulk({ action, filter, changed, close }) {
       if (!isActive) return;
       if (error !== undefined) setProgress({ ...progress, phase: "over", error });
       else if (phase === "counting") {
-        const { runs: found, next } = /** @type {Selection} */ (value);
+        const { runs: found, next } = /** @type {RunSelection} */ (value);
         setProgress({ ...progress, runs: [...runs, ...found], phase: next ? "counting" : "asking" });
         setAfter(next);
       } else {
@@ -153,7 +153,7 @@ export function Bulk({ action, filter, changed, close }) {
  * @param {string | undefined} pastTense
  */
 function summaryOf({ runs, at: processedCount, outcome: { done, skipped, refused } }, pastTense) {
-  const refusal = (/** @type {Refusal} */ { count, reason, ids }) =>
+  const refusal = (/** @type {RefusedRuns} */ { count, reason, ids }) =>
     html`<p class="broken">${count} refused: ${reason} <small>${ids.join(", ")}${
       count > ids.length && ", …"
     }</small></p>`;

@@ -16,22 +16,22 @@ import type { RateNow } from "../../limits/gate.ts";
 import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
 import type { WorkflowSettings } from "../options.ts";
-import { decode, encode } from "../replay/facts.ts";
+import { decode, encode } from "../replay/journal_entries.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
-import { dueAt, type Head, isAtGate, type Parent } from "./head.ts";
-import { idOf } from "./keys.ts";
+import { isWaitingToBegin, type ParentRunRef, type RunRecord, toDueTime } from "./run_record.ts";
+import { idOfKey } from "./keys.ts";
 import {
-  bookTurn,
+  adoptLegacyTimeSlots,
+  bookTimeSlot,
   canBeginSooner,
-  cancelTurn,
+  cancelBookedTimeSlot,
   isBookedOut,
-  noteForeignTurns,
-  type Pacing,
+  type RunRateState,
 } from "./pacing.ts";
 import type { RunStore } from "./run_store.ts";
 
 /** The stored limiter state of one key. */
-interface RunLimiterState extends Pacing {
+interface RunLimiterState extends RunRateState {
   /** The number of runs that hold a permit. */
   running: number;
   /** The number of runs that are queued for a permit. */
@@ -47,7 +47,7 @@ interface RunLimiterState extends Pacing {
 }
 
 /** The fields of a run record that say whether the limiter has admitted or queued the run. */
-export type Admission = Pick<Head, "state" | "due" | "gate" | "queued" | "reason">;
+export type RunAdmission = Pick<RunRecord, "state" | "due" | "gate" | "queued" | "reason">;
 
 /**
  * The maximum number of runs that one commit admits. Several runs can be admitted at once at a high rate, or after the
@@ -63,7 +63,7 @@ const WAIT_REASONS = {
 } as const;
 
 /** The limiters of one workflow, one for each key of its option `limit`. */
-export class Gates {
+export class RunLimiters {
   readonly #runs: RunStore;
   readonly #workflowName: string;
   readonly #limit: WorkflowSettings["limit"];
@@ -88,7 +88,7 @@ export class Gates {
    *
    * @throws {TypeError} If `by` returns no text.
    */
-  nameFor(input: unknown, parent?: Parent): string | undefined {
+  nameFor(input: unknown, parent?: ParentRunRef): string | undefined {
     if (this.#limit === undefined) return undefined;
     const key: unknown = this.#limit.by(input);
     if (typeof key !== "string") {
@@ -98,8 +98,8 @@ export class Gates {
     return parent?.places.includes(`${this.#workflowName}/${name}`) ? undefined : name;
   }
 
-  /** Returns the permits that a run and its ancestors hold, as {@link Parent.places} for the run's children. */
-  placesOf({ gate: limiterName, parent }: Head): readonly string[] {
+  /** Returns the permits that a run and its ancestors hold, as {@link ParentRunRef.places} for the run's children. */
+  permitsOf({ gate: limiterName, parent }: RunRecord): readonly string[] {
     const holdsPermit = limiterName !== undefined && this.#limit !== undefined && this.#limit.runs < Infinity;
     return [...parent?.places ?? [], ...holdsPermit ? [`${this.#workflowName}/${limiterName}`] : []];
   }
@@ -108,18 +108,18 @@ export class Gates {
    * Retries a commit that changes a limiter state until it has no conflict. Within this process, the commits for one
    * limiter state run one at a time.
    */
-  inTurn<T>(name: string, attempt: () => Promise<T | typeof CONFLICT>): Promise<T> {
+  commitExclusively<T>(name: string, attempt: () => Promise<T | typeof CONFLICT>): Promise<T> {
     return this.#runs.store.turns.run(this.#runs.keys.of("gate", name), attempt);
   }
 
   /** Returns the steps with which a new run takes a permit or joins the queue, and the fields for its run record. */
-  async entering(
+  async prepareEntry(
     name: string,
     id: string,
-  ): Promise<{ readonly steps: KvStep[]; readonly admission: Admission }> {
+  ): Promise<{ readonly steps: KvStep[]; readonly admission: RunAdmission }> {
     const { gate: limiter, revision } = await this.#read(name);
     const steps = await this.#admitWaiting(name, limiter);
-    let admission: Admission;
+    let admission: RunAdmission;
     if (limiter.waiting === 0 && this.#canAdmit(limiter)) {
       admission = this.#admit(name, limiter, { id, isLast: true });
     } else {
@@ -137,7 +137,7 @@ export class Gates {
   }
 
   /** Returns the steps with which a run releases its permit, or leaves the queue. */
-  async leaving(runRecord: Head): Promise<KvStep[]> {
+  async prepareExit(runRecord: RunRecord): Promise<KvStep[]> {
     const { gate: name, queued, due } = runRecord;
     if (name === undefined) return [];
     const { gate: limiter, revision } = await this.#read(name);
@@ -149,7 +149,9 @@ export class Gates {
       ];
     }
     limiter.running--;
-    if (isAtGate(runRecord) && limiter.booked !== undefined && limiter.booked.at === due) cancelTurn(limiter);
+    if (isWaitingToBegin(runRecord) && limiter.booked !== undefined && limiter.booked.at === due) {
+      cancelBookedTimeSlot(limiter);
+    }
     const steps = await this.#admitWaiting(name, limiter);
     return [...steps, this.#writeStepOf(name, limiter, revision)];
   }
@@ -158,10 +160,12 @@ export class Gates {
    * Admits the next queued runs when a run begins, and returns whether any were admitted. Call it before the run is
    * claimed, so that a crash after the claim cannot skip this step.
    */
-  async beginning(runRecord: Head): Promise<boolean> {
+  async admitNextOnBegin(runRecord: RunRecord): Promise<boolean> {
     const { gate: name, state } = runRecord;
-    if (name === undefined || !isAtGate(runRecord) || !(this.hasRate || state === "waiting")) return false;
-    return await this.inTurn(name, () => this.#admitBatch(name));
+    if (name === undefined || !isWaitingToBegin(runRecord) || !(this.hasRate || state === "waiting")) {
+      return false;
+    }
+    return await this.commitExclusively(name, () => this.#admitBatch(name));
   }
 
   /**
@@ -177,10 +181,10 @@ export class Gates {
         poll: after === undefined,
       });
       for (const { key, value } of page) {
-        const name = idOf(key);
+        const name = idOfKey(key);
         let isBehind = this.#isBehind(decodeLimiterState(value));
         while (isBehind && !stopping.aborted) {
-          isBehind = await this.inTurn(name, () => this.#admitBatch(name));
+          isBehind = await this.commitExclusively(name, () => this.#admitBatch(name));
         }
       }
       if (page.length < PAGE_SIZE || stopping.aborted) return pages;
@@ -233,12 +237,13 @@ export class Gates {
     const stored = await this.#runs.head(id);
     // Check that the run still waits for this slot, because a node of an earlier release may have canceled it.
     if (
-      stored === undefined || !isAtGate(stored.head) || stored.head.gate !== name || stored.head.due !== at
+      stored === undefined || !isWaitingToBegin(stored.head) || stored.head.gate !== name ||
+      stored.head.due !== at
     ) {
       limiter.booked = undefined;
       return [];
     }
-    cancelTurn(limiter);
+    cancelBookedTimeSlot(limiter);
     return this.#runs.replacing(stored, { ...stored.head, ...this.#assignTimeSlot(limiter, id) });
   }
 
@@ -247,7 +252,7 @@ export class Gates {
     name: string,
     limiter: RunLimiterState,
     run: { readonly id: string; readonly isLast: boolean },
-  ): Admission {
+  ): RunAdmission {
     const slotFields = this.#assignTimeSlot(limiter, run.id);
     // A queue may be left over from earlier code that had `limit.runs`. Without a rate, each admitted run must then
     // hold a permit, so that its end admits further runs.
@@ -257,11 +262,11 @@ export class Gates {
     return { ...slotFields, gate: takesPermit ? name : undefined, queued: undefined };
   }
 
-  #assignTimeSlot(limiter: RunLimiterState, id: string): Pick<Head, "state" | "due" | "reason"> {
+  #assignTimeSlot(limiter: RunLimiterState, id: string): Pick<RunRecord, "state" | "due" | "reason"> {
     const { pace, now } = this.#rateAndTime();
-    const at = bookTurn(limiter, id, { pace, now });
+    const at = bookTimeSlot(limiter, id, { pace, now });
     return at > now
-      ? { state: "waiting", due: dueAt(at), reason: WAIT_REASONS.rate }
+      ? { state: "waiting", due: toDueTime(at), reason: WAIT_REASONS.rate }
       : { state: "running", due: now, reason: undefined };
   }
 
@@ -306,6 +311,6 @@ export class Gates {
 
 function decodeLimiterState(value: Uint8Array): RunLimiterState {
   const limiter = decode<RunLimiterState>(value);
-  noteForeignTurns(limiter);
+  adoptLegacyTimeSlots(limiter);
   return limiter;
 }

@@ -6,11 +6,11 @@ import { z } from "zod";
 import { seeded } from "../../../runtime/system/random.ts";
 import { checkConditions, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { MemoryKv } from "../../store/drivers/memory.ts";
-import { decode, encode } from "../replay/facts.ts";
-import { decodeHead, encodeHead } from "../store/head.ts";
-import { Keys } from "../store/keys.ts";
+import { decode, encode } from "../replay/journal_entries.ts";
+import { decodeRunRecord, encodeRunRecord } from "../store/run_record.ts";
+import { WorkflowKeys } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
-import { mendRuns } from "./mend.ts";
+import { repairRuns } from "./repair.ts";
 
 const SEEDS = Number(process.env.BACKUP_SEEDS ?? 15);
 const IDS = ["a", "b/1", "c", "d", "e"];
@@ -68,10 +68,13 @@ async function restore(world, moments, momentOf, beforeUse = () => {}) {
   const kv = world.own(new MemoryKv(world, world.memory));
   const commit = kv.commit.bind(kv);
   kv.commit = (steps) => (checkConditions(steps), commit(steps));
-  const runs = new RunStore({ use: (work) => (beforeUse(), work(kv, {})) }, new Keys("shop", "order"));
+  const runs = new RunStore(
+    { use: (work) => (beforeUse(), work(kv, {})) },
+    new WorkflowKeys("shop", "order"),
+  );
   const losses = new Map();
   const { signal } = new AbortController();
-  const repairs = await mendRuns(runs, {
+  const repairs = await repairRuns(runs, {
     now: Math.floor(world.clock.wall()),
     signal,
     onLoss: (id, what) => losses.set(id, what),
@@ -316,7 +319,10 @@ test("a run goes back to its first version if its journal lacks the restart, and
   const foreign = { kind: "start", time: 5, restart: { restarts: 9, started: 1, version: 1 } };
   world.memory.commit([{ key: "muon.flow/log/shop/order/1/000099", value: encode([foreign]) }]);
   const key = "muon.flow/run/shop/order/1";
-  moments[restarted].set(key, encodeHead({ ...decodeHead(moments[restarted].get(key)), version: 2 }));
+  moments[restarted].set(
+    key,
+    encodeRunRecord({ ...decodeRunRecord(moments[restarted].get(key)), version: 2 }),
+  );
   await restore(world, moments, (key) => key.includes("/log/") ? restarted - 1 : restarted);
   const { version, restarts, firstEntry } = world.head();
   assert.deepEqual({ version, restarts, firstEntry }, { version: 1, restarts: undefined, firstEntry: 0 });

@@ -5,7 +5,7 @@
  */
 
 import type { Logger } from "../../../runtime/system/log.ts";
-import type { EngineParts } from "../parts.ts";
+import type { EngineDependencies } from "../dependencies.ts";
 import type { ReplayOptions } from "../replay/replay.ts";
 
 /**
@@ -13,8 +13,8 @@ import type { ReplayOptions } from "../replay/replay.ts";
  * them. A helper of the method may fail days before the method awaits it, and that must not crash the process in every
  * replay.
  */
-export function methodTurns(
-  { system: { platform }, nextTurn }: EngineParts,
+export function createMethodTickRunner(
+  { system: { platform }, nextTurn }: EngineDependencies,
   log: Logger,
 ): ReplayOptions["inTurn"] {
   const report = (error: unknown): void =>

@@ -4,28 +4,28 @@
  * @module
  */
 
-import type { Fact } from "../replay/facts.ts";
+import type { JournalEntry } from "../replay/journal_entries.ts";
 import type { Replay } from "../replay/replay.ts";
 import { describeTask, type Task } from "../replay/tasks.ts";
-import { dueAt, type Head, type UnreadSignal } from "../store/head.ts";
+import { type RunRecord, toDueTime, type UnreadSignal } from "../store/run_record.ts";
 
 /** The journal entries that one commit records. */
-export interface Recording {
+export interface EntriesToRecord {
   /** The journal entries to record. @default {none} */
-  readonly facts?: readonly Fact[];
+  readonly facts?: readonly JournalEntry[];
   /** The signal that the wait in the last journal entry receives. Its data has not been read yet. */
   readonly taken?: UnreadSignal | undefined;
 }
 
 /** The maximum number of open tasks that a run record lists. */
-export const MOST_LISTED = 100;
+export const MAX_LISTED_OPEN_TASKS = 100;
 /** The first and the longest delay until a blocked run is tried again, in ms. */
 const BLOCKED_RETRY_DELAY = { first: 60_000, longest: 3_600_000 } as const;
 
 /** Returns the record of a run that is blocked, and will be tried again later. */
-export function blockedHead(runRecord: Head, reason: string, now: number): Head {
+export function blockedRunRecord(runRecord: RunRecord, reason: string, now: number): RunRecord {
   const blocks = runRecord.blocks ?? 0;
-  const due = dueAt(now + Math.min(BLOCKED_RETRY_DELAY.first * 2 ** blocks, BLOCKED_RETRY_DELAY.longest));
+  const due = toDueTime(now + Math.min(BLOCKED_RETRY_DELAY.first * 2 ** blocks, BLOCKED_RETRY_DELAY.longest));
   return {
     ...runRecord,
     state: "blocked",
@@ -38,21 +38,27 @@ export function blockedHead(runRecord: Head, reason: string, now: number): Head 
 }
 
 /** Returns the record of a run that is running or undoing, with its open tasks. */
-export function activeHead(runRecord: Head, { undoing }: Replay, tasks: readonly Task[]): Head {
+export function activeRunRecord(
+  runRecord: RunRecord,
+  { undoing }: Replay,
+  tasks: readonly Task[],
+): RunRecord {
   return {
     ...runRecord,
     state: undoing === undefined ? "running" : "undoing",
     reason: undoing?.reason,
     reasonFields: undefined,
-    open: tasks.slice(0, MOST_LISTED).map(describeTask),
+    open: tasks.slice(0, MAX_LISTED_OPEN_TASKS).map(describeTask),
   };
 }
 
 /** Returns the record of a run that has just restarted. */
-export function restartedHead(
-  runRecord: Head,
-  restart: Readonly<Record<"restarts" | "version" | "firstEntry" | "due", number>> & Pick<Head, "format">,
-): Head {
+export function restartedRunRecord(
+  runRecord: RunRecord,
+  restart:
+    & Readonly<Record<"restarts" | "version" | "firstEntry" | "due", number>>
+    & Pick<RunRecord, "format">,
+): RunRecord {
   return {
     ...runRecord,
     ...restart,
@@ -72,10 +78,10 @@ export function restartedHead(
  * Whether recording these journal entries also requires a write of the run record. Most steps leave the record
  * unchanged.
  */
-export function changesHead(
-  runRecord: Head,
+export function changesRunRecord(
+  runRecord: RunRecord,
   replay: Replay,
-  { facts = [], taken: receivedSignal }: Recording,
+  { facts = [], taken: receivedSignal }: EntriesToRecord,
 ): boolean {
   const { state, takeovers, blocks } = progressFieldsAfter(runRecord, replay, facts);
   return receivedSignal !== undefined || state !== runRecord.state || takeovers !== runRecord.takeovers ||
@@ -83,11 +89,11 @@ export function changesHead(
 }
 
 /** Returns the run record for a commit in which the owner records journal entries, and keeps the run. */
-export function headAfter(
-  runRecord: Head,
+export function runRecordAfter(
+  runRecord: RunRecord,
   replay: Replay,
-  { facts = [], taken: receivedSignal }: Recording,
-): Head {
+  { facts = [], taken: receivedSignal }: EntriesToRecord,
+): RunRecord {
   const endedTaskNames = new Set(
     facts.map((journalEntry) =>
       journalEntry.kind === "ok" || journalEntry.kind === "error" ? journalEntry.name : undefined
@@ -97,7 +103,7 @@ export function headAfter(
   const openCallTags = runRecord.notices &&
     new Set(tasks.map((task) => task.type === "call" ? task.tag : undefined));
   return {
-    ...activeHead(runRecord, replay, tasks),
+    ...activeRunRecord(runRecord, replay, tasks),
     ...progressFieldsAfter(runRecord, replay, facts),
     ...facts[0]?.kind === "undo" && { reason: facts[0].reason, open: undefined },
     inbox: runRecord.inbox.filter((signal) => signal !== receivedSignal),
@@ -106,10 +112,10 @@ export function headAfter(
 }
 
 function progressFieldsAfter(
-  { takeovers, blocks }: Head,
+  { takeovers, blocks }: RunRecord,
   { undoing }: Replay,
-  facts: readonly Fact[],
-): Pick<Head, "state" | "takeovers" | "blocks"> {
+  facts: readonly JournalEntry[],
+): Pick<RunRecord, "state" | "takeovers" | "blocks"> {
   return {
     state: undoing === undefined && facts[0]?.kind !== "undo" ? "running" : "undoing",
     takeovers: facts.length === 0 ? takeovers : undefined,

@@ -18,10 +18,10 @@ import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
 import { redactError, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";
-import type { Explanation } from "./explanation.ts";
+import type { RunExplanation } from "./explanation.ts";
 
 /** The first journal entry of a run, and the first entry after each restart. */
-export interface StartFact {
+export interface JournalStartEntry {
   /** Distinguishes this entry from the other kinds of journal entries. */
   readonly kind: "start";
   /** When the run was stored. */
@@ -52,7 +52,7 @@ export interface StartFact {
 }
 
 /** A journal entry about a step, sleep, wait, call or undo. */
-export interface TaskFact {
+export interface JournalTaskEntry {
   /**
    * What happened to the task. `open` begins a sleep, wait or call, `retry` is a failed attempt, and `cancel` cancels a
    * child. `ok` and `error` end the task.
@@ -85,7 +85,7 @@ export interface TaskFact {
 }
 
 /** A journal entry about the whole run. */
-export interface RunFact extends Explanation {
+export interface JournalRunEntry extends RunExplanation {
   /** `undo` ends the method and begins the undos. `end` ends the run. */
   readonly kind: "undo" | "end";
   /** The time of the entry. */
@@ -95,12 +95,12 @@ export interface RunFact extends Explanation {
 }
 
 /** A journal entry, which records something that has happened in a run. Times are in ms since the epoch. */
-export type Fact = StartFact | TaskFact | RunFact;
+export type JournalEntry = JournalStartEntry | JournalTaskEntry | JournalRunEntry;
 
 /** The `id` of the errors of workflows. */
-export const ERROR_ID = "muon.workflow";
+export const WORKFLOW_ERROR_ID = "muon.workflow";
 /** The maximum size of an input, an output or a signal's data, in bytes. */
-export const MAX_VALUE: number = 256 * 1_024;
+export const MAX_VALUE_BYTES: number = 256 * 1_024;
 const MAX_REASON_LENGTH = 1_000;
 const MAX_LOGGED_ERROR_LENGTH = 10_000;
 
@@ -128,17 +128,20 @@ export function encodeValue(value: unknown, label: string): Uint8Array {
   let problem: string;
   try {
     const bytes = marshal.encode(value);
-    if (bytes.length <= MAX_VALUE) {
+    if (bytes.length <= MAX_VALUE_BYTES) {
       // Decode the bytes as a check, because the decoder refuses some values that the encoder writes, such as the key
       // `__proto__`.
       marshal.decode(bytes);
       return bytes.slice();
     }
-    problem = `it has ${bytes.length} bytes, more than ${MAX_VALUE}. Store it elsewhere, and pass its key`;
+    problem =
+      `it has ${bytes.length} bytes, more than ${MAX_VALUE_BYTES}. Store it elsewhere, and pass its key`;
   } catch (error) {
     problem = `${messageOf(error)}. Pass only the data that is needed, such as the rows of a query`;
   }
-  throw new MuonError("invalid_argument", `The ${label} cannot be recorded: ${problem}`, { id: ERROR_ID });
+  throw new MuonError("invalid_argument", `The ${label} cannot be recorded: ${problem}`, {
+    id: WORKFLOW_ERROR_ID,
+  });
 }
 
 type StoredError =
@@ -180,13 +183,13 @@ export function decodeError(bytes: Uint8Array): MuonError {
 }
 
 /** Describes an error and its causes for people, without secrets. */
-export function reasonOf(error: unknown): string {
+export function reasonTextOf(error: unknown): string {
   return truncateReason(redactError(describeError(error)));
 }
 
 /** Returns an error in a form for the log: unchanged, or as a truncated text if it is very long. */
-export function loggable(error: unknown): unknown {
-  return (stringify(error) ?? "").length <= MAX_LOGGED_ERROR_LENGTH ? error : `${reasonOf(error)}…`;
+export function toLoggableError(error: unknown): unknown {
+  return (stringify(error) ?? "").length <= MAX_LOGGED_ERROR_LENGTH ? error : `${reasonTextOf(error)}…`;
 }
 
 /** Whether a thrown value is a plain object, whose text would be `[object Object]`. */

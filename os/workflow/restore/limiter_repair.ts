@@ -4,9 +4,9 @@
  * @module
  */
 
-import { decode, encode } from "../replay/facts.ts";
-import type { Head, StoredHead } from "../store/head.ts";
-import { idOf } from "../store/keys.ts";
+import { decode, encode } from "../replay/journal_entries.ts";
+import type { RunRecord, StoredRunRecord } from "../store/run_record.ts";
+import { idOfKey } from "../store/keys.ts";
 import type { RestoredEntries } from "./entries.ts";
 
 /** The fields of a stored limiter state that are repaired. Its other fields stay unchanged. */
@@ -19,7 +19,7 @@ interface LimiterRuns {
 }
 
 /** Rebuilds the limiter states and queues of one workflow. */
-export class Places {
+export class LimiterRepair {
   readonly #entries: RestoredEntries;
   readonly #runsByLimiter = new Map<string, LimiterRuns>();
   /**
@@ -36,8 +36,8 @@ export class Places {
   async read(): Promise<void> {
     const { keys } = this.#entries.runs;
     for (const { key, value, revision } of await this.#entries.all(keys.of("gate"))) {
-      this.#storedLimiters.set(idOf(key), { gate: decode(value), revision });
-      this.#runsOfLimiter(idOf(key));
+      this.#storedLimiters.set(idOfKey(key), { gate: decode(value), revision });
+      this.#runsOfLimiter(idOfKey(key));
     }
     for await (const page of this.#entries.pages(keys.of("queue"))) {
       for (const { key } of page) this.#runsOfLimiter(key.split("/").at(-2)!);
@@ -45,14 +45,14 @@ export class Places {
   }
 
   /** Counts a run as holding a permit of its limiter, or as queued there. */
-  add({ id, head: { gate, queued } }: Omit<StoredHead, "revision">): void {
+  add({ id, head: { gate, queued } }: Omit<StoredRunRecord, "revision">): void {
     if (gate === undefined) return;
     if (queued === undefined) this.#runsOfLimiter(gate).running++;
     else this.#runsOfLimiter(gate).queue.push({ id, queued });
   }
 
   /** Makes the limiter states and queues agree with the runs that were added. */
-  async mend(now: number): Promise<void> {
+  async repair(now: number): Promise<void> {
     for (const [name, limiterRuns] of this.#runsByLimiter) await this.#repairLimiter(name, limiterRuns, now);
   }
 
@@ -62,8 +62,8 @@ export class Places {
     const { gate: limiter = { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision = 0 } =
       this.#storedLimiters.get(name) ?? {};
     const limiterUnchanged = { key: keys.of("gate", name), revision };
-    const updateRun = async (id: string, fields: Partial<Head>): Promise<void> => {
-      const stored = await entries.runs.existing(id);
+    const updateRun = async (id: string, fields: Partial<RunRecord>): Promise<void> => {
+      const stored = await entries.runs.getExisting(id);
       await entries.commit(
         limiterUnchanged,
         ...entries.runs.replacing(stored, { ...stored.head, ...fields }),

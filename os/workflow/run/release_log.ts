@@ -7,14 +7,21 @@
 import { CallLog } from "../../../runtime/server/call_log.ts";
 import { alsoReporting } from "../../../runtime/system/error_reports.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { loggable } from "../replay/facts.ts";
-import type { Outcome } from "../replay/replay.ts";
-import type { Head } from "../store/head.ts";
+import { toLoggableError } from "../replay/journal_entries.ts";
+import type { MethodOutcome } from "../replay/replay.ts";
+import type { RunRecord } from "../store/run_record.ts";
 
 /** Logs a run that is blocked, has failed, or has ended with unread signals. */
-export function logLeaving(log: Logger, { state, reason, inbox }: Head, outcome: Outcome | undefined): void {
+export function logRunRelease(
+  log: Logger,
+  { state, reason, inbox }: RunRecord,
+  outcome: MethodOutcome | undefined,
+): void {
   if (state === "blocked") {
-    log.error("run blocked", { reason, ...outcome?.as === "bug" && { error: loggable(outcome.error) } });
+    log.error("run blocked", {
+      reason,
+      ...outcome?.as === "bug" && { error: toLoggableError(outcome.error) },
+    });
   } else if (state === "failed") {
     const fault = outcome?.as === "failed" && CallLog.isFault(outcome.error.status)
       ? outcome.error

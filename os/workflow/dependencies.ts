@@ -10,21 +10,21 @@ import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import type { ClaimOwners } from "./run/claim_owners.ts";
-import type { Endings } from "./run/endings.ts";
-import type { Gates } from "./store/gates.ts";
-import type { Head } from "./store/head.ts";
-import type { Patience, RunStore } from "./store/run_store.ts";
+import type { RunEndNotifier } from "./run/run_end_notifier.ts";
+import type { RunLimiters } from "./store/run_limiters.ts";
+import type { RunRecord } from "./store/run_record.ts";
+import type { RunStore, WorkflowStoreCall } from "./store/run_store.ts";
 
 /** The dependencies of the engine that runs one workflow on one node. */
-export interface EngineParts extends HasEdition {
+export interface EngineDependencies extends HasEdition {
   /** The workflow's names and settings. */
   readonly workflow: NamedWorkflow;
   /** The workflow's runs in the store. */
   readonly runs: RunStore;
   /** Enforces the workflow's option `limit` for each key. */
-  readonly gates: Gates;
+  readonly gates: RunLimiters;
   /** Counts the runs that end on this node, and notifies the callers that wait for them. */
-  readonly endings: Endings;
+  readonly endings: RunEndNotifier;
   /** Creates the owner ids for this node's claims, and notifies the nodes that own other runs. */
   readonly owners: ClaimOwners;
   /** Clock, random numbers and platform. */
@@ -32,7 +32,7 @@ export interface EngineParts extends HasEdition {
   /** A logger that adds the service and the workflow to each line. */
   readonly log: Logger;
   /** Returns another workflow of the same service by its stored name or its method's name, if this code defines it. */
-  readonly findSibling: (member: string) => Sibling | undefined;
+  readonly findSibling: (member: string) => SiblingEngine | undefined;
   /**
    * Resolves at the end of the current tick of the event loop, after all microtasks. Virtual time does not advance
    * until then.
@@ -41,9 +41,9 @@ export interface EngineParts extends HasEdition {
 }
 
 /** The engine of another workflow of the same service, as far as a parent and its child need it. */
-export interface Sibling {
+export interface SiblingEngine {
   /** The dependencies of that engine. */
-  readonly parts: EngineParts;
+  readonly parts: EngineDependencies;
   /**
    * The worker of that engine. It is notified of the changes that another workflow commits, so that a run need not wait
    * for the next poll.
@@ -51,11 +51,11 @@ export interface Sibling {
   readonly worker: {
     readonly method: WorkflowMethod | undefined;
     expect(time?: number): void;
-    noteChangeOf(id: string): void;
+    onRunChanged(id: string): void;
   };
   /** Cancels a child. */
   readonly operations: {
-    cancel(run: { readonly id: string; readonly byParent: true }, call: Patience): Promise<void>;
+    cancel(run: { readonly id: string; readonly byParent: true }, call: WorkflowStoreCall): Promise<void>;
   };
 }
 
@@ -63,8 +63,8 @@ export interface Sibling {
  * Notifies this node's worker that the parent of a run that has just ended may be due. Does nothing if the run has no
  * parent.
  */
-export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void {
-  if (parent !== undefined) findSibling(parent.workflow)?.worker.noteChangeOf(parent.id);
+export function wakeParent({ findSibling }: EngineDependencies, { parent }: RunRecord): void {
+  if (parent !== undefined) findSibling(parent.workflow)?.worker.onRunChanged(parent.id);
 }
 
 /**
@@ -72,15 +72,15 @@ export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void
  * in the child would fail a parent that should be blocked.
  */
 export function onFaultOf(
-  dependencies: EngineParts,
-  { parent, format }: Head,
+  dependencies: EngineDependencies,
+  { parent, format }: RunRecord,
 ): "block" | "fail" | undefined {
   return dependencies.workflow.settings.onFault ?? parent?.onFault ??
     (format === 3 || applies("blockOnFault", dependencies) ? "block" : undefined);
 }
 
 /** Whether only a deliberate error may fail a run and start its undos. Any other error then blocks the run. */
-export function judgesErrors(dependencies: EngineParts, runRecord: Head): boolean {
+export function requiresDeliberateErrors(dependencies: EngineDependencies, runRecord: RunRecord): boolean {
   return runRecord.format === 3 && onFaultOf(dependencies, runRecord) === "block";
 }
 
@@ -88,6 +88,6 @@ export function judgesErrors(dependencies: EngineParts, runRecord: Head): boolea
  * Whether a run that starts or restarts gets the stored format 3, which has the edition's rules for errors. `origin` is
  * the parent of a child, or the restarting run itself, whose format 3 is inherited.
  */
-export function getsFormat3(dependencies: EngineParts, origin?: Head): boolean {
+export function getsFormat3(dependencies: EngineDependencies, origin?: RunRecord): boolean {
   return origin?.format === 3 || applies("deliberateErrors", dependencies);
 }

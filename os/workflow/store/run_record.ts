@@ -6,9 +6,9 @@
  */
 
 import type { OpenTask, RunState, RunStatus } from "../flow.ts";
-import type { Explanation } from "../replay/explanation.ts";
-import { decode, encode } from "../replay/facts.ts";
-import type { Group } from "./keys.ts";
+import type { RunExplanation } from "../replay/explanation.ts";
+import { decode, encode } from "../replay/journal_entries.ts";
+import type { RunIndexGroup } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
 /** A signal that was sent to a run, and that no wait has received yet. */
@@ -40,7 +40,7 @@ export interface StoredSignal {
 }
 
 /** The parent run that waits for a child. */
-export interface Parent {
+export interface ParentRunRef {
   /** The stored name of the parent's workflow. */
   readonly workflow: string;
   /** The id under which the parent is stored. */
@@ -57,7 +57,7 @@ export interface Parent {
 }
 
 /** A notification that a parent should check one of its children, which has probably ended. */
-export interface Notice {
+export interface ChildNotification {
   /** The tag that identifies the parent's call of the child. */
   readonly call: string;
   /** When the child ended. */
@@ -65,7 +65,7 @@ export interface Notice {
 }
 
 /** The run record, which holds the current state of a run. Times are in ms since the epoch. */
-export interface Head extends Explanation {
+export interface RunRecord extends RunExplanation {
   /** The state that callers see. */
   readonly state: RunState;
   /** The version of the workflow at the start, or at the last restart. */
@@ -106,9 +106,9 @@ export interface Head extends Explanation {
    */
   readonly mebibytes?: number | undefined;
   /** The run that has started this run with `flow.call`. */
-  readonly parent?: Parent | undefined;
+  readonly parent?: ParentRunRef | undefined;
   /** Notifications about children that have probably ended, oldest first. */
-  readonly notices?: readonly Notice[] | undefined;
+  readonly notices?: readonly ChildNotification[] | undefined;
   /** When the run last started, read or canceled a child. */
   readonly checked?: number | undefined;
   /** The digest of the input as it was sent, to recognize a second start. */
@@ -156,11 +156,11 @@ export interface Head extends Explanation {
 }
 
 /** A run record as it was read from the store, with its id and revision. */
-export interface StoredHead {
+export interface StoredRunRecord {
   /** Id of the run. */
   readonly id: string;
   /** The decoded run record. */
-  readonly head: Head;
+  readonly head: RunRecord;
   /** The revision of the run record's store entry. */
   readonly revision: number;
 }
@@ -189,37 +189,37 @@ const MAX_EXTENDED_LEASE = 300_000;
 const ENDED_TAG = Uint8Array.of(0xd9, 0xd9, 0xf7);
 
 /** Encodes a run record for the store. */
-export function encodeHead(runRecord: Head): Uint8Array {
+export function encodeRunRecord(runRecord: RunRecord): Uint8Array {
   const fields = Object.entries(runRecord).filter(([, value]) => value !== undefined);
   return encode({ ...Object.fromEntries(fields), version: storedVersion(runRecord) });
 }
 
-/** Reads what {@link encodeHead} has written. */
-export function decodeHead(value: Uint8Array): Head {
-  const runRecord = decode<Head>(value);
+/** Reads what {@link encodeRunRecord} has written. */
+export function decodeRunRecord(value: Uint8Array): RunRecord {
+  const runRecord = decode<RunRecord>(value);
   return (runRecord.format ?? runRecord.newKeys) === undefined
     ? runRecord
     : { ...runRecord, ...splitVersion(runRecord.version) };
 }
 
 /** Returns the value that is stored under a run's keys in the indexes of due, blocked and failed runs. */
-export function indexValue(runRecord: Head): Uint8Array {
+export function runIndexValueOf(runRecord: RunRecord): Uint8Array {
   const version = encode(storedVersion(runRecord));
   return runRecord.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
 }
 
-/** Whether an {@link indexValue} marks its run as ended. Earlier releases never write that mark. */
-export function saysEnded(value: Uint8Array): boolean {
+/** Whether an {@link runIndexValueOf} marks its run as ended. Earlier releases never write that mark. */
+export function isMarkedAsEnded(value: Uint8Array): boolean {
   return ENDED_TAG.every((byte, position) => value[position] === byte);
 }
 
 /** Returns the group of the run index that holds the runs in a state. */
-export function groupOfState(state: RunState): Group {
+export function groupOfState(state: RunState): RunIndexGroup {
   return state === "done" || state === "failed" || state === "canceled" ? state : "live";
 }
 
-/** Returns the version of a run from its {@link indexValue}. */
-export function versionIn(value: Uint8Array): number {
+/** Returns the version of a run from its {@link runIndexValueOf}. */
+export function versionOfIndexValue(value: Uint8Array): number {
   return splitVersion(decode<number>(value)).version;
 }
 
@@ -227,19 +227,19 @@ export function versionIn(value: Uint8Array): number {
  * Splits a stored version into the real version and the format. The format is taken from the version, because an
  * earlier release may write another value into the field `format`.
  */
-function splitVersion(versionWithOffsets: number): Pick<Head, "version" | "format"> {
+function splitVersion(versionWithOffsets: number): Pick<RunRecord, "version" | "format"> {
   const version = versionWithOffsets % NEW_KEYS_OFFSET;
   const format = ([3, 2] as const).find((format) => version > VERSION_OFFSETS[format]);
   return format === undefined ? { version } : { version: version - VERSION_OFFSETS[format], format };
 }
 
-function storedVersion({ version, format, newKeys }: Head): number {
+function storedVersion({ version, format, newKeys }: RunRecord): number {
   return version + (format === undefined ? 0 : VERSION_OFFSETS[format]) +
     (newKeys === undefined ? 0 : NEW_KEYS_OFFSET);
 }
 
 /** Whether a run has not begun since its start or its retry. Under a limit, only its limiter may make such a run due. */
-export function isAtGate({ unclaimed, requeued }: Head): boolean {
+export function isWaitingToBegin({ unclaimed, requeued }: RunRecord): boolean {
   return unclaimed === true || requeued === true;
 }
 
@@ -247,7 +247,7 @@ export function isAtGate({ unclaimed, requeued }: Head): boolean {
  * Returns the record with the run due now. The record of a run with an owner is unchanged, because the owner notices a
  * change at its next commit.
  */
-export function woken(runRecord: Head, now: number): Head {
+export function wokenRunRecord(runRecord: RunRecord, now: number): RunRecord {
   return runRecord.owner === undefined
     ? { ...runRecord, due: Math.min(runRecord.due ?? now, now) }
     : runRecord;
@@ -257,17 +257,17 @@ export function woken(runRecord: Head, now: number): Head {
  * Returns the duration of a claim's lease, in ms. It doubles with each consecutive takeover from the second on, because
  * the owners may be alive, but in a step that blocks their process.
  */
-export function leaseOf({ takeovers = 0 }: Pick<Head, "takeovers">, configured: number): number {
+export function leaseDurationOf({ takeovers = 0 }: Pick<RunRecord, "takeovers">, configured: number): number {
   return Math.max(configured, Math.min(configured * 2 ** (takeovers - 1), MAX_EXTENDED_LEASE));
 }
 
 /** Returns the record of a run that ends now. */
-export function endedHead(
-  runRecord: Head,
+export function endedRunRecord(
+  runRecord: RunRecord,
   { retention, ...end }:
-    & Pick<Head, "state" | keyof Explanation>
+    & Pick<RunRecord, "state" | keyof RunExplanation>
     & Readonly<Record<"ended" | "lastEntry" | "retention", number>>,
-): Head {
+): RunRecord {
   const clearedFields = {
     owner: undefined,
     open: undefined,
@@ -277,19 +277,19 @@ export function endedHead(
     queued: undefined,
     notices: undefined,
   };
-  return { ...runRecord, ...clearedFields, ...end, due: dueAt(end.ended + retention) };
+  return { ...runRecord, ...clearedFields, ...end, due: toDueTime(end.ended + retention) };
 }
 
 /**
- * Converts a time to a value for {@link Head.due}. A time beyond the range of dates becomes `undefined`, which means
+ * Converts a time to a value for {@link RunRecord.due}. A time beyond the range of dates becomes `undefined`, which means
  * never.
  */
-export function dueAt(time: number): number | undefined {
+export function toDueTime(time: number): number | undefined {
   return time <= 8.64e15 ? Math.ceil(time) : undefined;
 }
 
 /** Describes a run for its callers and operators. */
-export function statusOf({ id, head: runRecord }: StoredHead): RunStatus {
+export function statusOf({ id, head: runRecord }: StoredRunRecord): RunStatus {
   const { state, version, started, ended, reason, open = [], inbox, restarts } = runRecord;
   return {
     id: publicId(id),

@@ -5,18 +5,23 @@
  * @module
  */
 
-import { decode, type StartFact } from "../replay/facts.ts";
-import { decodeHead, type Head, type StoredHead, type StoredSignal } from "../store/head.ts";
-import { idOf, indexOf } from "../store/keys.ts";
+import { decode, type JournalStartEntry } from "../replay/journal_entries.ts";
+import {
+  decodeRunRecord,
+  type RunRecord,
+  type StoredRunRecord,
+  type StoredSignal,
+} from "../store/run_record.ts";
+import { idOfKey, journalIndexOfKey } from "../store/keys.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal, RunStore } from "../store/run_store.ts";
 import { RestoredEntries } from "./entries.ts";
-import { Places } from "./places.ts";
-import { atLastRestart } from "./last_restart.ts";
+import { LimiterRepair } from "./limiter_repair.ts";
+import { alignWithLastRestart } from "./last_restart.ts";
 import { reconcile, type RestoredRun } from "./reconcile.ts";
 
-/** Options of {@link mendRuns}. */
-export interface MendOptions {
+/** Options of {@link repairRuns}. */
+export interface RunRepairOptions {
   /** The current time, in ms since the epoch. */
   readonly now: number;
   /** Aborts the check. */
@@ -26,7 +31,7 @@ export interface MendOptions {
 }
 
 /** Repairs the runs of a workflow. Returns the number of repairs. */
-export async function mendRuns(runs: RunStore, options: MendOptions): Promise<number> {
+export async function repairRuns(runs: RunStore, options: RunRepairOptions): Promise<number> {
   const entries = new RestoredEntries(runs, options.signal);
   // Delete the progress entry of the run index, so that a node checks the whole index. The index may have been backed
   // up at other moments than the run records.
@@ -34,16 +39,16 @@ export async function mendRuns(runs: RunStore, options: MendOptions): Promise<nu
   if (progress !== undefined) {
     await runs.commit([{ key: progress.key, value: null, revision: progress.revision }]);
   }
-  const limiterRepair = new Places(entries);
+  const limiterRepair = new LimiterRepair(entries);
   await limiterRepair.read();
   const ids = new Set<string>();
   for await (const page of entries.pages(runs.keys.of("run"))) {
     await Promise.all(page.map(async ({ key, value, revision }) => {
-      const id = idOf(key);
-      const stored: StoredHead = { id, head: decodeHead(value), revision };
+      const id = idOfKey(key);
+      const stored: StoredRunRecord = { id, head: decodeRunRecord(value), revision };
       await addIndexKeys(entries, stored);
       const onLoss = (id: string, loss: string): void => options.onLoss(publicId(id), loss);
-      const runRecord = await repairRun(entries, await atLastRestart(entries, stored, options.now), {
+      const runRecord = await repairRun(entries, await alignWithLastRestart(entries, stored, options.now), {
         ...options,
         onLoss,
       });
@@ -52,7 +57,7 @@ export async function mendRuns(runs: RunStore, options: MendOptions): Promise<nu
       limiterRepair.add({ id, head: runRecord });
     }));
   }
-  await limiterRepair.mend(options.now);
+  await limiterRepair.repair(options.now);
   await removeOrphans(entries, ids);
   for (const state of ["blocked", "failed"] as const) await removeStaleKeys(entries, state);
   return entries.repairs;
@@ -62,20 +67,20 @@ export async function mendRuns(runs: RunStore, options: MendOptions): Promise<nu
  * Adds the missing index keys of a run. Nodes remove a stale due key by themselves, but cannot notice that a key is
  * missing.
  */
-async function addIndexKeys(entries: RestoredEntries, stored: StoredHead): Promise<void> {
+async function addIndexKeys(entries: RestoredEntries, stored: StoredRunRecord): Promise<void> {
   const { runs } = entries;
   const [, ...indexSteps] = runs.replacing({ id: stored.id, revision: 0 }, stored.head);
   for (const step of indexSteps) {
-    if (await runs.get(step.key) === undefined) await entries.commit(runs.unchanged(stored), step);
+    if (await runs.get(step.key) === undefined) await entries.commit(runs.unchangedStep(stored), step);
   }
 }
 
 /** Repairs one run. Returns its run record afterwards, or `undefined` if the run is removed. */
 async function repairRun(
   entries: RestoredEntries,
-  stored: StoredHead,
-  { now, onLoss }: MendOptions,
-): Promise<Head | undefined> {
+  stored: StoredRunRecord,
+  { now, onLoss }: RunRepairOptions,
+): Promise<RunRecord | undefined> {
   const { runs } = entries;
   const { id, head: runRecord } = stored;
   if (runRecord.ended !== undefined) {
@@ -88,7 +93,9 @@ async function repairRun(
   const journal = await runs.journal(id, runRecord);
   const entriesAfterGap = journal.damage === undefined
     ? []
-    : (await entries.all(runs.keys.under("log", id))).filter(({ key }) => indexOf(key) >= journal.entries);
+    : (await entries.all(runs.keys.under("log", id))).filter(({ key }) =>
+      journalIndexOfKey(key) >= journal.entries
+    );
   // If a journal entry exists but cannot be read, the backup is not at fault. Leave the run's entries as they are: a
   // node will block the run.
   if (entriesAfterGap[0]?.key === runs.keys.log(id, journal.entries)) return runRecord;
@@ -101,7 +108,7 @@ async function repairRun(
   const signals = new Map(
     (await entries.all(runs.keys.under("in", id))).map((
       { key, value },
-    ) => [idOf(key), decode<StoredSignal>(value)]),
+    ) => [idOfKey(key), decode<StoredSignal>(value)]),
   );
   const reconciled = reconcile({
     head: runRecord,
@@ -111,7 +118,7 @@ async function repairRun(
   }, now);
   const straySignalKeys = reconciled.strays.map((digest) => runs.keys.under("in", id) + digest);
   for (const key of [...entriesAfterGap.map(({ key }) => key), ...straySignalKeys]) {
-    await entries.commit(runs.unchanged(stored), { key, value: null });
+    await entries.commit(runs.unchangedStep(stored), { key, value: null });
   }
   if (reconciled.head !== runRecord) await entries.commit(...runs.replacing(stored, reconciled.head));
   if (reconciled.loss !== undefined) {
@@ -131,7 +138,7 @@ function classifySignals(
   stored: ReadonlyMap<string, StoredSignal>,
   { facts, entries }: Journal,
 ): Pick<RestoredRun, "signals" | "spent"> {
-  const { restart, unread = [] } = facts[0] as StartFact;
+  const { restart, unread = [] } = facts[0] as JournalStartEntry;
   const signals = new Map<string, Uint8Array>();
   const spent = new Map<string, boolean>();
   for (const [digest, { value, restarts = Infinity, spentBy }] of stored) {
@@ -151,8 +158,8 @@ async function removeOrphans(entries: RestoredEntries, ids: ReadonlySet<string>)
   for (const area of ["log", "in"] as const) {
     for await (const page of entries.pages(runs.keys.of(area))) {
       for (const { key } of page) {
-        const id = idOf(key.slice(0, key.lastIndexOf("/")));
-        if (!ids.has(id)) await entries.commit(runs.unchanged({ id, revision: 0 }), { key, value: null });
+        const id = idOfKey(key.slice(0, key.lastIndexOf("/")));
+        if (!ids.has(id)) await entries.commit(runs.unchangedStep({ id, revision: 0 }), { key, value: null });
       }
     }
   }
@@ -161,10 +168,10 @@ async function removeOrphans(entries: RestoredEntries, ids: ReadonlySet<string>)
 async function removeStaleKeys(entries: RestoredEntries, state: "blocked" | "failed"): Promise<void> {
   const { runs } = entries;
   for (const { key } of await entries.all(runs.keys.of(state))) {
-    const id = idOf(key);
+    const id = idOfKey(key);
     const stored = await runs.head(id);
     if (stored?.head.state !== state) {
-      await entries.commit(runs.unchanged(stored ?? { id, revision: 0 }), { key, value: null });
+      await entries.commit(runs.unchangedStep(stored ?? { id, revision: 0 }), { key, value: null });
     }
   }
 }

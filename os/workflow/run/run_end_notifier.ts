@@ -15,7 +15,7 @@ export interface RunEnd {
 }
 
 /** Counts and announces the runs of one workflow that end on this node. */
-export class Endings {
+export class RunEndNotifier {
   /** The number of runs that this node has ended, by their final state. */
   readonly counts: Map<RunState, number> = new Map([["done", 0], ["failed", 0], ["canceled", 0]]);
   readonly #listeners = new Map<string, Set<(end: RunEnd) => void>>();
