@@ -15,7 +15,7 @@ import type { System } from "../../runtime/system/platform.ts";
 import type { KvStep } from "../store/kv.ts";
 import { rowsReadFor } from "../store/rows_read.ts";
 import { SqlUnique } from "../store/sql_unique.ts";
-import type { JobTimes } from "../sync/every.ts";
+import type { JobScheduleSpec } from "../sync/every.ts";
 import { OBJECTS, queuesOf } from "./bindings.ts";
 import { DUE, releaseDue } from "./kept_events.ts";
 import { FOR_ADMIN, type Link, type Operations, respond } from "./link.ts";
@@ -53,7 +53,7 @@ export interface ObjectHost {
   /** The names of the Worker's jobs and workflows. */
   readonly jobs: readonly string[];
   /** Returns the schedule of a job, or `undefined` for a workflow. */
-  readonly timesOf: (job: string) => JobTimes | undefined;
+  readonly timesOf: (job: string) => JobScheduleSpec | undefined;
   /** Creates the system and the logger, without starting the services. */
   readonly basics: (environment: EdgeEnvironment) => Basics;
   /**

@@ -6,7 +6,7 @@
  * @module
  */
 
-import type { JobTimes } from "../sync/every.ts";
+import type { JobScheduleSpec } from "../sync/every.ts";
 
 /** A minute, in ms. */
 export const MINUTE = 60_000;
@@ -19,7 +19,7 @@ export class WakeTimes {
   readonly #hours: ReadonlySet<number>;
 
   /** @param now The current time. Every UTC offset that the job's time zone has in the following year is covered. */
-  constructor(job: JobTimes | undefined, now: number) {
+  constructor(job: JobScheduleSpec | undefined, now: number) {
     const times = (job && timesOfDay(job, now)) ?? inclusiveRange(0, DAY - 1, MINUTE);
     this.#minutes = new Set(times.map((time) => new Date(time).getUTCMinutes()));
     this.#hours = new Set(times.map((time) => new Date(time).getUTCHours()));
@@ -50,7 +50,7 @@ export class WakeTimes {
  * Returns the times of day at which a job may be due, in ms from midnight in UTC. Returns `undefined` if it may be due
  * at any time.
  */
-function timesOfDay({ when, timezone = "UTC" }: JobTimes, now: number): number[] | undefined {
+function timesOfDay({ when, timezone = "UTC" }: JobScheduleSpec, now: number): number[] | undefined {
   if (typeof when === "number") {
     const step = greatestCommonDivisor(when, DAY);
     return step < MINUTE ? undefined : inclusiveRange(0, DAY - 1, step);

@@ -14,19 +14,19 @@
  */
 
 import {
-  type GateRate,
-  nextTurn,
-  type RateNow,
-  restedAtFor,
-  returnTurn,
-  takeTurn,
-  type TurnCount,
-} from "./gate.ts";
+  burstRefilledAt,
+  nextTimeSlot,
+  type RateAndBurst,
+  type RateAndTime,
+  returnTimeSlot,
+  takeTimeSlot,
+  type TimeSlotUsage,
+} from "./time_slots.ts";
 
 /** The rate limit and the concurrency limit that apply to each key. */
-export interface GateLimits {
+export interface LimitsPerKey {
   /** The rate limit, or `undefined` if the rate is not limited. */
-  readonly pace: GateRate | undefined;
+  readonly pace: RateAndBurst | undefined;
   /** How many handlers may run at a time, or `undefined` if their number is not limited. */
   readonly concurrency: number | undefined;
 }
@@ -35,9 +35,9 @@ export interface GateLimits {
  * The stored limiter state of one key. The inherited fields count the time slots of admitted calls and events. Points
  * in time are in ms since the epoch.
  */
-export interface Gate extends TurnCount {
+export interface LimiterState extends TimeSlotUsage {
   /**
-   * Like `restedAt` in `nextTurn`, but it counts the time slots that waiting events have booked as well as the slots
+   * Like `restedAt` in `nextTimeSlot`, but it counts the time slots that waiting events have booked as well as the slots
    * that were used.
    */
   bookedUntil: number;
@@ -58,7 +58,7 @@ export interface Gate extends TurnCount {
 }
 
 /** A request to a limiter to admit one call or event. */
-export interface Arrival {
+export interface LimitRequest {
   /** The id that the lease gets if the request is admitted. */
   readonly id: string;
   /**
@@ -67,7 +67,7 @@ export interface Arrival {
    */
   readonly waits: boolean;
   /**
-   * The time slot that the event has already booked, or {@link UNRECOGNIZED} if the event has no id.
+   * The time slot that the event has already booked, or {@link BOOKING_WITHOUT_EVENT_ID} if the event has no id.
    * @default {it has booked none}
    */
   readonly booked?: number | undefined;
@@ -80,11 +80,11 @@ export interface Arrival {
    * Whether this is a dry run. A dry run that would be admitted takes no time slot and no lease, but it books a slot
    * for the current time. @default {false}
    */
-  readonly onlyAsks?: boolean;
+  readonly isDryRun?: boolean;
 }
 
 /** The reason why a limiter refuses a call or an event, and the time to retry. */
-export interface Refusal {
+export interface LimitRefusal {
   /** The limit that is reached. */
   readonly by: "rate" | "concurrency";
   /**
@@ -95,12 +95,12 @@ export interface Refusal {
 }
 
 /**
- * The value of {@link Arrival.booked} for an event without an id, whose booking cannot be looked up. The value makes
+ * The value of {@link LimitRequest.booked} for an event without an id, whose booking cannot be looked up. The value makes
  * the event count as due: if it counted as new at each delivery, it would never reach its time slot.
  */
-export const UNRECOGNIZED = 0;
+export const BOOKING_WITHOUT_EVENT_ID = 0;
 /** How long a handler counts as running unless its node renews the lease, in ms. */
-export const LEASE = 30_000;
+export const HANDLER_LEASE_DURATION = 30_000;
 /**
  * How late a broker may deliver an event that still counts as on time. The larger of two values applies: `least` in ms,
  * or `share` of the interval between time slots.
@@ -127,18 +127,18 @@ const ASSUMED_HANDLER_DURATION = { soon: 1_000, later: 100 } as const;
  */
 const REDELIVERIES_PER_LEASE = 3;
 /**
- * Parameters of the moving average {@link Gate.duration}. `weight` is the weight of one handler's run time, and `most`
+ * Parameters of the moving average {@link LimiterState.duration}. `weight` is the weight of one handler's run time, and `most`
  * caps that run time at a multiple of the average.
  */
 const DURATION_SAMPLE = { weight: 0.25, most: 4 } as const;
 
 /** Returns the initial limiter state, for a key that has no entry in the store. */
-export function newGate(): Gate {
+export function newLimiterState(): LimiterState {
   return { restedAt: 0, bookedUntil: 0, leases: {}, lastReturn: 0 };
 }
 
 /** Returns the time after which a limiter state delays no call or event, and may be deleted. */
-export function idleAt({ restedAt, bookedUntil, leases, lastReturn }: Gate): number {
+export function limiterIdleTimeOf({ restedAt, bookedUntil, leases, lastReturn }: LimiterState): number {
   return Math.max(restedAt, bookedUntil, lastReturn, ...Object.values(leases));
 }
 
@@ -146,29 +146,29 @@ export function idleAt({ restedAt, bookedUntil, leases, lastReturn }: Gate): num
  * Tries to admit a call or an event, and updates the limiter state in place. Returns the refusal, or `undefined` if the
  * request is admitted (or would be, in a dry run).
  */
-export function admit(
-  limiter: Gate,
-  request: Arrival,
-  { pace, concurrency, now }: GateLimits & { readonly now: number },
-): Refusal | undefined {
+export function tryAdmit(
+  limiter: LimiterState,
+  request: LimitRequest,
+  { pace, concurrency, now }: LimitsPerKey & { readonly now: number },
+): LimitRefusal | undefined {
   const slot = pace && findTimeSlot(limiter, request, { pace, now });
   if (slot !== undefined && "until" in slot) return slot;
   const refusal = concurrency === undefined ? undefined : takeLease(limiter, request, { concurrency, now });
   if (refusal !== undefined) return refusal;
-  if (!request.onlyAsks) slot?.take();
+  if (!request.isDryRun) slot?.take();
   slot?.book?.();
   return undefined;
 }
 
 /** Frees the time slot of an event that was admitted, but whose handler has not run. */
-export function giveBack(limiter: Gate, pace: GateRate): void {
-  returnTurn(limiter, pace);
+export function freeUnusedTimeSlot(limiter: LimiterState, pace: RateAndBurst): void {
+  returnTimeSlot(limiter, pace);
   limiter.bookedUntil -= 1_000 / pace.rate;
 }
 
 /** Releases the lease of a handler that has run for `ms`, and updates the average duration of handlers. */
-export function release(
-  limiter: Gate,
+export function releaseLease(
+  limiter: LimiterState,
   id: string,
   { ms, now }: { readonly ms: number; readonly now: number },
 ): void {
@@ -185,11 +185,11 @@ export function release(
  * refusal, and books the next free slot if the request is an event.
  */
 function findTimeSlot(
-  limiter: Gate,
-  { waits, booked, horizon = Infinity }: Arrival,
-  { pace, now }: RateNow,
-): { take(): void; book?(): void } | Refusal {
-  const restedAt = restedAtFor(limiter, { pace, now });
+  limiter: LimiterState,
+  { waits, booked, horizon = Infinity }: LimitRequest,
+  { pace, now }: RateAndTime,
+): { take(): void; book?(): void } | LimitRefusal {
+  const restedAt = burstRefilledAt(limiter, { pace, now });
   const isDue = booked !== undefined && booked <= now;
   if (isDue) {
     // Treat a slightly late event as on time. Otherwise each such event would make the next event miss its time slot.
@@ -197,11 +197,11 @@ function findTimeSlot(
       Math.max(LATE_DELIVERY_TOLERANCE.least, LATE_DELIVERY_TOLERANCE.share * 1_000 / pace.rate),
     );
     const countedFrom = now - booked <= tolerance ? now - tolerance : now;
-    const slot = nextTurn(restedAt, pace, countedFrom);
+    const slot = nextTimeSlot(restedAt, pace, countedFrom);
     if (slot.at <= now) {
       return {
         take(): void {
-          takeTurn(limiter, slot.restedAt, { pace, now });
+          takeTimeSlot(limiter, slot.restedAt, { pace, now });
           if (countedFrom > restedAt) limiter.unused = (limiter.unused ?? 0) + countedFrom - restedAt;
         },
       };
@@ -209,26 +209,26 @@ function findTimeSlot(
   }
   // Keep the bookings if this event has missed its own time slot. That shows that the unused slots were not abandoned:
   // the other events are late, too.
-  if (!isDue || booked === UNRECOGNIZED) forgetIdleBookings(limiter, restedAt, { pace, now });
-  const { at, restedAt: bookedUntil } = nextTurn(Math.max(restedAt, limiter.bookedUntil), pace, now);
+  if (!isDue || booked === BOOKING_WITHOUT_EVENT_ID) forgetIdleBookings(limiter, restedAt, { pace, now });
+  const { at, restedAt: bookedUntil } = nextTimeSlot(Math.max(restedAt, limiter.bookedUntil), pace, now);
   if (at <= now) {
     return {
-      take: () => takeTurn(limiter, nextTurn(restedAt, pace, now).restedAt, { pace, now }),
+      take: () => takeTimeSlot(limiter, nextTimeSlot(restedAt, pace, now).restedAt, { pace, now }),
       book: () => void Object.assign(limiter, { bookedUntil, rate: pace.rate, unused: undefined }),
     };
   }
   if (booked !== undefined && !isDue && booked <= at) return { by: "rate", until: booked };
   // Book no time slot for an event without an id that will be redelivered early for a recheck, because it would then
   // book a second slot.
-  if (booked === UNRECOGNIZED && at > horizon) return { by: "rate", until: Infinity };
+  if (booked === BOOKING_WITHOUT_EVENT_ID && at > horizon) return { by: "rate", until: Infinity };
   if (waits) limiter.bookedUntil = bookedUntil;
   return { by: "rate", until: at };
 }
 
 /** Frees all booked time slots if they were booked for a lower rate, or if their events do not arrive. */
-function forgetIdleBookings(limiter: Gate, restedAt: number, { pace, now }: RateNow): void {
+function forgetIdleBookings(limiter: LimiterState, restedAt: number, { pace, now }: RateAndTime): void {
   if (limiter.bookedUntil <= restedAt) return;
-  const idleTime = Math.max(0, now - nextTurn(restedAt, pace, 0).at);
+  const idleTime = Math.max(0, now - nextTimeSlot(restedAt, pace, 0).at);
   if ((limiter.unused ?? 0) + idleTime <= MAX_UNUSED_TIME && pace.rate <= (limiter.rate ?? Infinity)) return;
   Object.assign(limiter, { bookedUntil: restedAt, rate: pace.rate, unused: undefined });
 }
@@ -238,10 +238,10 @@ function forgetIdleBookings(limiter: Gate, restedAt: number, { pace, now }: Rate
  * if the request is an event.
  */
 function takeLease(
-  limiter: Gate,
-  { id, waits, horizon = Infinity, onlyAsks }: Arrival,
+  limiter: LimiterState,
+  { id, waits, horizon = Infinity, isDryRun: onlyAsks }: LimitRequest,
   { concurrency, now }: { readonly concurrency: number; readonly now: number },
-): Refusal | undefined {
+): LimitRefusal | undefined {
   limiter.leases = Object.fromEntries(Object.entries(limiter.leases).filter(([, end]) => end > now));
   const freeLeases = concurrency - Object.keys(limiter.leases).length;
   const redeliveryInterval = redeliveryIntervalOf(limiter, concurrency, now);
@@ -253,7 +253,7 @@ function takeLease(
     return { by: "concurrency", until: Math.max(Math.ceil(retryAt), now + MIN_LEASE_WAIT) };
   }
   if (onlyAsks) return undefined;
-  limiter.leases[id] = now + LEASE;
+  limiter.leases[id] = now + HANDLER_LEASE_DURATION;
   limiter.freeSince ??= now;
   // Reset the redelivery schedule if a lease has been free for too long. The events that should have arrived meanwhile
   // are gone, or were spaced for slower handlers.
@@ -269,7 +269,7 @@ function takeLease(
  * predicted, so the events of a key are redelivered one after another, however many are waiting.
  */
 function redeliveryIntervalOf(
-  { duration, filledAt, freeSince, lastReturn }: Gate,
+  { duration, filledAt, freeSince, lastReturn }: LimiterState,
   concurrency: number,
   now: number,
 ): number {

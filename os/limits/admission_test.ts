@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { admit, newGate, release } from "./admission.ts";
+import { newLimiterState, releaseLease, tryAdmit } from "./admission.ts";
 
 const START = 1_800_000_000_000;
 const EVENTS = 2_000;
 
 /** Plays a backlog at 10 a second. `deliveredAt` returns when the broker brings an event that is due at a time. */
 function play(deliveredAt) {
-  const gate = newGate();
+  const gate = newLimiterState();
   const passed = [];
   const waiting = Array.from({ length: EVENTS }, () => ({ now: START, booked: undefined }));
   let deliveries = 0;
   for (; waiting.length > 0; deliveries++) {
     const { now, booked } = waiting.shift();
-    const refusal = admit(gate, { id: "", waits: true, booked }, { pace: { rate: 10, burst: 1 }, now });
+    const refusal = tryAdmit(gate, { id: "", waits: true, booked }, { pace: { rate: 10, burst: 1 }, now });
     if (refusal === undefined) {
       passed.push(now - START);
       continue;
@@ -40,14 +40,14 @@ for (const outage of [20_030, 1_000_000]) {
 }
 
 test("events that wait for a lease return by how long handlers take, which one slow handler changes little", () => {
-  const gate = newGate();
-  const wait = () => admit(gate, { id: "1", waits: true }, { concurrency: 1, now: START })?.until - START;
+  const gate = newLimiterState();
+  const wait = () => tryAdmit(gate, { id: "1", waits: true }, { concurrency: 1, now: START })?.until - START;
   wait();
   assert.deepEqual([wait(), wait()], [100, 200]);
-  release(gate, "other", { ms: 120, now: START });
+  releaseLease(gate, "other", { ms: 120, now: START });
   assert.equal(wait(), 240);
-  release(gate, "other", { ms: 300_000, now: START });
+  releaseLease(gate, "other", { ms: 300_000, now: START });
   assert.equal(wait(), 310);
   gate.leases.second = START + 1;
-  assert.equal(admit(gate, { id: "3", waits: false }, { concurrency: 2, now: START }).until, START + 35);
+  assert.equal(tryAdmit(gate, { id: "3", waits: false }, { concurrency: 2, now: START }).until, START + 35);
 });

@@ -3,26 +3,26 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
-import { admit, newGate, release } from "./admission.ts";
-import { Rechecks } from "./rechecks.ts";
+import { newLimiterState, releaseLease, tryAdmit } from "./admission.ts";
+import { RecheckScheduler } from "./rechecks.ts";
 
 /** Plays a backlog without a service, which would need too long for 10,000 events. */
 async function play(count, { rate, concurrency, takes = 0, keys = 1, nodes = 1 }) {
   const clock = new VirtualClock({ start: 1_800_000_000_000 });
   const pace = rate && { rate, burst: 1 };
-  const gates = Array.from({ length: keys }, newGate);
-  const rechecks = Array.from({ length: nodes }, () => new Rechecks(pace));
+  const gates = Array.from({ length: keys }, newLimiterState);
+  const rechecks = Array.from({ length: nodes }, () => new RecheckScheduler(pace));
   const cost = { deliveries: 0, seconds: 0 };
   let left = count;
   const deliver = (id, booked) => {
     const [gate, node] = [gates[id % keys], rechecks[cost.deliveries++ % nodes]];
     const arrival = { id, waits: true, booked, horizon: node.horizon(clock) };
-    const until = admit(gate, arrival, { pace, concurrency, now: clock.wall() })?.until;
+    const until = tryAdmit(gate, arrival, { pace, concurrency, now: clock.wall() })?.until;
     if (until !== undefined) {
       return clock.after(Math.ceil(node.returnOf(until, clock) - clock.wall()), () => deliver(id, until));
     }
     left--;
-    if (concurrency) clock.after(takes, () => release(gate, id, { ms: takes, now: clock.wall() }));
+    if (concurrency) clock.after(takes, () => releaseLease(gate, id, { ms: takes, now: clock.wall() }));
   };
   for (let id = 0; id < count; id++) deliver(id);
   for (; left > 0; cost.seconds++) await clock.advance(1_000);

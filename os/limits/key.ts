@@ -15,7 +15,7 @@ import { ipOf } from "../../runtime/system/peer_address.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 
 /** The type of a limit's option `by`, which returns the key under which a call or an event is counted. */
-export type KeyFunction = (ctx: Context, input: never) => unknown;
+export type LimitKeyFunction = (ctx: Context, input: never) => unknown;
 
 /**
  * Returns the key under which a call or an event is counted. Fails if `by` throws or returns a key that is not a
@@ -23,7 +23,7 @@ export type KeyFunction = (ctx: Context, input: never) => unknown;
  *
  * @throws {TypeError} If the limit runs on a client.
  */
-export function keyOf(call: Invocation, by: KeyFunction | undefined): string | Promise<string> {
+export function limitKeyOf(call: Invocation, by: LimitKeyFunction | undefined): string | Promise<string> {
   if (call.context === undefined) {
     throw new TypeError("limit belongs into interceptors, not callInterceptors");
   }

@@ -7,13 +7,13 @@
 import type { Handler, Invocation } from "../../runtime/model/interceptor.ts";
 import { type Timer, waitAtMost } from "../../runtime/system/clock.ts";
 import { isStream } from "../../runtime/util/async.ts";
-import { LEASE, release } from "./admission.ts";
-import type { GateStore } from "./gate_store.ts";
+import { HANDLER_LEASE_DURATION, releaseLease } from "./admission.ts";
+import type { LimiterStore } from "./limiter_store.ts";
 
 /** Identifies a lease. */
 export interface LeaseAddress {
   /** The store that holds the limiter state. */
-  readonly gates: GateStore;
+  readonly gates: LimiterStore;
   /** The name of the limiter state that holds the lease. */
   readonly name: string;
   /** The id of the lease within the limiter state. */
@@ -24,7 +24,7 @@ export interface LeaseAddress {
  * Runs a handler that holds a lease. The lease is released when the handler ends, or when the stream that it returns
  * ends.
  */
-export async function runLeased(call: Invocation, next: Handler, address: LeaseAddress): Promise<unknown> {
+export async function runWithLease(call: Invocation, next: Handler, address: LeaseAddress): Promise<unknown> {
   const lease = new Lease(call, address);
   let isReleasedByStream = false;
   try {
@@ -74,28 +74,29 @@ class Lease {
     const context = this.#call.context!;
     const ms = clock.now() - this.#startedAt;
     this.#renewalTimer.cancel();
-    const released = limiterStore.change(name, (limiter, now) => release(limiter, id, { ms, now })).catch((
-      error,
-    ) => limiterStore.failed(error));
+    const released = limiterStore.change(name, (limiter, now) => releaseLease(limiter, id, { ms, now }))
+      .catch((
+        error,
+      ) => limiterStore.recordFailure(error));
     context.waitUntil(released);
     await waitAtMost(clock, Math.min(RELEASE_TIMEOUT, context.remaining() / 2), released);
   }
 
   #scheduleRenewal(): Timer {
     const { gates: limiterStore } = this.#address;
-    return limiterStore.system.clock.after(LEASE / 3, () => {
+    return limiterStore.system.clock.after(HANDLER_LEASE_DURATION / 3, () => {
       // Stop renewing once the call is aborted, so that a handler that hangs beyond its timeout does not block its key
       // for ever.
       if (this.#call.signal.aborted) return;
       this.#renewalTimer = this.#scheduleRenewal();
-      this.#renew().catch((error) => limiterStore.failed(error));
+      this.#renew().catch((error) => limiterStore.recordFailure(error));
     });
   }
 
   async #renew(): Promise<void> {
     const { gates: limiterStore, name, id } = this.#address;
     const isHeld = await limiterStore.change(name, (limiter, now) => {
-      if (id in limiter.leases) limiter.leases[id] = now + LEASE;
+      if (id in limiter.leases) limiter.leases[id] = now + HANDLER_LEASE_DURATION;
       return id in limiter.leases;
     });
     if (isHeld) return;

@@ -20,7 +20,7 @@ interface ServiceInProcess {
  * that contains the limit, and the limit's index among the shared limits of that list. So adding or removing other
  * methods and interceptors does not change the name.
  */
-export function placeOf(limit: Interceptor, { definition, process }: ServiceInProcess): string {
+export function limitPositionOf(limit: Interceptor, { definition, process }: ServiceInProcess): string {
   const positionsIn = (holder: Intercepted, label: string): string[] => {
     const index = interceptorsOf(holder).filter((item) => item.postponesEvents).indexOf(limit);
     return index < 0 ? [] : [`${label} ${index}`];
@@ -39,7 +39,7 @@ export function placeOf(limit: Interceptor, { definition, process }: ServiceInPr
  * @throws {TypeError} If a method with the limit shares its queue with another method. The other method would run again
  *   each time the limit postpones an event.
  */
-export function checkOwnQueues(limit: Interceptor, { definition, process }: ServiceInProcess): void {
+export function checkQueuesAreUnshared(limit: Interceptor, { definition, process }: ServiceInProcess): void {
   const { name, subscriptions } = definition;
   for (const subscription of subscriptions) {
     const { topic, queue } = subscription;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { GateRate } from "./gate.ts";
+import type { RateAndBurst } from "./time_slots.ts";
 
 const TIME_UNITS = [
   { seconds: 1, one: "a second", many: "seconds" },
@@ -21,7 +21,7 @@ const TIME_UNITS = [
  * rateText({ rate: 10 / 86_400, burst: 10 }); // "10 requests a day"
  * ```
  */
-export function rateText({ rate, burst }: GateRate): string {
+export function rateText({ rate, burst }: RateAndBurst): string {
   if (rate >= 1) return `${requestCountText(rate)} a second`;
   const requestsPer = ({ seconds }: { readonly seconds: number }): number => rounded(rate * seconds);
   // Prefer the unit in which the count equals the burst. A quota of 24 a day has a burst of 24, and must not be shown

@@ -9,7 +9,7 @@
  */
 
 import type { Clock } from "../../runtime/system/clock.ts";
-import type { GateRate } from "./gate.ts";
+import type { RateAndBurst } from "./time_slots.ts";
 
 /** The shortest time until a postponed event is redelivered for a recheck, in ms. */
 const MIN_RECHECK_DELAY = 10_000;
@@ -20,11 +20,11 @@ const RECHECKS_PER_SECOND = 50;
  * Schedules the rechecks (early redeliveries of postponed events) of one limit on one node. Times are in ms since the
  * epoch.
  */
-export class Rechecks {
+export class RecheckScheduler {
   readonly #recheckInterval: number;
   #lastRecheckAt = 0;
 
-  constructor(pace: GateRate | undefined) {
+  constructor(pace: RateAndBurst | undefined) {
     this.#recheckInterval = 1_000 / Math.max(RECHECKS_PER_SECOND, pace?.rate ?? 0);
   }
 

@@ -11,29 +11,35 @@ import type { InterceptorNeeds } from "../../runtime/server/interceptor_needs.ts
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { retryInfo } from "../../runtime/util/rate_limit.ts";
-import { admit, type GateLimits, giveBack } from "./admission.ts";
-import { gateStore } from "./gate_store.ts";
-import { type KeyFunction, keyOf } from "./key.ts";
-import { runLeased } from "./lease.ts";
-import { checkOwnQueues, placeOf } from "./placement.ts";
+import { freeUnusedTimeSlot, type LimitsPerKey, tryAdmit } from "./admission.ts";
+import { limiterStoreResource } from "./limiter_store.ts";
+import { type LimitKeyFunction, limitKeyOf } from "./key.ts";
+import { runWithLease } from "./lease.ts";
+import { checkQueuesAreUnshared, limitPositionOf } from "./placement.ts";
 import { rateText } from "./rate_text.ts";
-import { Rechecks } from "./rechecks.ts";
+import { RecheckScheduler } from "./rechecks.ts";
 import { SubscriptionLimits } from "./subscription_limits.ts";
-import { bookingOf, nameOf, type Passage, type PlacedLimit, turnOfEvent } from "./turns.ts";
+import {
+  bookingNameOf,
+  hashedNameOf,
+  type LimitedCall,
+  type LimitInService,
+  tryAdmitEvent,
+} from "./event_slots.ts";
 
 /** The validated options of a shared limit. */
-export interface SharedLimit extends GateLimits {
+export interface SharedLimitOptions extends LimitsPerKey {
   /** Returns the key to count under. If `undefined`, all calls and events have the same key. */
-  readonly by: KeyFunction | undefined;
+  readonly by: LimitKeyFunction | undefined;
   /** The name of the limit. If `undefined`, the name is derived from the limit's position among the interceptors. */
   readonly name: string | undefined;
 }
 
-/** A {@link Passage} without the fields that only events need, because a refused call is never rechecked. */
-type LimitedCallWithoutRechecks = Omit<Passage, "limit" | "rechecks">;
+/** A {@link LimitedCall} without the fields that only events need, because a refused call is never rechecked. */
+type LimitedCallWithoutRechecks = Omit<LimitedCall, "limit" | "rechecks">;
 
 /** The `id` of the errors that limits throw. */
-export const ERROR_ID = "muon.limit";
+export const LIMIT_ERROR_ID = "muon.limit";
 /** How long an event waits while the store fails, in ms: as long as the outage has lasted, within these bounds. */
 const OUTAGE_RETRY_DELAY = { least: 1_000, most: 30_000 } as const;
 
@@ -44,18 +50,18 @@ const OUTAGE_RETRY_DELAY = { least: 1_000, most: 30_000 } as const;
 const dueTimesOfPostponements = new WeakMap<object, number>();
 
 /** Creates the interceptor that enforces a limit across all nodes that share a store. */
-export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
+export function sharedLimit({ by, name, ...limits }: SharedLimitOptions): Interceptor {
   /** The limit's position among the interceptors, by service name. */
   const positionsByService = new Map<string, string>();
-  const rechecks = new Rechecks(limits.pace);
-  const limitInService = (service: string): PlacedLimit => {
+  const rechecks = new RecheckScheduler(limits.pace);
+  const limitInService = (service: string): LimitInService => {
     // Include the position in the id, because two limits may have the same name. A limit that another interceptor wraps
     // has no known position, so its rate and concurrency identify it.
-    return { limit: nameOf(name, positionsByService.get(service) ?? limits), limits, rechecks };
+    return { limit: hashedNameOf(name, positionsByService.get(service) ?? limits), limits, rechecks };
   };
   const interceptor: Interceptor = (next) => async (call) => {
-    const key = await keyOf(call, by);
-    const limiterStore = call.use(gateStore);
+    const key = await limitKeyOf(call, by);
+    const limiterStore = call.use(limiterStoreResource);
     // Fall back to the endpoint and the limit's values if the position is unknown. The service's startup does not see a
     // limit that another interceptor wraps.
     const scope = name ?? [call.service, positionsByService.get(call.service) ?? [call.endpoint, limits]];
@@ -63,7 +69,7 @@ export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
       call,
       limits,
       gates: limiterStore,
-      name: nameOf(scope, key),
+      name: hashedNameOf(scope, key),
       id: uuid(limiterStore.system.entropy),
     };
     if (call.kind !== "event") return await handleCall(limitedCall, next, by && "limit_of_key");
@@ -72,9 +78,9 @@ export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
   const needs: InterceptorNeeds = {
     postponesEvents: true,
     prepareFor(definition, process) {
-      checkOwnQueues(interceptor, { definition, process });
-      positionsByService.set(definition.name, placeOf(interceptor, { definition, process }));
-      return [gateStore];
+      checkQueuesAreUnshared(interceptor, { definition, process });
+      positionsByService.set(definition.name, limitPositionOf(interceptor, { definition, process }));
+      return [limiterStoreResource];
     },
     joinSubscription: (subscription, service) =>
       void SubscriptionLimits.join(subscription, limitInService(service)),
@@ -91,23 +97,23 @@ async function handleCall(
   const { pace, concurrency } = limits;
   const admission = limiterStore.change(
     name,
-    (limiter, now) => admit(limiter, { id, waits: false }, { ...limits, now }),
+    (limiter, now) => tryAdmit(limiter, { id, waits: false }, { ...limits, now }),
   );
   const refusal = await admission.catch((cause) => {
-    limiterStore.failed(cause);
+    limiterStore.recordFailure(cause);
     const detail = "The limit of this call cannot be checked, because its store fails";
-    throw new MuonError("unavailable", detail, { id: ERROR_ID, notProcessed: true, cause });
+    throw new MuonError("unavailable", detail, { id: LIMIT_ERROR_ID, notProcessed: true, cause });
   });
   if (refusal === undefined) return await runAdmitted(limitedCall, next);
   const limitText = refusal.by === "rate" ? rateText(pace!) : `${concurrency} requests at a time`;
   const error = new MuonError("resource_exhausted", `more than ${limitText}`, {
-    id: ERROR_ID,
+    id: LIMIT_ERROR_ID,
     details: [retryInfo(Math.max(1, refusal.until - limiterStore.system.clock.wall()))],
   });
   throw withReason(error, reason);
 }
 
-async function handleEvent(limitedCall: Passage, next: Handler): Promise<unknown> {
+async function handleEvent(limitedCall: LimitedCall, next: Handler): Promise<unknown> {
   const { call, gates: limiterStore, name, limit, limits, rechecks } = limitedCall;
   const { clock } = limiterStore.system;
   // Register the limit with its subscription here too, because startup does not see a limit that another interceptor
@@ -116,13 +122,13 @@ async function handleEvent(limitedCall: Passage, next: Handler): Promise<unknown
   const entry = subscription === undefined
     ? { name: undefined, stored: undefined }
     : SubscriptionLimits.join(subscription, { limit, limits, rechecks }).entryOf(call);
-  const [dueAt, redeliverAt] = await turnOfEvent(limitedCall, { entry }).then(
+  const [dueAt, redeliverAt] = await tryAdmitEvent(limitedCall, { entry }).then(
     (dueAt) => [dueAt, dueAt && rechecks.returnOf(dueAt, clock)],
     (error) => {
-      limiterStore.failed(error);
+      limiterStore.recordFailure(error);
       const delay = Math.min(
         OUTAGE_RETRY_DELAY.most,
-        Math.max(OUTAGE_RETRY_DELAY.least, limiterStore.outage),
+        Math.max(OUTAGE_RETRY_DELAY.least, limiterStore.outageDuration),
       );
       return [Infinity, clock.wall() + delay];
     },
@@ -136,17 +142,17 @@ async function handleEvent(limitedCall: Passage, next: Handler): Promise<unknown
   const [{ pace }, innerLimitDueAt] = [limits, dueTimesOfPostponements.get(result as object)];
   if (pace !== undefined && innerLimitDueAt !== undefined) {
     await limiterStore.change(name, (limiter, _, bookings) => {
-      giveBack(limiter, pace);
+      freeUnusedTimeSlot(limiter, pace);
       // An inner limit has postponed the event. Book its new time here too, so that it stays ahead of the other events
       // that wait at this limit.
-      const bookingName = bookingOf(limitedCall);
+      const bookingName = bookingNameOf(limitedCall);
       if (bookingName !== undefined) bookings.set(bookingName, Math.floor(innerLimitDueAt));
-    }).catch((error) => limiterStore.failed(error));
+    }).catch((error) => limiterStore.recordFailure(error));
   }
   return result;
 }
 
 function runAdmitted(limitedCall: LimitedCallWithoutRechecks, next: Handler): unknown {
   const { call, limits } = limitedCall;
-  return limits.concurrency === undefined ? next(call) : runLeased(call, next, limitedCall);
+  return limits.concurrency === undefined ? next(call) : runWithLease(call, next, limitedCall);
 }

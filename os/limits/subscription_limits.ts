@@ -9,12 +9,12 @@
 import type { SubscriptionDefinition } from "../../runtime/model/definition.ts";
 import type { Handler, Invocation } from "../../runtime/model/interceptor.ts";
 import { BEFORE_INTERCEPTORS } from "../../runtime/server/interceptor_needs.ts";
-import { gateStore } from "./gate_store.ts";
-import { type PlacedLimit, turnOfEvent, type WaitEntry, waitNameOf } from "./turns.ts";
+import { limiterStoreResource } from "./limiter_store.ts";
+import { type LimitInService, tryAdmitEvent, type WaitEntry, waitEntryNameOf } from "./event_slots.ts";
 
 /** The shared limits of one subscription on one node. */
 export class SubscriptionLimits {
-  readonly #limits = new Map<string, PlacedLimit>();
+  readonly #limits = new Map<string, LimitInService>();
   /** The wait entry of each delivery, keyed by the delivery's context. */
   readonly #waitEntries = new WeakMap<object, WaitEntry>();
 
@@ -22,7 +22,7 @@ export class SubscriptionLimits {
    * Adds a limit to a subscription. From then on, the subscription's events reach {@link SubscriptionLimits.handle}
    * before the interceptors.
    */
-  static join(subscription: SubscriptionDefinition, serviceLimit: PlacedLimit): SubscriptionLimits {
+  static join(subscription: SubscriptionDefinition, serviceLimit: LimitInService): SubscriptionLimits {
     const existing = BEFORE_INTERCEPTORS.get(subscription);
     const limits = existing instanceof SubscriptionLimits ? existing : new SubscriptionLimits();
     BEFORE_INTERCEPTORS.set(subscription, limits);
@@ -32,7 +32,7 @@ export class SubscriptionLimits {
 
   /** Returns the {@link WaitEntry} of a delivery, and creates it on first use. */
   entryOf(call: Invocation): WaitEntry {
-    const entry = this.#waitEntries.get(call.context!) ?? { name: waitNameOf(call), stored: undefined };
+    const entry = this.#waitEntries.get(call.context!) ?? { name: waitEntryNameOf(call), stored: undefined };
     this.#waitEntries.set(call.context!, entry);
     return entry;
   }
@@ -51,14 +51,14 @@ export class SubscriptionLimits {
    */
   async #recheck(call: Invocation): Promise<number | undefined> {
     const entry = this.entryOf(call);
-    const limiterStore = call.use(gateStore);
+    const limiterStore = call.use(limiterStoreResource);
     const waitRecord = entry.stored = entry.name === undefined
       ? undefined
-      : await limiterStore.waiting(entry.name);
+      : await limiterStore.getWaitRecord(entry.name);
     const serviceLimit = waitRecord && this.#limits.get(waitRecord.limit);
     if (serviceLimit === undefined) return undefined;
     const limitedCall = { ...serviceLimit, call, gates: limiterStore, name: waitRecord!.gate, id: "" };
-    const dueAt = await turnOfEvent(limitedCall, { entry, onlyAsks: true });
+    const dueAt = await tryAdmitEvent(limitedCall, { entry, isDryRun: true });
     const { clock } = limiterStore.system;
     return dueAt && Math.ceil(serviceLimit.rechecks.returnOf(dueAt, clock) - clock.wall());
   }

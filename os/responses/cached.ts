@@ -15,22 +15,34 @@ import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
 import type { Site } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
-import { CallerFields, FOR_CACHE } from "./caller.ts";
+import { CACHE_COMPARISON_RULES, CallerFields } from "./caller.ts";
 import { digest, exactDigest } from "./digest.ts";
-import { isOver, Loads, type Shared } from "./loads.ts";
-import { Misses } from "./misses.ts";
-import { type Field, Reads } from "./reads.ts";
-import { decode, encode, replay, type Response, watchMetadata } from "./response.ts";
+import { isAbortedOrOutOfTime, type SharedLoadResult, SharedLoads } from "./loads.ts";
+import { CacheMissTracker } from "./misses.ts";
+import { type CallerFieldName, CallerReads } from "./reads.ts";
 import {
-  BUCKET,
-  type Found,
-  impatient,
-  MemoryShelf,
-  type Shelf,
-  type ShelfLimits,
-  StoreShelf,
-} from "./shelves.ts";
-import { type By, checkShared, resultOf, shortcut, unfit } from "./shortcut.ts";
+  decodeStoredValue,
+  encodeStoredValue,
+  replayResponse,
+  type StoredResponse,
+  watchMetadata,
+} from "./response.ts";
+import {
+  CACHE_BUCKET,
+  type CacheLookupResult,
+  type CachePartition,
+  type CachePartitionLimits,
+  MemoryCachePartition,
+  StoreCachePartition,
+  withCacheStoreTimeout,
+} from "./cache_partitions.ts";
+import {
+  awaitOptionResult,
+  type By,
+  checkShortcutOptions,
+  createShortcutInterceptor,
+  unsuitableMethodError,
+} from "./shortcut.ts";
 
 /** Options of {@link cached}. */
 export interface CacheOptions {
@@ -59,7 +71,7 @@ export interface CacheOptions {
 }
 
 /** The defaults of {@link cached}. */
-export const CACHE = { maxBytes: 16_777_216 } as const;
+export const CACHE_DEFAULTS = { maxBytes: 16_777_216 } as const;
 
 /**
  * Caches the responses of a method for each input and caller. Concurrent calls on a node share one run of the handler.
@@ -76,8 +88,8 @@ export const CACHE = { maxBytes: 16_777_216 } as const;
  */
 export function cached(options: CacheOptions): Interceptor {
   checkNames(options, { names: ["ttl", "maxBytes", "invalidatedBy", "in", "by"], of: "cached" });
-  const { ttl, maxBytes = CACHE.maxBytes, invalidatedBy = [], in: location, by } = { ...options };
-  checkShared("cached", { ttl, maxBytes, by });
+  const { ttl, maxBytes = CACHE_DEFAULTS.maxBytes, invalidatedBy = [], in: location, by } = { ...options };
+  checkShortcutOptions("cached", { ttl, maxBytes, by });
   if (location !== undefined && location !== "memory" && location !== "store") {
     throw new TypeError(`cached: in must be "memory" or "store": current value is ${valueText(location)}`);
   }
@@ -88,10 +100,13 @@ export function cached(options: CacheOptions): Interceptor {
   }
   const topics = [...new Set<string>(invalidatedBy.map((topic) => topic?.name ?? topic))];
   topics.forEach(checkTopicName);
-  return shortcut("cached", (site) => {
+  return createShortcutInterceptor("cached", (site) => {
     const needsStore = site.edge && topics.length > 0;
     if (needsStore && location === "memory") {
-      throw unfit(site, 'on the edge, an event reaches only one isolate, so invalidatedBy needs in: "store"');
+      throw unsuitableMethodError(
+        site,
+        'on the edge, an event reaches only one isolate, so invalidatedBy needs in: "store"',
+      );
     }
     const partition = (needsStore || location === "store" ? partitionInStore : partitionInMemory)(site, {
       ttl,
@@ -111,23 +126,26 @@ export function cached(options: CacheOptions): Interceptor {
   }, { editionRows: by === undefined ? ["sharedBy"] : [] });
 }
 
-function partitionInMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> & BuiltIn {
+function partitionInMemory(
+  { endpoint }: Site,
+  limits: CachePartitionLimits,
+): Resource<CachePartition> & BuiltIn {
   return {
     name: `cache of ${endpoint.name}`,
     isBuiltIn: true,
     lasting: true,
-    open: ({ system }) => new MemoryShelf(system.clock, limits),
+    open: ({ system }) => new MemoryCachePartition(system.clock, limits),
   };
 }
 
-function partitionInStore({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
+function partitionInStore({ endpoint }: Site, limits: CachePartitionLimits): Resource<CachePartition> {
   return {
     name: `cache of ${endpoint.name}`,
     open: ({ use, system }) =>
-      new StoreShelf(use(stores).of(BUCKET), system, { ...limits, method: endpoint.name }),
+      new StoreCachePartition(use(stores).of(CACHE_BUCKET), system, { ...limits, method: endpoint.name }),
     // A wrong store setting fails the startup, but an unreachable store does not: calls then run without the cache.
     ready: (partition) =>
-      (partition as StoreShelf).store.ready(BUCKET).catch((error) => {
+      (partition as StoreCachePartition).store.ready(CACHE_BUCKET).catch((error) => {
         if (!isUnavailable(error)) throw error;
       }),
   };
@@ -135,8 +153,8 @@ function partitionInStore({ endpoint }: Site, limits: ShelfLimits): Resource<She
 
 /** The state of a method's cache on one node, apart from the cached responses. */
 interface CacheState {
-  readonly loads: Loads;
-  readonly misses: Misses;
+  readonly loads: SharedLoads;
+  readonly misses: CacheMissTracker;
   /** The problems that have been logged and have not cleared since. */
   readonly logged: Set<string>;
   /** Whether the node has subscribed to the topics that invalidate the cache. */
@@ -165,7 +183,7 @@ interface CacheLookup {
   /** The fields that describe the caller, or `undefined` if the option `by` has identified the caller. */
   readonly caller: CallerFields | undefined;
   /** The caller's identifying fields, which are part of the first cache key that is looked up. */
-  readonly identity: ReadonlyMap<Field, unknown> | undefined;
+  readonly identity: ReadonlyMap<CallerFieldName, unknown> | undefined;
 }
 
 const READ_FAILED_WARNING = "the cache cannot be read, so calls run the handler";
@@ -178,7 +196,7 @@ const REPEATED_MISSES_WARNING =
  * Whether a response must not be shared, whatever `by` returns: it sets a cookie, or its status is 206 (a range) or 304
  * (not modified), which depend on the headers of one request.
  */
-function isForOneRequest({ header = [] }: Response): boolean {
+function isForOneRequest({ header = [] }: StoredResponse): boolean {
   return header.some(([name, value]) =>
     name === SET_COOKIE || (name === CHOSEN_STATUS && (value === "206" || value === "304"))
   );
@@ -187,7 +205,7 @@ function isForOneRequest({ header = [] }: Response): boolean {
 /** The cache of one method. */
 class Cache {
   readonly #version: string;
-  readonly #partition: Resource<Shelf>;
+  readonly #partition: Resource<CachePartition>;
   readonly #by: By | undefined;
   readonly #mayMissInvalidations: boolean;
   readonly #mayHaveMiddleware: boolean;
@@ -200,7 +218,7 @@ class Cache {
   constructor(
     { definition, endpoint, edge, web = false }: Site,
     { shelf: partition, by, ttl, missesEvents }: {
-      shelf: Resource<Shelf>;
+      shelf: Resource<CachePartition>;
       by: By | undefined;
       ttl: number;
       missesEvents: boolean;
@@ -215,8 +233,8 @@ class Cache {
       name: `loads of ${endpoint.name}`,
       lasting: true,
       open: ({ system, address }) => ({
-        loads: new Loads(system.clock, { polls: edge }),
-        misses: new Misses(system.clock, ttl),
+        loads: new SharedLoads(system.clock, { polls: edge }),
+        misses: new CacheMissTracker(system.clock, ttl),
         logged: new Set(),
         // A node subscribes before it registers its address, so a known address proves that it has subscribed.
         isSubscribed: () => address() !== undefined,
@@ -231,8 +249,8 @@ class Cache {
    */
   async respond(call: Invocation, handler: Handler): Promise<unknown> {
     const context = call.context!;
-    const callerKey = await resultOf("by", this.#by?.(context));
-    const caller = callerKey === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
+    const callerKey = await awaitOptionResult("by", this.#by?.(context));
+    const caller = callerKey === undefined ? new CallerFields(context, CACHE_COMPARISON_RULES) : undefined;
     const request = exactDigest(
       ENTRY_FORMAT_VERSION,
       this.#version,
@@ -251,8 +269,8 @@ class Cache {
       }
       if ("error" in result) throw result.error;
       if (result.response === undefined) break;
-      context.use(this.#state).misses.hit(request);
-      return replay(decode<Response>(result.response), context);
+      context.use(this.#state).misses.recordHit(request);
+      return replayResponse(decodeStoredValue<StoredResponse>(result.response), context);
     }
     return await handler(call);
   }
@@ -261,19 +279,22 @@ class Cache {
    * Returns the result that another call has cached, or is loading, under a key. If there is none, runs the handler,
    * and returns its output or throws its error.
    */
-  async #findOrLoad(key: string, lookup: CacheLookup): Promise<Shared | { readonly output: unknown }> {
+  async #findOrLoad(
+    key: string,
+    lookup: CacheLookup,
+  ): Promise<SharedLoadResult | { readonly output: unknown }> {
     const { call, handler, caller } = lookup;
     const context = call.context!;
     const found = await this.#tryCacheOperation(READ_FAILED_WARNING, context, () => this.#find(key, context));
     // Do not join a running load if the cache's generation is unknown, because that load may have begun before the last
     // invalidation.
     if (found === undefined) return {};
-    if (found.response !== undefined) return decode<Shared>(found.response);
+    if (found.response !== undefined) return decodeStoredValue<SharedLoadResult>(found.response);
     let handlerResult: Promise<unknown> | undefined;
-    const load = async (): Promise<Shared> => {
+    const load = async (): Promise<SharedLoadResult> => {
       try {
         const getAddedMetadata = watchMetadata(context);
-        Reads.of(context).beginHandler(context);
+        CallerReads.of(context).beginHandler(context);
         handlerResult = Promise.resolve(handler(call));
         return await this.#cacheResponse({ output: await handlerResult, ...getAddedMetadata() }, {
           ...found,
@@ -296,35 +317,41 @@ class Cache {
    * Reads the cache. If the node may have missed invalidations, its first call clears the cache. This is not done at
    * startup, so that a node that keeps restarting without serving calls drops no responses.
    */
-  async #find(key: string, context: Context): Promise<Found | undefined> {
+  async #find(key: string, context: Context): Promise<CacheLookupResult | undefined> {
     const partition = context.use(this.#partition);
     if (this.#mayMissInvalidations) {
       const state = context.use(this.#state);
       if (!state.isSubscribed()) return undefined;
-      await (state.caughtUp ??= Promise.resolve(partition.clear(impatient(context))).catch((error) => {
-        state.caughtUp = undefined;
-        throw error;
-      }));
+      await (state.caughtUp ??= Promise.resolve(partition.clear(withCacheStoreTimeout(context))).catch(
+        (error) => {
+          state.caughtUp = undefined;
+          throw error;
+        },
+      ));
     }
     return await partition.get(key, context);
   }
 
   async #cacheResponse(
-    loaded: Response,
-    { key, generation }: Found & { key: string },
+    loaded: StoredResponse,
+    { key, generation }: CacheLookupResult & { key: string },
     { call, request, caller, identity }: CacheLookup,
-  ): Promise<Shared> {
+  ): Promise<SharedLoadResult> {
     const context = call.context!;
-    if (isOver(context) || isForOneRequest(loaded)) return {};
-    let shared: Shared = {};
+    if (isAbortedOrOutOfTime(context) || isForOneRequest(loaded)) return {};
+    let shared: SharedLoadResult = {};
     await this.#tryCacheOperation(WRITE_FAILED_WARNING, context, () => {
       // Encode before calling `varies()`. If the output contains the account or the metadata, their fields are first
       // read, and so recorded, during encoding.
-      shared = { response: encode(loaded), ...caller && { varies: caller.varies() } };
-      return context.use(this.#partition).set(key, { generation, response: encode(shared) }, context);
+      shared = { response: encodeStoredValue(loaded), ...caller && { varies: caller.varies() } };
+      return context.use(this.#partition).set(
+        key,
+        { generation, response: encodeStoredValue(shared) },
+        context,
+      );
     });
     const fields = caller && identity &&
-      context.use(this.#state).misses.missed(request, { caller, identity, generation });
+      context.use(this.#state).misses.recordMiss(request, { caller, identity, generation });
     if (fields !== undefined) {
       context.log.warn(REPEATED_MISSES_WARNING, { method: context.endpoint, fields: fields.join(", ") });
     }

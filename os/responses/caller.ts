@@ -19,17 +19,17 @@ import {
   CLIENT_METADATA,
   SCOPE_CLAIMS,
   SESSION_CLAIMS,
+  stableMetadataOf,
   TOKEN_CLAIMS,
-  unlistedMetadata,
 } from "./changing_fields.ts";
-import { type Comparable, comparables } from "./comparable.ts";
-import { canonical, digest } from "./digest.ts";
-import { type Field, Reads, unwatched } from "./reads.ts";
+import { type ToComparable, toComparableResource } from "./comparable.ts";
+import { canonicalTextOf, digest } from "./digest.ts";
+import { type CallerFieldName, CallerReads, unwatchedMetadataOf } from "./reads.ts";
 
 /** The stored description of what a response depends on besides the input, like HTTP's `Vary`. */
-export interface Varies {
+export interface VaryingFields {
   /** The caller's fields that the response depends on, each with a digest of its value. */
-  readonly fields: readonly (readonly [Field, string])[];
+  readonly fields: readonly (readonly [CallerFieldName, string])[];
   /** Whether the response depends on the metadata as a whole, so that an additional key makes a call different, too. */
   readonly allMetadata: boolean;
 }
@@ -41,7 +41,7 @@ export interface Varies {
 type RelevantReads = "any" | "handler" | "none";
 
 /** The rules that decide which differences between two callers matter. */
-export interface Comparison {
+export interface CallerComparisonRules {
   /** The rule for fields that differ in each attempt: traces, request ids and the connection. */
   readonly attempt: RelevantReads;
   /** The rule for the parts of a verified token that change when it is renewed: its text, times and id. */
@@ -60,7 +60,7 @@ export interface Comparison {
 }
 
 /** The strict comparison that `cached` uses. There, treating equal callers as different costs only a cache miss. */
-export const FOR_CACHE: Comparison = {
+export const CACHE_COMPARISON_RULES: CallerComparisonRules = {
   attempt: "handler",
   token: "any",
   client: "any",
@@ -72,7 +72,7 @@ export const FOR_CACHE: Comparison = {
  * Returns the lenient comparison that `once` uses for an idempotency key. There, treating equal callers as different
  * would refuse a genuine retry.
  */
-export function forRetries(key: string): Comparison {
+export function retryComparisonRules(key: string): CallerComparisonRules {
   return {
     attempt: "none",
     token: "none",
@@ -88,10 +88,10 @@ export function forRetries(key: string): Comparison {
  * run, and before the handler.
  */
 export class CallerFields {
-  readonly #reads: Reads;
+  readonly #reads: CallerReads;
   readonly #metadata: Metadata;
-  readonly #comparison: Comparison;
-  readonly #toComparable: Comparable;
+  readonly #comparison: CallerComparisonRules;
+  readonly #toComparable: ToComparable;
   readonly #tokenScheme: string;
   /**
    * The entries of `ctx.values` as canonical strings, by key name. They are captured in the constructor, because the
@@ -99,18 +99,18 @@ export class CallerFields {
    */
   readonly #values = new Map<string, string>();
   /** The fields that identify the caller. They are compared even if no code reads them. */
-  readonly #identifyingFields: readonly Field[];
+  readonly #identifyingFields: readonly CallerFieldName[];
 
-  constructor(context: Context, comparison: Comparison) {
-    this.#reads = Reads.of(context);
-    this.#metadata = unwatched(context.metadata);
+  constructor(context: Context, comparison: CallerComparisonRules) {
+    this.#reads = CallerReads.of(context);
+    this.#metadata = unwatchedMetadataOf(context.metadata);
     this.#comparison = comparison;
-    this.#toComparable = context.use(comparables);
+    this.#toComparable = context.use(toComparableResource);
     this.#tokenScheme = context.use(tokenScheme);
     for (const [{ name }, value] of this.#reads.values) {
       this.#values.set(
         name,
-        (this.#values.get(name) ?? "") + canonical(this.#toComparable(value), comparison.exact),
+        (this.#values.get(name) ?? "") + canonicalTextOf(this.#toComparable(value), comparison.exact),
       );
     }
     this.#identifyingFields = this.#findIdentifyingFields();
@@ -127,14 +127,16 @@ export class CallerFields {
    * @param options `mounted`: whether a middleware may get the request first, and share its async context. muon cannot
    *   see what that middleware reads, so the host, the certificate and unread metadata are included.
    */
-  identity({ mounted }: { readonly mounted: boolean } = { mounted: true }): ReadonlyMap<Field, unknown> {
+  identity(
+    { mounted }: { readonly mounted: boolean } = { mounted: true },
+  ): ReadonlyMap<CallerFieldName, unknown> {
     const { account, sent, peer, extracted } = this.#reads;
     const fields = [...this.#identifyingFields, ...mounted ? ["certificate" as const] : []].sort();
     const identity = new Map(fields.map((field) => [field, this.#valueOf(field)]));
     for (
-      const key of Object.keys({ ...unlistedMetadata(sent), ...unlistedMetadata(this.#metadata) }).sort()
+      const key of Object.keys({ ...stableMetadataOf(sent), ...stableMetadataOf(this.#metadata) }).sort()
     ) {
-      const field: Field = `metadata ${key}`;
+      const field: CallerFieldName = `metadata ${key}`;
       // Always include the token. Each token of an account may have different rights, and the fields that an earlier
       // release has stored may lack the token.
       const isToken = key === "authorization" && account !== undefined;
@@ -147,7 +149,7 @@ export class CallerFields {
   }
 
   /** Returns what the response depends on, according to the reads so far. */
-  varies(): Varies {
+  varies(): VaryingFields {
     const { fields, allMetadata } = this.#reads;
     const readFields = [...fields].filter(([field, byHandler]) => this.#isRelevant(field, byHandler));
     return { fields: this.#digestFields(readFields.map(([field]) => field), allMetadata), allMetadata };
@@ -157,26 +159,26 @@ export class CallerFields {
    * Returns a field in which this call differs from the call that produced a stored response, or `undefined` if there
    * is none.
    */
-  differenceFrom(varies: Varies): Field | undefined {
+  differenceFrom(varies: VaryingFields): CallerFieldName | undefined {
     return this.differencesFrom(varies)[0];
   }
 
   /** Returns all fields in which this call differs from the call that produced a stored response. */
-  differencesFrom({ fields, allMetadata }: Varies): readonly Field[] {
+  differencesFrom({ fields, allMetadata }: VaryingFields): readonly CallerFieldName[] {
     const stored = new Map(fields);
     return differingFields(new Map(this.#digestFields([...stored.keys()], allMetadata)), stored);
   }
 
   /** Returns a digest of this call's values in the fields that another response depends on. */
-  digestFor({ fields, allMetadata }: Varies): string {
+  digestFor({ fields, allMetadata }: VaryingFields): string {
     return digest(this.#digestFields(fields.map(([field]) => field), allMetadata));
   }
 
-  #digestFields(readFields: readonly Field[], allMetadata: boolean): Varies["fields"] {
+  #digestFields(readFields: readonly CallerFieldName[], allMetadata: boolean): VaryingFields["fields"] {
     const { exact, isIdentityInKey, salt } = this.#comparison;
-    const digestOf = (field: Field): string =>
-      digest(salt, canonical(this.#valueOf(field), exact)).slice(0, 32);
-    const metadata = allMetadata ? this.#metadataKeys().map((key): Field => `metadata ${key}`) : [];
+    const digestOf = (field: CallerFieldName): string =>
+      digest(salt, canonicalTextOf(this.#valueOf(field), exact)).slice(0, 32);
+    const metadata = allMetadata ? this.#metadataKeys().map((key): CallerFieldName => `metadata ${key}`) : [];
     const fields = new Set([
       ...isIdentityInKey ? [] : this.#identifyingFields,
       ...readFields,
@@ -185,26 +187,30 @@ export class CallerFields {
     return [...fields].sort().map((field) => [field, digestOf(field)]);
   }
 
-  #findIdentifyingFields(): readonly Field[] {
+  #findIdentifyingFields(): readonly CallerFieldName[] {
     const { account } = this.#reads;
     if (account !== undefined) {
       const claims = Object.keys(account.claims ?? {}).filter(isStableClaim);
-      return ["account", ...claims.map((name): Field => `claim ${name}`)];
+      return ["account", ...claims.map((name): CallerFieldName => `claim ${name}`)];
     }
     // Without an account, credentials identify the caller, because a proxy may have checked them. Cookies are left out,
     // because analytics cookies change all the time.
     const credentials = this.#metadataKeys().filter((key) => key !== "cookie" && isCredential(key));
-    return ["certificate", "metadata muon-account", ...credentials.map((key): Field => `credential ${key}`)];
+    return [
+      "certificate",
+      "metadata muon-account",
+      ...credentials.map((key): CallerFieldName => `credential ${key}`),
+    ];
   }
 
-  #isRelevant(field: Field, byHandler: boolean): boolean {
+  #isRelevant(field: CallerFieldName, byHandler: boolean): boolean {
     const relevantReads = this.#relevantReadsOf(field);
     return relevantReads === "any" || (relevantReads === "handler" && byHandler);
   }
 
-  #relevantReadsOf(field: Field): RelevantReads {
+  #relevantReadsOf(field: CallerFieldName): RelevantReads {
     const { attempt, token, client } = this.#comparison;
-    const [kind, name] = partsOf(field);
+    const [kind, name] = splitCallerField(field);
     switch (kind) {
       case "metadata":
         // Ignore these two keys, because muon itself reads them while the handler runs: the trace for its log, and the
@@ -235,9 +241,9 @@ export class CallerFields {
     return account !== undefined && sent.get("authorization") === this.#metadata.get("authorization");
   }
 
-  #valueOf(field: Field): unknown {
+  #valueOf(field: CallerFieldName): unknown {
     const { account, peer, sent } = this.#reads;
-    const [kind, name] = partsOf(field);
+    const [kind, name] = splitCallerField(field);
     const originalAndCurrent = [sent.get(name), this.#metadata.get(name)];
     switch (kind) {
       case "metadata":
@@ -248,7 +254,7 @@ export class CallerFields {
         // If the gateway names the account, compare that name instead of a token without claims. Such a token adds no
         // information, and may be renewed.
         return originalAndCurrent.map((value) =>
-          lastingClaimsIn(value, { scheme: this.#tokenScheme }) ?? sent.get("muon-account") ?? value
+          stableClaimsOf(value, { scheme: this.#tokenScheme }) ?? sent.get("muon-account") ?? value
         );
       case "claim":
         return this.#toComparable(account?.claims?.[name]);
@@ -273,14 +279,14 @@ export class CallerFields {
 
 /** Returns the fields that have different digests, or are missing on one side. */
 export function differingFields(
-  a: ReadonlyMap<Field, string>,
-  b: ReadonlyMap<Field, string>,
-): readonly Field[] {
+  a: ReadonlyMap<CallerFieldName, string>,
+  b: ReadonlyMap<CallerFieldName, string>,
+): readonly CallerFieldName[] {
   return [...new Set([...a.keys(), ...b.keys()])].filter((field) => a.get(field) !== b.get(field));
 }
 
 /** Splits a field such as `claim iss` into its kind and its name. */
-export function partsOf(field: Field): readonly [kind: string, name: string] {
+export function splitCallerField(field: CallerFieldName): readonly [kind: string, name: string] {
   const [kind] = field.split(" ", 1) as [string];
   return [kind, field.slice(kind.length + 1)];
 }
@@ -289,7 +295,7 @@ function isStableClaim(name: string): boolean {
   return !TOKEN_CLAIMS.test(name) && !SESSION_CLAIMS.test(name) && !SCOPE_CLAIMS.test(name);
 }
 
-/** Options of {@link lastingClaimsIn}. */
+/** Options of {@link stableClaimsOf}. */
 interface ClaimsOptions {
   /** The authorization scheme that is accepted besides `Bearer`. */
   readonly scheme: string;
@@ -299,7 +305,7 @@ interface ClaimsOptions {
    * Whether a claim is included in the result.
    * @default {all but the times, the ids of the token and its login, and the scopes}
    */
-  readonly lasts?: (name: string) => boolean;
+  readonly isStable?: (name: string) => boolean;
 }
 
 /**
@@ -307,9 +313,10 @@ interface ClaimsOptions {
  * credential. The claims are not verified, so they may be forged. That is safe: code that verifies the token must read
  * it, and then the token's whole text is compared.
  */
-export function lastingClaimsIn(
+export function stableClaimsOf(
   credential: string | undefined,
-  { scheme, toText = (claims) => canonical(claims, false), lasts = isStableClaim }: ClaimsOptions,
+  { scheme, toText = (claims) => canonicalTextOf(claims, false), isStable: lasts = isStableClaim }:
+    ClaimsOptions,
 ): string | undefined {
   const payload = /^[\w-]+\.([\w-]+)\.[\w-]+$/.exec(tokenIn(credential, scheme) ?? credential ?? "")?.[1];
   if (payload === undefined) return undefined;

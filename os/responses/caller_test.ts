@@ -10,8 +10,8 @@ import { bearer } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { accountOf, allow, auth, cached, once } from "../mod.ts";
-import { CallerFields, FOR_CACHE } from "./caller.ts";
-import { Reads, recordReads } from "./reads.ts";
+import { CACHE_COMPARISON_RULES, CallerFields } from "./caller.ts";
+import { CallerReads, recordReads } from "./reads.ts";
 
 const K = { idempotencyKey: "k" };
 const USER = valueKey("user", undefined);
@@ -317,7 +317,7 @@ test("for cached, a verified token is in the key, whatever a stored response say
     };
     return recordReads(({ context }) => {
       context.values.set(ACCOUNT, { id: "7", claims: { exp: 1 } });
-      return new CallerFields(context, FOR_CACHE).identity({ mounted: false });
+      return new CallerFields(context, CACHE_COMPARISON_RULES).identity({ mounted: false });
     })(Object.assign(call, { context: call }));
   };
   assert.deepEqual(identityWith("a"), identityWith("a"));
@@ -353,7 +353,7 @@ test("for cached behind a middleware, the certificate counts beside a verified a
     };
     return recordReads(({ context }) => {
       context.values.set(ACCOUNT, { id: "7" });
-      return new CallerFields(context, FOR_CACHE).identity();
+      return new CallerFields(context, CACHE_COMPARISON_RULES).identity();
     })(Object.assign(call, { context: call }));
   };
   assert.deepEqual(identityWith("CN=a"), identityWith("CN=a"));
@@ -371,8 +371,8 @@ test("the certificate, an address that is read, and baggage that OpenTelemetry h
       span,
     };
     return recordReads(({ context }) => {
-      const fields = new CallerFields(context, { ...FOR_CACHE, isIdentityInKey: false });
-      Reads.of(context).beginHandler(context);
+      const fields = new CallerFields(context, { ...CACHE_COMPARISON_RULES, isIdentityInKey: false });
+      CallerReads.of(context).beginHandler(context);
       assert.equal(context.peer.address, address);
       return fields;
     })(Object.assign(call, { context: call }));

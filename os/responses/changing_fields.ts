@@ -38,7 +38,7 @@ const CHANGING_COOKIES = anyOf("_ga(?:_.*)?|_gat(?:_.*)?|_gid|_fbp|_dd_s|__cf_bm
  * Matches the names of claims that hold a list whose order does not matter. A name may have a namespace, as in
  * `cognito:groups`.
  */
-export const UNORDERED: RegExp = anyOf(
+export const UNORDERED_CLAIMS: RegExp = anyOf(
   "(?:.*[:/])?(?:groups|roles|permissions|entitlements)|scopes?|scp|aud|amr",
 );
 
@@ -55,7 +55,7 @@ export const SCOPE_CLAIMS: RegExp = anyOf("scope|scp");
  * Returns the metadata that matches neither {@link ATTEMPT_METADATA} nor {@link CLIENT_METADATA}. The union of these
  * two lists must never change, because nodes of earlier releases compare a stored digest of the result.
  */
-export function unlistedMetadata(metadata: Metadata): Readonly<Record<string, string>> {
+export function stableMetadataOf(metadata: Metadata): Readonly<Record<string, string>> {
   return Object.fromEntries(
     [...metadata.bare].filter(([key]) => !ATTEMPT_METADATA.test(key) && !CLIENT_METADATA.test(key)),
   );

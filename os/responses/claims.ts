@@ -12,14 +12,14 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
-import type { RepeatingCaller, StoredCaller } from "./repeats.ts";
-import { decode, encode, type Response } from "./response.ts";
+import type { IdempotencyKeyCaller, StoredCaller } from "./repeats.ts";
+import { decodeStoredValue, encodeStoredValue, type StoredResponse } from "./response.ts";
 
 /** The `id` of the errors that `once` throws, and the name of its bucket in the store. */
-export const ID = "muon.once";
+export const ONCE_ID = "muon.once";
 
 /** How long repeated calls still wait for the first call's response after its handler's deadline, in ms. */
-export const GRACE = 5_000;
+export const CLAIM_GRACE_PERIOD = 5_000;
 /**
  * The longest time that a response is held back while it is being stored, in ms. The wait is also limited to half of
  * the call's remaining time.
@@ -34,10 +34,13 @@ const POLL_DELAY = { first: 10, longest: 250 } as const;
 const WRITE_RETRY_DELAYS = [100, 1_000, 3_000] as const;
 
 /** The outcome of a handler. After a `failure`, it is unknown whether the handler took effect. */
-export type Ending = { readonly response: Response } | { readonly failure: Status } | "no effect";
+export type HandlerOutcome =
+  | { readonly response: StoredResponse }
+  | { readonly failure: Status }
+  | "no effect";
 
 /** A call's request to claim an idempotency key. */
-export interface Wanted {
+export interface KeyClaimRequest {
   /** The key in the bucket. */
   readonly key: string;
   /** Digest of the method and the input. */
@@ -48,23 +51,23 @@ export interface Wanted {
    */
   readonly request: string;
   /** The caller, or `undefined` if the option `by` has identified the caller. */
-  readonly caller: RepeatingCaller | undefined;
+  readonly caller: IdempotencyKeyCaller | undefined;
   /** Digest of the result of the option `compare`; `undefined` if there is none. */
   readonly compared: string | undefined;
   /** How long the handler may run, in ms, counted from the write of the claim. */
   readonly timeout: number;
   /** Whether the handler may run again after a failure. */
-  readonly again: boolean;
+  readonly mayRerun: boolean;
   /** How long the entry stays in the store, in ms. */
   readonly ttl: number;
   /** Whether each repeated call restarts the `ttl`. */
-  readonly renews: boolean;
+  readonly renewsTtl: boolean;
   /** The maximum size of the entry, in bytes. */
   readonly maxBytes: number;
 }
 
 /** One call's attempt to claim an idempotency key. */
-export interface Attempt extends Wanted {
+export interface KeyClaimAttempt extends KeyClaimRequest {
   /** The context of the call. */
   readonly context: Context;
   /** The id that marks the stored claim as belonging to this call. */
@@ -72,7 +75,7 @@ export interface Attempt extends Wanted {
 }
 
 /** A claimed idempotency key, which gives a call the right to run the handler. */
-export interface Claim extends Attempt {
+export interface IdempotencyKeyClaim extends KeyClaimAttempt {
   /** The revision of the claim's entry in the store. */
   readonly revision: number;
 }
@@ -87,12 +90,12 @@ interface KeyEntry extends StoredCaller {
   readonly claim?: string;
   /** When the node that holds the claim is presumed dead, in ms since the epoch. */
   readonly until?: number;
-  readonly response?: Response;
+  readonly response?: StoredResponse;
   readonly failure?: Status;
 }
 
 /** Claims idempotency keys and stores their outcomes, for all methods of a process. */
-export class Claims {
+export class IdempotencyKeyStore {
   readonly store: Store;
   readonly #system: System;
 
@@ -107,9 +110,12 @@ export class Claims {
    * @throws {MuonError} `invalid_argument` if the first call had another request or caller; `aborted` if the first call
    *   left no response.
    */
-  async claim(context: Context, claimRequest: Wanted): Promise<Claim | { readonly response: Response }> {
+  async claim(
+    context: Context,
+    claimRequest: KeyClaimRequest,
+  ): Promise<IdempotencyKeyClaim | { readonly response: StoredResponse }> {
     const { clock, entropy } = this.#system;
-    const attempt = { ...claimRequest, key: `${ID}/${claimRequest.key}`, context, id: uuid(entropy) };
+    const attempt = { ...claimRequest, key: `${ONCE_ID}/${claimRequest.key}`, context, id: uuid(entropy) };
     for (let delay: number = POLL_DELAY.first;; delay = Math.min(2 * delay, POLL_DELAY.longest)) {
       const { entry, revision } = await this.#read(attempt, context);
       if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
@@ -122,11 +128,11 @@ export class Claims {
         await sleep(clock, delay, { signal: context.signal });
         continue;
       }
-      if (entry !== undefined && !claimRequest.again) {
+      if (entry !== undefined && !claimRequest.mayRerun) {
         this.#renewTtl(attempt, entry, revision);
         throw firstCallInterruptedError(entry);
       }
-      const expiresAt = clock.wall() + Math.ceil(claimRequest.timeout) + GRACE;
+      const expiresAt = clock.wall() + Math.ceil(claimRequest.timeout) + CLAIM_GRACE_PERIOD;
       const claimRevision = await this.#writeClaim(attempt, revision, expiresAt);
       if (claimRevision !== undefined) return await this.#confirmClaim(attempt, claimRevision, expiresAt);
     }
@@ -136,7 +142,7 @@ export class Claims {
    * Stores a handler's outcome. This never rejects, and a slow write continues in the background: if the store is
    * unreachable, the caller cannot get the response from a retry, so it must get it now.
    */
-  async end(claim: Claim, outcome: Ending): Promise<void> {
+  async end(claim: IdempotencyKeyClaim, outcome: HandlerOutcome): Promise<void> {
     const { context } = claim;
     const { promise, resolve } = Promise.withResolvers<void>();
     const maxWait = Math.floor(Math.min(OUTCOME_WRITE_TIMEOUT, context.remaining() / 2));
@@ -155,31 +161,35 @@ export class Claims {
   }
 
   async #read(
-    { key }: Attempt,
+    { key }: KeyClaimAttempt,
     call?: StoreCall,
   ): Promise<{ entry: KeyEntry | undefined; revision: number }> {
-    const found = await this.store.use((kv) => kv.get(key), call, `get ${ID}`);
-    return { entry: found && decode<KeyEntry>(found.value), revision: found?.revision ?? 0 };
+    const found = await this.store.use((kv) => kv.get(key), call, `get ${ONCE_ID}`);
+    return { entry: found && decodeStoredValue<KeyEntry>(found.value), revision: found?.revision ?? 0 };
   }
 
   /**
    * Restarts the entry's `ttl` in the background. A blocked workflow run repeats its call every hour until its bug is
    * fixed, which may take longer than any `ttl`.
    */
-  #renewTtl(attempt: Attempt, entry: KeyEntry, revision: number): void {
-    if (!attempt.renews) return;
+  #renewTtl(attempt: KeyClaimAttempt, entry: KeyEntry, revision: number): void {
+    if (!attempt.renewsTtl) return;
     const { context } = attempt;
     context.waitUntil(
-      this.#write(attempt, encode(entry), revision).catch((error) => {
+      this.#write(attempt, encodeStoredValue(entry), revision).catch((error) => {
         context.log.warn("an idempotency key is not renewed, so it expires at its earlier time", { error });
       }),
     );
   }
 
-  async #writeClaim(attempt: Attempt, revision: number, expiresAt: number): Promise<number | undefined> {
+  async #writeClaim(
+    attempt: KeyClaimAttempt,
+    revision: number,
+    expiresAt: number,
+  ): Promise<number | undefined> {
     const { request, input, id, context, timeout } = attempt;
-    const claimDuration = Math.ceil(timeout) + GRACE;
-    const value = encode({ request, input, claim: id, until: expiresAt } satisfies KeyEntry);
+    const claimDuration = Math.ceil(timeout) + CLAIM_GRACE_PERIOD;
+    const value = encodeStoredValue({ request, input, claim: id, until: expiresAt } satisfies KeyEntry);
     try {
       return await this.#write({ ...attempt, ttl: attempt.ttl + claimDuration }, value, revision);
     } catch (error) {
@@ -189,21 +199,29 @@ export class Claims {
     }
   }
 
-  async #confirmClaim(attempt: Attempt, revision: number, expiresAt: number): Promise<Claim> {
-    const claim = { ...attempt, revision, timeout: expiresAt - GRACE - this.#system.clock.wall() };
+  async #confirmClaim(
+    attempt: KeyClaimAttempt,
+    revision: number,
+    expiresAt: number,
+  ): Promise<IdempotencyKeyClaim> {
+    const claim = {
+      ...attempt,
+      revision,
+      timeout: expiresAt - CLAIM_GRACE_PERIOD - this.#system.clock.wall(),
+    };
     if (claim.timeout > 0 && attempt.context.remaining() > 0) return claim;
     await this.end(claim, "no effect");
     throw new MuonError("deadline_exceeded", "The time for the call was over before its handler began", {
-      id: ID,
+      id: ONCE_ID,
     });
   }
 
   /** Returns the encoded entry that replaces a claim, or `null` if the claim is to be deleted. */
-  async #encodeOutcome(attempt: Attempt, outcome: Ending): Promise<Uint8Array | null> {
-    const { request, input, caller, compared, again: mayRerun, maxBytes, context } = attempt;
+  async #encodeOutcome(attempt: KeyClaimAttempt, outcome: HandlerOutcome): Promise<Uint8Array | null> {
+    const { request, input, caller, compared, mayRerun, maxBytes, context } = attempt;
     const hasCompareResult = compared !== undefined;
     const entryWith = (outcomeFields: Pick<KeyEntry, "response" | "failure">): Uint8Array =>
-      encode(
+      encodeStoredValue(
         {
           request,
           input,
@@ -217,7 +235,7 @@ export class Claims {
     try {
       // Encode the outcome before the caller's fields are collected. If the output contains the account or the
       // metadata, their fields are first read, and so recorded, during encoding.
-      if (caller !== undefined) encode(outcome);
+      if (caller !== undefined) encodeStoredValue(outcome);
       const value = entryWith(outcome);
       const sizeLimit = Math.min(maxBytes, (await this.store.open()).can.maxValue);
       if (value.length <= sizeLimit) return value;
@@ -235,18 +253,18 @@ export class Claims {
    * unknown whether the write has happened.
    */
   #write(
-    { key, ttl, context }: Attempt,
+    { key, ttl, context }: KeyClaimAttempt,
     value: Uint8Array | null,
     revision: number,
   ): Promise<number | undefined> {
     const step = value === null ? { key, value, revision } : { key, value, revision, ttl };
     const { service, span } = context as StoreCall;
     const call = { service, span, remaining: () => Infinity };
-    return this.store.use((kv, options) => kv.commit([step], options), call, `set ${ID}`);
+    return this.store.use((kv, options) => kv.commit([step], options), call, `set ${ONCE_ID}`);
   }
 
   /** Retries the replacement of a call's claim with `value`, as long as the key still holds that claim. */
-  async #retryReplacingClaim(attempt: Attempt, value: Uint8Array | null): Promise<void> {
+  async #retryReplacingClaim(attempt: KeyClaimAttempt, value: Uint8Array | null): Promise<void> {
     let error: unknown;
     for (const delay of WRITE_RETRY_DELAYS) {
       await sleep(this.#system.clock, delay);
@@ -265,16 +283,16 @@ export class Claims {
 }
 
 /** The resource that stores idempotency keys, in the store that `--kv` chooses. */
-export const idempotencyKeys: Resource<Claims> & BuiltIn = {
+export const idempotencyKeys: Resource<IdempotencyKeyStore> & BuiltIn = {
   name: "idempotency keys",
   isBuiltIn: true,
-  open: ({ use, system }) => new Claims(use(stores).of(ID), system),
-  ready: ({ store }) => store.ready(ID),
+  open: ({ use, system }) => new IdempotencyKeyStore(use(stores).of(ONCE_ID), system),
+  ready: ({ store }) => store.ready(ONCE_ID),
   report: ({ store }) => [{ name: "store", value: store.url }],
 };
 
 const RESPONSE_NOT_STORED_ERROR = {
-  id: ID,
+  id: ONCE_ID,
   code: 409,
   status: "already_exists",
   detail: "The first call with this Idempotency-Key has run, but its response could not be kept",
@@ -286,7 +304,7 @@ const COMPARE_OPTION_HINT =
   `${BY_OPTION_HINT}, or which values count with the option compare, which keeps the stored keys`;
 
 /** @throws {MuonError} `invalid_argument` if a call differs from the first call that used its idempotency key. */
-function checkRepeat(entry: KeyEntry, { request, input, caller, compared }: Wanted): void {
+function checkRepeat(entry: KeyEntry, { request, input, caller, compared }: KeyClaimRequest): void {
   if (entry.input === undefined) {
     if (entry.request !== request) throw keyReusedError(`its method, input or metadata. ${BY_OPTION_HINT}`);
     return;
@@ -322,5 +340,5 @@ function firstCallInterruptedError({ failure }: KeyEntry): MuonError {
 }
 
 function refusedRepeatError(status: Status, detail: string): MuonError {
-  return withReason(new MuonError(status, detail, { id: ID }), "outcome_unknown");
+  return withReason(new MuonError(status, detail, { id: ONCE_ID }), "outcome_unknown");
 }

@@ -6,7 +6,7 @@ import { elapse, soFar } from "../../tests/support/elapse.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
-import { GRACE } from "./claims.ts";
+import { CLAIM_GRACE_PERIOD } from "./claims.ts";
 
 const K = { idempotencyKey: "k" };
 const ONCE = { interceptors: [once()] };
@@ -44,7 +44,7 @@ test("a claim holds for the handler's time and a grace, and the key's ttl begins
   using _ = { [Symbol.dispose]: gate.resolve };
   const repeat = () => soFar(w.shop.run(1, K).catch(({ id, status }) => `${id} ${status}`));
   await repeat();
-  await elapse(w.clock, 2_000 + GRACE - 1);
+  await elapse(w.clock, 2_000 + CLAIM_GRACE_PERIOD - 1);
   assert.equal(await repeat(), "waits");
   await elapse(w.clock, 1);
   assert.equal(await repeat(), "muon.once aborted");
@@ -63,7 +63,7 @@ for (const ending of ["resolve", "reject"]) {
     });
     using _ = { [Symbol.dispose]: gate.resolve };
     void statusOf(w.shop.run(1, { ...K, retries: 0 }));
-    await elapse(w.clock, 100 + GRACE);
+    await elapse(w.clock, 100 + CLAIM_GRACE_PERIOD);
     assert.equal(await soFar(w.shop.run(1, K)), 2);
     gate[ending]("late");
     await elapse(w.clock, 5_000);

@@ -11,16 +11,16 @@ import { isBytes } from "../../runtime/util/bytes.ts";
 import { isPlainObject } from "../freeze.ts";
 
 /** The deepest nesting that a value may have and still count as data. Every cyclic value exceeds it. */
-export const MAX_DEPTH = 32;
+export const MAX_DATA_DEPTH = 32;
 
 /**
  * Returns the representation of a value in a digest. Data is compared by its content. Any other value equals only
  * itself.
  */
-export type Comparable = (value: unknown) => unknown;
+export type ToComparable = (value: unknown) => unknown;
 
-/** The resource that provides a node's {@link Comparable}. It gives objects ids that no other node uses. */
-export const comparables: Resource<Comparable> = {
+/** The resource that provides a node's {@link ToComparable}. It gives objects ids that no other node uses. */
+export const toComparableResource: Resource<ToComparable> = {
   name: "ids of objects",
   lasting: true,
   open({ system }) {
@@ -38,7 +38,7 @@ export const comparables: Resource<Comparable> = {
 };
 
 function isData(value: unknown, depth: number): boolean {
-  if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return false;
+  if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DATA_DEPTH) return false;
   if (typeof value !== "object" || value === null || isBytes(value)) return true;
   return visiblePartsOf(value)?.every((part) => isData(part, depth + 1)) ?? false;
 }

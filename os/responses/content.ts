@@ -6,33 +6,33 @@
 
 import { isBytes } from "../../runtime/util/bytes.ts";
 import { isPlainObject } from "../freeze.ts";
-import { SCOPE_CLAIMS, UNORDERED } from "./changing_fields.ts";
-import { MAX_DEPTH } from "./comparable.ts";
-import { canonical } from "./digest.ts";
+import { SCOPE_CLAIMS, UNORDERED_CLAIMS } from "./changing_fields.ts";
+import { MAX_DATA_DEPTH } from "./comparable.ts";
+import { canonicalTextOf } from "./digest.ts";
 import { describeClass } from "./transparent_class.ts";
 
 /**
  * Returns a token's claims as comparable text. Order is ignored only for a flat list of strings in a claim such as
  * `groups`. In any other list the order may matter: it may be a path, or begin with the current tenant.
  */
-export function contentOfClaims(claims: object): string | undefined {
+export function contentTextOfClaims(claims: object): string | undefined {
   const sorted = Object.entries(claims).map(([name, claim]) => {
     const list = SCOPE_CLAIMS.test(name) && typeof claim === "string" ? claim.split(" ") : claim;
-    const isSet = UNORDERED.test(name) && Array.isArray(list) &&
+    const isSet = UNORDERED_CLAIMS.test(name) && Array.isArray(list) &&
       list.every((item) => typeof item === "string");
     return [name, isSet ? list.toSorted() : claim];
   });
-  return contentOf(Object.fromEntries(sorted));
+  return contentTextOf(Object.fromEntries(sorted));
 }
 
 /** Returns a text that is the same for equal values in all processes, or `undefined` if the value may have hidden state. */
-export function contentOf(value: unknown, depth = 0): string | undefined {
-  if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return undefined;
+export function contentTextOf(value: unknown, depth = 0): string | undefined {
+  if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DATA_DEPTH) return undefined;
   if (
     typeof value !== "object" || value === null || isBytes(value) || value instanceof Date ||
     value instanceof URL
   ) {
-    return canonical(value, false);
+    return canonicalTextOf(value, false);
   }
   const isList = [Array, Set, Map].some(({ prototype }) => Object.getPrototypeOf(value) === prototype);
   const type = isList ? value.constructor.name : typeOfObject(value);
@@ -42,7 +42,7 @@ export function contentOf(value: unknown, depth = 0): string | undefined {
     : Object.entries(value);
   const parts: string[] = [];
   for (const [name, field] of fields) {
-    const content = contentOf(field, depth + 1);
+    const content = contentTextOf(field, depth + 1);
     if (content === undefined) return undefined;
     parts.push(JSON.stringify(name) + content);
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { contentOf, contentOfClaims } from "./content.ts";
+import { contentTextOf, contentTextOfClaims } from "./content.ts";
 
 /** The source is a text, so that no compiler rewrites it. Each call creates a new class, as another process does. */
 const instanceOf = (source) =>
@@ -17,8 +17,8 @@ test("an entity whose methods use only its fields has the same content in each p
     ]
   ) {
     const source = `class User extends (class { ${members} }) {}`;
-    assert.equal(typeof contentOf(instanceOf(source)), "string", members);
-    assert.equal(contentOf(instanceOf(source)), contentOf(instanceOf(source)), members);
+    assert.equal(typeof contentTextOf(instanceOf(source)), "string", members);
+    assert.equal(contentTextOf(instanceOf(source)), contentTextOf(instanceOf(source)), members);
   }
 });
 
@@ -46,14 +46,14 @@ test("an entity that may hide a tenant has no content", () => {
       "constructor() { Object.defineProperty(this, 'of', { enumerable: true, get() { throw 1; } }); }",
     ]
   ) {
-    assert.equal(contentOf([instanceOf(`class { ${members} }`)]), undefined, members);
-    assert.equal(contentOf(instanceOf(`class extends (class { ${members} }) {}`)), undefined, members);
+    assert.equal(contentTextOf([instanceOf(`class { ${members} }`)]), undefined, members);
+    assert.equal(contentTextOf(instanceOf(`class extends (class { ${members} }) {}`)), undefined, members);
   }
   const cyclic = {};
   cyclic.self = cyclic;
   const heir = Object.assign(Object.create({ tenant: "a" }), { id: 1 });
   for (const value of [cyclic, heir, Symbol(), new (class {})(), instanceOf("class extends Map {}")]) {
-    assert.equal(contentOf(value), undefined);
+    assert.equal(contentTextOf(value), undefined);
   }
 });
 
@@ -68,18 +68,18 @@ test("different values have different contents", () => {
     ...[{ roles: new Map([[1, 2]]) }, { roles: new Map([[2, 1]]) }],
     ...[1, 2].flatMap((n) => [new Date(n), Uint8Array.of(n), new URL(`http://localhost/${n}`)]),
   ];
-  assert.equal(new Set(values.map((value) => contentOf(value)).filter(Boolean)).size, values.length);
+  assert.equal(new Set(values.map((value) => contentTextOf(value)).filter(Boolean)).size, values.length);
 });
 
 test("the order of fields makes no difference", () => {
-  assert.equal(contentOf({ a: 1, b: { c: 2, d: 3 } }), contentOf({ b: { d: 3, c: 2 }, a: 1 }));
+  assert.equal(contentTextOf({ a: 1, b: { c: 2, d: 3 } }), contentTextOf({ b: { d: 3, c: 2 }, a: 1 }));
 });
 
 test("only whole texts may change places in a claim", () => {
   assert.equal(
-    contentOfClaims({ "cognito:groups": ["a", "b"] }),
-    contentOfClaims({ "cognito:groups": ["b", "a"] }),
+    contentTextOfClaims({ "cognito:groups": ["a", "b"] }),
+    contentTextOfClaims({ "cognito:groups": ["b", "a"] }),
   );
-  assert.notEqual(contentOfClaims({ scope: "tenant:12" }), contentOfClaims({ scope: "tenant:21" }));
-  assert.notEqual(contentOfClaims({ scope: [1, 2] }), contentOfClaims({ scope: [2, 1] }));
+  assert.notEqual(contentTextOfClaims({ scope: "tenant:12" }), contentTextOfClaims({ scope: "tenant:21" }));
+  assert.notEqual(contentTextOfClaims({ scope: [1, 2] }), contentTextOfClaims({ scope: [2, 1] }));
 });

@@ -7,7 +7,7 @@ import { simulate } from "../../testing.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
-import { GRACE } from "./claims.ts";
+import { CLAIM_GRACE_PERIOD } from "./claims.ts";
 
 const K = { idempotencyKey: "k" };
 const ONCE = { interceptors: [once()] };
@@ -56,7 +56,10 @@ test("if a node dies in the handler, repeats wait for its deadline; then only an
   for (const idempotent of [false, true]) {
     await crashing({ takes: 100, idempotent }, async (call) => {
       assert.equal(await statusOf(call(K)), "deadline_exceeded");
-      assert.equal(await statusOf(call({ ...K, timeout: 30_000 + GRACE })), idempotent ? "ok" : "aborted");
+      assert.equal(
+        await statusOf(call({ ...K, timeout: 30_000 + CLAIM_GRACE_PERIOD })),
+        idempotent ? "ok" : "aborted",
+      );
     });
   }
 });

@@ -10,7 +10,7 @@ import { sha256 } from "../../runtime/util/sha256.ts";
 
 /** Returns a SHA-256 digest of the values, as 64 hex digits. The order of an object's fields does not matter. */
 export function digest(...values: readonly unknown[]): string {
-  return toHex(sha256(utf8(canonical(values, false))));
+  return toHex(sha256(utf8(canonicalTextOf(values, false))));
 }
 
 /**
@@ -18,26 +18,26 @@ export function digest(...values: readonly unknown[]): string {
  * from 0.
  */
 export function exactDigest(...values: readonly unknown[]): string {
-  return toHex(sha256(utf8(canonical(values, true))));
+  return toHex(sha256(utf8(canonicalTextOf(values, true))));
 }
 
 /** Returns the canonical text that {@link digest} hashes, or that {@link exactDigest} hashes if `exact` is true. */
-export function canonical(value: unknown, exact: boolean): string {
+export function canonicalTextOf(value: unknown, exact: boolean): string {
   if (exact && Object.is(value, -0)) return "-0";
   if (typeof value === "string") return JSON.stringify(value);
   if (typeof value === "bigint") return `${value}n`;
   if (typeof value === "function" || typeof value === "symbol") throw notDataError(typeof value);
   if (typeof value !== "object" || value === null) return String(value);
-  if (Array.isArray(value)) return `[${value.map((item) => canonical(item, exact)).join()}]`;
+  if (Array.isArray(value)) return `[${value.map((item) => canonicalTextOf(item, exact)).join()}]`;
   if (isBytes(value)) return `Bytes(${toBase64(value)})`;
   // Use the string tag, because unlike `instanceof` it also works for objects from another realm.
   const type = Object.prototype.toString.call(value).slice(8, -1);
-  if (Symbol.iterator in value) return type + canonical([...value as Iterable<unknown>], exact);
+  if (Symbol.iterator in value) return type + canonicalTextOf([...value as Iterable<unknown>], exact);
   const { toJSON } = value as { readonly toJSON?: unknown };
-  if (typeof toJSON === "function") return `${type}(${canonical(toJSON.call(value), exact)})`;
+  if (typeof toJSON === "function") return `${type}(${canonicalTextOf(toJSON.call(value), exact)})`;
   if (type !== "Object") throw notDataError(type);
   const fields = Object.entries(value).filter(([, field]) => exact || field !== undefined)
-    .map(([name, field]) => `${JSON.stringify(name)}:${canonical(field, exact)}`);
+    .map(([name, field]) => `${JSON.stringify(name)}:${canonicalTextOf(field, exact)}`);
   return `{${(exact ? fields : fields.sort()).join()}}`;
 }
 

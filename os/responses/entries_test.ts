@@ -8,7 +8,7 @@ import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { stores } from "../kv/stores.ts";
 import { allowAnyone, auth, cached, once } from "../mod.ts";
-import { decode } from "./response.ts";
+import { decodeStoredValue } from "./response.ts";
 
 const K = { idempotencyKey: "k" };
 const sha256 = (text) => createHash("sha256").update(text).digest("hex");
@@ -29,7 +29,7 @@ test("once keeps a response under the digest of its owner and key", async () => 
     await w.shop.run("tea", { ...K, metadata });
     const expected = `muon.once/shop/${sha256(`[${owner},"k"]`)}`;
     const entry = (await entriesOf(w, "muon.once")).find(({ key }) => key === expected);
-    const { request, response } = decode(entry.value);
+    const { request, response } = decodeStoredValue(entry.value);
     assert.equal(request, sha256(`["Shop.Run","tea",${proof}]`));
     assert.deepEqual(response, { output: "done", header: [], trailer: [] });
   }
@@ -41,8 +41,8 @@ test("cached keeps a generation for each method, and below it the responses unti
   const [method, response] = await entriesOf(w, "muon.cache");
   assert.equal(method.key, "muon.cache/shop/Shop.Run");
   assert.match(response.key, /^muon\.cache\/shop\/Shop\.Run\/[\da-f]{64}$/);
-  const { generation, expires } = decode(response.value);
-  assert.deepEqual([{ generation }, expires], [decode(method.value), w.clock.wall() + 60_000]);
+  const { generation, expires } = decodeStoredValue(response.value);
+  assert.deepEqual([{ generation }, expires], [decodeStoredValue(method.value), w.clock.wall() + 60_000]);
   await elapse(w.clock, 60_000);
   assert.deepEqual(await entriesOf(w, "muon.cache"), [method]);
 });

@@ -18,6 +18,6 @@ const FAILURE_STATUSES: readonly Status[] = [
 ];
 
 /** Whether an error is an unexpected failure, after which it is unknown what the handler has done. */
-export function isFailure(error: MuonError): boolean {
+export function isUnexpectedFailure(error: MuonError): boolean {
   return declaredOf(error) === undefined && FAILURE_STATUSES.includes(error.status);
 }

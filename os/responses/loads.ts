@@ -7,10 +7,10 @@
 import type { Context } from "../../runtime/model/context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import type { CallerFields, Varies } from "./caller.ts";
+import type { CallerFields, VaryingFields } from "./caller.ts";
 
 /** How long calls wait for another call's run of the handler before one of them starts a new run, in ms. */
-export const LOAD_WAIT = 30_000;
+export const SHARED_LOAD_TIMEOUT = 30_000;
 /** On the edge, the interval at which a request polls for the result of another request's load, in ms. */
 const POLL_INTERVAL = 10;
 /** A load that fails within this many ms of its deadline may have failed because of the deadline. */
@@ -20,13 +20,13 @@ const DEADLINE_MARGIN = 10;
  * The result of a load, for the calls that waited for it. If it has neither a response nor an error, each of those
  * calls runs the handler itself.
  */
-export interface Shared {
+export interface SharedLoadResult {
   /** The encoded response. */
   readonly response?: Uint8Array | undefined;
   /** What the handler threw. */
   readonly error?: unknown;
   /** The caller's fields that the result depends on. @default {only the key} */
-  readonly varies?: Varies | undefined;
+  readonly varies?: VaryingFields | undefined;
 }
 
 interface Load {
@@ -35,13 +35,13 @@ interface Load {
    * a request at any point, so a load may never report its end.
    */
   readonly until: number;
-  readonly waiting: Set<() => void>;
+  readonly wakeCallbacks: Set<() => void>;
   readonly caller: CallerFields | undefined;
-  result?: Shared | "abandoned";
+  result?: SharedLoadResult | "abandoned";
 }
 
 /** Tracks the running loads of one method, so that concurrent calls with the same key share one run of the handler. */
-export class Loads {
+export class SharedLoads {
   readonly #clock: Clock;
   readonly #usesPolling: boolean;
   readonly #running = new Map<string, Load>();
@@ -66,9 +66,9 @@ export class Loads {
   async share(
     key: string,
     context: Context,
-    load: () => Promise<Shared>,
+    load: () => Promise<SharedLoadResult>,
     caller?: CallerFields,
-  ): Promise<Shared> {
+  ): Promise<SharedLoadResult> {
     for (;;) {
       const runningLoad = this.#running.get(key);
       if (runningLoad === undefined || runningLoad.until <= this.#clock.now()) {
@@ -86,25 +86,25 @@ export class Loads {
   async #run(
     key: string,
     context: Context,
-    run: () => Promise<Shared>,
+    run: () => Promise<SharedLoadResult>,
     caller: CallerFields | undefined,
-  ): Promise<Shared> {
+  ): Promise<SharedLoadResult> {
     const load: Load = {
-      until: this.#clock.now() + Math.min(LOAD_WAIT, context.remaining()),
-      waiting: new Set(),
+      until: this.#clock.now() + Math.min(SHARED_LOAD_TIMEOUT, context.remaining()),
+      wakeCallbacks: new Set(),
       caller,
     };
-    const finish = (result: Shared | "abandoned"): void => {
+    const finish = (result: SharedLoadResult | "abandoned"): void => {
       load.result ??= result;
       if (this.#running.get(key) === load) this.#running.delete(key);
-      for (const wake of load.waiting) wake();
+      for (const wake of load.wakeCallbacks) wake();
     };
     const abandon = (): void => finish("abandoned");
     this.#running.set(key, load);
     context.signal.addEventListener("abort", abandon);
     const result = await run();
     context.signal.removeEventListener("abort", abandon);
-    finish(isOver(context) ? "abandoned" : result);
+    finish(isAbortedOrOutOfTime(context) ? "abandoned" : result);
     return result;
   }
 
@@ -112,12 +112,12 @@ export class Loads {
     const { promise, resolve } = Promise.withResolvers<void>();
     const ms = this.#usesPolling ? POLL_INTERVAL : Math.max(0, Math.ceil(load.until - this.#clock.now()));
     const timer = this.#clock.after(ms, resolve, { background: false });
-    if (!this.#usesPolling) load.waiting.add(resolve);
+    if (!this.#usesPolling) load.wakeCallbacks.add(resolve);
     try {
       await untilAborted(promise, signal);
     } finally {
       timer.cancel();
-      load.waiting.delete(resolve);
+      load.wakeCallbacks.delete(resolve);
     }
   }
 }
@@ -126,6 +126,6 @@ export class Loads {
  * Whether the call is aborted or has almost reached its deadline. The handler may then have failed, or returned a
  * partial result, for that reason.
  */
-export function isOver(context: Context): boolean {
+export function isAbortedOrOutOfTime(context: Context): boolean {
   return context.signal.aborted || context.remaining() <= DEADLINE_MARGIN;
 }

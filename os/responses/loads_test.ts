@@ -8,9 +8,9 @@ import { elapse, soFar } from "../../tests/support/elapse.ts";
 import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { cached } from "../mod.ts";
-import { LOAD_WAIT } from "./loads.ts";
+import { SHARED_LOAD_TIMEOUT } from "./loads.ts";
 
-const PATIENT = { timeout: 10 * LOAD_WAIT };
+const PATIENT = { timeout: 10 * SHARED_LOAD_TIMEOUT };
 const CACHED = { interceptors: [cached({ ttl: 60_000 })] };
 
 /** Starts a node. Each run of its handler adds a gate, and ends as the test settles that. */
@@ -37,7 +37,7 @@ test("after 30 s one waiting call runs the handler, and the end of the older run
   const first = statusOf(w.shop.run(1, PATIENT));
   await elapse(w.clock, 1_003);
   const others = [w.shop.run(1, PATIENT), w.shop.run(1, PATIENT)];
-  await elapse(w.clock, LOAD_WAIT - 1_004);
+  await elapse(w.clock, SHARED_LOAD_TIMEOUT - 1_004);
   assert.equal(w.runs.length, 1);
   await elapse(w.clock, 1);
   assert.equal(w.runs.length, 2);

@@ -7,28 +7,28 @@
 import type { Clock } from "../../runtime/system/clock.ts";
 import { type CallerFields, differingFields } from "./caller.ts";
 import { exactDigest } from "./digest.ts";
-import type { Field } from "./reads.ts";
+import type { CallerFieldName } from "./reads.ts";
 
 /**
  * How many consecutive cache misses a field must cause before it is reported. The number is high enough that the first
  * calls of a few visitors with different cookies do not reach it.
  */
-export const MISSES_IN_A_ROW = 20;
+export const CONSECUTIVE_MISSES_TO_REPORT = 20;
 /** The maximum number of requests whose last cache miss is remembered. */
-export const WATCHED_REQUESTS = 256;
+export const MAX_TRACKED_REQUESTS = 256;
 
 /** The last miss of a request. */
 interface Miss {
-  readonly digests: ReadonlyMap<Field, string>;
+  readonly digests: ReadonlyMap<CallerFieldName, string>;
   /** For each field, the number of consecutive misses in which its value has changed. */
-  readonly changes: ReadonlyMap<Field, number>;
+  readonly changes: ReadonlyMap<CallerFieldName, number>;
   readonly generation: string;
   /** When the response that was cached after this miss expires, in ms on the steady clock. */
   readonly expires: number;
 }
 
 /** Tracks the cache misses of one method. A request is identified by the digest of its account and input. */
-export class Misses {
+export class CacheMissTracker {
   readonly #clock: Clock;
   readonly #ttl: number;
   /** The last miss of each request, oldest first. */
@@ -42,19 +42,19 @@ export class Misses {
   }
 
   /** Records a cache hit, which resets the request's count of misses. */
-  hit(request: string): void {
+  recordHit(request: string): void {
     this.#lastMisses.delete(request);
   }
 
   /** Records a cache miss. Returns the fields that keep causing misses, but only the first time that any are found. */
-  missed(
+  recordMiss(
     request: string,
     { caller, identity, generation }: {
       readonly caller: CallerFields;
-      readonly identity: ReadonlyMap<Field, unknown>;
+      readonly identity: ReadonlyMap<CallerFieldName, unknown>;
       readonly generation: string;
     },
-  ): readonly Field[] | undefined {
+  ): readonly CallerFieldName[] | undefined {
     if (this.#hasReported) return undefined;
     const now = this.#clock.now();
     const digests = new Map(caller.varies().fields);
@@ -65,10 +65,10 @@ export class Misses {
     const changes = new Map(changed.map((field) => [field, (lastMiss?.changes.get(field) ?? 0) + 1]));
     this.#lastMisses.delete(request);
     this.#lastMisses.set(request, { digests, changes, generation, expires: now + this.#ttl });
-    if (this.#lastMisses.size > WATCHED_REQUESTS) {
+    if (this.#lastMisses.size > MAX_TRACKED_REQUESTS) {
       this.#lastMisses.delete(this.#lastMisses.keys().next().value!);
     }
-    const causes = changed.filter((field) => changes.get(field) === MISSES_IN_A_ROW);
+    const causes = changed.filter((field) => changes.get(field) === CONSECUTIVE_MISSES_TO_REPORT);
     if (causes.length === 0) return undefined;
     this.#hasReported = true;
     this.#lastMisses.clear();

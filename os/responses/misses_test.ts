@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { valueKey } from "../../mod.ts";
 import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { cached } from "../mod.ts";
-import { MISSES_IN_A_ROW, WATCHED_REQUESTS } from "./misses.ts";
+import { CONSECUTIVE_MISSES_TO_REPORT, MAX_TRACKED_REQUESTS } from "./misses.ts";
 
 const LOADER = valueKey("loader", undefined);
 const TTL = 1_000;
@@ -15,7 +15,7 @@ function handler(_, ctx) {
 }
 
 /** Returns the warnings after some rounds. */
-async function warningsOf(round, { guards = [], rounds = 3 * MISSES_IN_A_ROW } = {}) {
+async function warningsOf(round, { guards = [], rounds = 3 * CONSECUTIVE_MISSES_TO_REPORT } = {}) {
   const interceptors = [...guards, cached({ ttl: TTL, invalidatedBy: ["changed"] })];
   await using w = await twoNodes({ interceptors }, handler, { nodes: 1 });
   for (let n = 0; n < rounds; n++) await round(w, n);
@@ -28,7 +28,7 @@ async function warningsOf(round, { guards = [], rounds = 3 * MISSES_IN_A_ROW } =
 
 test("one warning names the header or value because of which a cache keeps missing", async () => {
   assert.deepEqual(await warningsOf(signed), ["Shop.Run: metadata x-signature"]);
-  assert.deepEqual(await warningsOf(signed, { rounds: MISSES_IN_A_ROW }), []);
+  assert.deepEqual(await warningsOf(signed, { rounds: CONSECUTIVE_MISSES_TO_REPORT }), []);
   const guards = [(next) => (call) => (call.values.set(LOADER, () => {}), next(call))];
   assert.deepEqual(await warningsOf(({ shop }) => shop.run(1), { guards }), ["Shop.Run: value loader"]);
 });
@@ -50,7 +50,7 @@ test("only the latest requests are remembered", async () => {
   const warnings = await warningsOf(async (w, n) => {
     await signed(w, n);
     if (n > 0) return;
-    for (let other = 0; other < WATCHED_REQUESTS; other++) await w.shop.run({ other });
-  }, { rounds: MISSES_IN_A_ROW + 1 });
+    for (let other = 0; other < MAX_TRACKED_REQUESTS; other++) await w.shop.run({ other });
+  }, { rounds: CONSECUTIVE_MISSES_TO_REPORT + 1 });
   assert.deepEqual(warnings, []);
 });

@@ -21,14 +21,21 @@ import { asReply } from "../../runtime/server/reply_error.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { Site } from "../../runtime/server/shortcuts.ts";
 import { refusedValueOf } from "../../runtime/model/schema/schema.ts";
-import { unlistedMetadata } from "./changing_fields.ts";
-import { type Ending, ID, idempotencyKeys } from "./claims.ts";
+import { stableMetadataOf } from "./changing_fields.ts";
+import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./claims.ts";
 import { digest } from "./digest.ts";
-import { Reads, unwatched } from "./reads.ts";
-import { RepeatingCaller } from "./repeats.ts";
-import { replay, watchMetadata } from "./response.ts";
-import { type By, checkFunction, checkShared, resultOf, shortcut, unfit } from "./shortcut.ts";
-import { isFailure } from "./failures.ts";
+import { CallerReads, unwatchedMetadataOf } from "./reads.ts";
+import { IdempotencyKeyCaller } from "./repeats.ts";
+import { replayResponse, watchMetadata } from "./response.ts";
+import {
+  awaitOptionResult,
+  type By,
+  checkFunctionOption,
+  checkShortcutOptions,
+  createShortcutInterceptor,
+  unsuitableMethodError,
+} from "./shortcut.ts";
+import { isUnexpectedFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
@@ -62,7 +69,7 @@ export interface OnceOptions {
 }
 
 /** The defaults of {@link once}. */
-export const ONCE = {
+export const ONCE_DEFAULTS = {
   ttl: 86_400_000,
   maxBytes: 262_144,
   /** The minimum time that a handler gets if its method has no timeout, in ms. */
@@ -88,16 +95,17 @@ export const ONCE = {
  */
 export function once(options: OnceOptions = {}): Interceptor {
   checkNames(options, { names: ["ttl", "maxBytes", "by", "compare", "required"], of: "once" });
-  const { ttl = ONCE.ttl, maxBytes = ONCE.maxBytes, by, compare, required = false } = options;
-  checkShared("once", { ttl, maxBytes, by });
-  checkFunction("once: compare", compare);
+  const { ttl = ONCE_DEFAULTS.ttl, maxBytes = ONCE_DEFAULTS.maxBytes, by, compare, required = false } =
+    options;
+  checkShortcutOptions("once", { ttl, maxBytes, by });
+  checkFunctionOption("once: compare", compare);
   if (typeof required !== "boolean") {
     throw new TypeError(`once: required must be true or false: current value is ${valueText(required)}`);
   }
-  return shortcut("once", (site) => {
-    const { name, idempotent, timeout = ONCE.timeout } = site.endpoint;
+  return createShortcutInterceptor("once", (site) => {
+    const { name, idempotent, timeout = ONCE_DEFAULTS.timeout } = site.endpoint;
     if (site.definition.forward.some((key) => key.toLowerCase() === IDEMPOTENCY_KEY)) {
-      throw unfit(
+      throw unsuitableMethodError(
         site,
         `once() does not work with "${IDEMPOTENCY_KEY}" in forward: inner calls need keys of their own`,
       );
@@ -110,10 +118,13 @@ export function once(options: OnceOptions = {}): Interceptor {
         if (required) throw missingKeyError(name);
         return await handler(call);
       }
-      const callerKey = await resultOf("by", by?.(context));
+      const callerKey = await awaitOptionResult("by", by?.(context));
       // Do not record what `compare` reads. If it takes one cookie from the header, the other cookies must not be
       // compared.
-      const compared = await resultOf("compare", Reads.of(context).unrecorded(() => compare?.(context)));
+      const compared = await awaitOptionResult(
+        "compare",
+        CallerReads.of(context).unrecorded(() => compare?.(context)),
+      );
       const { owner, proof: comparedMetadata } = ownerOf(context, callerKey);
       const input = digest(name, call.input, undefined);
       // Give the handler at least its full timeout. If it ended at a caller's shorter deadline, the key would be left
@@ -127,20 +138,20 @@ export function once(options: OnceOptions = {}): Interceptor {
         input,
         request: comparedMetadata === undefined ? input : digest(name, call.input, comparedMetadata),
         caller: callerKey === undefined
-          ? new RepeatingCaller(context, { key, mounted: site.edge || site.web === true })
+          ? new IdempotencyKeyCaller(context, { key, mounted: site.edge || site.web === true })
           : undefined,
         compared: compared === undefined ? undefined : digest(key, compared),
-        timeout: Math.min(handlerTimeout, ONCE.longest),
-        again: idempotent,
+        timeout: Math.min(handlerTimeout, ONCE_DEFAULTS.longest),
+        mayRerun: idempotent,
         ttl,
-        renews: applies("renewedKeys", site.definition),
+        renewsTtl: applies("renewedKeys", site.definition),
         maxBytes,
       });
       if ("response" in claimOrResponse) {
         context.setHeader({ "idempotent-replayed": "true" });
-        return replay(claimOrResponse.response, context);
+        return replayResponse(claimOrResponse.response, context);
       }
-      Reads.of(context).beginHandler(context);
+      CallerReads.of(context).beginHandler(context);
       const getAddedMetadata = watchMetadata(context);
       // Let the handler continue if the caller disconnects, because that caller will retry.
       const detached = context.detach({ timeout: claimOrResponse.timeout });
@@ -172,13 +183,13 @@ function idempotencyKeyOf({ metadata }: Context): string | undefined {
   const key = headerValue.replace(/^"(.*)"$/, "$1");
   if (isIdempotencyKey(key)) return key;
   const detail = `The Idempotency-Key must be ${IDEMPOTENCY_KEY_RULE}, such as a UUID`;
-  throw new MuonError("invalid_argument", detail, { id: ID });
+  throw new MuonError("invalid_argument", detail, { id: ONCE_ID });
 }
 
 function missingKeyError(endpoint: string): MuonError {
   const detail =
     `${endpoint} needs the header Idempotency-Key, or the call option idempotencyKey, such as a UUID`;
-  return new MuonError("invalid_argument", detail, { id: ID });
+  return new MuonError("invalid_argument", detail, { id: ONCE_ID });
 }
 
 /**
@@ -188,13 +199,13 @@ function missingKeyError(endpoint: string): MuonError {
  */
 function ownerOf(context: Context, callerKey: string | undefined): { owner: unknown; proof?: unknown } {
   if (callerKey !== undefined) return { owner: { by: callerKey } };
-  const { account, peer } = Reads.of(context);
+  const { account, peer } = CallerReads.of(context);
   if (account !== undefined) return { owner: { account: account.id } };
-  const metadata = unwatched(context.metadata);
-  return { owner: [metadata.get("muon-account"), peer.identity], proof: unlistedMetadata(metadata) };
+  const metadata = unwatchedMetadataOf(context.metadata);
+  return { owner: [metadata.get("muon-account"), peer.identity], proof: stableMetadataOf(metadata) };
 }
 
-function outcomeOfError(thrown: unknown, { definition, endpoint }: Site, metadata: object): Ending {
+function outcomeOfError(thrown: unknown, { definition, endpoint }: Site, metadata: object): HandlerOutcome {
   if (!(thrown instanceof MuonError)) return { failure: "internal" };
   const isFromInnerCall: boolean = isOfCall(thrown as unknown);
   const isInvalidInput = refusedValueOf(thrown) === `input of ${endpoint.name}`;
@@ -203,7 +214,7 @@ function outcomeOfError(thrown: unknown, { definition, endpoint }: Site, metadat
   if (!isFromInnerCall && (isInvalidInput || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) {
     return "no effect";
   }
-  if (isFailure(thrown)) return { failure: thrown.status };
+  if (isUnexpectedFailure(thrown)) return { failure: thrown.status };
   const { status, answered, notProcessed } = thrown;
   const reply = asReply(thrown, { entry: { service: definition, definition: endpoint }, over: false });
   const error = {

@@ -9,7 +9,7 @@ import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_wor
 import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { createGateway } from "../../web/gateway/gateway.ts";
 import { allow, auth, kv, once } from "../mod.ts";
-import { GRACE } from "./claims.ts";
+import { CLAIM_GRACE_PERIOD } from "./claims.ts";
 
 const K = { idempotencyKey: "k" };
 const ONCE = { interceptors: [once()] };
@@ -174,7 +174,7 @@ test("the handler outlives its caller, and a response after the deadline is stor
   gate = Promise.withResolvers();
   const late = { idempotencyKey: "late", timeout: 100 };
   const first = statusOf(w.shop.run("late", late));
-  await w.clock.advance(30_001 + GRACE);
+  await w.clock.advance(30_001 + CLAIM_GRACE_PERIOD);
   assert.equal(await first, "deadline_exceeded");
   await assert.rejects(w.shop.run("late", late), { status: "aborted", detail: /has not ended in its time/ });
   gate.resolve();

@@ -14,7 +14,7 @@ import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.
 import { isPlainObject } from "../freeze.ts";
 
 /** The name of something that a handler can read about its caller. These names appear in errors and in stored entries. */
-export type Field =
+export type CallerFieldName =
   | `${"metadata" | "credential" | "claim" | "value"} ${string}`
   | "account"
   | "scopes"
@@ -23,9 +23,9 @@ export type Field =
   | "address";
 
 /** Records which of the caller's fields were read during one call. */
-export class Reads {
+export class CallerReads {
   /** The fields that were read, each with whether the handler itself has asked for it by name. */
-  readonly fields: Map<Field, boolean> = new Map();
+  readonly fields: Map<CallerFieldName, boolean> = new Map();
   /**
    * The metadata keys that OpenTelemetry's propagator has read. The handler may get their values through
    * OpenTelemetry's own API.
@@ -51,14 +51,17 @@ export class Reads {
   }
 
   /** Returns the recorded reads of a call. The interceptor {@link recordReads} must have run for the call. */
-  static of({ values }: Pick<Context, "values">): Reads {
+  static of({ values }: Pick<Context, "values">): CallerReads {
     return (values as WatchedValues).reads;
   }
 
   /** Attributes all further reads to the handler. */
   beginHandler(context: Context): void {
     // Wrap the metadata again, because an interceptor may have replaced it.
-    (context as Context & Invocation).metadata = new WatchedMetadata(unwatched(context.metadata), this);
+    (context as Context & Invocation).metadata = new WatchedMetadata(
+      unwatchedMetadataOf(context.metadata),
+      this,
+    );
     this.#isInHandler = true;
   }
 
@@ -76,7 +79,7 @@ export class Reads {
   }
 
   /** Records a read of a field. `byName` is false if the field is only forwarded. */
-  add(field: Field, byName = true): void {
+  add(field: CallerFieldName, byName = true): void {
     if (this.#isPaused) return;
     if (this.fields.get(field) !== true) this.fields.set(field, byName && this.#isInHandler);
     if (field === "metadata authorization" && this.#isInHandler) this.addAccount();
@@ -104,7 +107,7 @@ export class Reads {
  * reads to the handler in any way.
  */
 export const recordReads: Interceptor = (next) => (call) => {
-  const reads = new Reads(call.context!);
+  const reads = new CallerReads(call.context!);
   // Record the baggage as read, because OpenTelemetry has already extracted it, and gives it to the handler through its
   // own API.
   if ((call as Invocation & Parent).span?.within !== undefined) reads.add("metadata baggage");
@@ -117,16 +120,16 @@ export const recordReads: Interceptor = (next) => (call) => {
 };
 
 /** Returns the underlying metadata, which can be read without the reads being recorded. */
-export function unwatched(metadata: Metadata): Metadata {
+export function unwatchedMetadataOf(metadata: Metadata): Metadata {
   return WatchedMetadata.plainOf(metadata);
 }
 
 class WatchedMetadata extends Metadata {
   readonly #underlying: Metadata;
-  readonly #reads: Reads;
+  readonly #reads: CallerReads;
   readonly #isReadByName: boolean;
 
-  constructor(underlying: Metadata, reads: Reads, byName = true) {
+  constructor(underlying: Metadata, reads: CallerReads, byName = true) {
     super(underlying.pairs);
     this.#underlying = underlying;
     this.#reads = reads;
@@ -185,10 +188,10 @@ class WatchedMetadata extends Metadata {
 }
 
 class WatchedValues extends Values {
-  readonly reads: Reads;
+  readonly reads: CallerReads;
   readonly #underlying: Values;
 
-  constructor(underlying: Values, reads: Reads) {
+  constructor(underlying: Values, reads: CallerReads) {
     super();
     this.#underlying = underlying;
     this.reads = reads;
@@ -219,7 +222,7 @@ class WatchedValues extends Values {
  * Returns a copy of the account that records reads of its claims and scopes. It uses getters, because `structuredClone`
  * refuses a Proxy.
  */
-function watchedAccount(reads: Reads): VerifiedAccount {
+function watchedAccount(reads: CallerReads): VerifiedAccount {
   const account = reads.account!;
   const claims = {};
   for (const [name, value] of Object.entries(account.claims ?? {})) {
@@ -239,7 +242,7 @@ function watchedAccount(reads: Reads): VerifiedAccount {
   });
 }
 
-function watchedPeer(reads: Reads): WatchedPeer {
+function watchedPeer(reads: CallerReads): WatchedPeer {
   const { peer } = reads;
   return {
     [ORIGINAL_PEER]: peer,

@@ -13,40 +13,40 @@ import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import {
   CallerFields,
   differingFields,
-  forRetries,
-  lastingClaimsIn,
-  partsOf,
-  type Varies,
+  retryComparisonRules,
+  splitCallerField,
+  stableClaimsOf,
+  type VaryingFields,
 } from "./caller.ts";
 import {
   baggageWithoutTrace,
   cookiesWithoutAnalytics,
   RETRY_METADATA,
   SCOPE_CLAIMS,
+  stableMetadataOf,
   TOKEN_CLAIMS,
-  unlistedMetadata,
 } from "./changing_fields.ts";
-import { contentOf, contentOfClaims } from "./content.ts";
+import { contentTextOf, contentTextOfClaims } from "./content.ts";
 import { digest } from "./digest.ts";
-import { type Field, Reads, unwatched } from "./reads.ts";
+import { type CallerFieldName, CallerReads, unwatchedMetadataOf } from "./reads.ts";
 
 /** What the entry of an idempotency key stores about its caller, once the handler has ended. */
 export interface StoredCaller {
   /** The caller's fields that the handler's outcome depends on. */
-  readonly varies?: Varies;
+  readonly varies?: VaryingFields;
   /**
    * For some fields of `varies`, a second digest that covers only the value's content. A repeated call may match either
    * digest of a field.
    */
-  readonly contents?: Varies["fields"];
+  readonly contents?: VaryingFields["fields"];
   /** Digests of the metadata by which a middleware in front of the service may have recognized the caller. */
-  readonly sent?: Varies["fields"];
+  readonly sent?: VaryingFields["fields"];
   /** The fields that need not match if the results of the option `compare` match. */
-  readonly replaced?: readonly Field[];
+  readonly replaced?: readonly CallerFieldName[];
 }
 
 /** What a repeated call is already known to have in common with the first call. */
-export interface Agreement {
+export interface KnownMatches {
   /** Whether both calls have a result of the option `compare`, and it is the same. */
   readonly compared: boolean;
   /** Whether both have the same digest `request`, which includes the metadata of a caller without an account. */
@@ -54,29 +54,29 @@ export interface Agreement {
 }
 
 /** The caller of a method with `once`. Create the instance after the guards have run, and before the handler. */
-export class RepeatingCaller {
+export class IdempotencyKeyCaller {
   readonly #fields: CallerFields;
-  readonly #reads: Reads;
+  readonly #reads: CallerReads;
   readonly #idempotencyKey: string;
   readonly #tokenScheme: string;
   /** The content of each field, as text. It is captured in the constructor, because the handler may change a value. */
-  readonly #contents = new Map<Field, readonly (string | undefined)[]>();
-  readonly #sentMetadataDigests: ReadonlyMap<Field, string> | undefined;
+  readonly #contents = new Map<CallerFieldName, readonly (string | undefined)[]>();
+  readonly #sentMetadataDigests: ReadonlyMap<CallerFieldName, string> | undefined;
 
   /**
    * @param options `mounted`: whether code whose reads muon cannot observe, such as a middleware, may get the request
    *   first and share its async context.
    */
   constructor(context: Context, { key, mounted }: { readonly key: string; readonly mounted: boolean }) {
-    this.#fields = new CallerFields(context, forRetries(key));
-    this.#reads = Reads.of(context);
+    this.#fields = new CallerFields(context, retryComparisonRules(key));
+    this.#reads = CallerReads.of(context);
     this.#idempotencyKey = key;
     this.#tokenScheme = context.use(tokenScheme);
     const { account, values, sent } = this.#reads;
     for (const [{ name }, value] of values) {
-      this.#addContent(`value ${name}`, contentOf(value));
+      this.#addContent(`value ${name}`, contentTextOf(value));
     }
-    if (account === undefined) this.#addTokens([sent, unwatched(context.metadata)]);
+    if (account === undefined) this.#addTokens([sent, unwatchedMetadataOf(context.metadata)]);
     else this.#addAccount(account);
     this.#sentMetadataDigests = mounted && account === undefined ? this.#digestsOf(sent) : undefined;
   }
@@ -100,10 +100,10 @@ export class RepeatingCaller {
   /** Returns the name of a field in which this caller differs from the stored caller, or `undefined` if they match. */
   differenceFrom(
     { varies, contents = [], sent, replaced }: StoredCaller,
-    knownMatches: Agreement,
+    knownMatches: KnownMatches,
   ): string | undefined {
     if (varies === undefined) return undefined;
-    const matches = (field: Field): boolean =>
+    const matches = (field: CallerFieldName): boolean =>
       (knownMatches.compared && replaced?.includes(field)) ||
       contents.some(([stored, content]) => stored === field && content === this.#contentDigest(field));
     const differingField = this.#fields.differencesFrom(varies).find((field) => !matches(field));
@@ -115,12 +115,12 @@ export class RepeatingCaller {
   }
 
   #addAccount({ claims, scopes, ...otherAccountFields }: VerifiedAccount): void {
-    this.#addContent("scopes", contentOfClaims({ scopes }));
+    this.#addContent("scopes", contentTextOfClaims({ scopes }));
     for (const [name, claim] of Object.entries(claims ?? {})) {
       if (typeof claim !== "object" && !SCOPE_CLAIMS.test(name)) continue;
-      this.#addContent(`claim ${name}`, contentOfClaims({ [name]: claim }));
+      this.#addContent(`claim ${name}`, contentTextOfClaims({ [name]: claim }));
     }
-    this.#addContent("account", contentOf(otherAccountFields));
+    this.#addContent("account", contentTextOf(otherAccountFields));
   }
 
   #addTokens(originalAndCurrent: readonly Metadata[]): void {
@@ -128,18 +128,18 @@ export class RepeatingCaller {
       if (isCredential(name)) {
         this.#addContent(
           `credential ${name}`,
-          lastingClaimsIn(value, { scheme: this.#tokenScheme, toText: contentOfClaims }),
+          stableClaimsOf(value, { scheme: this.#tokenScheme, toText: contentTextOfClaims }),
         );
       }
     }
   }
 
   /** Adds a content to a field. A field has several contents if two keys of `ctx.values` have the same name. */
-  #addContent(field: Field, content: string | undefined): void {
+  #addContent(field: CallerFieldName, content: string | undefined): void {
     this.#contents.set(field, [...this.#contents.get(field) ?? [], content]);
   }
 
-  #contentDigest(field: Field): string | undefined {
+  #contentDigest(field: CallerFieldName): string | undefined {
     const contents = this.#contents.get(field);
     return contents === undefined || contents.includes(undefined) ? undefined : this.#digest(contents);
   }
@@ -148,14 +148,14 @@ export class RepeatingCaller {
    * Whether the result of the option `compare` may be compared instead of a field. The issuer claim is always compared,
    * because an account's id means nothing without it.
    */
-  #isReplaceable(field: Field): boolean {
-    const [kind, name] = partsOf(field);
+  #isReplaceable(field: CallerFieldName): boolean {
+    const [kind, name] = splitCallerField(field);
     return kind === "value" || (kind === "claim" && name !== "iss" && !this.#reads.fields.has(field));
   }
 
-  #digestsOf(metadata: Metadata): ReadonlyMap<Field, string> {
-    const digests = new Map<Field, string>();
-    for (const [name, value] of Object.entries(unlistedMetadata(metadata))) {
+  #digestsOf(metadata: Metadata): ReadonlyMap<CallerFieldName, string> {
+    const digests = new Map<CallerFieldName, string>();
+    for (const [name, value] of Object.entries(stableMetadataOf(metadata))) {
       const stablePart = stablePartOf(name, value, this.#tokenScheme);
       if (stablePart !== undefined) digests.set(`metadata ${name}`, this.#digest(stablePart));
     }
@@ -178,6 +178,6 @@ function stablePartOf(name: string, value: string, scheme: string): string | und
   if (name === "cookie") return cookiesWithoutAnalytics(value) || undefined;
   // Include the session and scope claims, because a middleware may use them to find the tenant.
   const isStable = (claim: string): boolean => !TOKEN_CLAIMS.test(claim);
-  return lastingClaimsIn(value, { scheme, toText: contentOfClaims, lasts: isStable }) ??
+  return stableClaimsOf(value, { scheme, toText: contentTextOfClaims, isStable }) ??
     JSON.stringify(value);
 }

@@ -20,7 +20,7 @@ import { type Metadata, NEXT_COOKIE, SET_COOKIE } from "../../runtime/model/meta
 type MetadataPairs = readonly (readonly [string, string])[];
 
 /** A response as it is stored. */
-export interface Response {
+export interface StoredResponse {
   /** The output, unless there is an `error`. */
   readonly output?: unknown;
   /** The error that the handler threw. `inner` is true if the error came from a call that the handler made. */
@@ -54,12 +54,12 @@ function codec(): Marshal {
  *
  * @throws {TypeError} If CBOR cannot write the value.
  */
-export function encode(value: object): Uint8Array {
+export function encodeStoredValue(value: object): Uint8Array {
   return new Uint8Array(codec().encode(value));
 }
 
 /** Decodes CBOR. The value shares no memory with the bytes. */
-export function decode<T>(bytes: Uint8Array): T {
+export function decodeStoredValue<T>(bytes: Uint8Array): T {
   return codec().decode(new Uint8Array(bytes)) as T;
 }
 
@@ -67,7 +67,7 @@ export function decode<T>(bytes: Uint8Array): T {
  * Returns a function that reports the headers and trailers set from this point on. Call `watchMetadata` before the
  * handler. What outer interceptors have already set is left out, because it belongs to one call only.
  */
-export function watchMetadata(context: Context): () => Required<Pick<Response, "header" | "trailer">> {
+export function watchMetadata(context: Context): () => Required<Pick<StoredResponse, "header" | "trailer">> {
   const call = context as Context & ResponseMetadata;
   const { header, trailer } = call;
   return () => ({
@@ -84,7 +84,10 @@ function addedMetadata(before: Metadata, after: Metadata): MetadataPairs {
 }
 
 /** Replays a stored response: sets its headers and trailers, and returns its output or throws its error. */
-export function replay({ output, error, header = [], trailer = [] }: Response, context: Context): unknown {
+export function replayResponse(
+  { output, error, header = [], trailer = [] }: StoredResponse,
+  context: Context,
+): unknown {
   if (header.length > 0) context.setHeader(header);
   if (trailer.length > 0) context.setTrailer(trailer);
   if (error === undefined) return output;

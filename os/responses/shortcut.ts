@@ -21,7 +21,7 @@ import { recordReads } from "./reads.ts";
 export type By = (ctx: Context) => string | undefined | Promise<string | undefined>;
 
 /** The behaviour that `once` or `cached` adds to one method. */
-export interface Installed {
+export interface InstalledShortcut {
   /** Responds to a call, with or without the handler. */
   respond(call: Invocation, handler: Handler): unknown;
   /** The resource that the shortcut needs. The service checks that the resource is ready before it listens. */
@@ -36,13 +36,13 @@ export interface Installed {
  * Returns an interceptor that works only as the last interceptor of a method, and fails the startup in any other
  * position. It can skip the handler, so no interceptor may follow it: that interceptor might be a guard.
  *
- * @param install Sets up the shortcut for one method. It throws the error of {@link unfit} if the method is not
+ * @param install Sets up the shortcut for one method. It throws the error of {@link unsuitableMethodError} if the method is not
  *   suitable.
  * @param unsetOptionRows The rows of the edition (its rules) that concern options which the program has not set.
  */
-export function shortcut(
+export function createShortcutInterceptor(
   name: string,
-  install: (site: Site) => Installed,
+  install: (site: Site) => InstalledShortcut,
   unsetOptionRows: LeavesRows = {},
 ): Interceptor {
   const rule = "must be the last in the interceptors of a method, so that it bypasses no guard";
@@ -54,8 +54,10 @@ export function shortcut(
   const installShortcut: Shortcut["installShortcut"] = (site) => {
     const { definition, endpoint, implementation } = site;
     const { interceptors = [], kind = "unary" } = endpoint;
-    if (interceptors.indexOf(placeholder) < interceptors.length - 1) throw unfit(site, `${name}() ${rule}`);
-    if (kind !== "unary") throw unfit(site, `${name}() does not work with streams`);
+    if (interceptors.indexOf(placeholder) < interceptors.length - 1) {
+      throw unsuitableMethodError(site, `${name}() ${rule}`);
+    }
+    if (kind !== "unary") throw unsuitableMethodError(site, `${name}() does not work with streams`);
     const { respond, uses, metadata, events } = install(site);
     const refuseStream = (value: unknown): unknown => {
       if (!isStream(value)) return value;
@@ -96,7 +98,7 @@ export function shortcut(
 }
 
 /** Returns the error for a method on which `once` or `cached` cannot work. */
-export function unfit({ definition, endpoint }: Site, problem: string): TypeError {
+export function unsuitableMethodError({ definition, endpoint }: Site, problem: string): TypeError {
   return new TypeError(`Cannot serve "${definition.name}": member "${endpoint.member}": ${problem}`);
 }
 
@@ -105,7 +107,7 @@ export function unfit({ definition, endpoint }: Site, problem: string): TypeErro
  *
  * @throws {TypeError | RangeError} If an option is invalid.
  */
-export function checkShared(
+export function checkShortcutOptions(
   name: string,
   { ttl, maxBytes, by }: { readonly ttl: number; readonly maxBytes: number; readonly by: By | undefined },
 ): void {
@@ -117,18 +119,18 @@ export function checkShared(
       `${name}: maxBytes must be a whole number above 0: current value is ${valueText(maxBytes)}`,
     );
   }
-  checkFunction(`${name}: by`, by);
+  checkFunctionOption(`${name}: by`, by);
 }
 
 /** @throws {TypeError} If an option is set to something other than a function. */
-export function checkFunction(option: string, value: unknown): void {
+export function checkFunctionOption(option: string, value: unknown): void {
   if (value !== undefined && typeof value !== "function") {
     throw new TypeError(`${option} must be a function: current value is ${valueText(value)}`);
   }
 }
 
 /** Awaits and checks what the option `by` or `compare` has returned for a call. */
-export async function resultOf(option: string, returned: unknown): Promise<string | undefined> {
+export async function awaitOptionResult(option: string, returned: unknown): Promise<string | undefined> {
   const result = await returned;
   if (result === undefined || typeof result === "string") return result;
   throw new TypeError(`${option} must return a text: it returned a value of type ${typeof result}`);

@@ -12,9 +12,9 @@ import type { Resource } from "../../runtime/model/resource.ts";
 import { type InterceptorNeeds, interceptorsOf } from "../../runtime/server/interceptor_needs.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { RateLimit } from "../../runtime/util/rate_limit.ts";
-import type { GateRate } from "../limits/gate.ts";
-import { type KeyFunction, keyOf } from "../limits/key.ts";
-import { ERROR_ID, sharedLimit } from "../limits/shared_limit.ts";
+import type { RateAndBurst } from "../limits/time_slots.ts";
+import { type LimitKeyFunction, limitKeyOf } from "../limits/key.ts";
+import { LIMIT_ERROR_ID, sharedLimit } from "../limits/shared_limit.ts";
 
 /** Options of {@link limit}. `I` is the type of the method's input or of the event. */
 export interface LimitOptions<I = unknown> {
@@ -109,7 +109,7 @@ export function limit<I = unknown>(options: LimitOptions<I> | SharedLimitOptions
   });
 }
 
-function checkedRate(rate: number | undefined, burst: number = Math.max(1, rate ?? 1)): GateRate {
+function checkedRate(rate: number | undefined, burst: number = Math.max(1, rate ?? 1)): RateAndBurst {
   if (rate === undefined || !(Number.isFinite(rate) && rate > 0)) {
     throw new RangeError(`limit: rate must be above 0 calls a second: current value is ${valueText(rate)}`);
   }
@@ -119,13 +119,13 @@ function checkedRate(rate: number | undefined, burst: number = Math.max(1, rate 
   return { rate, burst };
 }
 
-function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Interceptor {
+function localLimit({ rate, burst }: RateAndBurst, by: LimitKeyFunction | undefined): Interceptor {
   const ratePerPeriod = rate >= 1 ? { requests: rate, period: 1_000 } : { requests: 1, period: 1_000 / rate };
   const buckets: Resource<RateLimit> = {
     name: "rate limit",
     lasting: true,
     open: ({ system: { clock } }) =>
-      new RateLimit({ ...ratePerPeriod, burst }, { clock, id: ERROR_ID, reason: by && "limit_of_key" }),
+      new RateLimit({ ...ratePerPeriod, burst }, { clock, id: LIMIT_ERROR_ID, reason: by && "limit_of_key" }),
   };
   const interceptor: Interceptor = (next) => (call) => {
     // Let events pass: a refused event would use up its retries, and become a dead letter.
@@ -135,7 +135,7 @@ function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Int
       call.use(buckets).take(key);
       return next(call);
     };
-    const key = keyOf(call, by);
+    const key = limitKeyOf(call, by);
     return isPromise(key) ? key.then(admit) : admit(key);
   };
   const needs: InterceptorNeeds = {
@@ -158,6 +158,6 @@ function checkKeyLength(key: string): void {
   throw new MuonError(
     "invalid_argument",
     `The key of the rate limit has more than ${MAX_KEY_LENGTH} characters`,
-    { id: ERROR_ID },
+    { id: LIMIT_ERROR_ID },
   );
 }

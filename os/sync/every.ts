@@ -13,7 +13,7 @@ import { valueText } from "../../runtime/model/errors.ts";
 import { type EveryOptions, Schedule, type Tick } from "./schedule.ts";
 
 /** The schedule of a job, as it was passed to `@Every`. */
-export interface JobTimes {
+export interface JobScheduleSpec {
   /** A cron expression, or an interval in ms. */
   readonly when: string | number;
   /** The time zone of a cron expression. @default {"UTC"} */
@@ -23,7 +23,7 @@ export interface JobTimes {
 /** The resource that runs the schedule of one `@Every` method. */
 export interface EveryScheduler extends Resource<Schedule> {
   /** The schedule, for a platform that must know it before the service starts. */
-  readonly times: JobTimes;
+  readonly times: JobScheduleSpec;
 }
 
 /** A decorator for scheduled methods. It works as a standard decorator and as a legacy decorator. */

@@ -8,7 +8,7 @@
 import { isoTime } from "../../runtime/util/iso_time.ts";
 
 /** Returns the text that reports a job's last run. */
-export function lastRunNote(
+export function lastRunText(
   { began, node, status }: { readonly began: number; readonly node: string; readonly status: string },
 ): string {
   return `last run ${isoTime(began)} on ${node}: ${status}`;
@@ -20,12 +20,14 @@ export function nextRunText(due: number): string {
 }
 
 /** Parses the time from a text of {@link nextRunText}. Returns `Infinity` if the text names no time. */
-export function nextRunIn(text: unknown): number {
+export function parseNextRunText(text: unknown): number {
   return new Date(/^next run (\S+)$/.exec(String(text))?.[1] ?? "").getTime() || Infinity;
 }
 
-/** Parses a text of {@link lastRunNote}. `time` is the start of the run, in ms since the epoch. */
-export function lastRunIn(note: string = ""): { readonly time: number; readonly status: string } | undefined {
+/** Parses a text of {@link lastRunText}. `time` is the start of the run, in ms since the epoch. */
+export function parseLastRunText(
+  note: string = "",
+): { readonly time: number; readonly status: string } | undefined {
   const [, began = "", status] = /^last run (\S+) on .*: (\w+)$/.exec(note) ?? [];
   const time = new Date(began).getTime();
   return status === undefined || Number.isNaN(time) ? undefined : { time, status };

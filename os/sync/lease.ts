@@ -8,7 +8,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { type Fence, fenceMetadata } from "../store/fence.ts";
-import type { Grant, LockStore } from "./lock_store.ts";
+import type { LockGrant, LockStore } from "./lock_store.ts";
 import type { Lease } from "./sync.ts";
 
 /**
@@ -17,22 +17,22 @@ import type { Lease } from "./sync.ts";
  */
 const TTL_FRACTION = { renew: 1 / 3, retry: 1 / 20, giveUp: 9 / 10 } as const;
 
-/** Options of {@link RenewedLease}. */
+/** Options of {@link SelfRenewingLease}. */
 export interface LeaseOptions {
   /** The store that granted the lock. */
   readonly locks: LockStore;
   /** The fences of the call that acquired the lock. They stay in force for the calls that the holder makes. */
-  readonly inherited: readonly Fence[];
+  readonly inheritedFences: readonly Fence[];
   /** The clock that schedules renewals and the expiry. */
   readonly clock: Clock;
   /** The logger for failed renewals, failed releases and lost locks. */
   readonly log: Logger;
   /** Called after the lock is released or lost. */
-  readonly ended: () => void;
+  readonly onEnded: () => void;
 }
 
 /** A lease that renews itself. */
-export class RenewedLease implements Lease {
+export class SelfRenewingLease implements Lease {
   readonly lock: string;
   readonly token: number;
   readonly metadata: Readonly<Record<string, string>>;
@@ -43,10 +43,10 @@ export class RenewedLease implements Lease {
   #expiryTimer: Timer | undefined;
   #releasing: Promise<void> | undefined;
 
-  constructor(grant: Grant, options: LeaseOptions) {
+  constructor(grant: LockGrant, options: LeaseOptions) {
     this.lock = grant.lock;
     this.token = grant.token;
-    this.metadata = fenceMetadata([...options.inherited, grant]);
+    this.metadata = fenceMetadata([...options.inheritedFences, grant]);
     this.#ttl = grant.ttl;
     this.#options = options;
     this.#schedule(grant.asked);
@@ -112,12 +112,12 @@ export class RenewedLease implements Lease {
   #markLost(reason: string): void {
     this.#options.log.warn("a lock was lost", { lock: this.lock, reason });
     this.#releasing = Promise.resolve();
-    this.#options.ended();
+    this.#options.onEnded();
     void this.#end(`was lost: ${reason}`);
   }
 
   #end(outcomeText: string): Promise<void> {
-    const { locks, log, ended } = this.#options;
+    const { locks, log, onEnded: ended } = this.#options;
     this.#renewalTimer?.cancel();
     this.#expiryTimer?.cancel();
     this.interrupt(new MuonError("aborted", `The lock ${this.lock} ${outcomeText}`, { id: "muon.sync" }));

@@ -19,8 +19,8 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import { checkName, keyIn } from "../store/names.ts";
 import type { StoreCall } from "../kv/stores.ts";
-import { RenewedLease } from "./lease.ts";
-import { type Claim, type Grant, type LockStore, lockStore, TTL } from "./lock_store.ts";
+import { SelfRenewingLease } from "./lease.ts";
+import { LOCK_TTL, type LockGrant, type LockRequest, type LockStore, lockStore } from "./lock_store.ts";
 import type { Lease, Lock, LockHolder, WaitOptions } from "./sync.ts";
 
 /**
@@ -53,11 +53,13 @@ export interface LockOptions {
  */
 export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
   warnOfNames(options, { names: ["ttl"], of: "lock" });
-  const { ttl = TTL.default } = options;
+  const { ttl = LOCK_TTL.default } = options;
   checkName("lock", name);
-  if (typeof ttl !== "number" || !(ttl >= TTL.min && ttl <= TTL.max)) {
+  if (typeof ttl !== "number" || !(ttl >= LOCK_TTL.min && ttl <= LOCK_TTL.max)) {
     throw new RangeError(
-      `ttl of the lock ${name} must be ${TTL.min} to ${TTL.max} ms: current value is ${valueText(ttl)}`,
+      `ttl of the lock ${name} must be ${LOCK_TTL.min} to ${LOCK_TTL.max} ms: current value is ${
+        valueText(ttl)
+      }`,
     );
   }
   const resource: Resource<DistributedLock> & BuiltIn = {
@@ -91,9 +93,9 @@ interface SharedLockState {
 
 class DistributedLock implements Lock {
   readonly #shared: SharedLockState;
-  readonly #claim: Claim;
+  readonly #claim: LockRequest;
 
-  constructor(shared: SharedLockState, claim: Claim) {
+  constructor(shared: SharedLockState, claim: LockRequest) {
     this.#shared = shared;
     this.#claim = claim;
   }
@@ -106,7 +108,7 @@ class DistributedLock implements Lock {
     return new DistributedLock(this.#shared, { ...this.#claim, lock: keyIn(this.#claim.lock, key) });
   }
 
-  async acquire(options: WaitOptions = {}): Promise<RenewedLease> {
+  async acquire(options: WaitOptions = {}): Promise<SelfRenewingLease> {
     warnOfNames(options, { names: ["signal"], of: "lock.acquire" });
     const { signal } = options;
     const inheritedFences = fencesOf(this.#claim.call);
@@ -184,14 +186,14 @@ class DistributedLock implements Lock {
     }
   }
 
-  #createLease(grant: Grant, inheritedFences: readonly Fence[]): RenewedLease {
+  #createLease(grant: LockGrant, inheritedFences: readonly Fence[]): SelfRenewingLease {
     const { locks, leases, context: { log, system: { clock } } } = this.#shared;
-    const lease = new RenewedLease(grant, {
+    const lease = new SelfRenewingLease(grant, {
       locks,
-      inherited: inheritedFences,
+      inheritedFences,
       clock,
       log,
-      ended: (): void => void leases.delete(lease),
+      onEnded: (): void => void leases.delete(lease),
     });
     leases.add(lease);
     return lease;

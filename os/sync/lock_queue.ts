@@ -19,7 +19,7 @@ import type { Store } from "../kv/stores.ts";
  * and an access rule for the lock covers both. The suffix cannot collide with a lock, because no lock has a control
  * character in its key.
  */
-export const QUEUE = "/\x1fqueue";
+export const LOCK_QUEUE_SUFFIX = "/\x1fqueue";
 /**
  * How long a waiter leaves a free lock to the waiters ahead of it, in ms: `first` for the first waiter, plus `further`
  * for each other waiter. It then skips them, because they may be dead.
@@ -29,7 +29,7 @@ const GRACE_PERIOD = { first: 1_000, further: 100 } as const;
 const QUEUE_TTL = 3_600_000;
 
 /** This process's entry in the queue of one lock, for the duration of one wait. */
-export class Waiter {
+export class LockWaiter {
   readonly #store: Store;
   readonly #system: Pick<System, "clock" | "entropy">;
   readonly #lockKey: string;
@@ -48,14 +48,14 @@ export class Waiter {
     this.#store = store;
     this.#system = system;
     this.#lockKey = `${LOCKS}/${lock}`;
-    this.#queueKey = this.#lockKey + QUEUE;
+    this.#queueKey = this.#lockKey + LOCK_QUEUE_SUFFIX;
   }
 
   /**
    * Returns the step to commit together with acquiring the lock. The step removes this waiter from the queue, and the
    * waiters ahead that have not taken the lock in time. Returns `undefined` if another waiter comes first.
    */
-  step(): KvStep | undefined {
+  dequeueStep(): KvStep | undefined {
     if (this.#revision === 0) return { key: this.#queueKey, revision: 0 };
     const position = this.#waiterIds.indexOf(this.#id);
     return position === 0 || position > 0 && this.#maySkipAhead
@@ -83,7 +83,7 @@ export class Waiter {
    * ends first. Each wait needs a new watch: a watch that has reported a free lock may report nothing if the lock is
    * quickly acquired and released again.
    */
-  async turn(signal: AbortSignal): Promise<boolean> {
+  async waitUntilNext(signal: AbortSignal): Promise<boolean> {
     const kv = await this.#store.open();
     const watchController = new AbortController();
     let timer: Timer | undefined;

@@ -12,16 +12,16 @@ import { conditionOf, type Fence, LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
 import { isRetryable } from "../store/retries.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
-import { QUEUE, Waiter } from "./lock_queue.ts";
+import { LOCK_QUEUE_SUFFIX, LockWaiter } from "./lock_queue.ts";
 import type { LockHolder } from "./sync.ts";
 
 /** The default, shortest and longest time to live of a lock, in ms. */
-export const TTL = { default: 15_000, min: 100, max: 86_400_000 } as const;
+export const LOCK_TTL = { default: 15_000, min: 100, max: 86_400_000 } as const;
 /** The delay before the next attempt after the store could not be reached, in ms. */
 const RETRY_DELAY = 250;
 
 /** A request for a lock. */
-export interface Claim {
+export interface LockRequest {
   /** Name of the lock, or `name/key`. */
   readonly lock: string;
   /** Name of the holder. */
@@ -33,7 +33,7 @@ export interface Claim {
 }
 
 /** A lock that the store has granted. */
-export interface Grant extends Fence {
+export interface LockGrant extends Fence {
   /** Time to live, in ms. */
   readonly ttl: number;
   /** When the request was sent, in ms on the steady clock. The lock's time to live cannot have begun before this time. */
@@ -69,13 +69,13 @@ export class LockStore {
    * @param queueStep The commit step that checks and updates the lock's queue of waiters. @default {the queue is ignored}
    */
   async take(
-    { lock, node, ttl, call }: Claim,
+    { lock, node, ttl, call }: LockRequest,
     signal: AbortSignal,
     queueStep?: KvStep,
-  ): Promise<Grant | undefined> {
+  ): Promise<LockGrant | undefined> {
     signal.throwIfAborted();
     const { clock } = this.#context.system;
-    let pendingGrant: Promise<Grant | undefined> | undefined;
+    let pendingGrant: Promise<LockGrant | undefined> | undefined;
     const storeOperation = this.store.use(
       (kv, options) => {
         signal.throwIfAborted();
@@ -101,7 +101,7 @@ export class LockStore {
   }
 
   /** Waits for a lock and acquires it. Rejects with the signal's reason. */
-  async wait(claim: Claim, signal: AbortSignal): Promise<Grant> {
+  async wait(claim: LockRequest, signal: AbortSignal): Promise<LockGrant> {
     const previousWaiter = this.#lastWaiters.get(claim.lock) ?? Promise.resolve();
     const granted = untilAborted(previousWaiter, signal).then(() => this.#acquireThroughQueue(claim, signal));
     const waiterDone = Promise.allSettled([previousWaiter, granted]).then(() => {
@@ -140,7 +140,7 @@ export class LockStore {
     const unkeyedLock = await this.read(name);
     if (unkeyedLock !== undefined) yield unkeyedLock;
     for await (const entry of this.store.list(`${LOCKS}/${name}/`)) {
-      if (!entry.key.endsWith(QUEUE)) yield lockOf(entry);
+      if (!entry.key.endsWith(LOCK_QUEUE_SUFFIX)) yield lockOf(entry);
     }
   }
 
@@ -149,9 +149,9 @@ export class LockStore {
     await Promise.all(this.#pendingQueueExits);
   }
 
-  async #acquireThroughQueue(claim: Claim, signal: AbortSignal): Promise<Grant> {
+  async #acquireThroughQueue(claim: LockRequest, signal: AbortSignal): Promise<LockGrant> {
     const { log, system } = this.#context;
-    const waiter = new Waiter(this.store, claim.lock, system);
+    const waiter = new LockWaiter(this.store, claim.lock, system);
     const leaveQueue = () => {
       const leaving = waiter.leave().then(() => void this.#pendingQueueExits.delete(leaving));
       this.#pendingQueueExits.add(leaving);
@@ -163,13 +163,13 @@ export class LockStore {
       for (let hasWarned = false;; await sleep(system.clock, RETRY_DELAY, { signal })) {
         try {
           do {
-            const queueStep = waiter.step();
+            const queueStep = waiter.dequeueStep();
             const grant = queueStep && await this.take(claim, signal, queueStep);
             if (grant !== undefined) return grant;
             const { can } = await this.store.open();
             signal.throwIfAborted();
             if (can.steps > 1) await untilAborted(waiter.enter(), signal);
-          } while (await waiter.turn(signal));
+          } while (await waiter.waitUntilNext(signal));
         } catch (error) {
           signal.throwIfAborted();
           if (!isRetryable(error)) throw error;

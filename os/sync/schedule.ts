@@ -15,7 +15,7 @@ import { untilAborted } from "../../runtime/util/async.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { LOCKS } from "../store/fence.ts";
 import { Documents } from "../kv/documents.ts";
-import { lastRunNote, nextRunText } from "./last_run.ts";
+import { lastRunText, nextRunText } from "./last_run.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
 import type { Lease, Lock } from "./sync.ts";
@@ -122,7 +122,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
       return {
         name,
         value: nextRunText(hasBegun ? lastRun.next ?? Infinity : due),
-        note: lastRun === undefined ? "no run yet" : lastRunNote(lastRun),
+        note: lastRun === undefined ? "no run yet" : lastRunText(lastRun),
       };
     }));
   }

@@ -10,7 +10,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { type Fence, fenceMetadata } from "../store/fence.ts";
 import { isKey, isName } from "../store/names.ts";
-import { lockStore, TTL } from "./lock_store.ts";
+import { LOCK_TTL, lockStore } from "./lock_store.ts";
 
 /** Input of `Sync.Acquire`. */
 export interface AcquireRequest {
@@ -61,9 +61,9 @@ export const syncDefinition: ServiceDefinition<SyncMethods> = {
 export const syncService: SyncMethods = {
   async acquire(input, ctx) {
     const lock = validLockNameOf(input);
-    const { ttl = TTL.default, wait = false, node = ctx.peer.address || "unknown" } = input;
-    if (typeof ttl !== "number" || !(ttl >= TTL.min && ttl <= TTL.max)) {
-      throw invalidArgumentError(`ttl must be ${TTL.min} to ${TTL.max} ms`);
+    const { ttl = LOCK_TTL.default, wait = false, node = ctx.peer.address || "unknown" } = input;
+    if (typeof ttl !== "number" || !(ttl >= LOCK_TTL.min && ttl <= LOCK_TTL.max)) {
+      throw invalidArgumentError(`ttl must be ${LOCK_TTL.min} to ${LOCK_TTL.max} ms`);
     }
     if (typeof wait !== "boolean") throw invalidArgumentError("wait must be true or false");
     if (!isKey(node)) throw invalidArgumentError("node must be a text of 1 to 512 bytes");

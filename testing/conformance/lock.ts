@@ -9,7 +9,7 @@ import { describe } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kv } from "../../os/kv/bucket.ts";
 import { lock } from "../../os/sync/lock.ts";
-import { QUEUE } from "../../os/sync/lock_queue.ts";
+import { LOCK_QUEUE_SUFFIX } from "../../os/sync/lock_queue.ts";
 import { text } from "../../runtime/util/bytes.ts";
 import { until } from "./real_time.ts";
 import type { KvSuite } from "./kv.ts";
@@ -40,7 +40,7 @@ export function testLock({ name, create, ttl: configuredTtl = 0, skip = false }:
       /** Waits until this many processes are waiting in the queue of the lock `report`. */
       async queued(count: number) {
         await until(async () => {
-          const entry = await harness.here.get(`muon.locks/report${QUEUE}`);
+          const entry = await harness.here.get(`muon.locks/report${LOCK_QUEUE_SUFFIX}`);
           return (entry === undefined ? 0 : JSON.parse(text(entry.value)).waiters.length) === count;
         }, { what: `${count} waiters` });
       },

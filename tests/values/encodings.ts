@@ -141,8 +141,8 @@ export const ENCODINGS: Readonly<Record<string, Encoding<unknown>>> = {
   },
   "a response that once and cached store": {
     columns: [{ ...CBOR, others: UNSPECIFIED }],
-    write: (value) => responses.encode(value as object),
-    read: responses.decode,
+    write: (value) => responses.encodeStoredValue(value as object),
+    read: responses.decodeStoredValue,
     needsObject: true,
   },
 };

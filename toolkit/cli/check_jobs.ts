@@ -4,7 +4,7 @@
  * @module
  */
 
-import { lastRunIn, nextRunIn } from "../../os/sync/last_run.ts";
+import { parseLastRunText, parseNextRunText } from "../../os/sync/last_run.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { Finding, Survey } from "./findings.ts";
 import { ago } from "./view/duration.ts";
@@ -33,8 +33,8 @@ export async function checkJobs({ line, answers, records, signal }: Survey): Pro
         ([name, nodeReports]): Finding | [] => {
           const { method } = nodeReports[0]!;
           const fact = facts.find((fact) => fact.name === name);
-          const lastStoredRun = lastRunIn(fact?.note);
-          const dueAt = nextRunIn(fact?.value);
+          const lastStoredRun = parseLastRunText(fact?.note);
+          const dueAt = parseNextRunText(fact?.value);
           const overdue = line.system.clock.wall() - dueAt;
           // Ignore a due time that is not later than the last stored run: while a job runs, a node of an earlier release
           // reports the time of that run as the next due time.

@@ -7,7 +7,7 @@
 import { keeps, weaknessOf } from "../../os/store/abilities.ts";
 import { LOCKS } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvEntry, KvStep } from "../../os/store/kv.ts";
-import { QUEUE } from "../../os/sync/lock_queue.ts";
+import { LOCK_QUEUE_SUFFIX } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
@@ -231,7 +231,9 @@ export function countsIn({ kv }: OpenStore, context: TransferContext): Promise<R
 /** Returns how many locks are held in a store. */
 export async function heldLocks({ kv }: OpenStore, { signal }: TransferContext): Promise<number> {
   if (weaknessOf(kv.can) !== undefined) return 0;
-  return (await Array.fromAsync(kv.list(`${LOCKS}/`, { signal }))).filter(({ key }) => !key.endsWith(QUEUE))
+  return (await Array.fromAsync(kv.list(`${LOCKS}/`, { signal }))).filter(({ key }) =>
+    !key.endsWith(LOCK_QUEUE_SUFFIX)
+  )
     .length;
 }
 

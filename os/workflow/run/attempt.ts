@@ -19,7 +19,7 @@ import { unwrapAbort } from "../../../runtime/system/causes.ts";
 import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
-import { isFailure } from "../../responses/failures.ts";
+import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { type HasStepKey, STEP_KEY_PROPERTY } from "../client.ts";
 import type { EngineDependencies } from "../dependencies.ts";
 import {
@@ -236,8 +236,8 @@ export class RunningAttempt implements Carrier {
     // Otherwise each `resume` would use up an attempt, until the last attempt throws.
     if (isLastAttempt && hasOwnAttempts) return isOutcomeUnknown && neededOperator === true;
     // Any other error of an undo is recorded, and the run then waits for `resume`.
-    if (type === "undo") return isLastAttempt && isFailure(error) && !this.hasUnknownOutcome;
-    if (isFailure(error)) return isLastAttempt;
+    if (type === "undo") return isLastAttempt && isUnexpectedFailure(error) && !this.hasUnknownOutcome;
+    if (isUnexpectedFailure(error)) return isLastAttempt;
     if (isOutcomeUnknown) return true;
     // Treat a schema violation as a fault. It is seldom a deliberate response: usually a field is misspelt, or two
     // services run different releases.
@@ -253,7 +253,7 @@ export class RunningAttempt implements Carrier {
     // Make the step due immediately, so that it runs as soon as the run is resumed. The run record determines when a
     // blocked run is tried again.
     if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
-    if (!isFailure(error) || failures + 1 >= retry.attempts) {
+    if (!isUnexpectedFailure(error) || failures + 1 >= retry.attempts) {
       return { kind: "error", type, name, time, value: encodeError(error) };
     }
     // Cap the attempt number, because the backoff factor overflows beyond 2 ** 1023, and a backoff of 0 would then give

@@ -10,7 +10,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
 import { validate } from "../../../runtime/model/schema/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
-import { isFailure } from "../../responses/failures.ts";
+import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError } from "../replay/explanation.ts";
 import { encodeError, encodeValue, reasonTextOf } from "../replay/journal_entries.ts";
 import type { MethodOutcome, NamedWorkflow } from "../replay/replay.ts";
@@ -36,7 +36,7 @@ export async function conclusionOf(
     const failureText = `The run has failed${task === undefined ? "" : ` in ${taskLabelOf(task)}`}`;
     // Replace a status such as `unavailable` with `aborted`. Otherwise callers would retry, and consider the responding
     // node broken.
-    const error = isFailure(reply) ? abortedError(outcome.error, failureText, service) : reply;
+    const error = isUnexpectedFailure(reply) ? abortedError(outcome.error, failureText, service) : reply;
     const fields = {
       step: task?.name,
       status: outcome.error.status,

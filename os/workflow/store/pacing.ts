@@ -7,15 +7,21 @@
  * @module
  */
 
-import { nextTurn, type RateNow, restedAtFor, takeTurn, type TurnCount } from "../../limits/gate.ts";
+import {
+  burstRefilledAt,
+  nextTimeSlot,
+  type RateAndTime,
+  takeTimeSlot,
+  type TimeSlotUsage,
+} from "../../limits/time_slots.ts";
 
 /** The fields of a stored limiter state that concern its rate limit. Times are in ms since the epoch. */
-export interface RunRateState extends TurnCount {
+export interface RunRateState extends TimeSlotUsage {
   /**
    * The last time slot that was assigned, with the usage before that assignment, so that it can be revoked.
    * @default {the last slot was not in the future}
    */
-  booked?: { readonly id: string; readonly at: number; readonly before: TurnCount } | undefined;
+  booked?: { readonly id: string; readonly at: number; readonly before: TimeSlotUsage } | undefined;
   /**
    * The value of `restedAt` when these fields were last written. A difference shows a write by the release preview 4,
    * which changes only `restedAt`.
@@ -46,18 +52,18 @@ export function isBookedOut({ booked }: RunRateState, now: number): boolean {
 }
 
 /** Assigns the next time slot to a run, and returns its time. */
-export function bookTimeSlot(limiter: RunRateState, id: string, { pace, now }: RateNow): number {
+export function bookTimeSlot(limiter: RunRateState, id: string, { pace, now }: RateAndTime): number {
   limiter.booked = undefined;
   if (pace.rate === Infinity) return now;
   const hasLegacySlots = (limiter.fixedUntil ?? 0) > now;
-  const { at, restedAt } = nextTurn(
-    hasLegacySlots ? limiter.restedAt : restedAtFor(limiter, { pace, now }),
+  const { at, restedAt } = nextTimeSlot(
+    hasLegacySlots ? limiter.restedAt : burstRefilledAt(limiter, { pace, now }),
     pace,
     now,
   );
   if (at > now) limiter.booked = { id, at, before: { restedAt: limiter.restedAt, raised: limiter.raised } };
   if (hasLegacySlots) limiter.restedAt = restedAt;
-  else takeTurn(limiter, restedAt, { pace, now });
+  else takeTimeSlot(limiter, restedAt, { pace, now });
   limiter.counted = limiter.restedAt;
   return at;
 }
@@ -69,7 +75,7 @@ export function cancelBookedTimeSlot(limiter: RunRateState): void {
 }
 
 /** Whether a run waits for a distant time slot, and would get an earlier slot at the current rate. */
-export function canBeginSooner(limiter: RunRateState, { pace, now }: RateNow): boolean {
+export function canBeginSooner(limiter: RunRateState, { pace, now }: RateAndTime): boolean {
   if (!isBookedOut(limiter, now)) return false;
   const trial = { ...limiter };
   cancelBookedTimeSlot(trial);

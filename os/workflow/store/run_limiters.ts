@@ -12,7 +12,7 @@
 import { valueText } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { CONFLICT } from "../../kv/turns.ts";
-import type { RateNow } from "../../limits/gate.ts";
+import type { RateAndTime } from "../../limits/time_slots.ts";
 import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
 import type { WorkflowSettings } from "../options.ts";
@@ -280,7 +280,7 @@ export class RunLimiters {
     return this.#freePermits(limiter) > 0 && !isBookedOut(limiter, this.#clock.wall());
   }
 
-  #rateAndTime(): RateNow {
+  #rateAndTime(): RateAndTime {
     const { rate = Infinity, burst = 1 } = this.#limit ?? {};
     return { pace: { rate, burst }, now: Math.floor(this.#clock.wall()) };
   }

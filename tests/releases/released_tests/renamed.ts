@@ -11,6 +11,112 @@ import type { Renames } from "./private_names.ts";
 
 /** For each path in the release, the new name for each old name. */
 export const RENAMED: Renames = {
+  "os/limits/admission.ts": {
+    UNRECOGNIZED: "BOOKING_WITHOUT_EVENT_ID",
+    LEASE: "HANDLER_LEASE_DURATION",
+    newGate: "newLimiterState",
+    idleAt: "limiterIdleTimeOf",
+    admit: "tryAdmit",
+    giveBack: "freeUnusedTimeSlot",
+    release: "releaseLease",
+  },
+  "os/limits/gate.ts": {
+    nextTurn: "nextTimeSlot",
+    restedAtFor: "burstRefilledAt",
+    takeTurn: "takeTimeSlot",
+    returnTurn: "returnTimeSlot",
+  },
+  "os/limits/gate_store.ts": {
+    KEPT: "LIMIT_ENTRY_TTL_MARGIN",
+    GateStore: "LimiterStore",
+    gateStore: "limiterStoreResource",
+  },
+  "os/limits/key.ts": { keyOf: "limitKeyOf" },
+  "os/limits/lease.ts": { runLeased: "runWithLease" },
+  "os/limits/placement.ts": {
+    placeOf: "limitPositionOf",
+    checkOwnQueues: "checkQueuesAreUnshared",
+  },
+  "os/limits/rechecks.ts": { Rechecks: "RecheckScheduler" },
+  "os/limits/shared_limit.ts": { ERROR_ID: "LIMIT_ERROR_ID" },
+  "os/limits/turns.ts": {
+    turnOfEvent: "tryAdmitEvent",
+    bookingOf: "bookingNameOf",
+    waitNameOf: "waitEntryNameOf",
+    nameOf: "hashedNameOf",
+  },
+  "os/responses/cached.ts": { CACHE: "CACHE_DEFAULTS" },
+  "os/responses/caller.ts": {
+    FOR_CACHE: "CACHE_COMPARISON_RULES",
+    forRetries: "retryComparisonRules",
+    partsOf: "splitCallerField",
+    lastingClaimsIn: "stableClaimsOf",
+  },
+  "os/responses/changing_fields.ts": {
+    UNORDERED: "UNORDERED_CLAIMS",
+    unlistedMetadata: "stableMetadataOf",
+  },
+  "os/responses/claims.ts": {
+    ID: "ONCE_ID",
+    GRACE: "CLAIM_GRACE_PERIOD",
+    Claims: "IdempotencyKeyStore",
+  },
+  "os/responses/comparable.ts": {
+    MAX_DEPTH: "MAX_DATA_DEPTH",
+    comparables: "toComparableResource",
+  },
+  "os/responses/content.ts": {
+    contentOf: "contentTextOf",
+    contentOfClaims: "contentTextOfClaims",
+  },
+  "os/responses/digest.ts": { canonical: "canonicalTextOf" },
+  "os/responses/failures.ts": { isFailure: "isUnexpectedFailure" },
+  "os/responses/loads.ts": {
+    LOAD_WAIT: "SHARED_LOAD_TIMEOUT",
+    Loads: "SharedLoads",
+    isOver: "isAbortedOrOutOfTime",
+  },
+  "os/responses/misses.ts": {
+    MISSES_IN_A_ROW: "CONSECUTIVE_MISSES_TO_REPORT",
+    WATCHED_REQUESTS: "MAX_TRACKED_REQUESTS",
+    Misses: "CacheMissTracker",
+  },
+  "os/responses/once.ts": { ONCE: "ONCE_DEFAULTS" },
+  "os/responses/reads.ts": {
+    Reads: "CallerReads",
+    unwatched: "unwatchedMetadataOf",
+  },
+  "os/responses/repeats.ts": { RepeatingCaller: "IdempotencyKeyCaller" },
+  "os/responses/response.ts": {
+    encode: "encodeStoredValue",
+    decode: "decodeStoredValue",
+    replay: "replayResponse",
+  },
+  "os/responses/shelves.ts": {
+    BUCKET: "CACHE_BUCKET",
+    STORE_WAIT: "CACHE_STORE_TIMEOUT",
+    MemoryShelf: "MemoryCachePartition",
+    StoreShelf: "StoreCachePartition",
+    impatient: "withCacheStoreTimeout",
+  },
+  "os/responses/shortcut.ts": {
+    shortcut: "createShortcutInterceptor",
+    unfit: "unsuitableMethodError",
+    checkShared: "checkShortcutOptions",
+    checkFunction: "checkFunctionOption",
+    resultOf: "awaitOptionResult",
+  },
+  "os/sync/last_run.ts": {
+    lastRunNote: "lastRunText",
+    nextRunIn: "parseNextRunText",
+    lastRunIn: "parseLastRunText",
+  },
+  "os/sync/lease.ts": { RenewedLease: "SelfRenewingLease" },
+  "os/sync/lock_queue.ts": {
+    QUEUE: "LOCK_QUEUE_SUFFIX",
+    Waiter: "LockWaiter",
+  },
+  "os/sync/lock_store.ts": { TTL: "LOCK_TTL" },
   "os/workflow/accounts.ts": {
     locate: "locateRun",
     accountIn: "readStarterAccount",

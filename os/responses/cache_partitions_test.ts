@@ -6,7 +6,7 @@ import { elapse, soFar } from "../../tests/support/elapse.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { cached } from "../mod.ts";
-import { encode } from "./response.ts";
+import { encodeStoredValue } from "./response.ts";
 
 const count = (_input, _ctx, run) => run;
 const away = () => Promise.reject(new MuonError("unavailable", "away"));
@@ -14,7 +14,8 @@ const away = () => Promise.reject(new MuonError("unavailable", "away"));
 describe("in memory", () => {
   const output = "a".repeat(1_000);
   /** The bytes of a response, and of its bookkeeping. */
-  const SIZE = encode({ response: encode({ output, header: [], trailer: [] }) }).length + 256;
+  const SIZE =
+    encodeStoredValue({ response: encodeStoredValue({ output, header: [], trailer: [] }) }).length + 256;
 
   /** `misses` sends each letter, and returns those for which the handler ran. The response to `L` has one byte more. */
   async function start(maxBytes) {

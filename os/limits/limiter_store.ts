@@ -20,20 +20,20 @@ import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
-import { type Gate, idleAt, newGate } from "./admission.ts";
+import { limiterIdleTimeOf, type LimiterState, newLimiterState } from "./admission.ts";
 
 const BUCKET = "muon.limits";
 /**
  * How long a limiter state (`gate`) and a booking stay in the store after they are no longer needed, in ms. The margin
  * allows for late events, and for clocks that differ between nodes.
  */
-export const KEPT = { gate: 10_000, booking: 600_000 } as const;
+export const LIMIT_ENTRY_TTL_MARGIN = { gate: 10_000, booking: 600_000 } as const;
 
 /**
  * The stored record of the limiter at which an event waits. It is used when the event is redelivered early for a
  * recheck.
  */
-export interface Wait {
+export interface EventWaitRecord {
   /** Identifies the limit within the subscription. */
   readonly limit: string;
   /**
@@ -46,13 +46,13 @@ export interface Wait {
 }
 
 /**
- * The entries to write together with a limiter state, by name. Each value is a booked time slot, a {@link Wait}, or
+ * The entries to write together with a limiter state, by name. Each value is a booked time slot, a {@link EventWaitRecord}, or
  * `undefined` to delete the entry.
  */
-type Bookings = Map<string, number | Wait | undefined>;
+type Bookings = Map<string, number | EventWaitRecord | undefined>;
 
 /** A function that changes a limiter state in place. It runs again if another node has written first. */
-type LimiterChange<T> = (limiter: Gate, now: number, bookings: Bookings) => T;
+type LimiterChange<T> = (limiter: LimiterState, now: number, bookings: Bookings) => T;
 
 /** Changes of one limiter state that share a read and a commit. */
 interface ChangeBatch {
@@ -61,7 +61,7 @@ interface ChangeBatch {
 }
 
 /** Gives a process access to the limiter states and booked time slots in its store. */
-export class GateStore {
+export class LimiterStore {
   readonly store: Store;
   readonly system: System;
   readonly #log: Logger;
@@ -76,7 +76,7 @@ export class GateStore {
   }
 
   /** For how long the store has been failing, in ms. */
-  get outage(): number {
+  get outageDuration(): number {
     return this.#failingSince === undefined ? 0 : this.system.clock.now() - this.#failingSince;
   }
 
@@ -97,7 +97,7 @@ export class GateStore {
   }
 
   /** Returns the record of the limiter at which an event waits, or `undefined` if none is stored. */
-  async waiting(name: string): Promise<Wait | undefined> {
+  async getWaitRecord(name: string): Promise<EventWaitRecord | undefined> {
     const entry = await this.#get(name);
     return entry && JSON.parse(text(entry.value));
   }
@@ -110,13 +110,13 @@ export class GateStore {
     const results = this.store.turns.run(storeKeyOf(name), async () => {
       const entry = await this.#get(name).finally(closeBatch);
       const jsonBefore = entry && text(entry.value);
-      const limiter: Gate = jsonBefore === undefined ? newGate() : JSON.parse(jsonBefore);
+      const limiter: LimiterState = jsonBefore === undefined ? newLimiterState() : JSON.parse(jsonBefore);
       const now = Math.floor(this.system.clock.wall());
       const bookings: Bookings = new Map();
       const outcomes = changes.map((change) => change(limiter, now, bookings));
       const jsonAfter = JSON.stringify(limiter);
       if (jsonAfter === jsonBefore && bookings.size === 0) return outcomes;
-      const ttl = this.#ttlUntil(idleAt(limiter), KEPT.gate);
+      const ttl = this.#ttlUntil(limiterIdleTimeOf(limiter), LIMIT_ENTRY_TTL_MARGIN.gate);
       const steps = [
         { key: storeKeyOf(name), value: utf8(jsonAfter), revision: entry?.revision ?? 0, ttl },
         ...Array.from(bookings, ([booking, entry]) => this.#bookingStep(booking, entry)),
@@ -136,9 +136,12 @@ export class GateStore {
     return this.store.use((kv, options) => kv.get(storeKeyOf(name), options), undefined, `get ${BUCKET}`);
   }
 
-  #bookingStep(name: string, entry: number | Wait | undefined): KvStep {
+  #bookingStep(name: string, entry: number | EventWaitRecord | undefined): KvStep {
     if (entry === undefined) return { key: storeKeyOf(name), value: null };
-    const ttl = this.#ttlUntil(typeof entry === "number" ? entry : entry.until, KEPT.booking);
+    const ttl = this.#ttlUntil(
+      typeof entry === "number" ? entry : entry.until,
+      LIMIT_ENTRY_TTL_MARGIN.booking,
+    );
     return { key: storeKeyOf(name), value: utf8(JSON.stringify(entry)), ttl };
   }
 
@@ -159,7 +162,7 @@ export class GateStore {
   }
 
   /** Records that a store operation has failed. Only the first failure of an outage is logged. */
-  failed(error: unknown): void {
+  recordFailure(error: unknown): void {
     if (this.#failingSince !== undefined) return;
     this.#failingSince = this.system.clock.now();
     this.#log.error("shared limits cannot be counted: their calls fail, and their events wait", { error });
@@ -170,11 +173,11 @@ function storeKeyOf(name: string): string {
   return `${BUCKET}/${name}`;
 }
 
-/** The resource that provides the {@link GateStore} of a process. */
-export const gateStore: Resource<GateStore> & BuiltIn = {
+/** The resource that provides the {@link LimiterStore} of a process. */
+export const limiterStoreResource: Resource<LimiterStore> & BuiltIn = {
   name: "shared limits",
   isBuiltIn: true,
-  open: (context) => new GateStore(context),
+  open: (context) => new LimiterStore(context),
   ready: ({ store }) => store.ready(BUCKET),
   report: ({ store }) => [{ name: "store", value: store.url }],
 };

@@ -7,7 +7,7 @@
  */
 
 /** The rate limit of one key. */
-export interface GateRate {
+export interface RateAndBurst {
   /** Time slots per second. Each slot admits one call or event. The rate may be a fraction. */
   readonly rate: number;
   /** How many time slots may be taken at once after an idle period. */
@@ -15,7 +15,7 @@ export interface GateRate {
 }
 
 /** A time slot in which a rate limit admits one call or event. Its times are in ms since the epoch. */
-export interface Turn {
+export interface TimeSlot {
   /** When the call or event may be admitted: now, or later. */
   readonly at: number;
   /**
@@ -29,9 +29,9 @@ export interface Turn {
  * Returns the next free time slot of a rate limit. Source:
  * {@link https://en.wikipedia.org/wiki/Generic_cell_rate_algorithm | the generic cell rate algorithm}.
  *
- * @param restedAt The stored {@link Turn.restedAt} of the last slot that was taken, or 0 if there is none.
+ * @param restedAt The stored {@link TimeSlot.restedAt} of the last slot that was taken, or 0 if there is none.
  */
-export function nextTurn(restedAt: number, { rate, burst }: GateRate, now: number): Turn {
+export function nextTimeSlot(restedAt: number, { rate, burst }: RateAndBurst, now: number): TimeSlot {
   const interval = 1_000 / rate;
   const from = Math.max(restedAt, now);
   // Round the time, because large timestamps are imprecise in their fractions, and that error must not delay the last
@@ -41,8 +41,8 @@ export function nextTurn(restedAt: number, { rate, burst }: GateRate, now: numbe
 }
 
 /** The stored record of how many time slots of a rate limit have been used. */
-export interface TurnCount {
-  /** When the limiter allows a full burst again, in ms since the epoch. See {@link nextTurn}. */
+export interface TimeSlotUsage {
+  /** When the limiter allows a full burst again, in ms since the epoch. See {@link nextTimeSlot}. */
   restedAt: number;
   /**
    * A separate counter for nodes whose rate limit was raised. It is used while `restedAt` is further ahead than the
@@ -55,9 +55,9 @@ export interface TurnCount {
 }
 
 /** A rate limit, and the current time. */
-export interface RateNow {
+export interface RateAndTime {
   /** The rate limit that this node is configured with. */
-  readonly pace: GateRate;
+  readonly pace: RateAndBurst;
   /** The current time, in ms since the epoch. */
   readonly now: number;
 }
@@ -72,7 +72,7 @@ const MAX_CLOCK_SKEW = 1_000;
  * Returns the `restedAt` that applies to this node's rate limit. Usage that was recorded under a lower rate counts as
  * one full burst at most.
  */
-export function restedAtFor(usage: TurnCount, { pace, now }: RateNow): number {
+export function burstRefilledAt(usage: TimeSlotUsage, { pace, now }: RateAndTime): number {
   if (!isFromLowerRate(usage, { pace, now })) return usage.restedAt;
   // Restart the raised counter with its burst used up if `restedAt` has changed, which happens whenever a node with the
   // lower rate takes a slot.
@@ -83,10 +83,10 @@ export function restedAtFor(usage: TurnCount, { pace, now }: RateNow): number {
 }
 
 /**
- * Records that a time slot is used. Pass the `restedAt` that {@link nextTurn} has returned for the result of
- * {@link restedAtFor}.
+ * Records that a time slot is used. Pass the `restedAt` that {@link nextTimeSlot} has returned for the result of
+ * {@link burstRefilledAt}.
  */
-export function takeTurn(usage: TurnCount, restedAt: number, { pace, now }: RateNow): void {
+export function takeTimeSlot(usage: TimeSlotUsage, restedAt: number, { pace, now }: RateAndTime): void {
   if (isFromLowerRate(usage, { pace, now })) {
     usage.restedAt += 1_000 / pace.rate;
     usage.raised = { restedAt, beside: usage.restedAt };
@@ -95,18 +95,18 @@ export function takeTurn(usage: TurnCount, restedAt: number, { pace, now }: Rate
   }
 }
 
-/** Undoes {@link takeTurn}, so that the time slot is free again. */
-export function returnTurn(usage: TurnCount, { rate }: GateRate): void {
+/** Undoes {@link takeTimeSlot}, so that the time slot is free again. */
+export function returnTimeSlot(usage: TimeSlotUsage, { rate }: RateAndBurst): void {
   const raised = usage.raised?.beside === usage.restedAt ? usage.raised : undefined;
   usage.restedAt -= 1_000 / rate;
   usage.raised = raised && { restedAt: raised.restedAt - 1_000 / rate, beside: usage.restedAt };
 }
 
-function isFromLowerRate({ restedAt }: TurnCount, { pace, now }: RateNow): boolean {
+function isFromLowerRate({ restedAt }: TimeSlotUsage, { pace, now }: RateAndTime): boolean {
   return restedAt > now + burstRefillTime(pace) + MAX_CLOCK_SKEW;
 }
 
 /** Returns how long a limiter needs to refill after a full burst, in ms. */
-function burstRefillTime({ rate, burst }: GateRate): number {
+function burstRefillTime({ rate, burst }: RateAndBurst): number {
   return burst * 1_000 / rate;
 }

@@ -7,57 +7,62 @@
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { digest } from "../responses/digest.ts";
-import { admit, type GateLimits, UNRECOGNIZED } from "./admission.ts";
-import { KEPT, type Wait } from "./gate_store.ts";
+import { BOOKING_WITHOUT_EVENT_ID, type LimitsPerKey, tryAdmit } from "./admission.ts";
+import { type EventWaitRecord, LIMIT_ENTRY_TTL_MARGIN } from "./limiter_store.ts";
 import type { LeaseAddress } from "./lease.ts";
-import type { Rechecks } from "./rechecks.ts";
+import type { RecheckScheduler } from "./rechecks.ts";
 
 /** A shared limit as one service uses it. */
-export interface PlacedLimit {
-  /** Identifies the limit within a subscription. It is stored as {@link Wait.limit}. */
+export interface LimitInService {
+  /** Identifies the limit within a subscription. It is stored as {@link EventWaitRecord.limit}. */
   readonly limit: string;
   /** The rate limit and the concurrency limit. */
-  readonly limits: GateLimits;
+  readonly limits: LimitsPerKey;
   /** Schedules the early redeliveries of the events that this limit has postponed. */
-  readonly rechecks: Rechecks;
+  readonly rechecks: RecheckScheduler;
 }
 
 /** A call or an event, together with the limit and the limiter state that apply to it. */
-export interface Passage extends LeaseAddress, PlacedLimit {
+export interface LimitedCall extends LeaseAddress, LimitInService {
   /** The call or the event. */
   readonly call: Invocation;
 }
 
-/** The store entry that holds the {@link Wait} of one delivery. */
+/** The store entry that holds the {@link EventWaitRecord} of one delivery. */
 export interface WaitEntry {
   /** The entry's name in the store, or `undefined` if the event cannot be recognized at its next delivery. */
   readonly name: string | undefined;
   /** The entry's current value in the store, if there is one. */
-  stored: Wait | undefined;
+  stored: EventWaitRecord | undefined;
 }
 
-/** Options of {@link turnOfEvent}. */
-export interface TurnOptions {
-  /** The event's wait entry. {@link turnOfEvent} keeps it up to date. */
+/** Options of {@link tryAdmitEvent}. */
+export interface AdmitEventOptions {
+  /** The event's wait entry. {@link tryAdmitEvent} keeps it up to date. */
   readonly entry: WaitEntry;
   /** Whether to check the limit without taking a time slot or a lease. @default {false} */
-  readonly onlyAsks?: boolean;
+  readonly isDryRun?: boolean;
 }
 
 /**
  * Tries to admit an event. Returns the time until which the event has to wait, or `undefined` if it is admitted (or
  * would be, in a dry run).
  */
-export async function turnOfEvent(
-  limitedCall: Passage,
-  { entry, onlyAsks = false }: TurnOptions,
+export async function tryAdmitEvent(
+  limitedCall: LimitedCall,
+  { entry, isDryRun: onlyAsks = false }: AdmitEventOptions,
 ): Promise<number | undefined> {
   const { gates: limiterStore, name, id, limits, rechecks } = limitedCall;
-  const bookingName = limits.pace && bookingOf(limitedCall);
+  const bookingName = limits.pace && bookingNameOf(limitedCall);
   const horizon = rechecks.horizon(limiterStore.system.clock);
-  const booked = bookingName === undefined ? UNRECOGNIZED : await limiterStore.booked(bookingName);
+  const booked = bookingName === undefined
+    ? BOOKING_WITHOUT_EVENT_ID
+    : await limiterStore.booked(bookingName);
   const { until: dueAt, wait } = await limiterStore.change(name, (limiter, now, bookings) => {
-    const dueAt = admit(limiter, { id, waits: true, booked, horizon, onlyAsks }, { ...limits, now })?.until;
+    const dueAt = tryAdmit(limiter, { id, waits: true, booked, horizon, isDryRun: onlyAsks }, {
+      ...limits,
+      now,
+    })?.until;
     // Keep the booking due if the event waits only for a lease, or has passed a dry run and goes on to the
     // interceptors.
     const isDue = dueAt === Infinity || (onlyAsks && dueAt === undefined);
@@ -79,19 +84,22 @@ export async function turnOfEvent(
  * stored record while it is still valid, to save a write.
  */
 function waitRecordFor(
-  { limit, name: gate }: Passage,
+  { limit, name: gate }: LimitedCall,
   { stored }: WaitEntry,
   { until, horizon }: { readonly until: number; readonly horizon: number },
-): Wait | undefined {
+): EventWaitRecord | undefined {
   const waitEnd = until === Infinity ? horizon : until;
-  if (stored?.limit === limit && stored.gate === gate && waitEnd < stored.until + KEPT.booking / 2) {
+  if (
+    stored?.limit === limit && stored.gate === gate &&
+    waitEnd < stored.until + LIMIT_ENTRY_TTL_MARGIN.booking / 2
+  ) {
     return stored;
   }
   return until > horizon ? { limit, gate, until: waitEnd } : undefined;
 }
 
 /** Returns the name of the entry in which an event books its time slot, or `undefined` if the event has no id. */
-export function bookingOf({ call, name }: Passage): string | undefined {
+export function bookingNameOf({ call, name }: LimitedCall): string | undefined {
   const { uniqueEventId } = call.context as ServerCall;
   return uniqueEventId === undefined ? undefined : `${name}/${eventNameInQueue(call, uniqueEventId)}`;
 }
@@ -100,7 +108,7 @@ export function bookingOf({ call, name }: Passage): string | undefined {
  * Returns the name of an event's {@link WaitEntry}. Equal events without an id have the same limiter state, and share
  * the entry.
  */
-export function waitNameOf(call: Invocation): string | undefined {
+export function waitEntryNameOf(call: Invocation): string | undefined {
   const { uniqueEventId, eventKey, eventHeaders } = call.context as ServerCall;
   try {
     return `waiting/${
@@ -114,13 +122,13 @@ export function waitNameOf(call: Invocation): string | undefined {
 
 function eventNameInQueue(call: Invocation, event: unknown): string {
   const { subscription } = call.context as ServerCall;
-  return nameOf(call.service, subscription?.queue ?? subscription?.member, event);
+  return hashedNameOf(call.service, subscription?.queue ?? subscription?.member, event);
 }
 
 /**
  * Returns a hash of the parts, for use as a name in the store. The parts are hashed because a limit's keys may be long
  * or secret.
  */
-export function nameOf(...parts: readonly unknown[]): string {
+export function hashedNameOf(...parts: readonly unknown[]): string {
   return digest(...parts).slice(0, 32);
 }
