@@ -13,7 +13,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import { type Bucket, kv } from "../../os/mod.ts";
-import { endpointsOf } from "../../os/kv/service_methods.ts";
+import { storeEndpointsOf } from "../../os/kv/service_methods.ts";
 import file from "../../runtime/registry/file/file.ts";
 import { inMemory } from "../../testing/in_memory.ts";
 
@@ -53,7 +53,7 @@ export const mapDefinition: ServiceDefinition<{
   metadata: {},
   forward: [],
   interceptors: [],
-  endpoints: endpointsOf("Map", { get: "read", set: "write" }),
+  endpoints: storeEndpointsOf("Map", { get: "read", set: "write" }),
   subscriptions: [],
 };
 

@@ -12,7 +12,7 @@ import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
 import { type AuthorOptions, Changes } from "../changes.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { TOKEN_TTL } from "./auth.ts";
 import { ACCOUNTS, authChanged, BUCKET, REFRESH_TOKENS } from "./layout.ts";
@@ -104,16 +104,16 @@ export class Accounts {
   /** The provider that signs the accounts' tokens. */
   readonly signer: StoreAuth;
   readonly #entropy: Entropy;
-  readonly #accounts: Documents<StoredAccount>;
-  readonly #refreshGrants: Documents<Grant>;
+  readonly #accounts: JsonDocuments<StoredAccount>;
+  readonly #refreshGrants: JsonDocuments<Grant>;
   readonly #changes: Changes;
 
   constructor({ use, system, log }: ResourceContext, signer: StoreAuth) {
     const store = use(stores).of(BUCKET);
     this.signer = signer;
     this.#entropy = system.entropy;
-    this.#accounts = new Documents(store, ACCOUNTS);
-    this.#refreshGrants = new Documents(store, REFRESH_TOKENS);
+    this.#accounts = new JsonDocuments(store, ACCOUNTS);
+    this.#refreshGrants = new JsonDocuments(store, REFRESH_TOKENS);
     this.#changes = new Changes({ system, log }, { store, topic: authChanged });
   }
 

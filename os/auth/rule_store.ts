@@ -7,7 +7,7 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { type AuthorOptions, Changes } from "../changes.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { authChanged, BUCKET, RULES } from "./layout.ts";
 import { parseRule, type Rule } from "./rules.ts";
@@ -40,12 +40,12 @@ function fromStoredFormat(stored: Rule): Rule {
 
 /** Reads and changes the access rules in the store. Each change is recorded. */
 export class RuleStore {
-  readonly #rules: Documents<Rule>;
+  readonly #rules: JsonDocuments<Rule>;
   readonly #changes: Changes;
 
   constructor(context: ResourceContext) {
     const store = context.use(stores).of(BUCKET);
-    this.#rules = new Documents(store, RULES);
+    this.#rules = new JsonDocuments(store, RULES);
     this.#changes = new Changes(context, { store, topic: authChanged });
   }
 

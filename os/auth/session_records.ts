@@ -8,7 +8,7 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import type { Store } from "../kv/stores.ts";
 import type { Account } from "./auth.ts";
 import { EXPIRY_MARGIN } from "./jwt.ts";
@@ -50,11 +50,11 @@ export function sessionOf({ id, claims: { sid } }: Account): Session | undefined
 
 /** The records of all sessions. Each expires shortly after the last token of its session. */
 export class SessionRecords {
-  readonly #records: Documents<SessionRecord>;
+  readonly #records: JsonDocuments<SessionRecord>;
   readonly #clock: Clock;
 
   constructor(store: Store, clock: Clock) {
-    this.#records = new Documents(store, SESSIONS);
+    this.#records = new JsonDocuments(store, SESSIONS);
     this.#clock = clock;
   }
 

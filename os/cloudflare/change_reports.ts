@@ -8,7 +8,7 @@
 
 import type { SqlRunner } from "../../runtime/system/database.ts";
 import { type ChangeQuery, type ChangeReport, NO_REVISION } from "../store/change_reads.ts";
-import type { KvTable } from "../store/drivers/sqlite/table.ts";
+import type { SqliteKvTable } from "../store/drivers/sqlite/table.ts";
 import type { KvChange, KvEntry } from "../store/kv.ts";
 
 /**
@@ -37,7 +37,7 @@ type ChangesOf = (query: ChangeQuery) => readonly KvChange[] | undefined;
 /** Creates the change reports of one Durable Object. */
 export class ChangeReports {
   readonly #database: SqlRunner;
-  readonly #table: KvTable;
+  readonly #table: SqliteKvTable;
   readonly #listEntries: (prefix: string) => Iterable<KvEntry>;
   /**
    * The latest snapshot of each prefix. While the Durable Object stays in memory, new isolates get their entries from
@@ -46,7 +46,7 @@ export class ChangeReports {
   readonly #snapshots = new Map<string, Snapshot>();
 
   /** @param list Reads all entries with a prefix. */
-  constructor(database: SqlRunner, table: KvTable, list: (prefix: string) => Iterable<KvEntry>) {
+  constructor(database: SqlRunner, table: SqliteKvTable, list: (prefix: string) => Iterable<KvEntry>) {
     this.#database = database;
     this.#table = table;
     this.#listEntries = list;

@@ -10,7 +10,7 @@ import { system as edgeSystem } from "../../edge.ts";
 import type { DeadLetter } from "../../runtime/broker/broker.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { SILENT } from "../../runtime/system/log.ts";
-import { compile } from "../store/query.ts";
+import { compileQuery } from "../store/query.ts";
 import { rowsReadFor } from "../store/rows_read.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
@@ -92,7 +92,11 @@ test("an object with many rows gets an index, which follows later writes", async
   await here.index("orders", "cents");
   await here.commit([row(6_007), row(6_107), { key: "orders/7", value: null }]);
   assert.equal(await here.count({ table: "orders", where: [{ field: "cents", in: [7] }] }), 61);
-  const query = compile("orders", { where: { cents: { from: 0 }, owner: null }, order: "-at", limit: 5 });
+  const query = compileQuery("orders", {
+    where: { cents: { from: 0 }, owner: null },
+    order: "-at",
+    limit: 5,
+  });
   const page = await here.find(query);
   assert.ok(rowsReadFor(page) >= 6_000);
   await here.index("orders", "owner,at");

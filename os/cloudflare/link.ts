@@ -14,7 +14,7 @@ import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import type { Db, DbQuery } from "../store/db.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
-import { notRetryable } from "../store/retries.ts";
+import { markNotRetryable } from "../store/retries.ts";
 import type { ObjectNamespace, OutgoingMessage } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
@@ -95,7 +95,7 @@ export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SIL
       // subrequest limit has neither property.
       const retryable = cause?.retryable === true && cause.overloaded !== true;
       log.warn("a call to a Durable Object has failed", { operation, retryable, error });
-      throw retryable ? error : notRetryable(error);
+      throw retryable ? error : markNotRetryable(error);
     });
     if (httpStatus === 200) return decode<never>(body);
     const { status, detail, id, details } = decode<MuonError>(body);

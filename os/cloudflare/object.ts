@@ -14,7 +14,7 @@ import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { KvStep } from "../store/kv.ts";
 import { rowsReadFor } from "../store/rows_read.ts";
-import { SqlUnique } from "../store/sql_unique.ts";
+import { SqlUniqueFields } from "../store/sql_unique.ts";
 import type { JobScheduleSpec } from "../sync/every.ts";
 import { OBJECTS, queuesOf } from "./bindings.ts";
 import { DUE, releaseDue } from "./kept_events.ts";
@@ -101,7 +101,7 @@ class MuonObject {
   readonly #system: System;
   readonly #log: Logger;
   #openedSql: ObjectSql | undefined;
-  #uniqueFields: SqlUnique | undefined;
+  #uniqueFields: SqlUniqueFields | undefined;
   #workflowAlarms: WorkflowAlarms | undefined;
   #objectOutbox: ObjectOutbox | undefined;
   #unsentMessages: UnsentMessages | undefined;
@@ -159,8 +159,8 @@ class MuonObject {
     return this.#openedSql ??= new ObjectSql(this.#state.storage, this.#system.clock);
   }
 
-  get #unique(): SqlUnique {
-    return this.#uniqueFields ??= new SqlUnique(this.#sql.constraints, {
+  get #unique(): SqlUniqueFields {
+    return this.#uniqueFields ??= new SqlUniqueFields(this.#sql.constraints, {
       get: async (key) => await this.#sql.get(key),
       find: async (query) => await this.#sql.find(query),
       commit: async (steps) => await this.#commit(steps),

@@ -14,7 +14,12 @@ import type { DbFilter, DbQuery } from "../store/db.ts";
 import { buildIndex } from "../store/sqlite_index.ts";
 import { SqliteSearch } from "../store/sqlite_search.ts";
 import { SqliteConstraints } from "../store/drivers/sqlite/constraints.ts";
-import { ALIVE, KvTable, PAGE, TABLES } from "../store/drivers/sqlite/table.ts";
+import {
+  CREATE_TABLES_SQL,
+  NOT_EXPIRED_SQL,
+  SQLITE_PAGE_SIZE,
+  SqliteKvTable,
+} from "../store/drivers/sqlite/table.ts";
 import { byUtf8, type KvChange, type KvEntry, type KvRange, type KvStep, nextRevision } from "../store/kv.ts";
 import { endOfRange } from "../store/ranges.ts";
 import { ChangeReports } from "./change_reports.ts";
@@ -72,7 +77,7 @@ export class ObjectSql {
   readonly database: SqlRunner;
   readonly #storage: ObjectStorage;
   readonly #clock: Clock;
-  readonly #table: KvTable;
+  readonly #table: SqliteKvTable;
   readonly #longPolls = new Set<{ readonly prefix: string; wake(): void }>();
   #reports: ChangeReports | undefined;
   #restoreId: string | undefined;
@@ -102,12 +107,12 @@ export class ObjectSql {
     storage.transactionSync(() => {
       database.exec("CREATE TABLE IF NOT EXISTS muon(name TEXT PRIMARY KEY, value TEXT NOT NULL)");
       if (this.note("format") !== undefined) return;
-      database.exec(TABLES);
+      database.exec(CREATE_TABLES_SQL);
       this.setNote("format", "1");
     });
     checkFormat("the entries of a Durable Object", this.note("format"));
     this.#restoreId = this.note("restoring");
-    this.#table = new KvTable(database, { cleansUp: false });
+    this.#table = new SqliteKvTable(database, { cleansUp: false });
     this.constraints = new SqliteConstraints({
       read: async (work) => await work(database),
       write: async (work) => await storage.transactionSync(() => work(database)),
@@ -200,7 +205,7 @@ export class ObjectSql {
    */
   *entries(prefix: string): Generator<KvEntry, void> {
     let after = "";
-    for (let limit = 1;; limit = Math.min(4 * limit, PAGE)) {
+    for (let limit = 1;; limit = Math.min(4 * limit, SQLITE_PAGE_SIZE)) {
       const { entries, more } = this.list({ prefix, after, limit });
       yield* entries;
       if (!more) return;
@@ -213,13 +218,13 @@ export class ObjectSql {
    * to live, or `null` if it does not expire.
    */
   list(
-    { prefix, after = "", before, limit = PAGE }: KvRange & { readonly prefix: string },
+    { prefix, after = "", before, limit = SQLITE_PAGE_SIZE }: KvRange & { readonly prefix: string },
     { withTtl = false }: { readonly withTtl?: boolean } = {},
   ): Page {
     const now = this.#clock.wall();
     const ttl = withTtl ? ", expires-? AS ttl" : "";
     const rows = this.#storage.sql.exec(
-      `SELECT key, value, revision${ttl} FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`,
+      `SELECT key, value, revision${ttl} FROM kv WHERE key>=? AND key<? AND key<>? AND ${NOT_EXPIRED_SQL} ORDER BY key LIMIT ?`,
       ...[
         ...withTtl ? [now] : [],
         byUtf8(after, prefix) > 0 ? after : prefix,

@@ -10,13 +10,13 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type ChangeQuery, type ChangeReport, READ_CHANGES } from "../store/change_reads.ts";
-import { COMPOUND_INDEXES, compoundOf } from "../store/compound_index.ts";
+import { COMPOUND_INDEXES, compoundFieldsOf } from "../store/compound_index.ts";
 import type { Db, DbAbilities, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
-import { listOf } from "../store/names.ts";
+import { listFieldOf } from "../store/names.ts";
 import { indexEachField } from "../store/query_abilities.ts";
 import { withRowsRead } from "../store/rows_read.ts";
-import { Watches, type WatchSession } from "../store/watches.ts";
+import { WatchRunner, type WatchSession } from "../store/watches.ts";
 import { OBJECTS, objectsOf } from "./bindings.ts";
 import { type Link, linkTo } from "./link.ts";
 
@@ -40,11 +40,11 @@ export class ObjectStore implements Db {
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
   readonly #client: Link;
-  readonly #watches: Watches;
+  readonly #watches: WatchRunner;
 
   constructor(client: Link, clock: Clock) {
     this.#client = client;
-    this.#watches = new Watches(clock, { longestPause: MAX_WATCH_RETRY_DELAY });
+    this.#watches = new WatchRunner(clock, { longestPause: MAX_WATCH_RETRY_DELAY });
   }
 
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -109,8 +109,8 @@ export class ObjectStore implements Db {
   }
 
   async index(table: string, field: string): Promise<void> {
-    if (compoundOf(field) !== undefined) return await this.#indexCompound({ table, field });
-    while (!await this.#client(listOf(field) === undefined ? "index" : "indexList", { table, field }));
+    if (compoundFieldsOf(field) !== undefined) return await this.#indexCompound({ table, field });
+    while (!await this.#client(listFieldOf(field) === undefined ? "index" : "indexList", { table, field }));
   }
 
   async #indexCompound(index: DbField): Promise<void> {

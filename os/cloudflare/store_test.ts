@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { VirtualClock } from "../../testing.ts";
-import { compile } from "../store/query.ts";
+import { compileQuery } from "../store/query.ts";
 import { rowsReadFor } from "../store/rows_read.ts";
 import { ObjectStore } from "./store.ts";
 
@@ -17,6 +17,6 @@ test("an object of an earlier release gets an index for each field, and its page
   status = "unavailable";
   await assert.rejects(store.index("orders", "state,at"), { status });
   assert.deepEqual(indexed, ["customer", "at"]);
-  assert.deepEqual(await store.find(compile("orders", { order: "at", limit: 1 })), page);
+  assert.deepEqual(await store.find(compileQuery("orders", { order: "at", limit: 1 })), page);
   assert.equal(rowsReadFor(page), 0);
 });

@@ -9,7 +9,7 @@
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import { type KvEntry, LAST } from "../store/kv.ts";
+import { type KvEntry, MAX_CODE_POINT } from "../store/kv.ts";
 import type { OutgoingMessage, QueueBinding } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
 import { send } from "./parcel.ts";
@@ -87,7 +87,7 @@ export class UnsentMessages {
     for (let entry = this.#firstEntry(UNSENT_PREFIX); entry !== undefined;) {
       const binding = entry.key.split("/")[1]!;
       next = Math.min(next, await this.#resendTo(binding, queues));
-      entry = this.#firstEntry(UNSENT_PREFIX, `${UNSENT_PREFIX}${binding}/${LAST}`);
+      entry = this.#firstEntry(UNSENT_PREFIX, `${UNSENT_PREFIX}${binding}/${MAX_CODE_POINT}`);
     }
     return next;
   }

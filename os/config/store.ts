@@ -12,10 +12,10 @@ import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { isPlainObject } from "../freeze.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { checkName, isName } from "../store/names.ts";
 import { type Store, stores } from "../kv/stores.ts";
-import { CONFLICT } from "../kv/turns.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
 import { fields, integer, listOf, matching, textUpTo } from "../service/fields.ts";
 import { isEqual, leaves, merge, type Tree } from "./tree.ts";
 
@@ -155,14 +155,14 @@ function checkLayerName(name: string): void {
 class KvConfigStore implements ConfigStore {
   readonly #context: ResourceContext;
   readonly #store: Store;
-  readonly #configs: Documents<StoredConfig>;
-  readonly #auditLog: Documents<AuditEntry>;
+  readonly #configs: JsonDocuments<StoredConfig>;
+  readonly #auditLog: JsonDocuments<AuditEntry>;
 
   constructor(context: ResourceContext) {
     this.#context = context;
     this.#store = context.use(stores).of(BUCKET);
-    this.#configs = new Documents(this.#store, `${BUCKET}/`);
-    this.#auditLog = new Documents(this.#store, `${BUCKET}.log/`);
+    this.#configs = new JsonDocuments(this.#store, `${BUCKET}/`);
+    this.#auditLog = new JsonDocuments(this.#store, `${BUCKET}.log/`);
   }
 
   /** Resolves if the settings can be read. */
@@ -251,7 +251,7 @@ class KvConfigStore implements ConfigStore {
     warnOfNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
     const { author, comment = "", version: expectedVersion } = options;
     checkLayerName(name);
-    return await this.#store.turns.run(`${BUCKET}/${name}`, async () => {
+    return await this.#store.keyMutexes.run(`${BUCKET}/${name}`, async () => {
       const entry = await this.#configs.get(name);
       const old = parseStored(entry?.value ?? emptyConfig(name));
       if (expectedVersion !== undefined && expectedVersion !== old.version) {

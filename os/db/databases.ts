@@ -15,7 +15,7 @@ import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
 import { type Kv, KV_METHODS } from "../store/kv.ts";
 import type { StoreKind } from "../kv/kinds.ts";
 import { type Store, type Stores, stores } from "../kv/stores.ts";
-import { parseUrls } from "../kv/urls.ts";
+import { parseStoreUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "../store/db.ts";
 import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
 
@@ -24,7 +24,7 @@ const asDbPlugin = ({ default: plugin }: { readonly default: Plugin<"kv", Record
 });
 
 /** Describes the stores of `--db`: the methods that they must have, and the built-in drivers. */
-export const KIND: StoreKind = {
+export const DB_STORE_KIND: StoreKind = {
   kind: "db",
   methods: [...KV_METHODS, ...DB_METHODS],
   builtIn: {
@@ -51,7 +51,7 @@ export class Databases implements AsyncDisposable {
   /** @throws {TypeError} If the setting `db` is invalid. */
   constructor(context: ResourceContext) {
     this.#kvStores = context.use(stores);
-    this.#urls = parseUrls(context, "db");
+    this.#urls = parseStoreUrls(context, "db");
   }
 
   /** Returns the URL of a table's store, including its password. */
@@ -66,7 +66,7 @@ export class Databases implements AsyncDisposable {
     // Reuse the key-value store if it has the same URL. `muon:` is the exception, because for a table it means the
     // service `muon.db`, and not `muon.kv`.
     if (url === kvUrl && !/^muon(:|$)/.test(url)) return this.#kvStores.of(table);
-    if (!this.#dbStores.has(url)) this.#dbStores.set(url, this.#kvStores.create(url, KIND));
+    if (!this.#dbStores.has(url)) this.#dbStores.set(url, this.#kvStores.create(url, DB_STORE_KIND));
     return this.#dbStores.get(url)!;
   }
 
@@ -88,7 +88,7 @@ export const databases: Resource<Databases> & BuiltIn = {
  *
  * @throws {MuonError} `unimplemented`, if the store cannot search.
  */
-export function searchable(kv: Kv): Db {
+export function asSearchableDb(kv: Kv): Db {
   if (DB_METHODS.every((method) => method in kv)) return kv as Db;
   throw new MuonError(
     "unimplemented",

@@ -41,7 +41,7 @@ function mayHaveDates(schema: StandardSchemaV1, field: string): boolean {
 }
 
 /** Whether a schema accepts a `Date` as the input of a field, and accepts no strings there except listed literals. */
-export function takesDate(schema: StandardSchemaV1, field: string): boolean {
+export function acceptsDate(schema: StandardSchemaV1, field: string): boolean {
   return hasDateShape(inputShapeOf(schema), field);
 }
 
@@ -51,7 +51,7 @@ export function takesDate(schema: StandardSchemaV1, field: string): boolean {
  */
 function isDateField(schema: StandardSchemaV1, field: string): boolean {
   return dateUseOf(schema).hasDates &&
-    (takesDate(schema, field) || hasDateShape(outputShapeOf(schema), field));
+    (acceptsDate(schema, field) || hasDateShape(outputShapeOf(schema), field));
 }
 
 function hasDateShape(row: Shape, field: string): boolean {

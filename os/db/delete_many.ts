@@ -7,16 +7,22 @@
 import { counted } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
-import { BucketCore, coreOf } from "../kv/bucket.ts";
+import { BucketCore, bucketCoreOf } from "../kv/bucket.ts";
 import type { Bucket } from "../kv/bucket_types.ts";
-import { type BucketOptions, checkWrite, commitWrite, fencesFor, isConflict } from "../kv/bucket_writes.ts";
+import {
+  type BucketOptions,
+  checkStoreSupportsWrite,
+  commitWrite,
+  fencesFor,
+  isRevisionConflict,
+} from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
-import { CONFLICT } from "../kv/turns.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
 import type { DbFilter } from "../store/db.ts";
-import { conditionOf, type Fence } from "../store/fence.ts";
+import { type Fence, fenceConditionOf } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
-import { search } from "../store/memory_search.ts";
-import { keyIn } from "../store/names.ts";
+import { searchEntries } from "../store/memory_search.ts";
+import { fullKeyOf } from "../store/names.ts";
 import type { AnyQuery, Query } from "../store/query.ts";
 import { type Table, TableCore } from "./table.ts";
 
@@ -68,7 +74,7 @@ export async function deleteMany(
         "Call deleteMany(ctx.use(bucket), …) after the transaction, or delete each key with tx.use(bucket).delete(key)",
     );
   }
-  const core = coreOf(bucket, "deleteMany(ctx.use(bucket), { prefix })");
+  const core = bucketCoreOf(bucket, "deleteMany(ctx.use(bucket), { prefix })");
   const { where, prefix } = checkedSelection(which);
   const deleter = new Deleter(core);
   const trackedDeleter = deleter.call === undefined ? deleter : counted(deleter, deleter.call);
@@ -119,7 +125,7 @@ class Deleter {
   async byPrefix(prefix: string): Promise<number> {
     const { name, store } = this.#bucket;
     const batch: KeyAndRevision[] = [];
-    for await (const { key, revision } of store.list(keyIn(name, prefix), { call: this.call })) {
+    for await (const { key, revision } of store.list(fullKeyOf(name, prefix), { call: this.call })) {
       if (batch.push({ key, revision }) === MAX_ENTRIES_PER_COMMIT) await this.#delete(batch.splice(0));
     }
     await this.#delete(batch);
@@ -158,8 +164,8 @@ class Deleter {
     const [bucket, fences, steps] = [this.#bucket, this.#fences, entries.map(deleteStepOf)];
     const revision = await bucket.store.use(
       (kv, options) => {
-        checkWrite(kv, { bucket, step: steps[0]!, fences });
-        return kv.commit([...steps, ...fences.map(conditionOf)], options);
+        checkStoreSupportsWrite(kv, { bucket, step: steps[0]!, fences });
+        return kv.commit([...steps, ...fences.map(fenceConditionOf)], options);
       },
       this.call,
       `delete ${bucket.name}`,
@@ -178,14 +184,14 @@ class Deleter {
   async #deleteOne(listed: KeyAndRevision): Promise<void> {
     if (await this.#tryDelete(listed) !== CONFLICT) return;
     const { store } = this.#bucket;
-    await store.turns.retry([listed.key], async () => {
+    await store.keyMutexes.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
       return entry !== undefined && this.#matches(entry) ? await this.#tryDelete(entry) : undefined;
     }, this.call?.signal);
   }
 
   #matches(entry: KvEntry): boolean {
-    return this.#filter === undefined || search([entry], { ...this.#filter, limit: 1 }).length === 1;
+    return this.#filter === undefined || searchEntries([entry], { ...this.#filter, limit: 1 }).length === 1;
   }
 
   async #tryDelete(entry: KeyAndRevision): Promise<typeof CONFLICT | undefined> {
@@ -193,7 +199,7 @@ class Deleter {
       await commitWrite({ bucket: this.#bucket, step: deleteStepOf(entry), fences: this.#fences }, this.call);
       this.#deletedCount++;
     } catch (error) {
-      if (isConflict(error)) return CONFLICT;
+      if (isRevisionConflict(error)) return CONFLICT;
       throw error;
     }
   }

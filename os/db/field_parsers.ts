@@ -39,7 +39,7 @@ interface Definition {
 }
 
 /** Returns the schema of a field if the row's schema is an object schema that declares the field directly. */
-export function ownParserOf(schema: unknown, field: string): StandardSchemaV1 | undefined {
+export function directParserOf(schema: unknown, field: string): StandardSchemaV1 | undefined {
   const parser: unknown = Object(Object(schema).shape ?? Object(schema).entries)[field];
   return isSchema(parser) ? parser : undefined;
 }
@@ -48,7 +48,7 @@ export function ownParserOf(schema: unknown, field: string): StandardSchemaV1 | 
  * Returns the parsers of a field: one list for each option of a union that may have the field, or a single list if
  * there is no union.
  */
-export function parsersOf(schema: StandardSchemaV1, field: string): FieldParsers[] {
+export function fieldParsersOf(schema: StandardSchemaV1, field: string): FieldParsers[] {
   try {
     return pathsThrough(schema, field, []).filter((parsers) => parsers.length > 0);
   } catch {
@@ -64,7 +64,7 @@ export function parsersOf(schema: StandardSchemaV1, field: string): FieldParsers
  */
 function pathsThrough(part: unknown, field: string, enclosing: readonly unknown[]): FieldParsers[] {
   if (enclosing.includes(part)) return [];
-  const directParser = ownParserOf(part, field);
+  const directParser = directParserOf(part, field);
   // A part that is not a Standard Schema can only be an action in a valibot pipe.
   const vendor = isSchema(part) ? part["~standard"].vendor : "valibot";
   const definition = definitionOf(part, vendor);

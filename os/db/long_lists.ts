@@ -8,8 +8,8 @@
 
 import type { Db, DbFilter, DbQuery } from "../store/db.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
-import { search } from "../store/memory_search.ts";
-import { MAX, positionOf } from "../store/query.ts";
+import { searchEntries } from "../store/memory_search.ts";
+import { cursorPositionOf, QUERY_LIMITS } from "../store/query.ts";
 
 type Where = DbFilter["where"];
 
@@ -34,10 +34,10 @@ export async function findInParts(db: Db, query: DbQuery, options: KvOptions): P
     );
     // Remove duplicates, because a row that changed between two requests may be in two pages.
     const entries = new Map(pages.flat().map((entry) => [entry.key, entry]));
-    const page = search([...entries.values()], { table, where: [], order, limit });
+    const page = searchEntries([...entries.values()], { table, where: [], order, limit });
     if (rowsToSkip === 0) return page;
     if (page.length < limit) return [];
-    after = positionOf(page.at(-1)!, query);
+    after = cursorPositionOf(page.at(-1)!, query);
     rowsToSkip -= limit;
   }
 }
@@ -56,8 +56,8 @@ export async function countInParts(db: Db, filter: DbFilter, options: KvOptions)
  */
 function splitLists(where: Where): Where[] {
   for (const [index, condition] of where.entries()) {
-    if (!("in" in condition) || condition.in.length <= MAX.values) continue;
-    return [condition.in.slice(0, MAX.values), condition.in.slice(MAX.values)]
+    if (!("in" in condition) || condition.in.length <= QUERY_LIMITS.values) continue;
+    return [condition.in.slice(0, QUERY_LIMITS.values), condition.in.slice(QUERY_LIMITS.values)]
       .flatMap((values) => splitLists(where.with(index, { ...condition, in: values })));
   }
   return [where];

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { plansFor, storedIndexesOf } from "../store/compound_index.ts";
+import { indexPlansFor, storedIndexesOf } from "../store/compound_index.ts";
 import type { DbCondition, DbFilter, DbQuery } from "../store/db.ts";
-import { isList } from "../store/sql_search.ts";
+import { isMultiValueCondition } from "../store/sql_search.ts";
 
 /** The indexes that a table declares. */
 export interface DeclaredIndexes {
@@ -17,10 +17,10 @@ export interface DeclaredIndexes {
 }
 
 /** A query for a page of rows, or for a count if it has no `limit`. */
-export type Search = DbFilter & Partial<DbQuery>;
+export type QueryOrCount = DbFilter & Partial<DbQuery>;
 
 /** What a program should add to speed up a query: an item in the table's option `index`, or the query's option `order`. */
-export interface Advice {
+export interface QueryAdvice {
   /** The name of the option. */
   readonly option: "index" | "order";
   /** The value to add, as source code. */
@@ -33,10 +33,10 @@ export interface Advice {
  *
  * @param store `indexesLists`: whether the store builds indexes for fields that hold lists.
  */
-export function adviceFor(
-  search: Search,
+export function queryAdviceFor(
+  search: QueryOrCount,
   { indexesLists, ...declared }: DeclaredIndexes & { readonly indexesLists: boolean },
-): Advice | undefined {
+): QueryAdvice | undefined {
   const { where, has = [], order } = search;
   if (where.length + has.length === 0) return undefined;
   const listIndexes = has.map(({ field }) => `${field}[]`);
@@ -52,7 +52,7 @@ export function adviceFor(
 function adviceForSorted(
   where: readonly DbCondition[],
   { index, compound = [], sortedBy }: DeclaredIndexes & { readonly sortedBy: string },
-): Advice | undefined {
+): QueryAdvice | undefined {
   const equalFields = equalFieldsOf(where).filter((field) => field !== sortedBy);
   if (equalFields.length === 0) return index.includes(sortedBy) ? undefined : indexAdvice([sortedBy]);
   const leadingFields = equalFields.slice(0, 2);
@@ -68,9 +68,9 @@ function adviceForSorted(
  * rows with equal values.
  */
 function adviceForUnsorted(
-  { where, limit }: Search,
+  { where, limit }: QueryOrCount,
   { index, compound = [] }: DeclaredIndexes,
-): Advice | undefined {
+): QueryAdvice | undefined {
   const equalFields = equalFieldsOf(where);
   const rangeField = where.find(({ field }) => !equalFields.includes(field))?.field;
   const neededFields = rangeField === undefined
@@ -78,12 +78,12 @@ function adviceForUnsorted(
     : [...equalFields.slice(0, 2), rangeField];
   const matchingIndex = [
     ...index.map((field) => [field]),
-    ...plansFor(compound.flatMap(storedIndexesOf), { where }).map(({ fields }) => fields),
+    ...indexPlansFor(compound.flatMap(storedIndexesOf), { where }).map(({ fields }) => fields),
   ].find((fields) => neededFields.every((field) => fields.includes(field)));
   if (matchingIndex === undefined) return indexAdvice(neededFields);
   const lastField = matchingIndex.at(-1)!;
   const hasOneValue = where.some((condition) =>
-    condition.field === lastField && "in" in condition && !isList(condition)
+    condition.field === lastField && "in" in condition && !isMultiValueCondition(condition)
   );
   return limit === undefined || hasOneValue ? undefined : { option: "order", value: `"${lastField}"` };
 }
@@ -91,10 +91,12 @@ function adviceForUnsorted(
 /** Returns the fields with an equality condition. Fields with a single value come before fields with a list of values. */
 function equalFieldsOf(where: readonly DbCondition[]): string[] {
   return where.filter((condition) => "in" in condition)
-    .sort((a, b) => Number(isList(a)) - Number(isList(b))).map(({ field }) => field);
+    .sort((a, b) => Number(isMultiValueCondition(a)) - Number(isMultiValueCondition(b))).map(({ field }) =>
+      field
+    );
 }
 
-function indexAdvice(fields: readonly string[]): Advice {
+function indexAdvice(fields: readonly string[]): QueryAdvice {
   const list = `"${fields.join('", "')}"`;
   return { option: "index", value: fields.length === 1 ? list : `[${list}]` };
 }

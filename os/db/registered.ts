@@ -21,15 +21,15 @@ import {
   type KvOptions,
   type KvStep,
 } from "../store/kv.ts";
-import { Watches } from "../store/watches.ts";
-import { KIND } from "./databases.ts";
+import { WatchRunner } from "../store/watches.ts";
+import { DB_STORE_KIND } from "./databases.ts";
 import { COMPOUND_INDEXES } from "../store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
-import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
-import { type DbNode, RegisteredAddress } from "./registered_address.ts";
+import { addIndex, addUnique, checkStoreSupportsQuery } from "../store/query_abilities.ts";
+import { type DbNode, RegisteredDbAddress } from "./registered_address.ts";
 
 interface Options extends Pick<RecordWatchOptions, "registry" | "clock" | "random" | "log"> {
-  readonly address: RegisteredAddress;
+  readonly address: RegisteredDbAddress;
   readonly open: (url: string) => Promise<Db>;
 }
 
@@ -39,7 +39,7 @@ interface DbLocation {
   /** The reason why none of the nodes may be used. */
   readonly refusal?: string;
   /** Aborted when the database has moved to another location. */
-  readonly left: AbortController;
+  readonly moved: AbortController;
   opening?: Promise<Db> | undefined;
   /** The indexes that have been requested at this location, by `table/field`. */
   readonly indexes: Map<string, Promise<void>>;
@@ -53,7 +53,7 @@ class RegisteredDb implements Db {
   readonly [COMPOUND_INDEXES] = true;
   readonly #options: Options;
   readonly #recordWatch: RecordWatch;
-  readonly #watches: Watches;
+  readonly #watches: WatchRunner;
   /** The fields with an index, by table. */
   readonly #indexedFields = new Map<string, Set<string>>();
   /** The fields that this process has made unique, by `table/field`. */
@@ -65,7 +65,7 @@ class RegisteredDb implements Db {
 
   constructor(options: Options) {
     this.#options = options;
-    this.#watches = new Watches(options.clock, { keepsAlive: true });
+    this.#watches = new WatchRunner(options.clock, { keepsAlive: true });
     const { service } = options.address;
     this.#recordWatch = new RecordWatch({
       ...options,
@@ -208,14 +208,14 @@ class RegisteredDb implements Db {
     this.#location = {
       nodes,
       ...(nodes.length === 0 && { refusal }),
-      left: new AbortController(),
+      moved: new AbortController(),
       indexes: new Map(),
       unique: new Set(),
     };
     if (oldLocation !== undefined && nodes.length > 0) {
       log.info("the database has moved", { ...logFields, to: nodes.map((node) => node.address).join() });
     }
-    oldLocation?.left.abort(this.#unavailableError("has moved. If this was a write, it may have happened"));
+    oldLocation?.moved.abort(this.#unavailableError("has moved. If this was a write, it may have happened"));
     closeLocation(oldLocation).catch((error) =>
       log.debug("a database did not close", { ...logFields, error })
     );
@@ -251,13 +251,13 @@ class RegisteredDb implements Db {
       // been sent yet.
       if (location === this.#location) return await work(db, location);
     } catch (error) {
-      throw location.left.signal.reason ?? error;
+      throw location.moved.signal.reason ?? error;
     }
     return await this.#use(work, { signal });
   }
 
   async *#read<T>(items: (db: Db) => AsyncIterable<T>): AsyncGenerator<T, void> {
-    const [db, { left }] = await this.#use((db, location) => Promise.resolve([db, location] as const));
+    const [db, { moved: left }] = await this.#use((db, location) => Promise.resolve([db, location] as const));
     try {
       yield* items(db);
     } catch (error) {
@@ -271,7 +271,7 @@ class RegisteredDb implements Db {
     return this.#use(async (db, { indexes }) => {
       // Check the query again, because the new location may have a different driver than the one that it was checked
       // for.
-      checkQuery(db, filter);
+      checkStoreSupportsQuery(db, filter);
       for (const field of this.#indexedFields.get(table) ?? []) {
         const indexing = indexes.get(`${table}/${field}`) ?? this.index(table, field);
         if (db.can.unindexed === false) await untilAborted(indexing, options?.signal);
@@ -299,10 +299,10 @@ export default definePlugin({
   namespaces: true,
   async create({ address = "", namespace = "", resources, registry, system: { clock, random }, log }) {
     const { setting, plugin } = resources!;
-    const { builtIn, methods } = KIND;
+    const { builtIn, methods } = DB_STORE_KIND;
     const db = new RegisteredDb({
       ...{ registry, clock, random, log },
-      address: new RegisteredAddress(address, { setting, builtIn: Object.keys(builtIn) }),
+      address: new RegisteredDbAddress(address, { setting, builtIn: Object.keys(builtIn) }),
       open: (url) => plugin<Db>("db", { url, builtIn, methods, namespace }),
     });
     try {

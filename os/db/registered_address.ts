@@ -46,7 +46,7 @@ export interface DbNode {
 }
 
 /** The parsed address of `--db registry:…`, with the settings that say which nodes to trust. */
-export class RegisteredAddress {
+export class RegisteredDbAddress {
   /** The name of the database's record in the registry. */
   readonly service: string;
   readonly #login: string;

@@ -20,7 +20,7 @@ import { psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { MemoryKv } from "../store/drivers/memory.ts";
 import { table } from "../mod.ts";
-import { RegisteredAddress } from "./registered_address.ts";
+import { RegisteredDbAddress } from "./registered_address.ts";
 
 const machine = await system();
 const sales = table("sales", z.object({ cents: z.number() }), { index: ["cents"] });
@@ -148,7 +148,7 @@ test("a service that trusts no host and no authority does not start", async () =
 test("a record chooses only a trusted host, and an engine with a server", () => {
   const urlOf = (address, hosts, ...nodes) => {
     const setting = (name, fallback) => name === "db_hosts" ? hosts : fallback;
-    const read = new RegisteredAddress(address, {
+    const read = new RegisteredDbAddress(address, {
       setting,
       builtIn: ["sqlite", "registry", "mysql", "postgres"],
     });

@@ -8,19 +8,25 @@ import { counted } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { type BucketCore, coreOf, parse } from "../kv/bucket.ts";
+import { type BucketCore, bucketCoreOf, parseEntryValue } from "../kv/bucket.ts";
 import type { Bucket, InvalidEntry } from "../kv/bucket_types.ts";
-import { type BucketOptions, checkWrite, commitWrite, fencesFor, isConflict } from "../kv/bucket_writes.ts";
-import { checkInvalidDates, invalidDates, jsonFor } from "../kv/message_values.ts";
-import { isSame, type StoredValue } from "../kv/stored_value.ts";
+import {
+  type BucketOptions,
+  checkStoreSupportsWrite,
+  commitWrite,
+  fencesFor,
+  isRevisionConflict,
+} from "../kv/bucket_writes.ts";
+import { checkInvalidDates, invalidDatePathsOf, toStoredJson } from "../kv/message_values.ts";
+import { isSameValue, type StoredValue } from "../kv/stored_value.ts";
 import type { StoreCall } from "../kv/stores.ts";
-import { CONFLICT } from "../kv/turns.ts";
-import { completeStores } from "../store/abilities.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
+import { fullFeaturedStoreNames } from "../store/abilities.ts";
 import type { Kv, KvEntry } from "../store/kv.ts";
 import { PAGE_BYTES } from "../store/ranges.ts";
 import { duplicateField } from "../store/unique.ts";
-import { currentForm } from "./current_form.ts";
-import { countReplaced } from "./replaced_fields.ts";
+import { upgradeStoredValue } from "./upgraded_value.ts";
+import { countReplacedFields } from "./replaced_fields.ts";
 
 /** The number of values that are written concurrently. The stores combine concurrent writes. */
 const CONCURRENT_WRITES = 100;
@@ -94,7 +100,7 @@ export async function rewrite<Stored = Record<string, unknown>>(
     );
   }
   const rewriter = new Rewriter(
-    coreOf(bucket, "rewrite(mesh.use(bucket))"),
+    bucketCoreOf(bucket, "rewrite(mesh.use(bucket))"),
     convert,
     Boolean(options.dryRun),
   );
@@ -127,12 +133,12 @@ class Rewriter {
     const kv = await store.use((kv) => Promise.resolve(kv), this.call);
     if (!kv.can.keepTtl) {
       const message = `The store ${store.url} cannot keep the expiries of ${name} in a rewrite. Choose ${
-        completeStores(kv)
+        fullFeaturedStoreNames(kv)
       }`;
       throw new MuonError("unimplemented", message, { id: "muon.kv" });
     }
     const logFields = { bucket: name, store: store.url, ...this.#isDryRun && { dryRun: true } };
-    if (!this.#isDryRun) await this.#bucket.explained(Promise.resolve(this.#bucket.prepareWrite()));
+    if (!this.#isDryRun) await this.#bucket.withPublicErrors(Promise.resolve(this.#bucket.prepareWrite()));
     if (this.#convert !== undefined) {
       await this.#checkConvertOnAll((checkedCount) =>
         store.log.info("trying the function of rewrite", { ...logFields, checked: checkedCount })
@@ -204,7 +210,7 @@ class Rewriter {
     for await (const batch of this.#batches()) {
       for (const entry of batch) {
         try {
-          const { json } = await this.#applyConvert(entry.key, parse(entry.key, entry.value));
+          const { json } = await this.#applyConvert(entry.key, parseEntryValue(entry.key, entry.value));
           if (!await this.#leavesUnchanged(entry.key, json)) await this.#newValue(entry);
         } catch (error) {
           if (error instanceof UnstableConversion) throw error;
@@ -218,7 +224,7 @@ class Rewriter {
     const outcome = await this.#tryRewrite(kv, listed);
     if (outcome !== CONFLICT) return outcome;
     const { store } = this.#options;
-    return await store.turns.retry([listed.key], async () => {
+    return await store.keyMutexes.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
       return entry === undefined ? "skipped" : await this.#tryRewrite(kv, entry);
     }, this.call?.signal);
@@ -233,31 +239,33 @@ class Rewriter {
       // Skip `storedInput` in a dry run, because it may create an index.
       const row = value.isInput && !this.#isDryRun ? await this.#bucket.storedInput(key, value) : value;
       this.#bucket.checkValue(key, row.stored);
-      const stored = parse(entry.key, entry.value);
-      if (isSame(row.stored, stored)) return "skipped";
+      const stored = parseEntryValue(entry.key, entry.value);
+      if (isSameValue(row.stored, stored)) return "skipped";
       const step = { key: entry.key, value: utf8(row.json), revision: entry.revision, keepTtl: true };
-      checkWrite(kv, { bucket, step, fences });
+      checkStoreSupportsWrite(kv, { bucket, step, fences });
       isSent = true;
-      if (!this.#isDryRun) await this.#bucket.explained(commitWrite({ bucket, step, fences }, this.call));
-      countReplaced(this.#replacedCounts, stored, row.stored);
+      if (!this.#isDryRun) {
+        await this.#bucket.withPublicErrors(commitWrite({ bucket, step, fences }, this.call));
+      }
+      countReplacedFields(this.#replacedCounts, stored, row.stored);
       return "written";
     } catch (error) {
-      if (isSent && isConflict(error)) return CONFLICT;
+      if (isSent && isRevisionConflict(error)) return CONFLICT;
       if (isSent ? duplicateField(error) === undefined : error instanceof UnstableConversion) throw error;
       return this.#bucket.invalidEntry(entry, error);
     }
   }
 
   async #newValue({ key, value }: KvEntry): Promise<StoredValue> {
-    const stored = parse(key, value);
-    if (this.#convert === undefined) return await currentForm(this.#options.schema, text(value), key);
+    const stored = parseEntryValue(key, value);
+    if (this.#convert === undefined) return await upgradeStoredValue(this.#options.schema, text(value), key);
     const result = await this.#applyConvertAndSchema(key, stored);
     if (await this.#leavesUnchanged(key, result.json)) return result;
     // Compare again with the schema applied, because `convert` may omit a field that the schema then adds back.
     const secondResult = await this.#applyConvertAndSchema(key, JSON.parse(result.json)).catch(
       (): undefined => undefined,
     );
-    if (isSame(secondResult?.stored, result.stored)) return result;
+    if (isSameValue(secondResult?.stored, result.stored)) return result;
     throw new UnstableConversion(
       `The function of rewrite must leave a converted value unchanged, but it changes or refuses its own result for ${key}`,
     );
@@ -266,13 +274,13 @@ class Rewriter {
   async #leavesUnchanged(key: string, json: string): Promise<boolean> {
     const secondResult = await this.#applyConvert(key, JSON.parse(json)).catch((): undefined => undefined);
     return secondResult !== undefined &&
-      (secondResult.json === json || isSame(JSON.parse(secondResult.json), JSON.parse(json)));
+      (secondResult.json === json || isSameValue(JSON.parse(secondResult.json), JSON.parse(json)));
   }
 
   async #applyConvertAndSchema(key: string, stored: unknown): Promise<StoredValue> {
     const { value, json } = await this.#applyConvert(key, stored);
-    const result = await currentForm(this.#options.schema, json, key);
-    if (json.includes("null")) checkInvalidDates(invalidDates(value), result.read, key);
+    const result = await upgradeStoredValue(this.#options.schema, json, key);
+    if (json.includes("null")) checkInvalidDates(invalidDatePathsOf(value), result.read, key);
     return result;
   }
 
@@ -281,7 +289,7 @@ class Rewriter {
     stored: unknown,
   ): Promise<{ readonly value: unknown; readonly json: string }> {
     const value = await this.#convert!(stored as never);
-    const json = await jsonFor(this.#options.schema, value, key);
+    const json = await toStoredJson(this.#options.schema, value, key);
     if (json === undefined) throw new TypeError(`The function of rewrite has returned no value for ${key}`);
     return { value, json };
   }

@@ -11,16 +11,16 @@ import { runSchema } from "../../runtime/model/schema/rejections.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
-import { isMessage } from "../kv/message_values.ts";
-import { fold, isContainer, type StoredValue } from "../kv/stored_value.ts";
+import { isProtobufMessage } from "../kv/message_values.ts";
+import { foldText, isPlainObjectOrArray, type StoredValue } from "../kv/stored_value.ts";
 import type { DbCondition, DbValue } from "../store/db.ts";
 import type { KvEntry } from "../store/kv.ts";
-import { MAX_INDEXED } from "../store/long_texts.ts";
-import { fieldOf, rowOf } from "../store/memory_search.ts";
-import { isField } from "../store/names.ts";
-import { isSearchable } from "../store/query.ts";
-import { takesDate } from "./date_fields.ts";
-import { type FieldParsers, ownParserOf, parsersOf, WHOLE_ROW } from "./field_parsers.ts";
+import { MAX_INDEXED_BYTES } from "../store/long_texts.ts";
+import { fieldValueOf, parseRow } from "../store/memory_search.ts";
+import { isFieldName } from "../store/names.ts";
+import { isSearchableText } from "../store/query.ts";
+import { acceptsDate } from "./date_fields.ts";
+import { directParserOf, type FieldParsers, fieldParsersOf, WHOLE_ROW } from "./field_parsers.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -39,8 +39,8 @@ export function digestFieldOf(field: string): string {
 }
 
 /** Whether a field's stored value equals its parsed value, in the way that an index compares values. */
-export function isStoredAsRead({ stored, read }: StoredValue, field: string): boolean {
-  return viewOf(Object(stored)[field] ?? null) === viewOf(Object(read)[field] ?? null);
+export function isStoredAsParsed({ stored, read }: StoredValue, field: string): boolean {
+  return comparisonTextOf(Object(stored)[field] ?? null) === comparisonTextOf(Object(read)[field] ?? null);
 }
 
 /**
@@ -48,18 +48,18 @@ export function isStoredAsRead({ stored, read }: StoredValue, field: string): bo
  * each unique field is stored with its parsed value. If that value is not a valid input, a unique field gets a digest
  * field instead. A change is made only if the row still parses to the same result.
  */
-export async function comparableRow(
+export async function withIndexableValues(
   row: StoredValue,
   { schema, unique = [] }: TableSchema,
 ): Promise<StoredValue> {
   if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
   const parsedRow: Fields = Object(row.read);
-  const isDate = (field: string): boolean => parsedRow[field] instanceof Date && takesDate(schema, field);
+  const isDate = (field: string): boolean => parsedRow[field] instanceof Date && acceptsDate(schema, field);
   // Never store `$typeName`: earlier releases would then assume that a protobuf message has all its fields.
   const defaults = Object.keys(parsedRow).filter((field) =>
     field !== "$typeName" && !(field in Object(row.stored)) && (fitsIndex(parsedRow[field]) || isDate(field))
   );
-  const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsRead(row, field));
+  const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsParsed(row, field));
   if (changed.length === 0) return row;
   const reparsedRow: Fields = Object(await tryParseWith(schema, JSON.parse(row.json)));
   let best = row;
@@ -76,8 +76,8 @@ export async function comparableRow(
     const isSame = [...Object.keys(parsedRow), ...Object.keys(Object(result)), ...unique, field].every((
       name,
     ) =>
-      viewOf(Object(result)[name]) === viewOf(parsedRow[name]) ||
-      name !== field && viewOf(reparsedRow[name]) !== viewOf(parsedRow[name])
+      comparisonTextOf(Object(result)[name]) === comparisonTextOf(parsedRow[name]) ||
+      name !== field && comparisonTextOf(reparsedRow[name]) !== comparisonTextOf(parsedRow[name])
     );
     if (isSame) best = { ...row, json, stored: JSON.parse(json) };
     return isSame;
@@ -89,11 +89,11 @@ export async function comparableRow(
     ) {
       continue;
     }
-    if (!unique.includes(field) || (value ?? null) === null || !isField(digestFieldOf(field))) continue;
+    if (!unique.includes(field) || (value ?? null) === null || !isFieldName(digestFieldOf(field))) continue;
     // Add no digest for an omitted 64-bit field of a protobuf message. Any number of rows may omit such a field,
     // because earlier releases have stored rows that way.
-    if (isMessage(parsedRow) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
-    await trySetField(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
+    if (isProtobufMessage(parsedRow) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
+    await trySetField(digestFieldOf(field), toHex(sha256(utf8(comparisonTextOf(value)))));
   }
   return best;
 }
@@ -121,7 +121,7 @@ export async function withParsedValues(
     const { field, in: values } = condition;
     const variants = unique.includes(field)
       ? await uniqueFieldVariantsOf(schema, condition, rows)
-      : await normalizedVariantsOf(parsersOf(schema, field), values);
+      : await normalizedVariantsOf(fieldParsersOf(schema, field), values);
     return { field, in: [...new Set([...variants, ...values])] };
   }));
 }
@@ -153,7 +153,7 @@ async function uniqueFieldVariantsOf(
   { field, in: values }: { readonly field: string; readonly in: readonly DbValue[] },
   rows: StoredRows,
 ): Promise<DbValue[]> {
-  const [directParser, parserPaths] = [ownParserOf(schema, field), parsersOf(schema, field)];
+  const [directParser, parserPaths] = [directParserOf(schema, field), fieldParsersOf(schema, field)];
   const variants = directParser === undefined
     ? []
     : await Promise.all(values.map((given) => storedVariantOf(directParser, given)));
@@ -187,14 +187,16 @@ async function uniqueFieldVariantsOf(
     }
   }
   for (const entry of await rows.having(field, [...valuesByVariant.keys()])) {
-    const variant = fieldOf(entry, field);
+    const variant = fieldValueOf(entry, field);
     for (const given of valuesByVariant.get(variant) ?? []) {
       const [parsedValue, withGiven] = await parseFieldWithChanges(entry, {
         schema,
         field,
         changes: [{ [field]: given }],
       });
-      if (parsedValue === undefined || viewOf(withGiven) !== viewOf(parsedValue)) continue;
+      if (parsedValue === undefined || comparisonTextOf(withGiven) !== comparisonTextOf(parsedValue)) {
+        continue;
+      }
       // If the query's value has also changed the sample row to this variant, then the variant does not come from other
       // fields.
       const isConfirmedBySample = sampleValue !== undefined && sampleValue !== variant &&
@@ -224,7 +226,7 @@ async function parseFieldWithChanges(
   { schema, field, changes }: SchemaField & { readonly changes: readonly Fields[] },
 ): Promise<unknown[]> {
   const parseField = async (change: Fields): Promise<unknown> =>
-    Object(await tryParseWith(schema, { ...rowOf(entry.value), ...change }))[field];
+    Object(await tryParseWith(schema, { ...parseRow(entry.value), ...change }))[field];
   const parsedValues: unknown[] = [];
   for (const change of changes) parsedValues.push(await parseField(change));
   return [await parseField({}), ...parsedValues];
@@ -242,11 +244,13 @@ async function isDerivedFrom(
 ): Promise<boolean> {
   const anyChangeMatters = async (changes: readonly Fields[]): Promise<boolean> => {
     const [original, ...changed] = await parseFieldWithChanges(entry, { schema, field, changes });
-    return changed.some((other) => other !== undefined && viewOf(other) !== viewOf(original));
+    return changed.some((other) =>
+      other !== undefined && comparisonTextOf(other) !== comparisonTextOf(original)
+    );
   };
   if (!await anyChangeMatters(similarValuesOf(given).map((value) => ({ [field]: value })))) return false;
-  const { [field]: stored, ...others } = rowOf(entry.value) ?? {};
-  if (fold(String(given)) === fold(String(stored))) return true;
+  const { [field]: stored, ...others } = parseRow(entry.value) ?? {};
+  if (foldText(String(given)) === foldText(String(stored))) return true;
   return !await anyChangeMatters(
     similarValuesOf(others).map((row) => ({ ...row as Fields, [field]: given })),
   );
@@ -314,7 +318,7 @@ async function storedVariantOf(schema: StandardSchemaV1, given: DbValue): Promis
 async function normalizedVariantOf(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
   if (typeof given !== "string") return given;
   const text = await tryParseWith(schema, given);
-  return typeof text === "string" && fold(text) === fold(given) ? text : given;
+  return typeof text === "string" && foldText(text) === foldText(given) ? text : given;
 }
 
 /** Returns the schema's output for a value, or `undefined` if the schema refuses the value. */
@@ -330,7 +334,7 @@ async function tryParseWith(schema: StandardSchemaV1, value: unknown, parse = pa
 
 /** Whether a value can be stored in any field, even an indexed one, without making the write fail. */
 function fitsIndex(value: unknown): boolean {
-  if (typeof value === "string") return isSearchable(value) && utf8(value).length <= MAX_INDEXED;
+  if (typeof value === "string") return isSearchableText(value) && utf8(value).length <= MAX_INDEXED_BYTES;
   return value === null || typeof value === "boolean" || Number.isFinite(value);
 }
 
@@ -338,13 +342,13 @@ function fitsIndex(value: unknown): boolean {
  * Returns a string with everything that can be observed of a value, for comparisons. A class instance, such as a `URL`,
  * contributes its JSON and its string value.
  */
-export function viewOf(value: unknown): string {
+export function comparisonTextOf(value: unknown): string {
   try {
     return String(JSON.stringify(value, (_, part) => {
       if (typeof part === "bigint") return `${part}n`;
       if (typeof part !== "object" || part === null || Array.isArray(part)) return part;
       if (Symbol.iterator in part) return [...part];
-      return isContainer(part) ? part : [String(part), ...Object.values(part)];
+      return isPlainObjectOrArray(part) ? part : [String(part), ...Object.values(part)];
     }));
   } catch {
     return "a value that contains itself";

@@ -14,29 +14,35 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
-import { isConflict } from "../kv/bucket_writes.ts";
-import { COMPOUND_INDEXES, compoundOf } from "../store/compound_index.ts";
-import { LOCKS } from "../store/fence.ts";
+import { isRevisionConflict } from "../kv/bucket_writes.ts";
+import { COMPOUND_INDEXES, compoundFieldsOf } from "../store/compound_index.ts";
+import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
-import { isKey, isName, listOf } from "../store/names.ts";
+import { isKey, isName, listFieldOf } from "../store/names.ts";
 import { recalled, recent } from "../recent.ts";
-import { ABILITIES, rethrow, ServiceKv, type ServiceKvOptions, withSignal } from "../kv/service_client.ts";
 import {
-  endpointsOf,
-  invalid,
+  ABILITIES_CACHE_TTL,
+  callOptionsOf,
+  rethrowAsStoreError,
+  ServiceKv,
+  type ServiceKvOptions,
+} from "../kv/service_client.ts";
+import {
+  checkedWriteOptions,
+  createStoreMethods,
+  invalidInputError,
   STORE_ENDPOINTS,
+  storeEndpointsOf,
   type StoreMethods,
-  storeMethods,
-  writeOptionsOf,
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
-import { CONFLICT } from "../kv/turns.ts";
-import { addIndex, addUnique, checkQuery, indexEachField } from "../store/query_abilities.ts";
-import { databases, searchable } from "./databases.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
+import { addIndex, addUnique, checkStoreSupportsQuery, indexEachField } from "../store/query_abilities.ts";
+import { asSearchableDb, databases } from "./databases.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
-import { type AnyQuery, checkedField, compile, decompile } from "../store/query.ts";
+import { type AnyQuery, checkedField, compileQuery, decompileQuery } from "../store/query.ts";
 import { TableCore } from "./table.ts";
-import { PAGE } from "./table_pages.ts";
+import { TABLE_PAGE_SIZE } from "./table_pages.ts";
 
 /** A request that identifies one row. */
 export interface RowRequest {
@@ -94,7 +100,7 @@ export const dbDefinition: ServiceDefinition<DbMethods> = {
   forward: [],
   uses: [databases],
   interceptors: [allowInOs],
-  endpoints: endpointsOf("DB", {
+  endpoints: storeEndpointsOf("DB", {
     read: "read",
     create: "write",
     update: "write",
@@ -123,7 +129,7 @@ const ANY_OBJECT_SCHEMA: StandardSchemaV1 = {
 
 /** Implements the service `muon.db` with the store that `--db` chooses. */
 export const dbService: DbMethods = {
-  ...storeMethods(databases),
+  ...createStoreMethods(databases),
   async read(input, ctx) {
     const entry = await tableOf(input, ctx).entry(checkedKey(input));
     if (entry !== undefined) return entry;
@@ -131,41 +137,48 @@ export const dbService: DbMethods = {
   },
   async create(input, ctx) {
     const table = tableOf(input, ctx);
-    return await table.set(checkedKey(input), input.value ?? null, { ...writeOptionsOf(input), revision: 0 })
+    return await table.set(checkedKey(input), input.value ?? null, {
+      ...checkedWriteOptions(input),
+      revision: 0,
+    })
       .catch((error) => {
-        throw isConflict(error) ? new MuonError("already_exists", error.detail, { id: "muon.db" }) : error;
+        throw isRevisionConflict(error)
+          ? new MuonError("already_exists", error.detail, { id: "muon.db" })
+          : error;
       });
   },
   async update(input, ctx) {
     const name = checkedTableName(input);
-    return await ctx.use(databases).of(name).turns.run(`${name}/${checkedKey(input)}`, async () => {
+    return await ctx.use(databases).of(name).keyMutexes.run(`${name}/${checkedKey(input)}`, async () => {
       const { key, revision } = await dbService.read(input, ctx);
-      const options = { revision, ...writeOptionsOf(input) };
+      const options = { revision, ...checkedWriteOptions(input) };
       return await tableOf(input, ctx).set(key, input.value ?? null, options).catch(
         (error): typeof CONFLICT => {
-          if (input.revision === undefined && isConflict(error)) return CONFLICT;
+          if (input.revision === undefined && isRevisionConflict(error)) return CONFLICT;
           throw error;
         },
       );
     }, ctx.signal);
   },
-  delete: (input, ctx) => tableOf(input, ctx).delete(checkedKey(input), writeOptionsOf(input)),
+  delete: (input, ctx) => tableOf(input, ctx).delete(checkedKey(input), checkedWriteOptions(input)),
   async search(input, ctx) {
     const table = tableOf(input, ctx);
     const { limit = 100, ...query } = queryOf(input);
-    if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw invalid("limit must be 1 to 1000");
+    if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) {
+      throw invalidInputError("limit must be 1 to 1000");
+    }
     const foundRows = await Array.fromAsync(table.find({ ...query, limit: limit + 1 }));
     const rows = foundRows.slice(0, limit).map(({ key, value, revision }) => ({ key, value, revision }));
     return foundRows.length > limit ? { rows, next: foundRows[limit - 1]!.cursor } : { rows };
   },
   count: async (input, ctx) => ({ count: await tableOf(input, ctx).count(queryOf(input)) }),
   async *find(input, ctx) {
-    const query = compile(checkedTableName(input), queryOf(input));
-    if (query.limit > PAGE) throw invalid(`limit must be at most ${PAGE}`);
+    const query = compileQuery(checkedTableName(input), queryOf(input));
+    if (query.limit > TABLE_PAGE_SIZE) throw invalidInputError(`limit must be at most ${TABLE_PAGE_SIZE}`);
     yield* await ctx.use(databases).of(query.table).use(
       (kv, options) => {
-        checkQuery(kv, query);
-        return searchable(kv).find(query, options);
+        checkStoreSupportsQuery(kv, query);
+        return asSearchableDb(kv).find(query, options);
       },
       ctx,
     );
@@ -173,26 +186,30 @@ export const dbService: DbMethods = {
   index: (input, ctx) =>
     ctx.use(databases).of(checkedTableName(input)).use(
       (kv) => {
-        if (compoundOf(input.field) === undefined) checkedField(listOf(input.field) ?? input.field);
-        return addIndex(searchable(kv), input);
+        if (compoundFieldsOf(input.field) === undefined) {
+          checkedField(listFieldOf(input.field) ?? input.field);
+        }
+        return addIndex(asSearchableDb(kv), input);
       },
       ctx,
     ),
   unique: (input, ctx) =>
     ctx.use(databases).of(checkedTableName(input)).use(
-      (kv) => addUnique(searchable(kv), { table: input.table, field: checkedField(input.field) }),
+      (kv) => addUnique(asSearchableDb(kv), { table: input.table, field: checkedField(input.field) }),
       ctx,
     ),
 };
 
 function checkedTableName(input: { readonly table: string } | undefined): string {
   if (isName(input?.table) && !input.table.startsWith("muon.")) return input.table;
-  throw invalid('table must be 1 to 128 letters, digits, ".", "-" or "_", and not begin with "muon."');
+  throw invalidInputError(
+    'table must be 1 to 128 letters, digits, ".", "-" or "_", and not begin with "muon."',
+  );
 }
 
 function checkedKey({ key }: RowRequest): string {
   if (isKey(key)) return key;
-  throw invalid("key must be a text of 1 to 512 bytes without control characters");
+  throw invalidInputError("key must be a text of 1 to 512 bytes without control characters");
 }
 
 function queryOf({ table: _, ...query }: SearchRequest): AnyQuery {
@@ -201,7 +218,7 @@ function queryOf({ table: _, ...query }: SearchRequest): AnyQuery {
 
 function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
   const name = checkedTableName(input);
-  const [store, locks] = [ctx.use(databases).of(name), ctx.use(stores).of(LOCKS)];
+  const [store, locks] = [ctx.use(databases).of(name), ctx.use(stores).of(LOCKS_BUCKET)];
   return new TableCore({ name, schema: ANY_OBJECT_SCHEMA, index: [], indexed: true, store, locks }, ctx);
 }
 
@@ -218,18 +235,18 @@ class ServiceDb extends ServiceKv implements Db {
 
   find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     return Array.fromAsync(
-      this.#client.find({ table: query.table, ...decompile(query) }, withSignal(options)),
+      this.#client.find({ table: query.table, ...decompileQuery(query) }, callOptionsOf(options)),
       (entry) => {
         options?.progressed?.();
         return entry;
       },
-    ).catch(query.has || query.offset ? rethrowForNewFeature : rethrow);
+    ).catch(query.has || query.offset ? rethrowForNewFeature : rethrowAsStoreError);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    const input = { table: filter.table, ...decompile({ ...filter, limit: 0 }) };
-    return (await this.#client.count(input, withSignal(options)).catch(
-      filter.has ? rethrowForNewFeature : rethrow,
+    const input = { table: filter.table, ...decompileQuery({ ...filter, limit: 0 }) };
+    return (await this.#client.count(input, callOptionsOf(options)).catch(
+      filter.has ? rethrowForNewFeature : rethrowAsStoreError,
     ))
       .count;
   }
@@ -237,9 +254,10 @@ class ServiceDb extends ServiceKv implements Db {
   async index(table: string, field: string): Promise<void> {
     await this.#client.index({ table, field }).catch((error) => {
       // An earlier release rejects a compound index as an invalid field name, so index each field separately instead.
-      const isUnknownFeature = compoundOf(field) !== undefined && Object(error).status === "invalid_argument";
+      const isUnknownFeature = compoundFieldsOf(field) !== undefined &&
+        Object(error).status === "invalid_argument";
       if (isUnknownFeature) return indexEachField(this, { table, field });
-      return listOf(field) ? rethrowForNewFeature(error) : rethrow(error);
+      return listFieldOf(field) ? rethrowForNewFeature(error) : rethrowAsStoreError(error);
     });
   }
 
@@ -262,7 +280,7 @@ function rethrowForNewFeature(cause: unknown): never {
   const isUnknownFeature = cause instanceof MuonError &&
     (cause.status === "invalid_argument" ||
       cause.status === "unimplemented" && cause.code === UNKNOWN_ENDPOINT_CODE);
-  if (!isUnknownFeature) rethrow(cause);
+  if (!isUnknownFeature) rethrowAsStoreError(cause);
   const message =
     'The service muon.db is of a release without unique, has and offset. Update "muon os" first';
   throw new MuonError("unimplemented", message, { id: "muon.db", cause });
@@ -277,8 +295,8 @@ export default definePlugin({
   async create({ caller, system, limits, resources }) {
     const client = caller.client(dbDefinition, { credentials: caller.use(osCredentials) });
     const can = await recalled(
-      recent<Db["can"]>({ ...resources, system }, "abilities of muon.db", ABILITIES),
-      () => client.abilities().catch(rethrow),
+      recent<Db["can"]>({ ...resources, system }, "abilities of muon.db", ABILITIES_CACHE_TTL),
+      () => client.abilities().catch(rethrowAsStoreError),
     );
     return new ServiceDb(client, { can, limits, clock: system.clock });
   },

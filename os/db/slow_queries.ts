@@ -6,14 +6,14 @@
  */
 
 import type { Store } from "../kv/stores.ts";
-import { plansFor, storedIndexesOf } from "../store/compound_index.ts";
+import { indexPlansFor, storedIndexesOf } from "../store/compound_index.ts";
 import type { Db, DbCondition, DbQuery } from "../store/db.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
-import { search } from "../store/memory_search.ts";
-import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
-import { MANY_ROWS, rowsReadFor } from "../store/rows_read.ts";
-import { isList } from "../store/sql_search.ts";
-import { type Advice, adviceFor, type DeclaredIndexes, type Search } from "./query_advice.ts";
+import { searchEntries } from "../store/memory_search.ts";
+import { PAGE_BYTES, valueBytesOf } from "../store/ranges.ts";
+import { rowsReadFor, SLOW_QUERY_ROWS } from "../store/rows_read.ts";
+import { isMultiValueCondition } from "../store/sql_search.ts";
+import { type DeclaredIndexes, type QueryAdvice, queryAdviceFor, type QueryOrCount } from "./query_advice.ts";
 
 /** The stores that never report how many rows they have read. For them, extra probe queries find that out. */
 const ALWAYS_PROBED_STORES: readonly string[] = ["mysql", "muon"];
@@ -32,7 +32,7 @@ const ADVICE_TEXTS = {
 
 /** A search that a store has completed, with its result and its duration. */
 interface CompletedSearch {
-  readonly query: Search;
+  readonly query: QueryOrCount;
   /** The page of rows, or the count. */
   readonly result: readonly KvEntry[] | number;
   /** How long the search took, in ms. */
@@ -46,7 +46,7 @@ interface AccessPath extends Pick<DbQuery, "where" | "has" | "order"> {
 }
 
 /** Detects the slow queries of one table, and warns of them. */
-export class SlowQueries {
+export class SlowQueryDetector {
   readonly #store: Store;
   readonly #declared: DeclaredIndexes;
   /** The ids of the advice that has already been logged. */
@@ -62,12 +62,13 @@ export class SlowQueries {
   /** Examines a completed query or count, and warns if it was slow. Any probe queries run in the background. */
   note({ name }: Db, completed: CompletedSearch): void {
     const { query, result, took } = completed;
-    const isSlow = typeof result !== "number" && rowsReadFor(result) - neededRows(completed) >= MANY_ROWS;
+    const isSlow = typeof result !== "number" &&
+      rowsReadFor(result) - neededRows(completed) >= SLOW_QUERY_ROWS;
     const needsProbe = ALWAYS_PROBED_STORES.includes(name) ||
       SOMETIMES_PROBED_STORES.includes(name) && (query.order === undefined || query.has !== undefined);
     if (!isSlow && !(took >= PROBE_THRESHOLDS.slow && needsProbe)) return;
     const { index, compound } = this.#declared;
-    const advice = adviceFor(query, { index, compound, indexesLists: name !== "mysql" });
+    const advice = queryAdviceFor(query, { index, compound, indexesLists: name !== "mysql" });
     if (advice === undefined) return;
     const adviceId = `${query.table} ${advice.option} ${advice.value}`;
     if (this.#warnedAdvice.has(adviceId)) return;
@@ -87,7 +88,10 @@ export class SlowQueries {
     );
   }
 
-  #warn(adviceId: string, { query, advice }: { readonly query: Search; readonly advice: Advice }): void {
+  #warn(
+    adviceId: string,
+    { query, advice }: { readonly query: QueryOrCount; readonly advice: QueryAdvice },
+  ): void {
     const isolateCache = this.#store.recent<true>(`slow query ${adviceId}`, Infinity);
     if (this.#warnedAdvice.has(adviceId) || isolateCache?.get() !== undefined) return;
     this.#warnedAdvice.add(adviceId);
@@ -104,9 +108,9 @@ export class SlowQueries {
   /** Probes whether every access path of a search has thousands of extra rows before the end of its result. */
   async #probeReadsManyRows(db: Db, completed: CompletedSearch, options: KvOptions): Promise<boolean> {
     const { query: { table, order, after, limit = 0 }, result } = completed;
-    const probeQuery = { table, offset: MANY_ROWS + neededRows(completed), limit: 1 };
+    const probeQuery = { table, offset: SLOW_QUERY_ROWS + neededRows(completed), limit: 1 };
     const isFullPage = typeof result !== "number" &&
-      (result.length >= limit || bytesIn(result) >= PAGE_BYTES);
+      (result.length >= limit || valueBytesOf(result) >= PAGE_BYTES);
     for (const { isOrdered, ...accessPath } of this.#accessPathsOf(completed.query)) {
       const [entry] = await db.find(
         { ...probeQuery, ...accessPath, ...isOrdered && { order, after } },
@@ -114,7 +118,9 @@ export class SlowQueries {
       );
       if (entry === undefined) return false;
       if (!isOrdered || !isFullPage) continue;
-      if (search([entry, result.at(-1)!], { table, where: [], order, limit: 1 })[0] !== entry) return false;
+      if (searchEntries([entry, result.at(-1)!], { table, where: [], order, limit: 1 })[0] !== entry) {
+        return false;
+      }
     }
     return true;
   }
@@ -123,7 +129,7 @@ export class SlowQueries {
    * Returns the access paths of a search: one for each declared index that fits, and one for the index of its order or
    * else for the whole table.
    */
-  #accessPathsOf(query: Search): AccessPath[] {
+  #accessPathsOf(query: QueryOrCount): AccessPath[] {
     const { where, has = [], order, limit } = query;
     const { index, compound = [] } = this.#declared;
     const isByKey = order === undefined && limit !== undefined;
@@ -131,7 +137,7 @@ export class SlowQueries {
     const ascendingBy = (field: string): DbQuery["order"] => ({ field, descending: false });
     const hasOrderIndex = order === undefined ? isByKey : index.includes(order.field);
     return [
-      ...plansFor(compound.flatMap(storedIndexesOf), query).map(({ fields, rest, isOrdered }) => (
+      ...indexPlansFor(compound.flatMap(storedIndexesOf), query).map(({ fields, rest, isOrdered }) => (
         {
           where: where.filter((condition) => !rest.includes(condition)),
           order: ascendingBy(fields.at(-1)!),
@@ -144,7 +150,7 @@ export class SlowQueries {
         {
           where: [condition],
           order: ascendingBy(condition.field),
-          isOrdered: isByKey && "in" in condition && !isList(condition),
+          isOrdered: isByKey && "in" in condition && !isMultiValueCondition(condition),
         }
       )),
       ...has.filter(({ field }) => index.includes(`${field}[]`)).map((item) => ({

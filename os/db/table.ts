@@ -15,35 +15,35 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
   type Bucket,
   BucketCore,
-  checkSchema,
+  checkBucketSchema,
   type Entry,
   type ScanOptions,
-  tryParse,
+  tryParseEntryValue,
   type WriteOptions,
 } from "../kv/bucket.ts";
 import type { Draft } from "../kv/draft.ts";
-import { isCompound } from "../store/compound_index.ts";
-import { LOCKS } from "../store/fence.ts";
-import { MAX_INDEXED } from "../store/long_texts.ts";
-import { checkName, isField, listOf } from "../store/names.ts";
+import { isCompoundFieldList } from "../store/compound_index.ts";
+import { LOCKS_BUCKET } from "../store/fence.ts";
+import { MAX_INDEXED_BYTES } from "../store/long_texts.ts";
+import { checkName, isFieldName, listFieldOf } from "../store/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { duplicateError, duplicateField } from "../store/unique.ts";
 import { databases } from "./databases.ts";
 import { dateFieldsOf } from "./date_fields.ts";
-import { comparableRow, digestFieldOf, isStoredAsRead } from "./row_values.ts";
-import { type SharedTable, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./table_indexes.ts";
+import { digestFieldOf, isStoredAsParsed, withIndexableValues } from "./row_values.ts";
+import { type SharedTableState, TableIndexes, UNPARSED_UNIQUE_WARNING } from "./table_indexes.ts";
 import { TablePages } from "./table_pages.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
 import type { DbQuery } from "../store/db.ts";
 import {
   type AnyQuery,
-  compile,
+  compileQuery,
   cursorOf,
+  cursorPositionOf,
   type DateField,
   type Field,
-  isSearchable,
+  isSearchableText,
   type ListField,
-  positionOf,
   type Query,
 } from "../store/query.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
@@ -114,20 +114,20 @@ export function table<T extends object>(
   warnOfNames(options, { names: ["index", "unique"], of: "table" });
   const { index = [], unique = [] } = options;
   checkName("table", name);
-  checkSchema(name, schema);
+  checkBucketSchema(name, schema);
   checkFields(
     `index of the table ${name}`,
     index,
-    (item) => Array.isArray(item) || isField(listOf(item) ?? item),
+    (item) => Array.isArray(item) || isFieldName(listFieldOf(item) ?? item),
   );
-  checkFields(`unique of the table ${name}`, unique, isField);
+  checkFields(`unique of the table ${name}`, unique, isFieldName);
   const indexed = [...new Set([...index.filter((item) => typeof item === "string"), ...unique])];
   const compound = index.filter((item) => Array.isArray(item)).map((fields) => checkedCompound(name, fields));
   const resource: Resource<TableCore> & BuiltIn = {
     name: `table ${name}`,
     isBuiltIn: true,
     open: (context) => {
-      const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS)];
+      const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS_BUCKET)];
       return new TableCore({ name, schema, index: indexed, compound, unique, context, store, locks });
     },
     ready: (table) => table.ready(),
@@ -146,7 +146,7 @@ function checkFields(option: string, fields: unknown, isValid: (field: unknown) 
 }
 
 function checkedCompound(table: string, fields: unknown): readonly string[] {
-  if (isCompound(fields)) return [...fields];
+  if (isCompoundFieldList(fields)) return [...fields];
   throw new TypeError(
     `An index of several fields of the table ${table} must list two or three different fields, none of them a list: ` +
       `current value is ${
@@ -159,11 +159,11 @@ function checkedCompound(table: string, fields: unknown): readonly string[] {
 export class TableCore extends BucketCore {
   /** Reads the table's stored rows, a page at a time. */
   readonly pages: TablePages;
-  readonly #shared: SharedTable;
+  readonly #shared: SharedTableState;
   readonly #call: StoreCall | undefined;
   readonly #indexes: TableIndexes;
 
-  constructor(shared: SharedTable, call?: StoreCall, draft?: Draft) {
+  constructor(shared: SharedTableState, call?: StoreCall, draft?: Draft) {
     super(shared, call, draft);
     this.pages = new TablePages(shared, call);
     this.#shared = shared;
@@ -180,7 +180,7 @@ export class TableCore extends BucketCore {
   }
 
   override set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
-    return this.explained(super.set(key, value, options));
+    return this.withPublicErrors(super.set(key, value, options));
   }
 
   override update(
@@ -188,7 +188,7 @@ export class TableCore extends BucketCore {
     change: (value: never) => unknown,
     options?: Omit<WriteOptions, "revision">,
   ): Promise<unknown> {
-    return this.explained(super.update(key, change, options));
+    return this.withPublicErrors(super.update(key, change, options));
   }
 
   override prepareWrite(): Promise<void> | undefined {
@@ -196,7 +196,7 @@ export class TableCore extends BucketCore {
   }
 
   /** Converts a write's errors about unique fields into errors that callers may see. */
-  override explained<T>(write: Promise<T>): Promise<T> {
+  override withPublicErrors<T>(write: Promise<T>): Promise<T> {
     if (!this.#shared.unique?.length) return write;
     return write.catch((error) => {
       const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
@@ -208,12 +208,12 @@ export class TableCore extends BucketCore {
 
   override async storedInput(key: string, input: StoredValue): Promise<StoredValue> {
     const { name, unique = [] } = this.#shared;
-    const row = await comparableRow(input, this.#shared);
+    const row = await withIndexableValues(input, this.#shared);
     for (const field of unique) {
       const given = Object(input.stored)[field];
       const { [field]: stored, [digestFieldOf(field)]: digest } = Object(row.stored);
       if (stored !== given && (stored ?? null) !== null) await this.#refuseIfTaken(key, { field, given });
-      if (isStoredAsRead(row, field)) continue;
+      if (isStoredAsParsed(row, field)) continue;
       const reason = `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`;
       if (digest === undefined) this.#indexes.warnOnce(UNPARSED_UNIQUE_WARNING, reason);
       else await this.#indexes.makeDigestsUnique(field);
@@ -229,7 +229,7 @@ export class TableCore extends BucketCore {
     key: string,
     { field, given }: { readonly field: string; readonly given: unknown },
   ): Promise<void> {
-    if (typeof given !== "number" && !(typeof given === "string" && isSearchable(given))) return;
+    if (typeof given !== "number" && !(typeof given === "string" && isSearchableText(given))) return;
     const { name: table } = this.#shared;
     const where = [{ field, in: [given] }];
     const [row] = await this.pages.use("find", (db, options) => db.find({ table, where, limit: 1 }, options));
@@ -255,13 +255,13 @@ export class TableCore extends BucketCore {
     const invalidFieldError = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
     JSON.stringify(value, (field, part) => {
-      if (isSearchable(field) && (typeof part !== "string" || isSearchable(part))) return part;
+      if (isSearchableText(field) && (typeof part !== "string" || isSearchableText(part))) return part;
       throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
     });
     for (const field of index) {
       const part: unknown = Object(value)[field];
-      if (typeof part === "string" && utf8(part).length > MAX_INDEXED) {
-        throw invalidFieldError(field, `has an index, so it may have at most ${MAX_INDEXED} bytes`);
+      if (typeof part === "string" && utf8(part).length > MAX_INDEXED_BYTES) {
+        throw invalidFieldError(field, `has an index, so it may have at most ${MAX_INDEXED_BYTES} bytes`);
       }
     }
   }
@@ -273,10 +273,10 @@ export class TableCore extends BucketCore {
     warnOfNames(unknownOptions, { names: ["onInvalid"], of: "table.find" });
     const compiled = await this.compile(query);
     let { limit } = compiled;
-    for await (const entries of this.pages.find(compiled, { wanted: () => limit, warns: true })) {
+    for await (const entries of this.pages.find(compiled, { rowsNeeded: () => limit, warnsIfSlow: true })) {
       for (const entry of entries) {
-        const stored = tryParse(entry);
-        const position = positionOf(entry, compiled, stored);
+        const stored = tryParseEntryValue(entry);
+        const position = cursorPositionOf(entry, compiled, stored);
         // Await only a real promise: most schemas are synchronous, and each `await` costs as much as running a small
         // schema.
         const decoding = onInvalid === undefined
@@ -318,7 +318,7 @@ export class TableCore extends BucketCore {
         reason,
       );
     });
-    const compiled = compile(name, query, dates);
+    const compiled = compileQuery(name, query, dates);
     if (!indexed) await this.#indexes.indexBeforeFirstQuery();
     return { ...compiled, where: await this.pages.withParsedValues(compiled.where) };
   }

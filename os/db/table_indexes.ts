@@ -13,9 +13,9 @@ import { longTextsField } from "../store/long_texts.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { addIndex, addUnique } from "../store/query_abilities.ts";
 import { notUniqueField } from "../store/unique.ts";
-import { searchable } from "./databases.ts";
+import { asSearchableDb } from "./databases.ts";
 import { digestFieldOf } from "./row_values.ts";
-import type { SearchedTable, TablePages } from "./table_pages.ts";
+import type { TablePages, TableSearchState } from "./table_pages.ts";
 import type { Db, DbAbilities } from "../store/db.ts";
 import { isUnavailable, type KvOptions } from "../store/kv.ts";
 
@@ -30,7 +30,7 @@ const REBUILD_WAIT_TIMEOUT = 250;
 export const UNPARSED_UNIQUE_WARNING = "a unique field is compared as it was given, not as it is read";
 
 /** The state of a table that all handlers share. */
-export interface SharedTable extends SearchedTable {
+export interface SharedTableState extends TableSearchState {
   /** Until when the store is assumed to enforce the unique fields without a new check, in ms on the monotonic clock. */
   uniqueUntil?: number;
   /**
@@ -52,13 +52,13 @@ export interface SharedTable extends SearchedTable {
   warned?: Set<string>;
 }
 
-/** The indexes of a table, as one call sees them. Their state is in {@link SharedTable}. */
+/** The indexes of a table, as one call sees them. Their state is in {@link SharedTableState}. */
 export class TableIndexes {
-  readonly #shared: SharedTable;
+  readonly #shared: SharedTableState;
   readonly #pages: TablePages;
   readonly #call: StoreCall | undefined;
 
-  constructor(shared: SharedTable, pages: TablePages, call: StoreCall | undefined) {
+  constructor(shared: SharedTableState, pages: TablePages, call: StoreCall | undefined) {
     this.#shared = shared;
     this.#pages = pages;
     this.#call = call;
@@ -148,7 +148,7 @@ export class TableIndexes {
     const checks = this.#shared.digestChecks ??= new Map();
     if (clock.now() >= (checks.get(field)?.until ?? -Infinity)) {
       // Pass no call, so that the end of this call does not cancel the work for other writes.
-      const adding = store.use((kv) => addUnique(searchable(kv), { table, field: digestFieldOf(field) }))
+      const adding = store.use((kv) => addUnique(asSearchableDb(kv), { table, field: digestFieldOf(field) }))
         .catch((error) => this.warnOnce(UNPARSED_UNIQUE_WARNING, MuonError.from(error).detail));
       const waitEnded = Promise.withResolvers<void>();
       const timer = clock.after(INDEX_WAIT_TIMEOUT, waitEnded.resolve);
@@ -249,7 +249,7 @@ export class TableIndexes {
   async indexBeforeFirstQuery(): Promise<void> {
     const shared = this.#shared;
     if (shared.context === undefined || this.#isolateIndexedFlag?.get()) return;
-    const can = await shared.store.use((kv) => Promise.resolve(searchable(kv).can), this.#call);
+    const can = await shared.store.use((kv) => Promise.resolve(asSearchableDb(kv).can), this.#call);
     if (can.unindexed === false) return await this.ready();
     const { log, system: { clock } } = shared.context;
     const waitEnded = Promise.withResolvers<void>();

@@ -7,21 +7,21 @@
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { BucketOptions } from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
-import { plansFor, storedIndexesOf } from "../store/compound_index.ts";
+import { indexPlansFor, storedIndexesOf } from "../store/compound_index.ts";
 import type { Db, DbFilter, DbQuery, DbValue } from "../store/db.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
-import { positionOf } from "../store/query.ts";
-import { checkQuery } from "../store/query_abilities.ts";
-import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
-import { isList } from "../store/sql_search.ts";
-import { searchable } from "./databases.ts";
+import { cursorPositionOf } from "../store/query.ts";
+import { checkStoreSupportsQuery } from "../store/query_abilities.ts";
+import { PAGE_BYTES, valueBytesOf } from "../store/ranges.ts";
+import { isMultiValueCondition } from "../store/sql_search.ts";
+import { asSearchableDb } from "./databases.ts";
 import { countInParts, findInParts } from "./long_lists.ts";
 import type { DeclaredIndexes } from "./query_advice.ts";
 import { withParsedValues } from "./row_values.ts";
-import { SlowQueries } from "./slow_queries.ts";
+import { SlowQueryDetector } from "./slow_queries.ts";
 
 /** The number of rows in the first page of a query. */
-export const PAGE = 256;
+export const TABLE_PAGE_SIZE = 256;
 /**
  * The page size doubles if a page took between `slow` and `limit` ms, and has fewer than `rows` rows and `bytes` bytes.
  * Larger pages help because, for a range query in key order, each page reads the whole range of the index.
@@ -29,7 +29,7 @@ export const PAGE = 256;
 const PAGE_GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
 
 /** The state of a table that the searches of all handlers share. */
-export interface SearchedTable extends BucketOptions, DeclaredIndexes {
+export interface TableSearchState extends BucketOptions, DeclaredIndexes {
   /** The unique fields. @default {none} */
   readonly unique?: readonly string[];
   /** Provides the logger and the clock. @default {queries do not create the indexes} */
@@ -37,23 +37,23 @@ export interface SearchedTable extends BucketOptions, DeclaredIndexes {
   /** A cached row on which queries test how the schema transforms a value. */
   sample?: KvEntry | undefined;
   /** Warns of the queries that lack an index. */
-  slowQueries?: SlowQueries;
+  slowQueries?: SlowQueryDetector;
 }
 
 /** Options of {@link TablePages.find}. */
-export interface PageOptions {
+export interface TablePageOptions {
   /** Returns how many more rows the caller needs. @default {all rows} */
-  readonly wanted?: () => number;
+  readonly rowsNeeded?: () => number;
   /** Whether to warn of a missing index. Set it if the program, and not muon, has chosen the order. @default {false} */
-  readonly warns?: boolean;
+  readonly warnsIfSlow?: boolean;
 }
 
 /** Runs the searches of one handler in a table, a page at a time. */
 export class TablePages {
-  readonly #shared: SearchedTable;
+  readonly #shared: TableSearchState;
   readonly #call: StoreCall | undefined;
 
-  constructor(shared: SearchedTable, call: StoreCall | undefined) {
+  constructor(shared: TableSearchState, call: StoreCall | undefined) {
     this.#shared = shared;
     this.#call = call;
   }
@@ -61,9 +61,9 @@ export class TablePages {
   /** Returns the pages of a query. */
   async *find(
     { offset, after, ...query }: Omit<DbQuery, "limit">,
-    { wanted = () => Infinity, warns = false }: PageOptions = {},
+    { rowsNeeded: wanted = () => Infinity, warnsIfSlow: warns = false }: TablePageOptions = {},
   ): AsyncGenerator<readonly KvEntry[], void> {
-    for (let pageSize = PAGE; wanted() > 0; offset = 0) {
+    for (let pageSize = TABLE_PAGE_SIZE; wanted() > 0; offset = 0) {
       const page = { ...query, ...(offset ? { offset } : {}), after, limit: Math.min(wanted(), pageSize) };
       const entries = await this.use("find", async (db, options) => {
         this.#checkQuery(db, page);
@@ -80,9 +80,9 @@ export class TablePages {
         return entries;
       });
       yield entries;
-      if (entries.length < page.limit && bytesIn(entries) < PAGE_BYTES) return;
+      if (entries.length < page.limit && valueBytesOf(entries) < PAGE_BYTES) return;
       this.#call?.signal.throwIfAborted();
-      if (wanted() > 0) after = positionOf(entries.at(-1)!, query);
+      if (wanted() > 0) after = cursorPositionOf(entries.at(-1)!, query);
     }
   }
 
@@ -114,10 +114,10 @@ export class TablePages {
    */
   async fastestOrder({ where }: DbFilter): Promise<DbQuery["order"]> {
     const { store, index, compound = [] } = this.#shared;
-    const { can } = await store.use((kv) => Promise.resolve(searchable(kv)), this.#call);
+    const { can } = await store.use((kv) => Promise.resolve(asSearchableDb(kv)), this.#call);
     const indexed = where.filter(({ field }) => index.includes(field));
-    const hasLookup = indexed.some((condition) => "in" in condition && !isList(condition));
-    const [plan] = plansFor(compound.flatMap(storedIndexesOf), { where });
+    const hasLookup = indexed.some((condition) => "in" in condition && !isMultiValueCondition(condition));
+    const [plan] = indexPlansFor(compound.flatMap(storedIndexesOf), { where });
     const field = plan?.fields.at(-1) ?? (hasLookup ? undefined : indexed[0]?.field);
     return field === undefined || can.order === false ? undefined : { field, descending: false };
   }
@@ -125,24 +125,24 @@ export class TablePages {
   /** Runs an operation on the table's store. */
   use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {
     const { name, store } = this.#shared;
-    return store.use((kv, options) => work(searchable(kv), options), this.#call, `${operation} ${name}`);
+    return store.use((kv, options) => work(asSearchableDb(kv), options), this.#call, `${operation} ${name}`);
   }
 
   #now(): number {
     return this.#shared.context?.system.clock.now() ?? 0;
   }
 
-  get #slowQueries(): SlowQueries | undefined {
+  get #slowQueries(): SlowQueryDetector | undefined {
     const shared = this.#shared;
-    return shared.context && (shared.slowQueries ??= new SlowQueries(shared.store, shared));
+    return shared.context && (shared.slowQueries ??= new SlowQueryDetector(shared.store, shared));
   }
 
   /** Returns the entries that have any of these stored values in a unique field. */
   async #rowsWith(field: string, values: readonly DbValue[]): Promise<KvEntry[]> {
     const entries: KvEntry[] = [];
-    for (let first = 0; first < values.length; first += PAGE) {
-      const where = [{ field, in: values.slice(first, first + PAGE) }];
-      const query = { table: this.#shared.name, where, limit: PAGE };
+    for (let first = 0; first < values.length; first += TABLE_PAGE_SIZE) {
+      const where = [{ field, in: values.slice(first, first + TABLE_PAGE_SIZE) }];
+      const query = { table: this.#shared.name, where, limit: TABLE_PAGE_SIZE };
       entries.push(...await this.use("find", (db, options) => db.find(query, options)));
     }
     return entries;
@@ -154,7 +154,7 @@ export class TablePages {
    */
   #checkQuery(db: Db, query: DbFilter): void {
     const { context, index, compound = [] } = this.#shared;
-    checkQuery(
+    checkStoreSupportsQuery(
       db,
       query,
       (field) =>
@@ -174,12 +174,12 @@ function grownPageSize(
   const maxGrowthFactor = Math.min(
     PAGE_GROWTH.limit / took,
     PAGE_GROWTH.rows / page.length,
-    PAGE_GROWTH.bytes / bytesIn(page),
+    PAGE_GROWTH.bytes / valueBytesOf(page),
   );
   if (page.length === 0 || maxGrowthFactor <= 1) return 0;
   // Grow to the maximum at once for a condition with a list of values, because each page then reads all rows that have
   // those values.
-  if (where.some(isList)) {
+  if (where.some(isMultiValueCondition)) {
     return Math.min(PAGE_GROWTH.rows, Math.floor(Math.max(2, maxGrowthFactor) * page.length));
   }
   return took >= PAGE_GROWTH.slow ? 2 * page.length : 0;

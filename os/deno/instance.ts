@@ -16,7 +16,7 @@ import type { Platform } from "../../runtime/system/platform.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { isOnDenoDeploy } from "../../runtime/system/unshared_files.ts";
 import { stores } from "../kv/stores.ts";
-import { parseUrls } from "../kv/urls.ts";
+import { parseStoreUrls } from "../kv/urls.ts";
 import { DueWork } from "./due_work.ts";
 
 /**
@@ -89,7 +89,7 @@ function platformCheck(lacksCron: boolean): Resource<void> {
   return {
     name: "Deno Deploy",
     open(context): void {
-      const [kv, db] = [parseUrls(context, "kv"), parseUrls(context, "db")];
+      const [kv, db] = [parseStoreUrls(context, "kv"), parseStoreUrls(context, "db")];
       const usesSqliteFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
       if (!kv.has("") || usesSqliteFile || partsOf(context).broker?.name === "sqlite") {
         throw new StartError(

@@ -23,15 +23,15 @@ import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkEvent, type TakenEvent, topicOf } from "../outbox/waiting_event.ts";
 import type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
-import { type BucketOptions, commitWrite, fencesFor, isConflict } from "./bucket_writes.ts";
+import { type BucketOptions, commitWrite, fencesFor, isRevisionConflict } from "./bucket_writes.ts";
 import type { Draft } from "./draft.ts";
-import { LOCKS } from "../store/fence.ts";
+import { LOCKS_BUCKET } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
-import { checkName, keyIn } from "../store/names.ts";
-import { checkInvalidDates, invalidDates, jsonFor, noteOnBytes } from "./message_values.ts";
-import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
+import { checkName, fullKeyOf } from "../store/names.ts";
+import { bytesErrorHintOf, checkInvalidDates, invalidDatePathsOf, toStoredJson } from "./message_values.ts";
+import { checkReadsBack, type StoredValue, toStoredValue } from "./stored_value.ts";
 import { type StoreCall, stores } from "./stores.ts";
-import { CONFLICT } from "./turns.ts";
+import { CONFLICT } from "./key_mutexes.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 
 export type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
@@ -55,12 +55,12 @@ export function kv<S extends StandardSchemaV1>(
   schema: S,
 ): Resource<Bucket<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
   checkName("bucket", name);
-  checkSchema(name, schema);
+  checkBucketSchema(name, schema);
   const resource: Resource<BucketCore> & BuiltIn = {
     name: `kv ${name}`,
     isBuiltIn: true,
     open: ({ use }) =>
-      new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS) }),
+      new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS_BUCKET) }),
     ready: (bucket) => bucket.ready(),
     bind: (bucket, context) => counted(bucket.within(context), context),
     report: (bucket) => bucket.report(),
@@ -70,7 +70,7 @@ export function kv<S extends StandardSchemaV1>(
 }
 
 /** @throws {TypeError} If the schema of a bucket or table is invalid. */
-export function checkSchema(name: string, schema: unknown): void {
+export function checkBucketSchema(name: string, schema: unknown): void {
   if (isSchema(schema)) return;
   throw new TypeError(
     `${name} needs a Standard Schema (zod, valibot, arktype): current value is ${textOf(schema)}`,
@@ -81,7 +81,7 @@ export function checkSchema(name: string, schema: unknown): void {
  * @throws {TypeError} If `bucket` is not a real bucket or table that muon has opened. The message shows `usage` as the
  *   correct call.
  */
-export function coreOf(bucket: unknown, usage: string): BucketCore {
+export function bucketCoreOf(bucket: unknown, usage: string): BucketCore {
   if (bucket instanceof BucketCore) return bucket;
   throw new TypeError(
     `Write ${usage}, with a bucket of kv or table. A fake does not work: in a test, use inMemory()`,
@@ -196,33 +196,37 @@ export class BucketCore implements Bucket<unknown> {
     const preparing = this.prepareWrite();
     if (preparing !== undefined) await preparing;
     const event = taken.publish?.passed;
-    return await (this.#draft ?? this.#options.store.turns).run(this.#storeKeyOf(key), async (onWaiting) => {
-      const oldEntry = await this.entry(key);
-      // Let `change` modify the event and the ttl options, because it may want to set them from the value that it has
-      // read.
-      event?.lend();
-      const { ttl, keepTtl } = given;
-      const changing = change(oldEntry?.value as never);
-      if (isPromise(changing)) onWaiting();
-      const value = isPromise(changing) ? await changing : changing;
-      event?.takeBack();
-      if (given.ttl !== ttl || given.keepTtl !== keepTtl) {
-        taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as CapturedWriteOptions;
-      }
-      const revision = oldEntry?.revision ?? 0;
-      try {
-        if (value !== undefined) {
-          const writing = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
-          event?.keep();
-          return (await writing).value;
+    return await (this.#draft ?? this.#options.store.keyMutexes).run(
+      this.#storeKeyOf(key),
+      async (onWaiting) => {
+        const oldEntry = await this.entry(key);
+        // Let `change` modify the event and the ttl options, because it may want to set them from the value that it has
+        // read.
+        event?.lend();
+        const { ttl, keepTtl } = given;
+        const changing = change(oldEntry?.value as never);
+        if (isPromise(changing)) onWaiting();
+        const value = isPromise(changing) ? await changing : changing;
+        event?.takeBack();
+        if (given.ttl !== ttl || given.keepTtl !== keepTtl) {
+          taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as CapturedWriteOptions;
         }
-        if (oldEntry !== undefined) await this.#delete(key, { ...taken, revision });
-        return undefined;
-      } catch (error) {
-        if (isConflict(error)) return CONFLICT;
-        throw error;
-      }
-    }, this.#call?.signal);
+        const revision = oldEntry?.revision ?? 0;
+        try {
+          if (value !== undefined) {
+            const writing = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
+            event?.keep();
+            return (await writing).value;
+          }
+          if (oldEntry !== undefined) await this.#delete(key, { ...taken, revision });
+          return undefined;
+        } catch (error) {
+          if (isRevisionConflict(error)) return CONFLICT;
+          throw error;
+        }
+      },
+      this.#call?.signal,
+    );
   }
 
   /**
@@ -234,7 +238,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   /** Converts the error of a write into an error that callers may see. A table overrides this. */
-  explained<T>(write: Promise<T>): Promise<T> {
+  withPublicErrors<T>(write: Promise<T>): Promise<T> {
     return write;
   }
 
@@ -256,20 +260,20 @@ export class BucketCore implements Bucket<unknown> {
     const storeKey = this.#storeKeyOf(key);
     let json: string, checked: StoredValue, row: StoredValue;
     try {
-      const writing = jsonFor(this.#options.schema, value, storeKey);
-      const dates = isPromise(writing) || writing?.includes("null") ? invalidDates(value) : [];
+      const writing = toStoredJson(this.#options.schema, value, storeKey);
+      const dates = isPromise(writing) || writing?.includes("null") ? invalidDatePathsOf(value) : [];
       json = isPromise(writing) ? await writing : writing;
       if (json === undefined) {
         throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
       }
       const preparing = isUpdate ? undefined : this.prepareWrite();
       if (preparing !== undefined) await preparing;
-      const checking = storedValue(
+      const checking = toStoredValue(
         this.#options.schema,
         json,
         isUpdate
           ? `result of the update of ${storeKey}, as an input,`
-          : `value of ${storeKey}, as it is stored,${isPromise(writing) ? noteOnBytes(value) : ""}`,
+          : `value of ${storeKey}, as it is stored,${isPromise(writing) ? bytesErrorHintOf(value) : ""}`,
       );
       checked = isPromise(checking) ? await checking : checking;
       checkInvalidDates(dates, checked.read, storeKey);
@@ -404,7 +408,7 @@ export class BucketCore implements Bucket<unknown> {
   /** Converts an entry that does not fit the schema into the argument of `onInvalid`. */
   invalidEntry(entry: KvEntry, cause: unknown): InvalidEntry {
     const key = entry.key.slice(this.#options.name.length + 1);
-    return { key, value: tryParse(entry), revision: entry.revision, error: MuonError.from(cause) };
+    return { key, value: tryParseEntryValue(entry), revision: entry.revision, error: MuonError.from(cause) };
   }
 
   /**
@@ -414,14 +418,14 @@ export class BucketCore implements Bucket<unknown> {
    */
   decode(
     { key, value, revision }: KvEntry,
-    stored: unknown = parse(key, value),
+    stored: unknown = parseEntryValue(key, value),
   ): Entry<unknown> | Promise<Entry<unknown>> {
     const { name, schema } = this.#options;
     // Restore a protobuf message without validating it, because earlier releases stored messages without checking their
     // fields.
     const parsed = typeOf(schema)?.restore?.(stored) ??
       valueOfResult(
-        parseStored(schema, { value: stored, again: () => parse(key, value) }),
+        parseStored(schema, { value: stored, again: () => parseEntryValue(key, value) }),
         `value of ${key}`,
         "internal",
       );
@@ -453,21 +457,21 @@ export class BucketCore implements Bucket<unknown> {
 
   /** Returns the full key in the store, which begins with the bucket's name. */
   #storeKeyOf(key: string): string {
-    return keyIn(this.#options.name, key);
+    return fullKeyOf(this.#options.name, key);
   }
 }
 
 /** Returns the parsed value of an entry, or `undefined` if it is not JSON. */
-export function tryParse({ key, value }: KvEntry): unknown {
+export function tryParseEntryValue({ key, value }: KvEntry): unknown {
   try {
-    return parse(key, value);
+    return parseEntryValue(key, value);
   } catch {
     return undefined;
   }
 }
 
 /** Parses the JSON of a stored value. */
-export function parse(key: string, value: Uint8Array): unknown {
+export function parseEntryValue(key: string, value: Uint8Array): unknown {
   try {
     return JSON.parse(text(value));
   } catch {

@@ -9,8 +9,8 @@ import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { TakenEvent } from "../outbox/waiting_event.ts";
-import { checkKeeps, completeStores } from "../store/abilities.ts";
-import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
+import { checkStoreCanHold, fullFeaturedStoreNames } from "../store/abilities.ts";
+import { type Fence, fenceConditionOf, fencesOf, LOCKS_BUCKET } from "../store/fence.ts";
 import type { Kv, KvOptions, KvStep } from "../store/kv.ts";
 import type { Store, StoreCall } from "./stores.ts";
 
@@ -48,16 +48,16 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
   const { bucket: { name, store }, step, fences, publish } = write;
   return store.use(
     async (kv, options) => {
-      checkWrite(kv, write);
-      const steps = [step, ...fences.map(conditionOf)];
+      checkStoreSupportsWrite(kv, write);
+      const steps = [step, ...fences.map(fenceConditionOf)];
       if (publish !== undefined) steps.push(store.publication(publish, call as Parent | undefined));
       const revision = await kv.commit(steps, options);
       if (revision !== undefined) {
         if (publish !== undefined) store.committed(steps.at(-1)!, revision);
         return revision;
       }
-      await checkLocks(kv, write, options);
-      throw conflictOf(step);
+      await checkLocksAreHeld(kv, write, options);
+      throw revisionConflictError(step);
     },
     call,
     `${step.value === null ? "delete" : "set"} ${name}`,
@@ -68,7 +68,10 @@ export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Pr
  * @throws {MuonError} If the store cannot perform a write, because the value is too large or the store lacks a needed
  *   ability.
  */
-export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }: BucketWrite): void {
+export function checkStoreSupportsWrite(
+  kv: Kv,
+  { bucket: { store }, step, fences, publish }: BucketWrite,
+): void {
   if ((step.value?.length ?? 0) > kv.can.maxValue) {
     throw new MuonError(
       "resource_exhausted",
@@ -78,12 +81,12 @@ export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }:
       { id: "muon.kv", notProcessed: true },
     );
   }
-  if (publish !== undefined) checkKeeps(kv, "muon.outbox/");
+  if (publish !== undefined) checkStoreCanHold(kv, "muon.outbox/");
   if (kv.can.steps === 1 && (fences.length > 0 || publish !== undefined)) {
     throw new MuonError(
       "unimplemented",
       `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
-        `Choose ${completeStores(kv)} with --kv`,
+        `Choose ${fullFeaturedStoreNames(kv)} with --kv`,
       { id: "muon.kv" },
     );
   }
@@ -91,7 +94,7 @@ export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }:
     throw new MuonError(
       "unimplemented",
       `The store ${store.url} cannot keep the ttl of ${step.key}. Choose ring, ${
-        completeStores(kv)
+        fullFeaturedStoreNames(kv)
       } with --kv`,
       { id: "muon.kv" },
     );
@@ -99,10 +102,10 @@ export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }:
 }
 
 /** @throws {MuonError} `aborted`, if one of the locks that protect a write is no longer held. */
-export async function checkLocks(kv: Kv, write: BucketWrite, options: KvOptions): Promise<void> {
+export async function checkLocksAreHeld(kv: Kv, write: BucketWrite, options: KvOptions): Promise<void> {
   const { bucket: { store }, step, fences, lease } = write;
   for (const fence of fences) {
-    if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
+    if ((await kv.get(fenceConditionOf(fence).key, options))?.revision === fence.token) continue;
     const otherStoreHint = fence === lease
       ? ""
       : `, or the caller keeps it in another store than ${store.url}`;
@@ -115,7 +118,7 @@ export async function checkLocks(kv: Kv, write: BucketWrite, options: KvOptions)
 }
 
 /** Returns the error for a step that failed because its entry has a different revision. */
-export function conflictOf({ key, revision }: KvStep): MuonError {
+export function revisionConflictError({ key, revision }: KvStep): MuonError {
   const reason = revision === 0 ? "it already exists" : `it has another revision than ${revision}`;
   return new MuonError("aborted", `${key} was not written: ${reason}`, {
     id: "muon.kv",
@@ -124,7 +127,7 @@ export function conflictOf({ key, revision }: KvStep): MuonError {
 }
 
 /** Whether a write failed because the entry has a different revision than expected. */
-export function isConflict(error: unknown): error is MuonError {
+export function isRevisionConflict(error: unknown): error is MuonError {
   return error instanceof MuonError && error.details?.[0]?.type === CONFLICT_DETAIL_TYPE;
 }
 
@@ -146,7 +149,7 @@ export function fencesFor(
     `The lock ${
       fences[0]!.lock
     } is in the store ${locks.url}, so it cannot protect ${name} in ${store.url}. ` +
-      `Choose one store for ${LOCKS} and ${name}`,
+      `Choose one store for ${LOCKS_BUCKET} and ${name}`,
     { id: "muon.sync" },
   );
 }

@@ -14,7 +14,7 @@ type StepOptions = Pick<KvStep, "revision" | "ttl">;
  * The JSON values under one key prefix. Unlike a bucket, it has no schema, and several prefixes can share the store of
  * one bucket name.
  */
-export class Documents<T> {
+export class JsonDocuments<T> {
   readonly #store: Store;
   readonly #prefix: string;
 

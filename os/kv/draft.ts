@@ -8,12 +8,18 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { inOneCommit } from "../outbox/outbox_entries.ts";
-import { cannot, weaknessOf } from "../store/abilities.ts";
-import { conditionOf } from "../store/fence.ts";
+import { missingAbilityError, storeWeaknessOf } from "../store/abilities.ts";
+import { fenceConditionOf } from "../store/fence.ts";
 import { bucketOf, type Kv, type KvEntry, type KvOptions, type KvStep } from "../store/kv.ts";
-import { type BucketOptions, type BucketWrite, checkLocks, checkWrite, conflictOf } from "./bucket_writes.ts";
+import {
+  type BucketOptions,
+  type BucketWrite,
+  checkLocksAreHeld,
+  checkStoreSupportsWrite,
+  revisionConflictError,
+} from "./bucket_writes.ts";
 import type { Store, StoreCall } from "./stores.ts";
-import { type Attempt, CONFLICT } from "./turns.ts";
+import { CONFLICT, type UpdateAttempt } from "./key_mutexes.ts";
 
 /**
  * The reads and writes of one attempt of a transaction. Within a transaction, buckets use the draft instead of their
@@ -89,7 +95,7 @@ export class Draft {
     if (step.revision !== undefined && !this.#readRevisions.has(key)) await this.read(key);
     const earlier = this.#writtenByKey.get(key);
     const current = earlier?.revision ?? this.#readRevisions.get(key);
-    if (step.revision !== undefined && step.revision !== current) throw conflictOf(step);
+    if (step.revision !== undefined && step.revision !== current) throw revisionConflictError(step);
     this.#writes.push(write);
     const revision = step.value === null ? 0 : Number.MAX_SAFE_INTEGER - this.#writes.length;
     this.#writtenByKey.set(key, { step: combineWrites(earlier?.step, step), revision });
@@ -100,7 +106,7 @@ export class Draft {
    * Runs an `update`, and repeats it if another operation of the same transaction wrote the key between its read and
    * its write.
    */
-  async run<T>(_key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+  async run<T>(_key: string, attempt: UpdateAttempt<T>, signal?: AbortSignal): Promise<T> {
     for (;; signal?.throwIfAborted()) {
       const result = await attempt(() => {});
       if (result !== CONFLICT) return result;
@@ -117,7 +123,7 @@ export class Draft {
       const eventSteps: KvStep[] = [];
       this.#checkSupported(kv, this.#writtenByKey.size);
       for (const write of this.#writes) {
-        checkWrite(kv, write);
+        checkStoreSupportsWrite(kv, write);
         for (const fence of write.fences) {
           writesByFence.set(`${fence.token} ${fence.lock}`, { ...write, fences: [fence] });
         }
@@ -127,7 +133,7 @@ export class Draft {
       }
       const events = inOneCommit(eventSteps);
       const steps = this.#steps().concat(events);
-      for (const { fences } of writesByFence.values()) steps.push(conditionOf(fences[0]!));
+      for (const { fences } of writesByFence.values()) steps.push(fenceConditionOf(fences[0]!));
       this.#checkSupported(kv, steps.length);
       this.isSent = true;
       const revision = await kv.commit(steps, options);
@@ -135,7 +141,7 @@ export class Draft {
         for (const event of events) store.committed(event, revision);
         return true;
       }
-      for (const write of writesByFence.values()) await checkLocks(kv, write, options);
+      for (const write of writesByFence.values()) await checkLocksAreHeld(kv, write, options);
       return false;
     });
   }
@@ -152,9 +158,9 @@ export class Draft {
   }
 
   /** Whether the draft has read and written a key whose mutex another operation of this process holds or waits for. */
-  overtakes(): boolean {
+  wouldOvertakeWaiters(): boolean {
     for (const key of this.#writtenByKey.keys()) {
-      if (this.#readRevisions.has(key) && this.store.turns.isTaken(key)) return true;
+      if (this.#readRevisions.has(key) && this.store.keyMutexes.isLocked(key)) return true;
     }
     return false;
   }
@@ -162,7 +168,7 @@ export class Draft {
   /** After a conflict, returns the keys whose mutexes the next attempts should hold. */
   async contendedKeys(): Promise<string[]> {
     const keys = [...this.#readRevisions.keys()];
-    if (!this.isSent) return keys.filter((key) => this.store.turns.isTaken(key));
+    if (!this.isSent) return keys.filter((key) => this.store.keyMutexes.isLocked(key));
     const entries = await this.#use((kv, options) => Promise.all(keys.map((key) => kv.get(key, options))));
     return keys.filter((key, index) => (entries[index]?.revision ?? 0) !== this.#readRevisions.get(key));
   }
@@ -181,7 +187,7 @@ export class Draft {
 
   #checkSupported({ name, can }: Kv, steps: number): void {
     const { url } = this.store;
-    if (can.steps === 1 || weaknessOf(can) !== undefined) throw cannot(url, "steps");
+    if (can.steps === 1 || storeWeaknessOf(can) !== undefined) throw missingAbilityError(url, "steps");
     if (name === "muon" && this.#buckets.size > 1) {
       const message =
         `In the store ${url}, each bucket may be in another database, so a transaction cannot have ` +

@@ -18,7 +18,7 @@ import {
 import type { Kv, KvChange, KvOptions } from "../store/kv.ts";
 
 /** An isolate's cached copy of the entries with one prefix. Times are in ms on the monotonic clock. */
-export interface Copy<T = unknown> {
+export interface IsolateCopy<T = unknown> {
   /** The prefix of the keys in the store. */
   readonly prefix: string;
   /** The parsed entries, by key without the prefix. */
@@ -48,7 +48,7 @@ export interface IsolateCopiesOptions {
 /** The cached copies of one store's entries that one request uses. */
 export class IsolateCopies {
   readonly #options: IsolateCopiesOptions;
-  readonly #appliers = new Map<Copy, (change: KvChange) => void>();
+  readonly #appliers = new Map<IsolateCopy, (change: KvChange) => void>();
   #reading: Promise<void> | undefined;
 
   constructor(options: IsolateCopiesOptions) {
@@ -60,10 +60,10 @@ export class IsolateCopies {
    *
    * @param apply Applies a change to the entries of the copy.
    */
-  add<T>(prefix: string, apply: (change: KvChange) => void): Copy<T> {
+  add<T>(prefix: string, apply: (change: KvChange) => void): IsolateCopy<T> {
     const { isolate: { memory }, name } = this.#options;
     const key = `${name} copy ${prefix}`;
-    let copy = memory.get(key) as Copy<T> | undefined;
+    let copy = memory.get(key) as IsolateCopy<T> | undefined;
     if (copy === undefined) {
       copy = { prefix, entries: new Map(), revision: NO_REVISION, version: 0, freshUntil: -Infinity };
       memory.set(key, copy);
@@ -73,12 +73,12 @@ export class IsolateCopies {
   }
 
   /** Returns how much longer a copy may be used without querying the store, in ms. */
-  timeLeft(copy: Copy): number {
+  timeLeft(copy: IsolateCopy): number {
     return Math.max(0, copy.freshUntil - this.#options.clock.now());
   }
 
   /** Refreshes a copy if necessary, and resolves when it is fresh. */
-  async refresh(copy: Copy): Promise<void> {
+  async refresh(copy: IsolateCopy): Promise<void> {
     const { clock, use } = this.#options;
     const { reading } = copy;
     // Wait for another request's read, but share only its success: it may fail because of a limit that applies only to
@@ -97,13 +97,16 @@ export class IsolateCopies {
       this.#reading = undefined;
       for (const copy of copies) if (copy.reading === reading) copy.reading = undefined;
     });
-    const reading: NonNullable<Copy["reading"]> = { began: clock.now(), ended: result.catch(() => {}) };
+    const reading: NonNullable<IsolateCopy["reading"]> = {
+      began: clock.now(),
+      ended: result.catch(() => {}),
+    };
     for (const copy of copies) copy.reading = reading;
     isolate.waitUntil(reading.ended);
     return result;
   }
 
-  async #read(copies: readonly Copy[]): Promise<void> {
+  async #read(copies: readonly IsolateCopy[]): Promise<void> {
     const { clock, use } = this.#options;
     const queries = copies.map(({ prefix, revision }) => ({ prefix, since: revision }));
     const versions = copies.map(({ version }) => version);

@@ -11,7 +11,7 @@ import { KV_METHODS } from "../store/kv.ts";
 export type StoreKind = Omit<PluginChoice, "url"> & { readonly kind: "kv" | "db" };
 
 /** Describes the stores of `--kv`: the methods that they must have, and the built-in drivers. */
-export const KV: StoreKind = {
+export const KV_STORE_KIND: StoreKind = {
   kind: "kv",
   methods: KV_METHODS,
   builtIn: {

@@ -18,7 +18,7 @@ type Fields = Readonly<Record<string, unknown>>;
 type Path = readonly string[];
 
 /** Whether a value is a complete message of protobuf-es. */
-export function isMessage(value: unknown): value is Fields {
+export function isProtobufMessage(value: unknown): value is Fields {
   return typeof value === "object" && typeof (value as Fields | null)?.$typeName === "string";
 }
 
@@ -26,11 +26,11 @@ export function isMessage(value: unknown): value is Fields {
  * Whether two protobuf messages, or two parts of messages, have the same values. A field that is `undefined` counts as
  * not set.
  */
-export function isSamePart(a: unknown, b: unknown): boolean {
+export function isSameMessagePart(a: unknown, b: unknown): boolean {
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return Object.is(a, b);
   if (isBytes(a) || isBytes(b)) return isBytes(a) && isBytes(b) && toBase64(a) === toBase64(b);
   return Array.isArray(a) === Array.isArray(b) &&
-    Object.keys({ ...a, ...b }).every((key) => isSamePart((a as Fields)[key], (b as Fields)[key]));
+    Object.keys({ ...a, ...b }).every((key) => isSameMessagePart((a as Fields)[key], (b as Fields)[key]));
 }
 
 /**
@@ -40,16 +40,20 @@ export function isSamePart(a: unknown, b: unknown): boolean {
  * @throws {MuonError} `invalid_argument`, if the schema refuses a `NaN` or an infinity, which JSON would turn into `null`.
  * @throws {TypeError} For a bigint outside of a protobuf message.
  */
-export function jsonFor(schema: StandardSchemaV1, value: unknown, key: string): string | Promise<string> {
+export function toStoredJson(
+  schema: StandardSchemaV1,
+  value: unknown,
+  key: string,
+): string | Promise<string> {
   const convert = typeOf(schema)?.objectForm;
   if (convert !== undefined) {
-    const json = exactJson(value);
+    const json = losslessJsonOf(value);
     if (json === undefined) return json;
     // Convert a message that was given in protobuf's JSON format to the shape of its generated type, so that queries
     // find it.
     const given = JSON.parse(json);
     const converted = convert(given);
-    return converted === given ? json : exactJson(converted);
+    return converted === given ? json : losslessJsonOf(converted);
   }
   const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : pathsTo(isUnsupportedByJson, value);
   return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, { paths, key });
@@ -70,7 +74,7 @@ async function jsonWithMessages(
   const plainJson = new Promise<string>((resolve) => resolve(JSON.stringify(value)));
   plainJson.catch(() => {});
   try {
-    const json = exactJson(value);
+    const json = losslessJsonOf(value);
     const result = await parseStored(schema, decodedJson(json));
     if (result.issues === undefined && paths.every((path) => isRestored(result.value, path))) return json;
   } catch {
@@ -110,7 +114,7 @@ function withPart(value: unknown, { path, part }: { readonly path: Path; readonl
 }
 
 /** Works like `JSON.stringify`, but also encodes bigints, bytes and non-finite numbers. */
-export function exactJson(value: unknown): string {
+export function losslessJsonOf(value: unknown): string {
   // Avoid the replacer if possible, because it makes `JSON.stringify` several times slower.
   if (isJsonValue(value, LIMITS.maxDepth)) return JSON.stringify(value);
   return JSON.stringify(value, function (this: Fields, key: string, part: unknown): unknown {
@@ -130,18 +134,18 @@ function isUnsupportedByJson(value: unknown): boolean {
  * Returns a hint for the error message about a value that contains bytes, which JSON has turned into objects. Returns
  * "" if there are no bytes.
  */
-export function noteOnBytes(value: unknown): string {
+export function bytesErrorHintOf(value: unknown): string {
   return pathsTo(isBytes, value).length === 0 ? "" : " without its bytes (store them as base64 text),";
 }
 
 /** Returns the paths at which a value has an invalid `Date`, which JSON turns into `null`. */
-export function invalidDates(value: unknown): Path[] {
+export function invalidDatePathsOf(value: unknown): Path[] {
   if (isJsonValue(value, LIMITS.maxDepth)) return [];
   return pathsTo((part) => part instanceof Date && Number.isNaN(part.getTime()), value);
 }
 
 /**
- * Checks what a read would return at the paths from {@link invalidDates}. A coercing schema turns `null` into 1970,
+ * Checks what a read would return at the paths from {@link invalidDatePathsOf}. A coercing schema turns `null` into 1970,
  * which is refused. Any other date is a fallback that the program has chosen.
  *
  * @throws {MuonError} `invalid_argument`, if an invalid date would be read back as 1970.
@@ -180,7 +184,7 @@ function pathsTo(
 function isRestored(parsedValue: unknown, path: Path): boolean {
   let isInMessage = false;
   for (const key of path) {
-    isInMessage ||= isMessage(parsedValue);
+    isInMessage ||= isProtobufMessage(parsedValue);
     parsedValue = Object(parsedValue)[key];
   }
   return isInMessage && isUnsupportedByJson(parsedValue);

@@ -10,7 +10,7 @@ import { text } from "../../runtime/util/bytes.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import type { KvChange, KvEntry } from "../store/kv.ts";
 import { isRetryable } from "../store/retries.ts";
-import type { Copy, IsolateCopies } from "./isolate_copies.ts";
+import type { IsolateCopies, IsolateCopy } from "./isolate_copies.ts";
 import type { Store } from "./stores.ts";
 import { isNewerFormat } from "../../runtime/model/stored_format.ts";
 
@@ -44,7 +44,7 @@ export class Mirror<T> implements Disposable {
    * The isolate's cached entries, if each call to the store is billed. The mirror then polls for changes instead of
    * watching.
    */
-  readonly #copy: Copy<T> | undefined;
+  readonly #copy: IsolateCopy<T> | undefined;
   /** Settles when the watch has delivered all entries, or has failed before that. */
   #loading: Promise<void> | undefined;
   #isLoaded = false;
@@ -95,7 +95,7 @@ export class Mirror<T> implements Disposable {
     return store.defersChecks ? store.ready() : this.load();
   }
 
-  async #loadCopy(copy: Copy<T>, copies: IsolateCopies): Promise<void> {
+  async #loadCopy(copy: IsolateCopy<T>, copies: IsolateCopies): Promise<void> {
     if (copies.timeLeft(copy) === 0) await copies.refresh(copy);
     if (this.#isLoaded) return;
     this.#isLoaded = true;
@@ -110,7 +110,7 @@ export class Mirror<T> implements Disposable {
    *   0.
    */
   #poll(
-    copy: Copy<T>,
+    copy: IsolateCopy<T>,
     copies: IsolateCopies,
     { seen, retry }: { readonly seen: number; readonly retry: number },
   ): void {

@@ -13,8 +13,14 @@ import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import { recalled, recent } from "../recent.ts";
 import type { KvAbilities, KvStep } from "../store/kv.ts";
-import { ABILITIES, rethrow, ServiceKv } from "./service_client.ts";
-import { endpointsOf, invalid, STORE_ENDPOINTS, type StoreMethods, storeMethods } from "./service_methods.ts";
+import { ABILITIES_CACHE_TTL, rethrowAsStoreError, ServiceKv } from "./service_client.ts";
+import {
+  createStoreMethods,
+  invalidInputError,
+  STORE_ENDPOINTS,
+  storeEndpointsOf,
+  type StoreMethods,
+} from "./service_methods.ts";
 import { stores } from "./stores.ts";
 
 /** The methods of the service `muon.kv`. A key is `BUCKET/KEY`. */
@@ -44,14 +50,15 @@ export const kvDefinition: ServiceDefinition<KvMethods> = {
   forward: [],
   uses: [stores],
   interceptors: [allowInOs],
-  endpoints: endpointsOf("KV", { put: "write", del: "write", ...STORE_ENDPOINTS }),
+  endpoints: storeEndpointsOf("KV", { put: "write", del: "write", ...STORE_ENDPOINTS }),
   subscriptions: [],
 };
 
 /** Implements the service `muon.kv` with the store that `--kv` chooses. */
 export const kvService: KvMethods = {
-  ...storeMethods(stores),
-  put: (input, ctx) => input?.value == null ? Promise.reject(invalid("value is missing")) : write(input, ctx),
+  ...createStoreMethods(stores),
+  put: (input, ctx) =>
+    input?.value == null ? Promise.reject(invalidInputError("value is missing")) : write(input, ctx),
   del: (input, ctx) => write({ ...input, value: null }, ctx),
 };
 
@@ -72,8 +79,8 @@ export default definePlugin({
   async create({ caller, system, limits, resources }) {
     const client = caller.client(kvDefinition, { credentials: caller.use(osCredentials) });
     const can = await recalled(
-      recent<KvAbilities>({ ...resources, system }, "abilities of muon.kv", ABILITIES),
-      () => client.abilities().catch(rethrow),
+      recent<KvAbilities>({ ...resources, system }, "abilities of muon.kv", ABILITIES_CACHE_TTL),
+      () => client.abilities().catch(rethrowAsStoreError),
     );
     return new ServiceKv(client, { can, limits, clock: system.clock });
   },

@@ -10,12 +10,12 @@ import type { Limits } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
 import type { StoreMethods } from "./service_methods.ts";
-import { Watches } from "../store/watches.ts";
+import { WatchRunner } from "../store/watches.ts";
 
 /** The number of bytes in a message that are reserved for everything except the value. */
 const MESSAGE_OVERHEAD_BYTES = 4_096;
 /** How long an edge isolate caches the abilities of a service's store, in ms. */
-export const ABILITIES = 60_000;
+export const ABILITIES_CACHE_TTL = 60_000;
 
 /** Options of {@link ServiceKv}. */
 export interface ServiceKvOptions {
@@ -32,20 +32,21 @@ export class ServiceKv implements Kv {
   readonly name = "muon";
   readonly can: KvAbilities;
   readonly #client: Client<StoreMethods>;
-  readonly #watches: Watches;
+  readonly #watches: WatchRunner;
 
   constructor(client: Client<StoreMethods>, { can, limits, clock }: ServiceKvOptions) {
     this.can = { ...can, maxValue: Math.min(can.maxValue, limits.maxMessage - MESSAGE_OVERHEAD_BYTES) };
     this.#client = client;
-    this.#watches = new Watches(clock, { keepsAlive: true });
+    this.#watches = new WatchRunner(clock, { keepsAlive: true });
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return await this.#client.get({ key }, withSignal(options)).catch(rethrow) ?? undefined;
+    return await this.#client.get({ key }, callOptionsOf(options)).catch(rethrowAsStoreError) ?? undefined;
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return (await this.#client.commit({ steps }, withSignal(options)).catch(rethrow)).revision ?? undefined;
+    return (await this.#client.commit({ steps }, callOptionsOf(options)).catch(rethrowAsStoreError))
+      .revision ?? undefined;
   }
 
   async *list(
@@ -54,9 +55,9 @@ export class ServiceKv implements Kv {
   ): AsyncGenerator<KvEntry, void> {
     const range = Object.entries({ after, before, limit }).filter(([, value]) => value !== undefined);
     try {
-      yield* this.#client.list({ prefix, ...Object.fromEntries(range) }, withSignal({ signal }));
+      yield* this.#client.list({ prefix, ...Object.fromEntries(range) }, callOptionsOf({ signal }));
     } catch (error) {
-      rethrow(error);
+      rethrowAsStoreError(error);
     }
   }
 
@@ -77,13 +78,13 @@ export class ServiceKv implements Kv {
         else yield change.type === "sync" ? { type: "sync", entries: syncEntries.splice(0) } : change;
       }
     } catch (error) {
-      rethrow(error);
+      rethrowAsStoreError(error);
     }
   }
 }
 
 /** Converts the options of a store operation into the options of a service call. */
-export function withSignal({ signal }: KvOptions = {}): { readonly signal?: AbortSignal } {
+export function callOptionsOf({ signal }: KvOptions = {}): { readonly signal?: AbortSignal } {
   return signal === undefined ? {} : { signal };
 }
 
@@ -91,7 +92,7 @@ export function withSignal({ signal }: KvOptions = {}): { readonly signal?: Abor
  * Rethrows the error of a service call. If the service is not running or unreachable, the error says that the store is
  * unavailable.
  */
-export function rethrow(cause: unknown): never {
+export function rethrowAsStoreError(cause: unknown): never {
   if (!(cause instanceof MuonError) || cause.status !== "not_found" && cause.status !== "unavailable") {
     throw cause;
   }

@@ -10,8 +10,8 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import { fromBase64, isBytes } from "../../runtime/util/bytes.ts";
 import { checkAccess, checkedEvent, mayRead, readableChange } from "../auth/reserved_keys.ts";
-import { cannot } from "../store/abilities.ts";
-import { conditionOf, fencesOf } from "../store/fence.ts";
+import { missingAbilityError } from "../store/abilities.ts";
+import { fenceConditionOf, fencesOf } from "../store/fence.ts";
 import {
   bucketOf,
   type KvAbilities,
@@ -62,7 +62,7 @@ export const STORE_ENDPOINTS = {
  * Builds endpoint definitions from the kind of each method. All methods except writes are marked as idempotent, so they
  * may be retried.
  */
-export function endpointsOf(
+export function storeEndpointsOf(
   handler: string,
   members: Record<string, "read" | "write" | "stream">,
 ): EndpointDefinition[] {
@@ -75,20 +75,22 @@ export function endpointsOf(
 }
 
 /** Implements {@link StoreMethods}. The bucket in a key chooses the store. For a commit, the first key decides. */
-export function storeMethods<T extends { of(bucket: string): Store }>(stores: Resource<T>): StoreMethods {
+export function createStoreMethods<T extends { of(bucket: string): Store }>(
+  stores: Resource<T>,
+): StoreMethods {
   const storeOf = (ctx: Context, key: string) => ctx.use(stores).of(bucketOf(key));
   return {
     abilities: (_, ctx) => storeOf(ctx, "").use((kv) => Promise.resolve(kv.can), ctx),
     get(input, ctx) {
-      const key = textOf("key", input?.key);
+      const key = checkedKeyText("key", input?.key);
       checkAccess(ctx, "read", key);
       return storeOf(ctx, key).use((kv, options) => kv.get(key, options), ctx, `get ${bucketOf(key)}`);
     },
     async commit(input, ctx) {
-      if (!Array.isArray(input?.steps)) throw invalid("steps must be an array");
+      if (!Array.isArray(input?.steps)) throw invalidInputError("steps must be an array");
       const steps: KvStep[] = [
-        ...input.steps.map((step) => stepOf(step, ctx)),
-        ...fencesOf(ctx).map(conditionOf),
+        ...input.steps.map((step) => checkedStep(step, ctx)),
+        ...fencesOf(ctx).map(fenceConditionOf),
       ];
       const key = steps[0]?.key ?? "";
       const revision = await storeOf(ctx, key).use(
@@ -97,12 +99,12 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
           if (!kv.can.keepTtl && steps.some(({ keepTtl }) => keepTtl)) {
             throw new MuonError("unimplemented", `The store ${kv.name} cannot keep a ttl`, { id: "muon.kv" });
           }
-          if (maxSteps === 1 && steps.length > 1) throw cannot(kv.name, "steps");
+          if (maxSteps === 1 && steps.length > 1) throw missingAbilityError(kv.name, "steps");
           if (steps.length <= maxSteps && steps.every(({ value }) => (value?.length ?? 0) <= maxValue)) {
             return kv
               .commit(steps, options);
           }
-          throw invalid(
+          throw invalidInputError(
             `A commit may have up to ${maxSteps} steps and fences, and a value up to ${maxValue} bytes`,
           );
         },
@@ -112,19 +114,19 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
       return { revision };
     },
     async *list(input, ctx) {
-      const prefix = textOf("prefix", input?.prefix);
-      const after = input.after === undefined ? undefined : textOf("after", input.after);
-      const before = input.before === undefined ? undefined : textOf("before", input.before);
+      const prefix = checkedKeyText("prefix", input?.prefix);
+      const after = input.after === undefined ? undefined : checkedKeyText("after", input.after);
+      const before = input.before === undefined ? undefined : checkedKeyText("before", input.before);
       const { limit } = input;
       if (limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 1)) {
-        throw invalid("limit must be a whole number from 1");
+        throw invalidInputError("limit must be a whole number from 1");
       }
       for await (const entry of storeOf(ctx, prefix).list(prefix, { after, before, limit, call: ctx })) {
         if (mayRead(ctx, entry.key)) yield entry;
       }
     },
     async *watch(input, ctx) {
-      const prefix = textOf("prefix", input?.prefix);
+      const prefix = checkedKeyText("prefix", input?.prefix);
       // End the watch when the service stops, or the shutdown would wait for it.
       const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
       for await (const change of (await storeOf(ctx, prefix).open()).watch(prefix, { signal })) {
@@ -139,27 +141,27 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
 }
 
 /** Validates the `revision` and `ttl` that another process has sent, and returns those that are set. */
-export function writeOptionsOf(
+export function checkedWriteOptions(
   { revision, ttl }: Pick<KvStep, "revision" | "ttl">,
 ): Pick<KvStep, "revision" | "ttl"> {
   if (revision !== undefined && !(Number.isSafeInteger(revision) && revision >= 0)) {
-    throw invalid("revision must be a whole number from 0");
+    throw invalidInputError("revision must be a whole number from 0");
   }
   if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
-    throw invalid("ttl must be above 0 ms and at most 100 years");
+    throw invalidInputError("ttl must be above 0 ms and at most 100 years");
   }
   return { ...(revision === undefined ? {} : { revision }), ...(ttl === undefined ? {} : { ttl }) };
 }
 
 /** Validates a step that another process has sent, and checks that the caller may perform it. */
-export function stepOf(step: KvStep, ctx: Context): KvStep {
-  const key = textOf("key", step?.key);
-  if (key === "") throw invalid("key must not be empty");
+export function checkedStep(step: KvStep, ctx: Context): KvStep {
+  const key = checkedKeyText("key", step?.key);
+  if (key === "") throw invalidInputError("key must not be empty");
   checkAccess(ctx, "write", key);
   return checkedEvent(ctx, {
     key,
     ...(step.value === undefined ? {} : { value: bytesOf(step.value) }),
-    ...writeOptionsOf(step),
+    ...checkedWriteOptions(step),
     ...(step.keepTtl === true ? { keepTtl: true } : {}),
   });
 }
@@ -171,16 +173,16 @@ function bytesOf(value: unknown): Uint8Array | null {
   } catch {
     // Fall through to the error below, which says what is expected.
   }
-  throw invalid("value must be bytes, in JSON as base64");
+  throw invalidInputError("value must be bytes, in JSON as base64");
 }
 
 /** Validates a key or a prefix that another process has sent. */
-export function textOf(name: string, value: unknown): string {
+export function checkedKeyText(name: string, value: unknown): string {
   if (typeof value === "string" && value.length <= 1_024 && !/[\0\p{Cs}]/u.test(value)) return value;
-  throw invalid(`${name} must be a text of at most 1024 characters`);
+  throw invalidInputError(`${name} must be a text of at most 1024 characters`);
 }
 
 /** Returns the error for an invalid input. */
-export function invalid(message: string): MuonError {
+export function invalidInputError(message: string): MuonError {
   return ownError("invalid_argument", message);
 }

@@ -9,7 +9,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { decodedJson, StoredForms } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { exactJson, isMessage, isSamePart } from "./message_values.ts";
+import { isProtobufMessage, isSameMessagePart, losslessJsonOf } from "./message_values.ts";
 
 /** A value that is ready to be written. */
 export interface StoredValue {
@@ -35,7 +35,7 @@ export interface StoredValue {
  * @throws {MuonError} `invalid_argument`, if the value does not fit the schema after conversion to JSON. A `Map`, for
  *   example, is then no longer a `Map`.
  */
-export function storedValue(
+export function toStoredValue(
   schema: StandardSchemaV1,
   json: string,
   valueLabel: string,
@@ -43,7 +43,9 @@ export function storedValue(
   const [given, validator] = [decodedJson(json), new StoredForms(schema, valueLabel)];
   const stored = given.value;
   const choose = (read: unknown): StoredValue | Promise<StoredValue> =>
-    isSame(stored, read) ? { json, stored, read } : storedValueAfterChange(validator, { json, stored, read });
+    isSameValue(stored, read)
+      ? { json, stored, read }
+      : storedValueAfterChange(validator, { json, stored, read });
   const checking = validator.validate(given);
   return isPromise(checking) ? checking.then(choose) : choose(checking);
 }
@@ -60,7 +62,7 @@ async function storedValueAfterChange(
       // Compare with freshly parsed JSON, because the schema may have modified `stored`.
       const needsNoValidation = candidate === read && differsOnlyInDates(JSON.parse(json), read);
       const reparsed = needsNoValidation ? read : await validator.validate(decodedJson(result));
-      if (isSame(read, reparsed)) {
+      if (isSameValue(read, reparsed)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }
     } catch {
@@ -76,7 +78,7 @@ async function storedValueAfterChange(
  */
 function differsOnlyInDates(stored: unknown, read: unknown): boolean {
   if (read instanceof Date) return read.toJSON() === stored;
-  if (!isContainer(stored) || !isContainer(read)) return stored === read;
+  if (!isPlainObjectOrArray(stored) || !isPlainObjectOrArray(read)) return stored === read;
   const names = Object.keys(stored);
   return Array.isArray(stored) === Array.isArray(read) && names.length === Object.keys(read).length &&
     names.every((name) => differsOnlyInDates(stored[name], read[name]));
@@ -87,27 +89,27 @@ function differsOnlyInDates(stored: unknown, read: unknown): boolean {
  * stored as it was given, which avoids an encoding that earlier releases cannot read.
  */
 function addsNonJsonDefaults(given: unknown, read: unknown): boolean {
-  if (isMessage(read) && !isMessage(given)) return !survivesJson(read);
-  return isContainer(read) &&
+  if (isProtobufMessage(read) && !isProtobufMessage(given)) return !survivesJson(read);
+  return isPlainObjectOrArray(read) &&
     Object.keys(read).some((name) => addsNonJsonDefaults(Object(given)[name], read[name]));
 }
 
 function survivesJson(value: unknown): boolean {
-  if (isContainer(value)) return Object.values(value).every(survivesJson);
+  if (isPlainObjectOrArray(value)) return Object.values(value).every(survivesJson);
   return value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
 }
 
 /** Returns a value in which each protobuf message is replaced by its stored JSON representation. */
 function withMessagesAsJson(value: unknown): unknown {
-  if (isMessage(value)) return JSON.parse(exactJson(value));
-  if (!isContainer(value)) return value;
+  if (isProtobufMessage(value)) return JSON.parse(losslessJsonOf(value));
+  if (!isPlainObjectOrArray(value)) return value;
   if (Array.isArray(value)) return value.map(withMessagesAsJson);
   return Object.fromEntries(Object.entries(value).map(([name, part]) => [name, withMessagesAsJson(part)]));
 }
 
 /** Returns the given value, extended with the fields that the schema has added. */
 function withDefaults(given: unknown, read: unknown): unknown {
-  if (!isContainer(given) || !isContainer(read)) return given;
+  if (!isPlainObjectOrArray(given) || !isPlainObjectOrArray(read)) return given;
   if (Array.isArray(given)) return given.map((part, index) => withDefaults(part, read[index]));
   const givenFields = Object.entries(given).map(([name, part]) => [name, withDefaults(part, read[name])]);
   const addedFields = Array.isArray(read)
@@ -128,7 +130,7 @@ export function checkReadsBack(
   { stored, read, json: written }: StoredValue,
   key: string,
 ): void {
-  if (json === written && isSame(stored, read)) return;
+  if (json === written && isSameValue(stored, read)) return;
   const asJson = JSON.stringify(
     withMessagesAsJson(read),
     (_, part) => typeof part === "bigint" ? String(part) : part,
@@ -147,9 +149,9 @@ export function checkReadsBack(
 
 function changedPath(written: unknown, read: unknown): string[] | undefined {
   if (typeof written === "string" && typeof read === "string") {
-    return written === read || fold(written) === fold(read) ? undefined : [];
+    return written === read || foldText(written) === foldText(read) ? undefined : [];
   }
-  if (!isContainer(written) || !isContainer(read)) return written === read ? undefined : [];
+  if (!isPlainObjectOrArray(written) || !isPlainObjectOrArray(read)) return written === read ? undefined : [];
   if (
     Array.isArray(written) !== Array.isArray(read) || written.length !== read.length && Array.isArray(read)
   ) return [];
@@ -161,7 +163,7 @@ function changedPath(written: unknown, read: unknown): string[] | undefined {
 }
 
 /** Normalizes a string for comparisons that ignore case, surrounding space and Unicode normalization. */
-export function fold(text: string): string {
+export function foldText(text: string): string {
   return text.normalize("NFKC").trim().toUpperCase();
 }
 
@@ -169,23 +171,27 @@ export function fold(text: string): string {
  * Whether two values are deeply equal. Without `compareInstances`, instances of classes other than `Date` count as
  * different, because their state may be hidden.
  */
-export function isSame(
+export function isSameValue(
   a: unknown,
   b: unknown,
   compareInstances?: (a: unknown, b: unknown) => boolean,
 ): boolean {
   if (a === b) return true;
-  if (isMessage(a) && isMessage(b)) return isSamePart(a, b);
+  if (isProtobufMessage(a) && isProtobufMessage(b)) return isSameMessagePart(a, b);
   if (a instanceof Date && b instanceof Date) return a.getTime() === b.getTime();
-  if (!isContainer(a) && !isContainer(b)) return typeof a === typeof b && compareInstances?.(a, b) === true;
-  if (!isContainer(a) || !isContainer(b) || Array.isArray(a) !== Array.isArray(b)) return false;
+  if (!isPlainObjectOrArray(a) && !isPlainObjectOrArray(b)) {
+    return typeof a === typeof b && compareInstances?.(a, b) === true;
+  }
+  if (!isPlainObjectOrArray(a) || !isPlainObjectOrArray(b) || Array.isArray(a) !== Array.isArray(b)) {
+    return false;
+  }
   const names = Object.keys(a);
   return names.length === Object.keys(b).length &&
-    names.every((name) => isSame(a[name], b[name], compareInstances));
+    names.every((name) => isSameValue(a[name], b[name], compareInstances));
 }
 
 /** Whether a value is a plain object or an array. */
-export function isContainer(value: unknown): value is Readonly<Record<string, unknown>> {
+export function isPlainObjectOrArray(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null) return false;
   const prototype = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === Array.prototype || prototype === null;

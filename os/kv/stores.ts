@@ -19,7 +19,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import type { EventToPublish, TakenEvent } from "../outbox/waiting_event.ts";
 import { type Recent, recent } from "../recent.ts";
-import { checkKeeps, withAbilityChecks } from "../store/abilities.ts";
+import { checkStoreCanHold, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
 import {
   bucketOf,
@@ -30,13 +30,13 @@ import {
   type KvRange,
   type KvStep,
 } from "../store/kv.ts";
-import { OriginCheck, READ_ORIGIN, type WithOrigin } from "../store/origin.ts";
+import { READ_ORIGIN, StoreOriginCheck, type WithOrigin } from "../store/origin.ts";
 import { IsolateCopies } from "./isolate_copies.ts";
-import { KV, type StoreKind } from "./kinds.ts";
+import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
-import { Turns } from "./turns.ts";
-import { parseUrls } from "./urls.ts";
+import { KeyMutexes } from "./key_mutexes.ts";
+import { parseStoreUrls } from "./urls.ts";
 
 /** How long an operation waits for a silent store, in ms, unless its call has an earlier deadline. */
 const OPERATION_TIMEOUT = 5_000;
@@ -60,7 +60,7 @@ interface TimeoutState {
   readonly wheel: TimerWheel;
   readonly now: () => number;
   /** The start and end times of the last operation that succeeded after waiting in a queue. */
-  served: { readonly began: number; readonly ended: number } | undefined;
+  lastQueuedSuccess: { readonly began: number; readonly ended: number } | undefined;
   /** Tracks the packages that are loaded while the store opens. Loading them extends the timeout. */
   loads?: PackageLoads;
 }
@@ -95,7 +95,7 @@ class TimedOperation extends WheelTimer implements KvOptions {
   succeeded(now: number): void {
     this.#timeoutState.wheel.cancel(this);
     if (now - this.#startedAt >= QUEUED_THRESHOLD) {
-      this.#timeoutState.served = { began: this.#startedAt, ended: now };
+      this.#timeoutState.lastQueuedSuccess = { began: this.#startedAt, ended: now };
     }
   }
 
@@ -116,7 +116,7 @@ class TimedOperation extends WheelTimer implements KvOptions {
   }
 
   fire(): void {
-    const { url, wheel, served, loads } = this.#timeoutState;
+    const { url, wheel, lastQueuedSuccess: served, loads } = this.#timeoutState;
     // If the operation waits in a queue, restart its timeout with each response to an earlier operation.
     const isQueued = served !== undefined && served.began <= this.#startedAt + QUEUED_THRESHOLD;
     const lastActivityAt = Math.max(
@@ -143,7 +143,7 @@ export class Store {
   /** The store's URL, without the password. */
   readonly url: string;
   /** Per-key mutexes that serialize this process's read-modify-write loops. */
-  readonly turns: Turns;
+  readonly keyMutexes: KeyMutexes;
   /** Yields to the event loop. Call `next` for each entry of a long loop, so that timers and other calls run meanwhile. */
   readonly loop: FairLoop;
   /** Whether each call to the store is billed, and this store is open for only one request. */
@@ -160,23 +160,23 @@ export class Store {
   readonly #runInOwnContext: RunInContext;
   #opening: Promise<Kv> | undefined;
   #kv: Kv | undefined;
-  #originCheck: OriginCheck | undefined;
+  #originCheck: StoreOriginCheck | undefined;
   #copies: IsolateCopies | undefined;
   readonly #outbox: StoreOutbox;
 
-  constructor(context: ResourceContext, url: string, kind: StoreKind = KV) {
+  constructor(context: ResourceContext, url: string, kind: StoreKind = KV_STORE_KIND) {
     this.#kind = kind;
     this.#context = context;
     this.#urlWithPassword = url;
     this.url = redact(url);
     this.isBilled = context.isolate !== undefined && BILLED_STORE_URLS.test(url);
-    this.turns = new Turns(context.system, () => this.#kv?.can.durable === true, context.isolate);
+    this.keyMutexes = new KeyMutexes(context.system, () => this.#kv?.can.durable === true, context.isolate);
     this.loop = new FairLoop(context.system.platform);
     this.#timeoutState = {
       url: this.url,
       wheel: new TimerWheel(context.system.clock),
       now: () => context.system.clock.now(),
-      served: undefined,
+      lastQueuedSuccess: undefined,
     };
     this.#runInOwnContext = captureContext(context.system.platform);
     this.#outbox = new StoreOutbox(context, this);
@@ -298,7 +298,7 @@ export class Store {
     const { clock } = this.#context.system;
     // Check for lost entries only in a long-lived process. On the edge, a store is open for only one request.
     if (READ_ORIGIN in opened && this.#context.isolate === undefined) {
-      this.#originCheck = new OriginCheck(opened as Kv & WithOrigin, {
+      this.#originCheck = new StoreOriginCheck(opened as Kv & WithOrigin, {
         url: this.url,
         clock,
         log: this.#context.log,
@@ -399,7 +399,7 @@ export class Store {
   /** Resolves if the store responds, is suitable for holding the bucket, and has not lost its entries. */
   async ready(bucket = ""): Promise<void> {
     await this.use(async (kv, options) => {
-      checkKeeps(kv, `${bucket}/`);
+      checkStoreCanHold(kv, `${bucket}/`);
       if (this.defersChecks) return;
       // Call `ready` only on a store that evicts entries, because a program's own store may have an unrelated member of
       // that name.
@@ -442,7 +442,7 @@ export class Stores implements AsyncDisposable {
   /** @throws {TypeError} If the setting `kv` is invalid. */
   constructor(context: ResourceContext) {
     this.#context = context;
-    this.#urls = parseUrls(context, "kv");
+    this.#urls = parseStoreUrls(context, "kv");
     this.#runInOwnContext = captureContext(context.system.platform);
   }
 
@@ -457,7 +457,7 @@ export class Stores implements AsyncDisposable {
   of(bucket: string): Store {
     const url = this.urlOf(bucket);
     let store = this.#stores.get(url);
-    if (store === undefined) this.#stores.set(url, store = this.create(url, KV));
+    if (store === undefined) this.#stores.set(url, store = this.create(url, KV_STORE_KIND));
     return store;
   }
 

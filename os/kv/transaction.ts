@@ -16,11 +16,11 @@ import {
 } from "../../runtime/model/open_transaction.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { bucketOf } from "../store/kv.ts";
-import { type BucketCore, coreOf } from "./bucket.ts";
+import { type BucketCore, bucketCoreOf } from "./bucket.ts";
 import type { Bucket, WriteOptions } from "./bucket_types.ts";
 import { Draft } from "./draft.ts";
 import type { Store } from "./stores.ts";
-import { CONFLICT } from "./turns.ts";
+import { CONFLICT } from "./key_mutexes.ts";
 
 /** A bucket or table within a transaction. Its reads see the writes of the transaction. */
 export interface TransactionBucket<T> extends Pick<Bucket<T>, "get" | "update" | "delete"> {
@@ -99,7 +99,7 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Transact
   const { store, call } = firstAttempt.draft!;
   const contended = new Set(await firstAttempt.draft!.contendedKeys());
   for (let conflicts = 1;;) {
-    const outcome = await store.turns.retry([...contended], async () => {
+    const outcome = await store.keyMutexes.retry([...contended], async () => {
       await store.loop.next();
       call?.signal.throwIfAborted();
       const attempt = new TransactionAttempt(shared);
@@ -181,9 +181,9 @@ class TransactionAttempt implements OpenTransaction {
       if (this.draft === undefined) return result;
       // Treat it as a conflict if other operations wait for one of the keys. Otherwise new transactions would keep
       // overtaking those that have had a conflict.
-      if (!hasTurn && this.draft.overtakes()) return CONFLICT;
+      if (!hasTurn && this.draft.wouldOvertakeWaiters()) return CONFLICT;
       let committing = this.draft.commit();
-      for (const bucket of this.#buckets.values()) committing = bucket.explained(committing);
+      for (const bucket of this.#buckets.values()) committing = bucket.withPublicErrors(committing);
       return await committing ? result : CONFLICT;
     } catch (error) {
       this.hasEnded = this.#hasFailed = true;
@@ -240,7 +240,7 @@ class TransactionAttempt implements OpenTransaction {
   }
 
   #joinBucket(resource: Resource<unknown>): BucketCore {
-    const plainBucket = coreOf(
+    const plainBucket = bucketCoreOf(
       this.#shared.caller.use(resource),
       "transaction(ctx, (tx) => tx.use(bucket)…)",
     );

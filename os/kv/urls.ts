@@ -6,7 +6,7 @@
 
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { redact } from "../../runtime/system/log.ts";
-import { KV, type StoreKind } from "./kinds.ts";
+import { KV_STORE_KIND, type StoreKind } from "./kinds.ts";
 
 /**
  * Matches the commas that separate the parts of a setting. A comma before `host:port` is excluded, because it separates
@@ -19,7 +19,7 @@ const PART_SEPARATOR = /,(?!(?:(?:https?|tls):\/\/)?(?:[\w.-]+|\[[\da-f:]+\]):\d
  *
  * @throws {TypeError} If the setting is invalid.
  */
-export function parseUrls(
+export function parseStoreUrls(
   context: Pick<ResourceContext, "setting">,
   flag: StoreKind["kind"],
 ): ReadonlyMap<string, string> {
@@ -38,7 +38,7 @@ export function parseUrls(
         `--${flag} must be a URL, or BUCKET=URL for some buckets: ${partLabel} ${problem}${hint}`,
       );
     }
-    urls.set(bucket, storeUrl(url));
+    urls.set(bucket, normalizeStoreUrl(url));
   }
   return urls;
 }
@@ -47,7 +47,7 @@ export function parseUrls(
  * Converts the URL schemes that hosting providers hand out, `postgresql:` and `rediss:`, to the schemes of muon's
  * stores.
  */
-export function storeUrl(url: string): string {
+export function normalizeStoreUrl(url: string): string {
   return url.replace(/^postgresql:/, "postgres:").replace(/^rediss:/, "redis:rediss:");
 }
 
@@ -61,7 +61,7 @@ function rejoinUrlPieces(pieces: readonly string[]): string[] {
     const [, address] = /:\/\/(.*)$/s.exec(parts.at(-1) ?? "") ?? [];
     const rest = pieces.slice(index).join().trim();
     const beginsUrl = /^([\w.-]+=)?[\w+-]+:/.test(piece.trim()) ||
-      Object.hasOwn(KV.builtIn ?? {}, piece.trim());
+      Object.hasOwn(KV_STORE_KIND.builtIn ?? {}, piece.trim());
     const continuesUrl = address !== undefined && !beginsUrl && (
       /^[^/?@]*:[^/?@]*$/.test(address) && /^[^/?]*[^/?=]@/.test(rest) ||
       !/[/?]/.test(address) && /^\w[\w.-]*(,\w[\w.-]*(:\d+)?)*[/?]/.test(rest) ||

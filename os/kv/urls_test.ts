@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seeded } from "../../runtime/system/random.ts";
-import { parseUrls } from "./urls.ts";
+import { parseStoreUrls } from "./urls.ts";
 
-const parse = (setting) => Object.fromEntries(parseUrls({ setting: () => setting }, "kv"));
+const parse = (setting) => Object.fromEntries(parseStoreUrls({ setting: () => setting }, "kv"));
 
 function* passwords(first) {
   const random = seeded(1);

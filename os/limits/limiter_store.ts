@@ -18,7 +18,7 @@ import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { type Store, stores } from "../kv/stores.ts";
-import { CONFLICT } from "../kv/turns.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
 import { type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { limiterIdleTimeOf, type LimiterState, newLimiterState } from "./admission.ts";
 
@@ -107,7 +107,7 @@ export class LimiterStore {
     const closeBatch = (): void => {
       if (this.#openBatches.get(name)?.changes === changes) this.#openBatches.delete(name);
     };
-    const results = this.store.turns.run(storeKeyOf(name), async () => {
+    const results = this.store.keyMutexes.run(storeKeyOf(name), async () => {
       const entry = await this.#get(name).finally(closeBatch);
       const jsonBefore = entry && text(entry.value);
       const limiter: LimiterState = jsonBefore === undefined ? newLimiterState() : JSON.parse(jsonBefore);

@@ -27,7 +27,7 @@ import {
   type WaitingEvent,
   withWriter,
 } from "./waiting_event.ts";
-import { weaknessOf } from "../store/abilities.ts";
+import { storeWeaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { KvOutbox } from "./kv_outbox.ts";
@@ -89,7 +89,7 @@ export class StoreOutbox implements AsyncDisposable {
   /** Sets up the outbox for the abilities of the store. Call this when the store has been opened. */
   opened(kv: Kv): void {
     this.#hasTransactions = kv.can.steps > 1;
-    if (!kv.can.durable || !this.#hasTransactions || weaknessOf(kv.can) !== undefined) return;
+    if (!kv.can.durable || !this.#hasTransactions || storeWeaknessOf(kv.can) !== undefined) return;
     this.#register();
     // On the edge, leave publishing to the process that serves the store. A relay here would also take events of other
     // writers, which its account may not be allowed to publish.

@@ -5,7 +5,7 @@ import { outboxes } from "../../runtime/events/outboxes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { start } from "../../tests/support/outbox/world.ts";
-import { KV } from "../kv/kinds.ts";
+import { KV_STORE_KIND } from "../kv/kinds.ts";
 import { stores } from "../kv/stores.ts";
 import { event } from "../mod.ts";
 
@@ -150,11 +150,11 @@ test("the outbox of a closed store is not reported, even if it was still opening
   await using world = await start(inKv);
   const { mesh } = await world.process("a", undefined, { open() {} });
   const count = async () => (await mesh.use(outboxes).states()).length;
-  const open = mesh.use(stores).create("kept:", KV);
+  const open = mesh.use(stores).create("kept:", KV_STORE_KIND);
   await open.open();
   assert.equal(await count(), 1);
   await open.close();
-  const opening = mesh.use(stores).create("kept:", KV);
+  const opening = mesh.use(stores).create("kept:", KV_STORE_KIND);
   await Promise.all([opening.open(), opening.close()]);
   assert.equal(await count(), 0);
 });

@@ -16,7 +16,7 @@ import { untilAborted } from "../../runtime/util/async.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import { callTo } from "../nodes/places.ts";
 import { Members } from "./members.ts";
-import { cannot, refused } from "../store/abilities.ts";
+import { missingAbilityError, unsupportedIterable } from "../store/abilities.ts";
 import {
   type Kv,
   type KvAbilities,
@@ -26,7 +26,7 @@ import {
   nextRevision,
   throwIfAborted,
 } from "../store/kv.ts";
-import { endpointsOf, type StoreMethods } from "../kv/service_methods.ts";
+import { storeEndpointsOf, type StoreMethods } from "../kv/service_methods.ts";
 
 /** The methods that each member of a ring serves. */
 export type RingMethods = Pick<StoreMethods, "get" | "commit">;
@@ -77,7 +77,7 @@ export function ringDefinition(name: string | undefined): ServiceDefinition<Ring
     metadata: {},
     forward: [],
     interceptors: [],
-    endpoints: endpointsOf("Ring", { get: "read", commit: "write" }),
+    endpoints: storeEndpointsOf("Ring", { get: "read", commit: "write" }),
     subscriptions: [],
   };
 }
@@ -121,9 +121,9 @@ class RingKv implements Kv {
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    if (steps.length > 1) throw cannot(this.name, "steps");
+    if (steps.length > 1) throw missingAbilityError(this.name, "steps");
     if (steps.length === 0) return 0;
-    if (steps[0]!.revision !== undefined) throw cannot(this.name, "conditional");
+    if (steps[0]!.revision !== undefined) throw missingAbilityError(this.name, "conditional");
     const result = await this.#callOwner(steps[0]!.key, (owner) => owner.commit({ steps }), {
       isRead: false,
       options,
@@ -132,11 +132,11 @@ class RingKv implements Kv {
   }
 
   list(): AsyncIterable<never> {
-    return refused(this.name, "list");
+    return unsupportedIterable(this.name, "list");
   }
 
   watch(): AsyncIterable<never> {
-    return refused(this.name, "watch");
+    return unsupportedIterable(this.name, "watch");
   }
 
   /** Readiness does not require any member, because the first member must be ready before it is registered. */

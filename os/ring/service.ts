@@ -12,10 +12,10 @@ import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 import type { Service } from "../../runtime/service/service.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { allowInOs } from "../auth/allow.ts";
-import { cannot, checkKeeps } from "../store/abilities.ts";
+import { checkStoreCanHold, missingAbilityError } from "../store/abilities.ts";
 import { MOVED, ownRings, RING, ringDefinition, type RingMethods } from "./driver.ts";
 import { fencesOf } from "../store/fence.ts";
-import { invalid, stepOf, textOf } from "../kv/service_methods.ts";
+import { checkedKeyText, checkedStep, invalidInputError } from "../kv/service_methods.ts";
 import { Members } from "./members.ts";
 import { Shard } from "./shard.ts";
 
@@ -57,22 +57,24 @@ export function serveRing(service: Service, options: RingOptions = {}): Service 
   };
   const methods: RingMethods = {
     async get(input, ctx) {
-      const key = textOf("key", input?.key);
+      const key = checkedKeyText("key", input?.key);
       return (await memberFor(key, ctx)).shardOf(key).get(key);
     },
     async commit(input, ctx) {
-      if (!Array.isArray(input?.steps) || input.steps.length === 0) throw invalid("steps must have one step");
-      if (input.steps.length > 1 || fencesOf(ctx).length > 0) throw cannot(RING.name, "steps");
-      const step = stepOf(input.steps[0], ctx);
-      if (step.revision !== undefined) throw cannot(RING.name, "conditional");
+      if (!Array.isArray(input?.steps) || input.steps.length === 0) {
+        throw invalidInputError("steps must have one step");
+      }
+      if (input.steps.length > 1 || fencesOf(ctx).length > 0) throw missingAbilityError(RING.name, "steps");
+      const step = checkedStep(input.steps[0], ctx);
+      if (step.revision !== undefined) throw missingAbilityError(RING.name, "conditional");
       if ((step.value?.length ?? 0) > RING.can.maxValue) {
-        throw invalid(`A value may have up to ${RING.can.maxValue} bytes`);
+        throw invalidInputError(`A value may have up to ${RING.can.maxValue} bytes`);
       }
       return { revision: (await memberFor(step.key, ctx)).shardOf(step.key).write(step) };
     },
   };
   function memberFor(key: string, ctx: Context): Member | Promise<Member> {
-    checkKeeps(RING, key);
+    checkStoreCanHold(RING, key);
     return ctx.use(member).loaded();
   }
   return service.handle({ ...definition, uses: [member], interceptors: [allowInOs] }, methods);

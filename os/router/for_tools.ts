@@ -12,7 +12,7 @@ import type { Weight } from "../../runtime/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { fileIn } from "../../runtime/system/namespace.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { cannotKeepRoutes, routedBy, Routing, type Start } from "./routed.ts";
 import { ROUTES, RouteTable } from "./table.ts";
@@ -46,7 +46,7 @@ export const routeOfCall: Resource<
     store.leaveEvents();
     using deadline = deadlineIn(context.system.clock, ROUTE_READ_TIMEOUT);
     try {
-      const entry = await until(deadline.signal, new Documents(store, `${ROUTES}/`).get(service));
+      const entry = await until(deadline.signal, new JsonDocuments(store, `${ROUTES}/`).get(service));
       if (entry === undefined) return [];
       const pairs = new Map(Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]));
       return new RouteTable(entry.value).choose(pairs, context.system.random).weights;

@@ -9,7 +9,7 @@
 
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import type { NodeStats } from "../monitor/monitor.ts";
 import { statsOf } from "../monitor/probe.ts";
@@ -116,7 +116,7 @@ async function reportLoads(
   { caller, registry, log, use, system: { clock } }: ResourceContext,
   signal: AbortSignal,
 ): Promise<void> {
-  const loads = new Documents<Load>(use(stores).of(LOADS), `${LOADS}/`);
+  const loads = new JsonDocuments<Load>(use(stores).of(LOADS), `${LOADS}/`);
   const meters = new Map<string, LoadMeter>();
   const measureAll = async () => {
     const muonNodes = placesOf(await recordsOf(registry, { signal })).filter(({ node }) =>

@@ -8,7 +8,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { type AuthorOptions, Changes, changeTopic } from "../changes.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { placesOf } from "../nodes/places.ts";
 import { checked, fields, optional, PAIRS } from "../service/fields.ts";
@@ -40,14 +40,14 @@ export const routeChanged: ReturnType<typeof changeTopic> = /* @__PURE__ */ chan
 /** Implements {@link Router}. */
 export class StoreRouter implements Router {
   readonly #context: ResourceContext;
-  readonly #routes: Documents<readonly Route[]>;
-  readonly #loads: Documents<Load>;
+  readonly #routes: JsonDocuments<readonly Route[]>;
+  readonly #loads: JsonDocuments<Load>;
   readonly #changes: Changes;
 
   constructor(context: ResourceContext) {
     this.#context = context;
-    this.#routes = new Documents(context.use(stores).of(ROUTES), `${ROUTES}/`);
-    this.#loads = new Documents(context.use(stores).of(LOADS), `${LOADS}/`);
+    this.#routes = new JsonDocuments(context.use(stores).of(ROUTES), `${ROUTES}/`);
+    this.#loads = new JsonDocuments(context.use(stores).of(LOADS), `${LOADS}/`);
     this.#changes = new Changes(context, { store: context.use(stores).of(ROUTES), topic: routeChanged });
   }
 

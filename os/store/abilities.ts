@@ -14,15 +14,15 @@ import type { Kv, KvAbilities } from "./kv.ts";
  *
  * @param kv The store in use. SQLite is listed only if the store's process is known to be meant for a single host.
  */
-export function completeStores(kv?: object): string {
-  return `${sqliteFor(kv)}postgres, mysql, redis, etcd, consul or nats`;
+export function fullFeaturedStoreNames(kv?: object): string {
+  return `${sqliteSuggestionFor(kv)}postgres, mysql, redis, etcd, consul or nats`;
 }
 
 /**
  * Returns `sqlite, ` as the start of a list of suggested stores, or "" if the store's process may be meant for several
  * hosts.
  */
-export function sqliteFor(kv: object | undefined): string {
+export function sqliteSuggestionFor(kv: object | undefined): string {
   return kv !== undefined && unsharedFilesOf(kv) === undefined ? "sqlite, " : "";
 }
 
@@ -56,13 +56,16 @@ const FEATURES_BY_BUCKET: Readonly<Record<string, string>> = {
  *
  * @param store Name of the store.
  */
-export function cannot(store: string, ability: keyof typeof MISSING_ABILITY_TEXTS | "steps"): MuonError {
+export function missingAbilityError(
+  store: string,
+  ability: keyof typeof MISSING_ABILITY_TEXTS | "steps",
+): MuonError {
   const problem = ability === "steps" ? "cannot change several keys at once" : MISSING_ABILITY_TEXTS[ability];
-  return unimplementedError(`The store ${store} ${problem}. Choose ${completeStores()}`);
+  return unimplementedError(`The store ${store} ${problem}. Choose ${fullFeaturedStoreNames()}`);
 }
 
 /** Returns the reason why a store is unsuitable for muon's own buckets, or `undefined` if it is suitable. */
-export function weaknessOf(can: KvAbilities): string | undefined {
+export function storeWeaknessOf(can: KvAbilities): string | undefined {
   if (can.evicts) return "is a cache, which may drop entries";
   for (const ability of ["watch", "list", "conditional"] as const) {
     if (can[ability] === false) return MISSING_ABILITY_TEXTS[ability];
@@ -78,30 +81,31 @@ export function weaknessOf(can: KvAbilities): string | undefined {
  * @throws {MuonError} `unimplemented`, if the key is in one of muon's own buckets, and the store is unsuitable for
  *   those.
  */
-export function checkKeeps(kv: Pick<Kv, "name" | "can">, key: string): void {
+export function checkStoreCanHold(kv: Pick<Kv, "name" | "can">, key: string): void {
   const { name, can } = kv;
-  if (keeps({ can }, key)) return;
-  const bucket = partOf(key)!;
-  const weakness = weaknessOf(can);
+  if (canStoreHold({ can }, key)) return;
+  const bucket = internalBucketOf(key)!;
+  const weakness = storeWeaknessOf(can);
   const chosenBy = bucket === "muon.jobs" ? "muon.locks" : bucket;
   const adviceTarget = bucket === "muon.outbox" ? "the bucket that publishes" : `them: --kv ${chosenBy}=URL`;
   throw unimplementedError(
     `The store ${name} ${weakness}, so it cannot keep ${FEATURES_BY_BUCKET[bucket]}. Choose ${
-      completeStores(kv)
+      fullFeaturedStoreNames(kv)
     } for ${adviceTarget}`,
   );
 }
 
 /** Whether a store is suitable for holding a key. Only the keys of muon's own buckets have requirements. */
-export function keeps({ can }: Pick<Kv, "can">, key: string): boolean {
-  return !Object.hasOwn(FEATURES_BY_BUCKET, partOf(key) ?? "") || weaknessOf(can) === undefined;
+export function canStoreHold({ can }: Pick<Kv, "can">, key: string): boolean {
+  return !Object.hasOwn(FEATURES_BY_BUCKET, internalBucketOf(key) ?? "") ||
+    storeWeaknessOf(can) === undefined;
 }
 
 /**
  * Returns the name of muon's own bucket that a key belongs to, such as `muon.config`. Settings and outboxes have
  * additional buckets whose names begin with that name, and those count too.
  */
-export function partOf(key: string): string | undefined {
+export function internalBucketOf(key: string): string | undefined {
   return /^muon\.\w+(?=[./])/.exec(key)?.[0];
 }
 
@@ -110,13 +114,13 @@ export function partOf(key: string): string | undefined {
  * unchanged.
  */
 export function withAbilityChecks(kv: Kv): Kv {
-  if (weaknessOf(kv.can) === undefined) return kv;
+  if (storeWeaknessOf(kv.can) === undefined) return kv;
   const checkedGet: Kv["get"] = async (key, options) => {
-    checkKeeps(kv, key);
+    checkStoreCanHold(kv, key);
     return await kv.get(key, options);
   };
   const checkedCommit: Kv["commit"] = async (steps, options) => {
-    for (const { key } of steps) checkKeeps(kv, key);
+    for (const { key } of steps) checkStoreCanHold(kv, key);
     return await kv.commit(steps, options);
   };
   // Use no proxy, and add no extra promise for a program's own keys, because such a store is usually a cache and must
@@ -133,11 +137,11 @@ export function withAbilityChecks(kv: Kv): Kv {
     commit: (steps, options) =>
       steps.some(isMuonKey) ? checkedCommit(steps, options) : kv.commit(steps, options),
     async *list(prefix, options) {
-      checkKeeps(kv, prefix);
+      checkStoreCanHold(kv, prefix);
       yield* kv.list(prefix, options);
     },
     async *watch(prefix, options) {
-      checkKeeps(kv, prefix);
+      checkStoreCanHold(kv, prefix);
       yield* kv.watch(prefix, options);
     },
     [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
@@ -149,8 +153,10 @@ function isMuonKey({ key }: { readonly key: string }): boolean {
 }
 
 /** Returns the result of `list` or `watch` for a store without that ability: an iterable that rejects when it is read. */
-export function refused(store: string, ability: "list" | "watch"): AsyncIterable<never> {
-  return { [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(cannot(store, ability)) }) };
+export function unsupportedIterable(store: string, ability: "list" | "watch"): AsyncIterable<never> {
+  return {
+    [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(missingAbilityError(store, ability)) }),
+  };
 }
 
 function unimplementedError(message: string): MuonError {

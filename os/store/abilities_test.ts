@@ -10,13 +10,13 @@ import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { harnessOf, manualWall, withStore } from "../../tests/support/stores.ts";
 import { storeSource, transfer } from "../../toolkit/store/transfer.ts";
 import { withRules } from "../auth/authenticator.ts";
-import { checkQuery } from "./query_abilities.ts";
+import { checkStoreSupportsQuery } from "./query_abilities.ts";
 import { databases } from "../db/databases.ts";
 import type { Db, DbAbilities, DbQuery } from "./db.ts";
 import { config, kv, lock, routed } from "../mod.ts";
 import { serveOs } from "../services.ts";
 import { Schedule } from "../sync/schedule.ts";
-import { cannot, refused } from "./abilities.ts";
+import { missingAbilityError, unsupportedIterable } from "./abilities.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
 import { stores } from "../kv/stores.ts";
 
@@ -37,7 +37,11 @@ function limited(db: Db, lacks: Partial<DbAbilities>): Db {
   const can = { ...db.can, ranges: false, ...lacks };
   const indexes = new Set<string>();
   const check = (query: Omit<DbQuery, "limit">) =>
-    checkQuery({ name: "limited", can }, query, (field) => indexes.has(`${query.table} ${field}`));
+    checkStoreSupportsQuery(
+      { name: "limited", can },
+      query,
+      (field) => indexes.has(`${query.table} ${field}`),
+    );
   const reversed = (entries: readonly KvEntry[], after?: string) =>
     entries.toReversed().filter(({ key }) => after === undefined || byUtf8(key, after) < 0);
   return {
@@ -45,17 +49,18 @@ function limited(db: Db, lacks: Partial<DbAbilities>): Db {
     can,
     get: (key) => db.get(key),
     async commit(steps, options) {
-      if (steps.length > can.steps) throw cannot("limited", "steps");
+      if (steps.length > can.steps) throw missingAbilityError("limited", "steps");
       if (can.conditional === false && steps.some((step) => "revision" in step)) {
-        throw cannot("limited", "conditional");
+        throw missingAbilityError("limited", "conditional");
       }
       return await db.commit(steps, options);
     },
     async *list(prefix, options) {
-      if (can.list === false) yield* refused("limited", "list");
+      if (can.list === false) yield* unsupportedIterable("limited", "list");
       yield* reversed(await Array.fromAsync(db.list(prefix)), options?.after);
     },
-    watch: (prefix, options) => can.watch === false ? refused("limited", "watch") : db.watch(prefix, options),
+    watch: (prefix, options) =>
+      can.watch === false ? unsupportedIterable("limited", "watch") : db.watch(prefix, options),
     async find(query) {
       check(query);
       const all = await db.find({ ...query, after: undefined, limit: Infinity });

@@ -16,7 +16,7 @@ const MAX_BACKLOG_KEYS = 100_000;
 export type KeyChange = Exclude<KvChange, { readonly type: "sync" }>;
 
 /** A watch that is subscribed to a {@link BucketFeed}. */
-export interface Subscriber {
+export interface FeedSubscriber {
   /** The prefix of the watched keys. */
   readonly prefix: string;
   /** Whether only the key that equals the prefix is watched. */
@@ -40,7 +40,7 @@ export class BucketFeed {
   readonly #endController = new AbortController();
   readonly #session: WatchSession;
   /** The subscribed watches, by prefix. */
-  readonly #subscribers = new Map<string, Set<Subscriber>>();
+  readonly #subscribers = new Map<string, Set<FeedSubscriber>>();
   /**
    * The lengths of all prefixes that have been watched, so that the watches of a key can be looked up by its
    * beginnings.
@@ -71,7 +71,7 @@ export class BucketFeed {
   readonly wants = (key: string): boolean => this.#subscribersOf(key).length > 0;
 
   /** Returns the prefixes that are currently watched, or `undefined` if there are more than `limit`. */
-  watched(limit: number): Pick<Subscriber, "prefix" | "exact">[] | undefined {
+  watched(limit: number): Pick<FeedSubscriber, "prefix" | "exact">[] | undefined {
     if (this.#subscribers.size > limit) return undefined;
     return Array.from(
       this.#subscribers,
@@ -92,7 +92,7 @@ export class BucketFeed {
    * store's position.
    */
   endRead(changes: readonly KeyChange[]): void {
-    const backlogs = new Map<Subscriber, number>();
+    const backlogs = new Map<FeedSubscriber, number>();
     for (const change of changes) {
       const { key } = change.type === "set" ? change.entry : change;
       for (const subscriber of this.#subscribersOf(key)) {
@@ -123,7 +123,7 @@ export class BucketFeed {
   }
 
   /** Subscribes a watch, and collects its changes until its session ends. */
-  add(subscriber: Subscriber): void {
+  add(subscriber: FeedSubscriber): void {
     const { prefix, session } = subscriber;
     this.#prefixLengths.add(prefix.length);
     this.#subscribers.set(prefix, (this.#subscribers.get(prefix) ?? new Set()).add(subscriber));
@@ -134,7 +134,7 @@ export class BucketFeed {
    * Returns and clears the changes collected for a watch, or `undefined` if the watch may have missed a change. If an
    * error has ended the feed, throws that error.
    */
-  take(subscriber: Subscriber): KeyChange[] | undefined {
+  take(subscriber: FeedSubscriber): KeyChange[] | undefined {
     if (this.#failure !== undefined) throw this.#failure.error;
     if (this.signal.aborted || !this.#subscribers.get(subscriber.prefix)?.has(subscriber)) return undefined;
     const changes = [...subscriber.changes.values()];
@@ -152,7 +152,7 @@ export class BucketFeed {
     for (const group of this.#subscribers.values()) for (const { session } of group) session.wake();
   }
 
-  #remove(subscriber: Subscriber): void {
+  #remove(subscriber: FeedSubscriber): void {
     const group = this.#subscribers.get(subscriber.prefix);
     subscriber.changes.clear();
     group?.delete(subscriber);
@@ -160,8 +160,8 @@ export class BucketFeed {
     if (this.#subscribers.size === 0) this.end();
   }
 
-  #subscribersOf(key: string): Subscriber[] {
-    const subscribers: Subscriber[] = [];
+  #subscribersOf(key: string): FeedSubscriber[] {
+    const subscribers: FeedSubscriber[] = [];
     for (const length of this.#prefixLengths) {
       if (length > key.length) continue;
       for (const subscriber of this.#subscribers.get(key.slice(0, length)) ?? []) {

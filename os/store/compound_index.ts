@@ -8,8 +8,8 @@
  */
 
 import type { DbCondition, DbFilter, DbQuery, DbValue } from "./db.ts";
-import { compare } from "./memory_search.ts";
-import { isField } from "./names.ts";
+import { compareDbValues } from "./memory_search.ts";
+import { isFieldName } from "./names.ts";
 
 /**
  * Marks a store whose `Db.index` also accepts several fields, as in `customer,at`. A store that wraps another store
@@ -50,7 +50,7 @@ export interface IndexPlan {
 }
 
 /** The limitations of a store's indexes, which a plan must respect. */
-export interface PlanOptions {
+export interface IndexPlanOptions {
   /** Whether the index stores this value of its last field in full, and not truncated. @default {always} */
   readonly isWhole?: ((value: DbValue) => boolean) | undefined;
   /** Whether a plan may rely on the order of the index. @default {true} */
@@ -61,15 +61,16 @@ type Search = Omit<DbFilter, "table"> & Partial<DbQuery>;
 type Equality = Extract<DbCondition, { readonly in: unknown }>;
 
 /** Whether a value is a list of two or three different field names, as a compound index needs. */
-export function isCompound(fields: unknown): fields is readonly string[] {
-  return Array.isArray(fields) && fields.length >= 2 && fields.length <= 3 && [...fields].every(isField) &&
+export function isCompoundFieldList(fields: unknown): fields is readonly string[] {
+  return Array.isArray(fields) && fields.length >= 2 && fields.length <= 3 &&
+    [...fields].every(isFieldName) &&
     new Set(fields).size === fields.length;
 }
 
 /** Parses the name of a compound index, such as `customer,at`, into its fields. Returns `undefined` for any other value. */
-export function compoundOf(index: unknown): readonly string[] | undefined {
+export function compoundFieldsOf(index: unknown): readonly string[] | undefined {
   const fields = typeof index === "string" ? index.split(",") : undefined;
-  return isCompound(fields) ? fields : undefined;
+  return isCompoundFieldList(fields) ? fields : undefined;
 }
 
 /**
@@ -85,16 +86,16 @@ export function storedIndexesOf(fields: readonly string[]): (readonly string[])[
  * that enforce the most conditions. Only the data can tell which plan reads the fewest rows. A search without a `limit`
  * is a count.
  */
-export function plansFor(
+export function indexPlansFor(
   indexes: Iterable<readonly string[]>,
   search: Search,
-  options: PlanOptions = {},
+  options: IndexPlanOptions = {},
 ): IndexPlan[] {
   const plans = Array.from(indexes, (fields) => planOf(fields, search, options))
     .filter((plan) => plan !== undefined)
     .sort((a, b) =>
       Number(b.isOrdered) - Number(a.isOrdered) || a.rest.length - b.rest.length ||
-      compare(a.fields.join(), b.fields.join())
+      compareDbValues(a.fields.join(), b.fields.join())
     );
   // Drop a plan if an earlier plan enforces all conditions that it enforces, because the earlier plan never reads more
   // rows.
@@ -104,19 +105,22 @@ export function plansFor(
 }
 
 /** Returns the conditions that no plan enforces. Only for those can a single-field index read fewer rows. */
-export function undecidedBy(plans: readonly IndexPlan[], where: readonly DbCondition[]): DbCondition[] {
+export function conditionsNotEnforcedBy(
+  plans: readonly IndexPlan[],
+  where: readonly DbCondition[],
+): DbCondition[] {
   return where.filter((condition) => plans.every(({ rest }) => rest.includes(condition)));
 }
 
 /** Whether a plan yields exactly the rows of a query, and in the query's order. The order does not matter for a count. */
-export function isExact(plan: IndexPlan | undefined, { has, limit }: Search): plan is IndexPlan {
+export function isExactPlan(plan: IndexPlan | undefined, { has, limit }: Search): plan is IndexPlan {
   return plan?.rest.length === 0 && !has?.length && (plan.isOrdered || limit === undefined);
 }
 
 function planOf(
   fields: readonly string[],
   { where, order, after, limit }: Search,
-  { isWhole = () => true, mayOrder = true }: PlanOptions,
+  { isWhole = () => true, mayOrder = true }: IndexPlanOptions,
 ): IndexPlan | undefined {
   const lastField = fields.at(-1)!;
   const usedConditions: DbCondition[] = [];
@@ -179,7 +183,7 @@ function restOfRange(
    * `other`.
    */
   const comparePositionTo = (other: DbValue): number =>
-    descending ? compare(other, value) : compare(value, other);
+    descending ? compareDbValues(other, value) : compareDbValues(value, other);
   if (range.last !== undefined && comparePositionTo(range.last) > 0) return [];
   if (range.first !== undefined && comparePositionTo(range.first) < 0) return [range];
   return [{ first: value, afterKey: key, last: range.last }];

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { plansFor, storedIndexesOf } from "./compound_index.ts";
-import { compile } from "./query.ts";
+import { indexPlansFor, storedIndexesOf } from "./compound_index.ts";
+import { compileQuery } from "./query.ts";
 
 const INDEXES = [["customer", "at"], ["customer", "state", "cents"]].flatMap(storedIndexesOf);
 
@@ -23,7 +23,7 @@ test("a query gets the index that decides the most conditions, after the index o
     [{ where: { customer: many, state: many }, order: "cents" }, ["customer,at, but for state"]],
   ];
   for (const [query, expected] of cases) {
-    const plans = plansFor(INDEXES, compile("orders", query)).map(({ fields, isOrdered, rest }) =>
+    const plans = indexPlansFor(INDEXES, compileQuery("orders", query)).map(({ fields, isOrdered, rest }) =>
       `${fields}${isOrdered ? " in order" : ""}${rest.map(({ field }) => `, but for ${field}`).join("")}`
     );
     assert.deepEqual(plans, expected, JSON.stringify(query).slice(0, 200));

@@ -10,7 +10,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { FENCE } from "../../runtime/model/metadata.ts";
 
 /** The bucket of all locks. */
-export const LOCKS = "muon.locks";
+export const LOCKS_BUCKET = "muon.locks";
 /** The maximum number of fences that a call may carry. */
 const MAX_FENCES = 16;
 
@@ -23,8 +23,10 @@ export interface Fence {
 }
 
 /** Returns the condition step that makes a commit succeed only while the lock is held. */
-export function conditionOf({ lock, token }: Fence): { readonly key: string; readonly revision: number } {
-  return { key: `${LOCKS}/${lock}`, revision: token };
+export function fenceConditionOf(
+  { lock, token }: Fence,
+): { readonly key: string; readonly revision: number } {
+  return { key: `${LOCKS_BUCKET}/${lock}`, revision: token };
 }
 
 /** Returns the metadata that carries fences: `muon-fence: nightly@17,orders%2F42@23`. */

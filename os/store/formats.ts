@@ -73,7 +73,7 @@ const MARKER_KEYS: ReadonlySet<string> = new Set([
 const MARKER_READ_INTERVAL = 5_000;
 
 /** Options of {@link withFormatChecks}. */
-export interface FormatOptions {
+export interface FormatCheckOptions {
   /** URL of the store, without its password. */
   readonly url: string;
   /** The clock that times the reads of markers. */
@@ -90,7 +90,7 @@ export interface FormatOptions {
 }
 
 /** Wraps a store so that it refuses entries of a newer format with `failed_precondition`, and hides the markers. */
-export function withFormatChecks(kv: Kv, options: FormatOptions): Kv {
+export function withFormatChecks(kv: Kv, options: FormatCheckOptions): Kv {
   const checks = new FormatChecks(kv, options);
   // Use a proxy, because a store may have more methods, such as those for tables.
   return new Proxy(kv, {
@@ -104,7 +104,7 @@ export function withFormatChecks(kv: Kv, options: FormatOptions): Kv {
 
 class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "dump"> {
   readonly #kv: Kv & WithChangeReads;
-  readonly #options: FormatOptions;
+  readonly #options: FormatCheckOptions;
   /**
    * The markers that have been needed so far, by key. They are created lazily, because on the edge each request opens
    * the store, and most need no marker.
@@ -112,7 +112,7 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   readonly #markers = new Map<string, Marker>();
   readonly #layoutMarkers: readonly Marker[];
 
-  constructor(kv: Kv, options: FormatOptions) {
+  constructor(kv: Kv, options: FormatCheckOptions) {
     this.#kv = kv;
     this.#options = options;
     this.dump = kv.dump && ((options) => this.#dump(options));
@@ -146,7 +146,7 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
       const entries = report.changes[index]!.flatMap((change) =>
         change.type === "sync" ? change.entries : []
       );
-      marker.found(entries.find(({ key }) => key === marker.key));
+      marker.record(entries.find(({ key }) => key === marker.key));
     }
     const changes = report.changes.slice(markers.length)
       .map((queryChanges) => queryChanges.flatMap((change) => this.#withoutMarkers(change) ?? []));
@@ -181,7 +181,7 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
       const conditions = markers.map(({ key }) => ({ key, revision: 0 }));
       const revision = await this.#kv.commit([...steps, ...conditions], options);
       if (revision !== undefined) {
-        for (const marker of markers) marker.found(undefined);
+        for (const marker of markers) marker.record(undefined);
         return revision;
       }
     }
@@ -279,7 +279,7 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   }
 }
 
-type MarkerOptions = FormatOptions & {
+type MarkerOptions = FormatCheckOptions & {
   readonly key: string;
   readonly what: string;
   readonly known: number | undefined;
@@ -314,7 +314,7 @@ class Marker {
   }
 
   /** Records the marker's entry that another operation has read. Throws if it names a newer format. */
-  found(entry: KvEntry | undefined): void {
+  record(entry: KvEntry | undefined): void {
     this.#isolateCache?.set(entry);
     this.update(entry);
     if (this.#formatError !== undefined) throw this.#formatError;

@@ -250,7 +250,7 @@ export const KV_METHODS: readonly string[] = ["get", "commit", "list", "watch"];
 export const MAX_TTL = 3_155_760_000_000;
 
 /** The highest code point. Appended to a prefix, it gives an upper bound for the keys with that prefix, in UTF-8 order. */
-export const LAST = "\u{10ffff}";
+export const MAX_CODE_POINT = "\u{10ffff}";
 
 /**
  * Returns the next revision of a store. Revisions follow the wall clock in µs, so that a store that has lost its data
@@ -296,6 +296,6 @@ export function byUtf8(a: string, b: string): number {
 }
 
 /** The error message for a store that needs a process and is opened on the edge. It says what to choose instead. */
-export const NO_STORE_HERE: string =
+export const NO_STORE_ON_EDGE_MESSAGE: string =
   "the edge has no files, and workerd keeps no connections. Set MUON_KV and MUON_DB to muon for the stores of muon os, " +
   'or leave them unset and use the entry "@muon/muon/cloudflare" or "@muon/muon/deno"';

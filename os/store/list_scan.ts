@@ -9,8 +9,8 @@
 import type { DbFilter, DbItem, DbQuery } from "./db.ts";
 import type { KvEntry } from "./kv.ts";
 import { hasItems } from "./memory_search.ts";
-import { positionOf } from "./query.ts";
-import { bytesIn, PAGE_BYTES } from "./ranges.ts";
+import { cursorPositionOf } from "./query.ts";
+import { PAGE_BYTES, valueBytesOf } from "./ranges.ts";
 
 /** The minimum and the maximum number of candidate rows in a page. The page size grows fourfold with each page. */
 const CANDIDATE_PAGE_SIZE = { least: 32, most: 4_096 } as const;
@@ -22,14 +22,17 @@ export type FindCandidates = (query: DbQuery) => Promise<readonly KvEntry[]>;
  * Returns substrings to search for. The JSON of a row with this item contains at least one of them, whichever program
  * has written it.
  */
-export function tracesOf(item: DbItem["item"]): string[] {
+export function jsonSubstringsOf(item: DbItem["item"]): string[] {
   if (typeof item === "string") return [JSON.stringify(item), "\\u", ...item.includes("/") ? ["\\/"] : []];
   // Drop the first digit and the trailing zeros, because 123400 and 1.234e5 have only 234 in common.
   return [Number.isSafeInteger(item) ? String(item).replace(/^-?\d|0+$/g, "") : ""];
 }
 
 /** Implements `Db.find` by filtering candidate rows in this process. */
-export async function findAmong(findCandidates: FindCandidates, query: DbQuery): Promise<KvEntry[]> {
+export async function findAmongCandidates(
+  findCandidates: FindCandidates,
+  query: DbQuery,
+): Promise<KvEntry[]> {
   const page: KvEntry[] = [];
   if (query.limit === 0) return page;
   let { offset = 0, bytes = Infinity } = query;
@@ -44,7 +47,7 @@ export async function findAmong(findCandidates: FindCandidates, query: DbQuery):
 }
 
 /** Implements `Db.count` by filtering candidate rows in this process. */
-export async function countAmong(
+export async function countAmongCandidates(
   findCandidates: FindCandidates,
   { table, where, has }: DbFilter,
 ): Promise<number> {
@@ -62,7 +65,7 @@ async function* matchingEntries(
     const limit = Math.min(pageSize, CANDIDATE_PAGE_SIZE.most);
     const entries = await findCandidates({ ...query, after, limit, bytes: PAGE_BYTES });
     yield* entries.filter((entry) => hasItems(entry, query.has));
-    if (entries.length < limit && bytesIn(entries) < PAGE_BYTES) return;
-    after = positionOf(entries.at(-1)!, query);
+    if (entries.length < limit && valueBytesOf(entries) < PAGE_BYTES) return;
+    after = cursorPositionOf(entries.at(-1)!, query);
   }
 }

@@ -10,7 +10,7 @@ import type { Kv, KvDumped, KvEntry, KvOptions } from "./kv.ts";
  * The property key of a store's {@link LiveStore}. It is a symbol because a program's own store may have a member of
  * any name.
  */
-export const LIVE: unique symbol = Symbol("live store");
+export const LIVE_STORE: unique symbol = Symbol("live store");
 
 /** One page of a snapshot. */
 export interface SnapshotPage {
@@ -51,6 +51,6 @@ export interface LiveStore {
 }
 
 /** Returns the {@link LiveStore} of a store, if it has one. */
-export function liveStoreOf(kv: Kv & { readonly [LIVE]?: LiveStore }): LiveStore | undefined {
-  return kv[LIVE];
+export function liveStoreOf(kv: Kv & { readonly [LIVE_STORE]?: LiveStore }): LiveStore | undefined {
+  return kv[LIVE_STORE];
 }

@@ -6,11 +6,11 @@
 
 import type { DbField, DbValue } from "./db.ts";
 import { bucketOf, type KvEntry, type KvStep } from "./kv.ts";
-import { fieldOf } from "./memory_search.ts";
+import { fieldValueOf } from "./memory_search.ts";
 import { duplicateError, notUniqueError } from "./unique.ts";
 
 /** The index of one unique field: it maps each value to the row that has it. */
-export class MemoryUnique implements DbField {
+export class MemoryUniqueIndex implements DbField {
   readonly table: string;
   readonly field: string;
   readonly #keysByValue = new Map<DbValue, string>();
@@ -60,6 +60,6 @@ export class MemoryUnique implements DbField {
   }
 
   #valueOf({ key, value }: KvStep): DbValue {
-    return value && bucketOf(key) === this.table ? fieldOf({ value }, this.field) : null;
+    return value && bucketOf(key) === this.table ? fieldValueOf({ value }, this.field) : null;
   }
 }

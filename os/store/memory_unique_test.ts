@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
 import { KvMemory } from "./drivers/memory.ts";
-import { MemoryUnique } from "./memory_unique.ts";
+import { MemoryUniqueIndex } from "./memory_unique.ts";
 
 const row = (key, email) => ({ key: `users/${key}`, value: utf8(JSON.stringify({ email })) });
 
@@ -18,7 +18,7 @@ for (
   test(`an expired row that is ${how} does not free a value that another row has taken since`, async () => {
     const clock = new SteppedClock();
     const memory = new KvMemory({ clock });
-    memory.unique.set("users/email", new MemoryUnique({ table: "users", field: "email" }, []));
+    memory.unique.set("users/email", new MemoryUniqueIndex({ table: "users", field: "email" }, []));
     memory.commit([{ ...row("old", "a"), ttl: 100 }]);
     clock.block(100);
     memory.commit([row("new", "a")]);

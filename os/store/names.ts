@@ -24,14 +24,14 @@ export function isKey(key: unknown): key is string {
 }
 
 /** Whether a value is a valid name for a searchable field of a table. Such a name is safe to use in SQL. */
-export function isField(name: unknown): name is string {
+export function isFieldName(name: unknown): name is string {
   return typeof name === "string" && /^\w{1,64}$/.test(name);
 }
 
 /** Parses the name of a list's index, such as `tags[]`, and returns the field. Returns `undefined` for any other value. */
-export function listOf(index: unknown): string | undefined {
+export function listFieldOf(index: unknown): string | undefined {
   const field = typeof index === "string" && index.endsWith("[]") ? index.slice(0, -2) : undefined;
-  return isField(field) ? field : undefined;
+  return isFieldName(field) ? field : undefined;
 }
 
 /** @throws {TypeError} If the name is invalid. */
@@ -49,7 +49,7 @@ export function checkName(kind: "bucket" | "table" | "lock" | "config", name: st
  *
  * @throws {TypeError} If the key is invalid. If it is a string, the caller of a handler gets `invalid_argument`.
  */
-export function keyIn(name: string, key: string): string {
+export function fullKeyOf(name: string, key: string): string {
   if (isKey(key)) return `${name}/${key}`;
   const error = new TypeError(
     `A key must be a text of 1 to 512 bytes without control characters: current value is ${valueText(key)}`,

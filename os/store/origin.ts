@@ -30,8 +30,8 @@ export interface WithOrigin {
   [READ_ORIGIN](options: { readonly create: boolean }): Promise<number | undefined>;
 }
 
-/** Options of {@link OriginCheck}. */
-export interface OriginCheckOptions {
+/** Options of {@link StoreOriginCheck}. */
+export interface StoreOriginCheckOptions {
   /** URL of the store, without its password. */
   readonly url: string;
   /** The clock that times the background reads. */
@@ -43,15 +43,15 @@ export interface OriginCheckOptions {
 }
 
 /** Detects lost tables, by comparing a store's origin with the first origin that this process has seen. */
-export class OriginCheck {
+export class StoreOriginCheck {
   readonly #store: WithOrigin;
-  readonly #options: OriginCheckOptions;
+  readonly #options: StoreOriginCheckOptions;
   #firstOrigin: number | undefined;
   #reading: Promise<void> | undefined;
   #isLost = false;
 
   /** Starts to read the origin periodically in the background. */
-  constructor(store: WithOrigin, options: OriginCheckOptions) {
+  constructor(store: WithOrigin, options: StoreOriginCheckOptions) {
     this.#store = store;
     this.#options = options;
     void this.#readPeriodically();

@@ -9,9 +9,9 @@ import { dateOf } from "../../runtime/model/schema/json_input.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import type { KvEntry } from "./kv.ts";
-import { isField, isKey } from "./names.ts";
+import { isFieldName, isKey } from "./names.ts";
 import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";
-import { comparable, fieldOf } from "./memory_search.ts";
+import { fieldValueOf, toDbValue } from "./memory_search.ts";
 
 type Scalar = string | number | boolean | null | undefined;
 
@@ -85,7 +85,7 @@ export interface Query<T> {
 export type AnyQuery = Query<Record<string, Scalar>>;
 
 /** The maximum numbers of fields in `where`, and of values in `in`. */
-export const MAX = { fields: 16, values: 1_000 } as const;
+export const QUERY_LIMITS = { fields: 16, values: 1_000 } as const;
 
 /** Tells a query which fields of a table are dates. */
 export interface DateFields {
@@ -108,11 +108,11 @@ export interface DateFields {
  * @param dates Which fields are dates. @default {none}
  * @throws {MuonError} `invalid_argument`, if the query is invalid.
  */
-export function compile(table: string, query: AnyQuery, dates?: DateFields): DbQuery {
+export function compileQuery(table: string, query: AnyQuery, dates?: DateFields): DbQuery {
   checkOptions("A query", query, ["where", "order", "limit", "after", "offset"]);
   const { where = {}, order, limit = Infinity, after, offset = 0 } = query;
-  if (!isNonArrayObject(where) || Object.keys(where).length > MAX.fields) {
-    throw invalidQueryError(`where must be an object with up to ${MAX.fields} fields`, where);
+  if (!isNonArrayObject(where) || Object.keys(where).length > QUERY_LIMITS.fields) {
+    throw invalidQueryError(`where must be an object with up to ${QUERY_LIMITS.fields} fields`, where);
   }
   if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
     throw invalidQueryError("limit must be a whole number from 0", limit);
@@ -141,8 +141,8 @@ export function compile(table: string, query: AnyQuery, dates?: DateFields): DbQ
   };
 }
 
-/** Converts a store's query back to a table query: the reverse of {@link compile}. */
-export function decompile({ table, where, has = [], order, after, offset, limit }: DbQuery): AnyQuery {
+/** Converts a store's query back to a table query: the reverse of {@link compileQuery}. */
+export function decompileQuery({ table, where, has = [], order, after, offset, limit }: DbQuery): AnyQuery {
   const fields = new Map<string, object>();
   for (const { field, ...condition } of where) fields.set(field, { ...fields.get(field), ...condition });
   for (const { field, item } of has) fields.set(field, { has: item });
@@ -163,11 +163,11 @@ type Sorting = Pick<DbQuery, "table" | "order">;
  *
  * @param row The value of the entry, if the caller has already parsed it.
  */
-export function positionOf(entry: KvEntry, { order }: Sorting, row?: unknown): Position {
+export function cursorPositionOf(entry: KvEntry, { order }: Sorting, row?: unknown): Position {
   if (order === undefined) return { key: entry.key, value: null };
   return {
     key: entry.key,
-    value: isObject(row) ? comparable(row[order.field]) : fieldOf(entry, order.field),
+    value: isObject(row) ? toDbValue(row[order.field]) : fieldValueOf(entry, order.field),
   };
 }
 
@@ -230,8 +230,11 @@ function conditionsOf(
   checkOptions(path, condition, ["from", "to", "in", "has"]);
   const conditions: DbCondition[] = [];
   if ("in" in condition) {
-    if (!Array.isArray(condition.in) || condition.in.length > MAX.values) {
-      throw invalidQueryError(`${path}.in must be an array of up to ${MAX.values} values`, condition.in);
+    if (!Array.isArray(condition.in) || condition.in.length > QUERY_LIMITS.values) {
+      throw invalidQueryError(
+        `${path}.in must be an array of up to ${QUERY_LIMITS.values} values`,
+        condition.in,
+      );
     }
     conditions.push(equalityCondition(Array.from(condition.in, (value) => toStored(`${path}.in`, value))));
   }
@@ -285,13 +288,13 @@ function storedTimeOf(value: DbValue): string | undefined {
 }
 
 /** Whether all stores can search for a string. PostgreSQL's JSON allows neither U+0000 nor a lone surrogate. */
-export function isSearchable(text: string): boolean {
+export function isSearchableText(text: string): boolean {
   return !/[\0\p{Cs}]/u.test(text);
 }
 
 function checkedValue(path: string, value: unknown): DbValue {
   if (typeof value === "boolean" || Number.isFinite(value)) return Number(value);
-  if (value === null || typeof value === "string" && isSearchable(value)) return value;
+  if (value === null || typeof value === "string" && isSearchableText(value)) return value;
   throw invalidQueryError(`${path} must be a valid text, a finite number, a boolean or null`, value);
 }
 
@@ -309,7 +312,7 @@ function checkedDate(path: string, date: Date): string {
 
 /** @throws {MuonError} `invalid_argument`, if the name of a field is invalid. */
 export function checkedField(field: unknown): string {
-  if (isField(field)) return field;
+  if (isFieldName(field)) return field;
   throw invalidQueryError('The name of a field must be 1 to 64 ASCII letters, digits or "_"', field);
 }
 

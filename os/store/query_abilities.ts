@@ -5,9 +5,9 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { COMPOUND_INDEXES, compoundOf } from "./compound_index.ts";
+import { COMPOUND_INDEXES, compoundFieldsOf } from "./compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "./db.ts";
-import { listOf } from "./names.ts";
+import { listFieldOf } from "./names.ts";
 import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
 
 /**
@@ -16,7 +16,7 @@ import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
  * @param hasIndex Whether a field of the table has an index. @default {the store checks that}
  * @throws {MuonError} `unimplemented`, if the store cannot run the query.
  */
-export function checkQuery(
+export function checkStoreSupportsQuery(
   store: Pick<Db, "name" | "can" | "queryOptions">,
   { table, where, has = [], order, offset }: DbFilter & Pick<DbQuery, "order" | "offset">,
   hasIndex: (field: string) => boolean = () => true,
@@ -52,16 +52,16 @@ export function checkQuery(
  * @throws {MuonError} `unimplemented`, for the index of a list if the store cannot search lists.
  */
 export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
-  if (compoundOf(field) !== undefined && !(COMPOUND_INDEXES in db)) {
+  if (compoundFieldsOf(field) !== undefined && !(COMPOUND_INDEXES in db)) {
     return indexEachField(db, { table, field });
   }
-  if (listOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
-  return Promise.reject(unsupportedError(db, `index the list ${listOf(field)} of ${table}`));
+  if (listFieldOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
+  return Promise.reject(unsupportedError(db, `index the list ${listFieldOf(field)} of ${table}`));
 }
 
 /** Creates a separate index for each field of a compound index, such as `customer,at`. */
 export async function indexEachField(db: Db, { table, field }: DbField): Promise<void> {
-  for (const part of compoundOf(field)!) await db.index(table, part);
+  for (const part of compoundFieldsOf(field)!) await db.index(table, part);
 }
 
 /**

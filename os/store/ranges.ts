@@ -4,20 +4,20 @@
  * @module
  */
 
-import { byUtf8, type KvEntry, type KvListOptions, type KvStep, LAST } from "./kv.ts";
+import { byUtf8, type KvEntry, type KvListOptions, type KvStep, MAX_CODE_POINT } from "./kv.ts";
 
 /** The maximum number of entries that one request to a store reads. */
-export const PAGE = 256;
+export const LIST_PAGE_ENTRIES = 256;
 /** A page may end early once its values total this many bytes. */
 export const PAGE_BYTES: number = 4 * 2 ** 20;
 
 /** Returns the total size of the values of entries or steps, in bytes. */
-export function bytesIn(entries: readonly Pick<KvStep, "value">[]): number {
+export function valueBytesOf(entries: readonly Pick<KvStep, "value">[]): number {
   return entries.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0);
 }
 
 /** Returns the first entries, up to and including the entry at which the values total `bytes`. */
-export function upToBytes<T extends Pick<KvStep, "value">>(entries: T[], bytes = Infinity): T[] {
+export function takeUpToBytes<T extends Pick<KvStep, "value">>(entries: T[], bytes = Infinity): T[] {
   let total = 0;
   const lastIndex = entries.findIndex(({ value }) => (total += value?.length ?? 0) >= bytes);
   return lastIndex < 0 ? entries : entries.slice(0, lastIndex + 1);
@@ -27,7 +27,7 @@ export function upToBytes<T extends Pick<KvStep, "value">>(entries: T[], bytes =
  * Chooses how many entries to request from a server that cannot limit a page in bytes. It estimates the number from the
  * last page of each bucket.
  */
-export class PageSizes {
+export class PageSizeEstimator {
   readonly #firstPageSize: number;
   readonly #targetBytes: number;
   readonly #sizes = new Map<string, number>();
@@ -39,7 +39,7 @@ export class PageSizes {
   }
 
   /** Returns the number of entries for the next page of a bucket. */
-  next(bucket: string, maxEntries: number = PAGE): number {
+  next(bucket: string, maxEntries: number = LIST_PAGE_ENTRIES): number {
     return Math.min(maxEntries, this.#sizes.get(bucket) ?? this.#firstPageSize);
   }
 
@@ -58,7 +58,7 @@ export class PageSizes {
 
 /** Returns the exclusive upper bound of the keys in a list. */
 export function endOfRange(prefix: string, before: string | undefined): string {
-  const end = prefix + LAST;
+  const end = prefix + MAX_CODE_POINT;
   return before !== undefined && byUtf8(before, end) < 0 ? before : end;
 }
 
@@ -68,21 +68,21 @@ export function endOfRange(prefix: string, before: string | undefined): string {
  * @param read Returns the first `size` entries after a key, or from the beginning if the key is `""`. It may stop at
  *   {@link PAGE_BYTES}.
  */
-export async function* inPages<T extends Pick<KvEntry, "key" | "value">>(
+export async function* readInPages<T extends Pick<KvEntry, "key" | "value">>(
   { after = "", limit = Infinity }: KvListOptions,
   read: (after: string, size: number) => Promise<readonly T[]>,
 ): AsyncGenerator<T, void> {
   let from = after;
-  let size = PAGE;
+  let size = LIST_PAGE_ENTRIES;
   for (let remaining = limit; remaining > 0;) {
     const page = await read(from, Math.min(size, remaining));
-    const isLast = page.length < size && bytesIn(page) < PAGE_BYTES;
+    const isLast = page.length < size && valueBytesOf(page) < PAGE_BYTES;
     yield* page;
     if (isLast) return;
     remaining -= page.length;
     // Request at most twice as many entries as the last page had, because a server also does work for the rows that it
     // omits.
-    size = Math.min(PAGE, 2 * page.length);
+    size = Math.min(LIST_PAGE_ENTRIES, 2 * page.length);
     from = page.at(-1)!.key;
   }
 }

@@ -13,7 +13,7 @@ const NOT_RETRYABLE: unique symbol = Symbol("not retryable");
  * Marks a store's error so that this request does not retry, because the store is overloaded or the request has reached
  * a limit of the platform. A new request may succeed, so the status stays `unavailable`.
  */
-export function notRetryable(error: MuonError): MuonError {
+export function markNotRetryable(error: MuonError): MuonError {
   return Object.defineProperty(error, NOT_RETRYABLE, { value: true });
 }
 

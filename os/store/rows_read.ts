@@ -6,13 +6,13 @@
  */
 
 /** The number of unneeded rows that a query may read for one page before muon warns. */
-export const MANY_ROWS = 2_000;
+export const SLOW_QUERY_ROWS = 2_000;
 
 const rowsReadByPage = new WeakMap<readonly object[], number>();
 
 /** Records that a store has read at least this many rows for a page, and returns the page. */
 export function withRowsRead<Page extends readonly object[]>(page: Page, rows: number): Page {
-  if (rows >= MANY_ROWS) rowsReadByPage.set(page, rows);
+  if (rows >= SLOW_QUERY_ROWS) rowsReadByPage.set(page, rows);
   return page;
 }
 

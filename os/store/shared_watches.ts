@@ -7,7 +7,7 @@
 
 import type { Clock } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { BucketFeed, type Subscriber } from "./bucket_feed.ts";
+import { BucketFeed, type FeedSubscriber } from "./bucket_feed.ts";
 import { bucketOf, byUtf8, type Kv, type KvChange, type KvEntry, type KvWatchOptions } from "./kv.ts";
 import type { WatchSession } from "./watches.ts";
 
@@ -52,7 +52,7 @@ export class SharedWatches {
     session: WatchSession,
     { exact = false }: KvWatchOptions = {},
   ): AsyncGenerator<KvChange, void> {
-    const subscriber: Subscriber = { prefix, exact, session, changes: new Map() };
+    const subscriber: FeedSubscriber = { prefix, exact, session, changes: new Map() };
     const feed = this.#join(subscriber);
     let changes = await this.#initialSync(feed, subscriber);
     for (; changes !== undefined; changes = feed.take(subscriber)) {
@@ -66,7 +66,7 @@ export class SharedWatches {
    * or undo what the list has. So the report waits for a later read of the feed, and includes the changes up to that
    * read.
    */
-  async #initialSync(feed: BucketFeed, subscriber: Subscriber): Promise<KvChange[] | undefined> {
+  async #initialSync(feed: BucketFeed, subscriber: FeedSubscriber): Promise<KvChange[] | undefined> {
     const { prefix, exact, session: { signal } } = subscriber;
     // Wait for the running read before listing, because that read may omit the keys of this watch.
     await untilAborted(feed.currentRead(), signal);
@@ -84,7 +84,7 @@ export class SharedWatches {
   }
 
   /** Adds a watch to the feed of its bucket, and starts that feed if it is new. */
-  #join(subscriber: Subscriber): BucketFeed {
+  #join(subscriber: FeedSubscriber): BucketFeed {
     const bucket = bucketOf(subscriber.prefix);
     const feed = this.#feeds.get(bucket) ?? new BucketFeed(bucket, this.#clock);
     feed.add(subscriber);

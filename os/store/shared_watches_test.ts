@@ -5,7 +5,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { below, seeded } from "../../runtime/system/random.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { SharedWatches } from "./shared_watches.ts";
-import { Watches } from "./watches.ts";
+import { WatchRunner } from "./watches.ts";
 
 /** A store whose responses take `delay()` ms. */
 function world(delay = () => 0) {
@@ -37,7 +37,7 @@ function world(delay = () => 0) {
       feed.endRead(await late(keys.map(changeOf)));
     }
   });
-  const watches = new Watches(clock);
+  const watches = new WatchRunner(clock);
   function write(key, exists = true) {
     log.push(key);
     if (exists) entries.set(key, { key, revision: log.length });

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isField, isName } from "./names.ts";
+import { isFieldName, isName } from "./names.ts";
 import type { DbCondition, DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
 
 /** The bounds of a range: two numbers, or a string with an optional upper bound. */
@@ -15,7 +15,7 @@ type Range = { readonly from: number | string; readonly to?: number | string | u
 const ROWS_PER_VALUE = 8;
 
 /** The parts of the SQL that differ between databases. */
-export interface Dialect {
+export interface SqlSearchDialect {
   /** Returns the SQL expressions by which a field is compared, as {@link DbValue} describes. */
   field(name: string): readonly string[];
   /** Returns the parameters that represent a value in a comparison with a field's expressions. */
@@ -44,13 +44,15 @@ export interface Dialect {
  * Returns the SQL condition that a key belongs to a table. The upper bound ends in `0`, which is the character after
  * `/`.
  */
-export function inTable(table: string, key = "key"): string {
+export function keyInTableSql(table: string, key = "key"): string {
   if (!isName(table)) throw new TypeError(`Invalid name of a table: ${JSON.stringify(table)}`);
   return `${key} >= '${table}/' AND ${key} < '${table}0'`;
 }
 
 /** Whether a condition is an `in` with more than one value. */
-export function isList(condition: DbCondition): condition is Extract<DbCondition, { in: unknown }> {
+export function isMultiValueCondition(
+  condition: DbCondition,
+): condition is Extract<DbCondition, { in: unknown }> {
   return "in" in condition && condition.in.length > 1;
 }
 
@@ -59,23 +61,23 @@ export function isList(condition: DbCondition): condition is Extract<DbCondition
  * its order. Each value in a list usually matches a few rows, and the index of the order would read many other rows
  * between them.
  */
-export function headStartOf(condition: DbCondition, { offset = 0, limit = 0 }: Partial<DbQuery>): number {
-  return isList(condition) ? ROWS_PER_VALUE * condition.in.length + offset + limit : 0;
+export function headStartRowsOf(condition: DbCondition, { offset = 0, limit = 0 }: Partial<DbQuery>): number {
+  return isMultiValueCondition(condition) ? ROWS_PER_VALUE * condition.in.length + offset + limit : 0;
 }
 
 /** Validates the name of a field, and returns its SQL expressions. */
-export function columnsOf(dialect: Dialect, field: string): readonly string[] {
+export function fieldExpressionsOf(dialect: SqlSearchDialect, field: string): readonly string[] {
   checkField(field);
   return dialect.field(field);
 }
 
 function checkField(field: string): void {
-  if (!isField(field)) throw new TypeError(`Invalid name of a field: ${JSON.stringify(field)}`);
+  if (!isFieldName(field)) throw new TypeError(`Invalid name of a field: ${JSON.stringify(field)}`);
 }
 
 /** Returns the part of a `SELECT` after `WHERE`, and its parameters. If the search has a `limit`, the SQL also sorts. */
 export function searchSql(
-  dialect: Dialect,
+  dialect: SqlSearchDialect,
   { table, where, has = [], order, after, offset, limit }: DbFilter & Partial<DbQuery>,
 ): { readonly sql: string; readonly parameters: (string | number)[] } {
   const { key = "key", comparesRows = true } = dialect;
@@ -83,8 +85,8 @@ export function searchSql(
   const bindTuple = (values: readonly (string | number)[]) =>
     `(${values.map((value) => dialect.placeholder(parameters.push(value), value)).join()})`;
   const bind = (value: DbValue) => bindTuple(dialect.value(value));
-  const conditions = [inTable(table, key)];
-  const sortColumns = order === undefined ? [] : columnsOf(dialect, order.field);
+  const conditions = [keyInTableSql(table, key)];
+  const sortColumns = order === undefined ? [] : fieldExpressionsOf(dialect, order.field);
   if (after !== undefined) {
     const afterOperator = order?.descending ? "<" : ">";
     // This condition is logically redundant, but SQLite does not seek in an expression index for a row value
@@ -103,8 +105,8 @@ export function searchSql(
     );
   }
   for (const condition of where) {
-    const field = `(${columnsOf(dialect, condition.field).join()})`;
-    if (dialect.among !== undefined && isList(condition)) {
+    const field = `(${fieldExpressionsOf(dialect, condition.field).join()})`;
+    if (dialect.among !== undefined && isMultiValueCondition(condition)) {
       conditions.push(
         dialect.among(dialect.field(condition.field), condition.in, (list) => bindTuple([list])),
       );

@@ -10,10 +10,10 @@
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import type { Db, DbField, DbFilter, DbValue } from "./db.ts";
-import { SharedWork } from "./drivers/rows.ts";
+import { SingleFlight } from "./drivers/rows.ts";
 import { bucketOf, type KvOptions, type KvStep } from "./kv.ts";
-import { fieldOf } from "./memory_search.ts";
-import { duplicateError, notUniqueError, REPORTED } from "./unique.ts";
+import { fieldValueOf } from "./memory_search.ts";
+import { duplicateError, notUniqueError, REPORTED_DUPLICATES } from "./unique.ts";
 
 /**
  * The maximum number of attempts of a write or of creating a constraint, if the duplicate that stopped it has
@@ -24,7 +24,7 @@ const MAX_ATTEMPTS = 4;
 const EXPIRED_ROWS_PER_COMMIT = 256;
 
 /** A database constraint that keeps a field unique. */
-export interface Constraint extends DbField {
+export interface UniqueConstraint extends DbField {
   /** The name of the constraint, which appears in the database's error for a duplicate. */
   readonly name: string;
   /** Whether the constraint covers all rows yet. It may refuse writes before that. */
@@ -32,13 +32,13 @@ export interface Constraint extends DbField {
 }
 
 /** The operations on unique constraints, which differ between databases. */
-export interface Constraints {
+export interface UniqueConstraints {
   /** Returns the constraints of all tables. */
-  list(): Promise<readonly Constraint[]>;
+  list(): Promise<readonly UniqueConstraint[]>;
   /** Creates a constraint, unless it exists. If rows share a value, it returns `false` and leaves no constraint behind. */
   create(unique: DbField): Promise<boolean>;
   /** Removes a constraint. */
-  drop(constraint: Constraint): Promise<void>;
+  drop(constraint: UniqueConstraint): Promise<void>;
   /** Whether a constraint may have caused the error of a write. */
   isViolation(error: unknown): boolean;
   /** Returns one row's key for each value that several rows share. */
@@ -51,12 +51,12 @@ export interface Constraints {
 type RowStore = Pick<Db, "get" | "find" | "commit">;
 
 /** Implements the unique fields of a {@link Db}. */
-export class SqlUnique {
-  readonly #constraints: Constraints;
+export class SqlUniqueFields {
+  readonly #constraints: UniqueConstraints;
   readonly #rows: RowStore;
-  readonly #pendingAdds = new SharedWork<void>();
+  readonly #pendingAdds = new SingleFlight<void>();
 
-  constructor(constraints: Constraints, rows: RowStore) {
+  constructor(constraints: UniqueConstraints, rows: RowStore) {
     this.#constraints = constraints;
     this.#rows = rows;
   }
@@ -112,7 +112,7 @@ export class SqlUnique {
     );
   }
 
-  async #constraintOf({ table, field }: DbField): Promise<Constraint | undefined> {
+  async #constraintOf({ table, field }: DbField): Promise<UniqueConstraint | undefined> {
     return (await this.#constraints.list()).find((constraint) =>
       constraint.table === table && constraint.field === field
     );
@@ -124,10 +124,10 @@ export class SqlUnique {
    */
   async #findDuplicates({ table, field }: DbField): Promise<string[][]> {
     const groups: string[][] = [];
-    for (const key of await this.#constraints.repeated({ table, field }, REPORTED.values + 1)) {
+    for (const key of await this.#constraints.repeated({ table, field }, REPORTED_DUPLICATES.values + 1)) {
       const row = await this.#rows.get(key);
       const filter = sameValueFilterOf({ table, field }, row === undefined ? [] : [row]);
-      const rows = await this.#rows.find({ ...filter, limit: REPORTED.keys + 1 });
+      const rows = await this.#rows.find({ ...filter, limit: REPORTED_DUPLICATES.keys + 1 });
       if (rows.length > 1) groups.push(rows.map(({ key }) => key));
     }
     return groups;
@@ -153,7 +153,7 @@ export class SqlUnique {
 /** Returns the filter for the rows that have the same value in a field as any of the steps. */
 function sameValueFilterOf({ table, field }: DbField, steps: readonly KvStep[]): DbFilter {
   const values = steps.map(({ key, value }): DbValue =>
-    value && bucketOf(key) === table ? fieldOf({ value }, field) : null
+    value && bucketOf(key) === table ? fieldValueOf({ value }, field) : null
   );
   return { table, where: [{ field, in: values.filter((value) => value !== null) }] };
 }

@@ -16,8 +16,8 @@ import {
   fillOrders,
 } from "../../tests/support/suites/compound_indexes.ts";
 import { SqliteKv } from "./drivers/sqlite/sqlite.ts";
-import { search } from "./memory_search.ts";
-import { compile } from "./query.ts";
+import { searchEntries } from "./memory_search.ts";
+import { compileQuery } from "./query.ts";
 import { rowsReadFor } from "./rows_read.ts";
 import { SqliteSearch } from "./sqlite_search.ts";
 
@@ -69,10 +69,13 @@ async function withMeter(check) {
 test("an index of several fields is built in slices beside writes, and is not used before it is complete", async () => {
   await using store = new SqliteKv(join(folder, "built.db"), manualWall().system);
   await fillOrders(store);
-  const query = compile("orders", { where: { customer: "large" }, order: "-at", limit: 30 });
+  const query = compileQuery("orders", { where: { customer: "large" }, order: "-at", limit: 30 });
   const check = async () => {
     const page = await store.find(query);
-    assert.deepEqual(keysOf(page), keysOf(search(await Array.fromAsync(store.list("orders/")), query)));
+    assert.deepEqual(
+      keysOf(page),
+      keysOf(searchEntries(await Array.fromAsync(store.list("orders/")), query)),
+    );
     return page;
   };
   let isBuilt = false, writes = 0;
@@ -87,7 +90,7 @@ test("an index of several fields is built in slices beside writes, and is not us
   assert.equal(rowsReadFor(await check()), 0);
   assert.equal(
     await store.count(query),
-    search(await Array.fromAsync(store.list("orders/")), { ...query, limit: 1e6 }).length,
+    searchEntries(await Array.fromAsync(store.list("orders/")), { ...query, limit: 1e6 }).length,
   );
 });
 
@@ -104,7 +107,7 @@ test("a page of several ranges has no gap where the bytes of one range have ende
     file("ann", 3, 30_000),
     file("bob", 4, 1),
   ]);
-  const query = compile("files", { where: { owner: { in: ["ann", "bob"] } }, order: "at", limit: 10 });
+  const query = compileQuery("files", { where: { owner: { in: ["ann", "bob"] } }, order: "at", limit: 10 });
   assert.deepEqual(keysOf(await store.find({ ...query, bytes: 50_000 })), ["files/1", "files/2"]);
 });
 

@@ -10,9 +10,9 @@
  */
 
 import type { SqlRunner } from "../../runtime/system/database.ts";
-import { compoundOf } from "./compound_index.ts";
-import { listOf } from "./names.ts";
-import { columnsOf, type Dialect, inTable } from "./sql_search.ts";
+import { compoundFieldsOf } from "./compound_index.ts";
+import { listFieldOf } from "./names.ts";
+import { fieldExpressionsOf, keyInTableSql, type SqlSearchDialect } from "./sql_search.ts";
 
 /** If a file has more than this many entries, a new index is built as a separate table. */
 const LARGE_FILE_ENTRIES = 5_000;
@@ -27,7 +27,7 @@ const ITEM_SQL = "(CASE item.type WHEN 'text' THEN item.atom ELSE item.atom + 0.
  * The SQL dialect of SQLite, which sorts numbers before strings. `null` becomes minus infinity, and integers become
  * doubles, as in JavaScript.
  */
-export const DIALECT: Dialect = {
+export const SQLITE_DIALECT: SqlSearchDialect = {
   field: (name) => [
     `(CASE WHEN NOT json_valid(${JSON_TEXT_SQL}) THEN -9e999
       WHEN json_type(${JSON_TEXT_SQL},'$.${name}') = 'text' THEN json_extract(${JSON_TEXT_SQL},'$.${name}')
@@ -50,8 +50,11 @@ export function amongSql(field: string, placeholder: string): string {
 }
 
 /** Returns the SQL expression for a field of a named row, such as `new` or `old` in a trigger. */
-export function fieldIn(row: string, field: string): string {
-  return columnsOf(DIALECT, field)[0]!.replaceAll(JSON_TEXT_SQL, `CAST(${row}.value AS TEXT)`);
+export function rowFieldSql(row: string, field: string): string {
+  return fieldExpressionsOf(SQLITE_DIALECT, field)[0]!.replaceAll(
+    JSON_TEXT_SQL,
+    `CAST(${row}.value AS TEXT)`,
+  );
 }
 
 /**
@@ -65,7 +68,7 @@ function listItemsSql(row: string, list: string): string {
 }
 
 /** The SQL fragments for reading one index. */
-export interface Index {
+export interface SqliteIndex {
   /** The SQL expression for the indexed field. */
   readonly field: string;
   /** The SQL after `FROM` that provides the field and `key`. */
@@ -84,10 +87,10 @@ export class TableIndexes {
   }
 
   /** Returns the index of a field, or the compound index with a name such as `customer,at`. */
-  of(field: string): Index | undefined {
-    const name = nameOf(this.#table, field);
+  of(field: string): SqliteIndex | undefined {
+    const name = indexNameOf(this.#table, field);
     if (this.#names.includes(name)) {
-      return { field: columnsOf(DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
+      return { field: fieldExpressionsOf(SQLITE_DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
     }
     if (!this.#names.includes(`${name}/rows`) || nextKeyToIndex(this.#database, name) !== undefined) {
       return undefined;
@@ -99,13 +102,13 @@ export class TableIndexes {
   compound(): (readonly string[])[] {
     return this.#names.flatMap((name) => {
       const [, , index, kind] = name.replaceAll("^", "").split("/");
-      const fields = kind === "rows" ? compoundOf(index) : undefined;
+      const fields = kind === "rows" ? compoundFieldsOf(index) : undefined;
       return fields !== undefined && this.of(index!) !== undefined ? [fields] : [];
     });
   }
 
   get #names(): readonly string[] {
-    const prefix = nameOf(this.#table, "");
+    const prefix = indexNameOf(this.#table, "");
     // The upper bound ends in `0`, which is the character after `/`.
     return this.#cachedNames ??= this.#database.prepare(
       "SELECT name FROM sqlite_master WHERE name > ? AND name < ?",
@@ -115,12 +118,12 @@ export class TableIndexes {
 }
 
 /** Returns the index of a field, or `undefined` if it has no completely built index. */
-export function findIndex(database: SqlRunner, table: string, field: string): Index | undefined {
+export function findIndex(database: SqlRunner, table: string, field: string): SqliteIndex | undefined {
   return new TableIndexes(database, table).of(field);
 }
 
 /** Returns the names of the columns that a compound index has before `field`: one for each of its fields but the last. */
-export function equalColumns(fields: readonly unknown[]): string[] {
+export function leadingColumnNames(fields: readonly unknown[]): string[] {
   return fields.map((_, position) => `equal${position}`);
 }
 
@@ -132,10 +135,10 @@ export function equalColumns(fields: readonly unknown[]): string[] {
  */
 export function buildIndex(database: SqlRunner, table: string, field: string): boolean {
   if (findIndex(database, table, field) !== undefined) return true;
-  const name = nameOf(table, field);
-  const [list, fields] = [listOf(field), compoundOf(field)];
+  const name = indexNameOf(table, field);
+  const [list, fields] = [listFieldOf(field), compoundFieldsOf(field)];
   const expression = list === undefined
-    ? (fields ?? [field]).flatMap((part) => columnsOf(DIALECT, part)).join()
+    ? (fields ?? [field]).flatMap((part) => fieldExpressionsOf(SQLITE_DIALECT, part)).join()
     : ITEM_SQL;
   database.exec("CREATE TABLE IF NOT EXISTS indexing(name TEXT PRIMARY KEY, next TEXT NOT NULL)");
   const from = nextKeyToIndex(database, name);
@@ -144,7 +147,7 @@ export function buildIndex(database: SqlRunner, table: string, field: string): b
       database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE_FILE_ENTRIES}`).get() === undefined;
     database.exec(
       isSmallFile && fields === undefined
-        ? `CREATE INDEX "${name}" ON kv(${expression}, key) WHERE ${inTable(table)}`
+        ? `CREATE INDEX "${name}" ON kv(${expression}, key) WHERE ${keyInTableSql(table)}`
         : createIndexTableSql(name, table, field),
     );
     // In a small file, also complete a compound index within this transaction.
@@ -180,11 +183,11 @@ export function dropIndexTables(database: SqlRunner): void {
 
 /** Returns the statements that create an empty index table, with its triggers. */
 function createIndexTableSql(name: string, table: string, field: string): string {
-  const list = listOf(field);
+  const list = listFieldOf(field);
   const when = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
-  const fields = compoundOf(field) ?? [field];
-  const columns = [...equalColumns(fields.slice(1)), "field"];
-  const valuesIn = (row: "old" | "new"): string[] => fields.map((part) => fieldIn(row, part));
+  const fields = compoundFieldsOf(field) ?? [field];
+  const columns = [...leadingColumnNames(fields.slice(1)), "field"];
+  const valuesIn = (row: "old" | "new"): string[] => fields.map((part) => rowFieldSql(row, part));
   const [added, removed] = list === undefined
     ? [
       `VALUES(${valuesIn("new").join()}, new.key)`,
@@ -213,6 +216,6 @@ function nextKeyToIndex(database: SqlRunner, name: string): string | undefined {
  * Returns the SQL name of an index. Each capital letter gets a `^`, because SQLite ignores the case of names, and muon
  * does not.
  */
-export function nameOf(table: string, field: string): string {
+export function indexNameOf(table: string, field: string): string {
   return `kv/${table}/${field}`.replace(/[A-Z]/g, "^$&");
 }

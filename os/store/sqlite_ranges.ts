@@ -6,26 +6,33 @@
 
 import type { IndexRange } from "./compound_index.ts";
 import type { DbCondition, DbItem, DbValue } from "./db.ts";
-import { compare } from "./memory_search.ts";
-import { inTable } from "./sql_search.ts";
-import { amongSql, equalColumns, type Index } from "./sqlite_index.ts";
+import { compareDbValues } from "./memory_search.ts";
+import { keyInTableSql } from "./sql_search.ts";
+import { amongSql, leadingColumnNames, type SqliteIndex } from "./sqlite_index.ts";
 
 /** A field's value in SQL, where `null` is minus infinity. */
-export type Value = string | number;
+export type SqliteFieldValue = string | number;
 
 /** A range of consecutive entries in an index. SQLite can seek to the start of each of these variants. */
-export type Range =
+export type SqliteIndexRange =
   /** The entries with one value, after a key. Without a value, all entries of the table. */
-  | { readonly is: Value | undefined; readonly after?: string | undefined }
+  | { readonly is: SqliteFieldValue | undefined; readonly after?: string | undefined }
   /** The entries with any of several values, each after a key. */
   | { readonly among: readonly DbValue[]; readonly after?: string | undefined }
   /** The entries between two values, in the direction of reading. */
-  | { readonly first: Value | undefined; readonly last: Value | undefined; readonly withoutFirst?: boolean }
+  | {
+    readonly first: SqliteFieldValue | undefined;
+    readonly last: SqliteFieldValue | undefined;
+    readonly withoutFirst?: boolean;
+  }
   /** A range of a compound index. */
   | IndexRange;
 
 /** Returns the ranges that meet a condition, in the order of reading. Without a condition, returns the whole index. */
-export function rangesOf(condition: DbCondition | DbItem | undefined, descending: boolean): Range[] {
+export function indexRangesOf(
+  condition: DbCondition | DbItem | undefined,
+  descending: boolean,
+): SqliteIndexRange[] {
   if (condition !== undefined && "item" in condition) return [{ is: condition.item }];
   if (condition !== undefined && "in" in condition) {
     const values = [...new Set(condition.in)];
@@ -36,17 +43,18 @@ export function rangesOf(condition: DbCondition | DbItem | undefined, descending
 }
 
 /** Returns the parts of a range that follow a position. */
-export function rest(
-  range: Range,
-  { key, value }: { readonly key: string; readonly value: Value },
+export function rangesAfter(
+  range: SqliteIndexRange,
+  { key, value }: { readonly key: string; readonly value: SqliteFieldValue },
   descending: boolean,
-): Range[] {
+): SqliteIndexRange[] {
   if ("equal" in range) return [{ ...range, first: value, afterKey: key }];
   /**
    * Compares the position with `other` in the direction of reading. The result is above 0 if the position comes after
    * `other`.
    */
-  const comparePositionTo = (other: DbValue) => (descending ? -1 : 1) * compare(value, other ?? -Infinity);
+  const comparePositionTo = (other: DbValue) =>
+    (descending ? -1 : 1) * compareDbValues(value, other ?? -Infinity);
   const sameValueRange = { is: value, after: key };
   if ("among" in range) {
     const laterValuesRange = { ...range, among: range.among.filter((other) => comparePositionTo(other) < 0) };
@@ -62,17 +70,17 @@ export function rest(
 
 /** Returns the part of a `SELECT` after `WHERE` that reads a range in order. */
 export function rangeSql(
-  range: Range,
+  range: SqliteIndexRange,
   { table, index, descending }: {
     readonly table: string;
-    readonly index: Index | undefined;
+    readonly index: SqliteIndex | undefined;
     readonly descending: boolean;
   },
-): { readonly sql: string; readonly values: readonly Value[] } {
+): { readonly sql: string; readonly values: readonly SqliteFieldValue[] } {
   const [afterOperator, beforeOperator, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
   if ("equal" in range) return compoundRangeSql(range, descending);
   const field = index?.field;
-  const terms: [string, Value | undefined][] = "is" in range
+  const terms: [string, SqliteFieldValue | undefined][] = "is" in range
     ? [[`${field} = ?`, range.is], [`key ${afterOperator} ?`, range.after]]
     : "among" in range
     ? [[amongSql(field!, "?"), JSON.stringify(range.among)], [`key ${afterOperator} ?`, range.after]]
@@ -80,9 +88,9 @@ export function rangeSql(
       `${field} ${beforeOperator}= ?`,
       range.last,
     ]];
-  const boundTerms = terms.filter((term): term is [string, Value] => term[1] !== undefined);
+  const boundTerms = terms.filter((term): term is [string, SqliteFieldValue] => term[1] !== undefined);
   // Put the table's bounds last, because of two bounds on the same side, SQLite seeks by the first.
-  const conditions = [...boundTerms.map(([sql]) => sql), inTable(table)].join(" AND ");
+  const conditions = [...boundTerms.map(([sql]) => sql), keyInTableSql(table)].join(" AND ");
   const orderBy = "is" in range ? `key${direction}` : `${field}${direction}, key${direction}`;
   return { sql: `${conditions} ORDER BY ${orderBy}`, values: boundTerms.map(([, value]) => value) };
 }
@@ -90,9 +98,9 @@ export function rangeSql(
 function compoundRangeSql(
   { equal, first, afterKey, last }: IndexRange,
   descending: boolean,
-): { readonly sql: string; readonly values: readonly Value[] } {
+): { readonly sql: string; readonly values: readonly SqliteFieldValue[] } {
   const [afterOperator, beforeOperator, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
-  const conditions = equalColumns(equal).map((column) => `${column} = ?`);
+  const conditions = leadingColumnNames(equal).map((column) => `${column} = ?`);
   if (afterKey !== undefined) conditions.push(`(field, key) ${afterOperator} (?, ?)`);
   else if (first !== undefined) conditions.push(`field ${afterOperator}= ?`);
   if (last !== undefined) conditions.push(`field ${beforeOperator}= ?`);

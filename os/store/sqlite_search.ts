@@ -10,17 +10,23 @@
  */
 
 import type { SqlRunner, SqlStatement, SqlValue } from "../../runtime/system/database.ts";
-import { type IndexPlan, isExact, plansFor, undecidedBy } from "./compound_index.ts";
+import { conditionsNotEnforcedBy, type IndexPlan, indexPlansFor, isExactPlan } from "./compound_index.ts";
 import { readPage, type SelectPage } from "./drivers/sqlite/pages.ts";
-import { ALIVE } from "./drivers/sqlite/table.ts";
+import { NOT_EXPIRED_SQL } from "./drivers/sqlite/table.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
 import type { DbCondition, DbFilter, DbItem, DbQuery } from "./db.ts";
-import { compare } from "./memory_search.ts";
-import { bytesIn, upToBytes } from "./ranges.ts";
+import { compareDbValues } from "./memory_search.ts";
+import { takeUpToBytes, valueBytesOf } from "./ranges.ts";
 import { withRowsRead } from "./rows_read.ts";
-import { columnsOf, headStartOf, isList, searchSql } from "./sql_search.ts";
-import { DIALECT, type Index, TableIndexes } from "./sqlite_index.ts";
-import { type Range, rangesOf, rangeSql, rest, type Value } from "./sqlite_ranges.ts";
+import { fieldExpressionsOf, headStartRowsOf, isMultiValueCondition, searchSql } from "./sql_search.ts";
+import { SQLITE_DIALECT, type SqliteIndex, TableIndexes } from "./sqlite_index.ts";
+import {
+  indexRangesOf,
+  rangesAfter,
+  rangeSql,
+  type SqliteFieldValue,
+  type SqliteIndexRange,
+} from "./sqlite_ranges.ts";
 
 /** The minimum and the maximum number of rows in a slice. The size doubles with each slice of an access path. */
 const SLICE_SIZE = { least: 32, most: 2_048 } as const;
@@ -37,12 +43,12 @@ const MAX_SKIPPED_ROWS = 8_192;
 /** A query without `offset`. With `positionsOnly`, its rows have empty values. */
 type SearchQuery = DbFilter & Partial<Omit<DbQuery, "offset">> & { readonly positionsOnly?: boolean };
 
-type Row = KvEntry & { readonly sorted: Value };
+type Row = KvEntry & { readonly sorted: SqliteFieldValue };
 
 /** An access path: one way to find all rows that may match, with the progress that has been made along it. */
 interface AccessPath {
   /** The index that the path reads, or `undefined` for the index of the keys. */
-  readonly index: Index | undefined;
+  readonly index: SqliteIndex | undefined;
   /** The condition that all rows of the path meet. */
   readonly meets?: DbCondition | DbItem | undefined;
   /** The plan by which the path's compound index serves the query. */
@@ -50,7 +56,7 @@ interface AccessPath {
   /** Whether the path has the rows in the order of the query, so that it can stop at the limit. */
   readonly ordered: boolean;
   /** The ranges that remain to be read, in reverse order. */
-  readonly ranges: Range[];
+  readonly ranges: SqliteIndexRange[];
   size: number;
   cost: number;
   rows: Row[];
@@ -113,8 +119,8 @@ class QueryExecution {
   }
 
   *run(): Generator<void, SearchResult> {
-    const plans = this.#query.where.length === 0 ? [] : plansFor(this.#indexes.compound(), this.#query);
-    const exact = isExact(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
+    const plans = this.#query.where.length === 0 ? [] : indexPlansFor(this.#indexes.compound(), this.#query);
+    const exact = isExactPlan(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
     return exact ?? (yield* this.#race(this.#accessPathsFor(plans)));
   }
 
@@ -129,7 +135,7 @@ class QueryExecution {
     let costSinceYield = 0;
     for (const range of ranges) {
       const { sql, values } = rangeSql(range, { table, index, descending });
-      const from = `FROM ${index.from} CROSS JOIN kv USING(key) WHERE ${ALIVE} AND ${sql} LIMIT ?`;
+      const from = `FROM ${index.from} CROSS JOIN kv USING(key) WHERE ${NOT_EXPIRED_SQL} AND ${sql} LIMIT ?`;
       if (limit === undefined) {
         const [row] = this.#all(`SELECT count(*) AS n FROM (SELECT 0 ${from})`, [
           this.#now,
@@ -155,7 +161,7 @@ class QueryExecution {
       // follow that gap.
       result.rows = result.rows.length === 0
         ? foundRows
-        : upToBytes(this.#mergeRows(result.rows, foundRows), bytes);
+        : takeUpToBytes(this.#mergeRows(result.rows, foundRows), bytes);
       costSinceYield += SLICE_OVERHEAD_COST + foundRows.length;
     }
     return result;
@@ -166,7 +172,7 @@ class QueryExecution {
     const { limit = Infinity, bytes = Infinity } = this.#query;
     for (let costSinceYield = 0;;) {
       const finishedPath = paths.find(({ ranges, ordered, rows }) =>
-        ranges.length === 0 || ordered && (rows.length >= limit || bytesIn(rows) >= bytes)
+        ranges.length === 0 || ordered && (rows.length >= limit || valueBytesOf(rows) >= bytes)
       );
       if (finishedPath !== undefined) return finishedPath;
       if (costSinceYield >= SLICE_SIZE.most) {
@@ -199,18 +205,18 @@ class QueryExecution {
     const orderIndex = order && !plans[0]?.isOrdered ? this.#indexes.of(order.field) : undefined;
     if (order !== undefined && orderIndex !== undefined) {
       const meets = where.find(({ field }) => field === order.field);
-      const ranges = rangesOf(meets, order.descending).flatMap((range) =>
+      const ranges = indexRangesOf(meets, order.descending).flatMap((range) =>
         after === undefined
           ? range
-          : rest(range, { key: after.key, value: after.value ?? -Infinity }, order.descending)
+          : rangesAfter(range, { key: after.key, value: after.value ?? -Infinity }, order.descending)
       );
       paths.push(path({ index: orderIndex, meets, ordered: true, ranges }));
     }
-    const undecided = undecidedBy(plans, where);
+    const undecided = conditionsNotEnforcedBy(plans, where);
     for (const meets of [...undecided, ...has].filter((condition) => condition !== paths[0]?.meets)) {
       const index = this.#indexes.of("item" in meets ? `${meets.field}[]` : meets.field);
       if (index === undefined) continue;
-      const ranges = rangesOf(meets, false).map((range) =>
+      const ranges = indexRangesOf(meets, false).map((range) =>
         isInKeyOrder && !("first" in range) ? { ...range, after: after?.key } : range
       );
       const ordered = isInKeyOrder && ranges.length === 1 && "is" in ranges[0]!;
@@ -219,9 +225,9 @@ class QueryExecution {
     const [onlyPath, secondPath] = paths.filter(({ meets }) => meets !== undefined);
     if (
       onlyPath?.meets !== undefined && secondPath === undefined && "in" in onlyPath.meets &&
-      isList(onlyPath.meets)
+      isMultiValueCondition(onlyPath.meets)
     ) {
-      onlyPath.cost = -headStartOf(onlyPath.meets, this.#query);
+      onlyPath.cost = -headStartRowsOf(onlyPath.meets, this.#query);
     }
     paths.unshift(...plans.map((plan) => {
       const ordered = plan.isOrdered && plan.ranges.length === 1;
@@ -253,7 +259,7 @@ class QueryExecution {
       const key = String(row?.key);
       const remainingRanges = index === undefined
         ? [{ is: undefined, after: key }]
-        : rest(range, { key, value: row?.last as Value }, descending);
+        : rangesAfter(range, { key, value: row?.last as SqliteFieldValue }, descending);
       // The row may be missing, because another process may have deleted rows since they were counted.
       if (row !== undefined) path.ranges.push(...remainingRanges.reverse());
       path.size = Math.min(SLICE_SIZE.most, 2 * size);
@@ -267,13 +273,16 @@ class QueryExecution {
     const keyUpperBound = order === undefined && path.rows.length === limit
       ? path.rows.at(-1)!.key
       : `${table}0`;
-    const sortExpression = order === undefined ? "0" : columnsOf(DIALECT, order.field)[0];
+    const sortExpression = order === undefined ? "0" : fieldExpressionsOf(SQLITE_DIALECT, order.field)[0];
     const select = (columns: string, maxRows?: number) => {
-      const filter = searchSql(DIALECT, { ...this.#query, ...unmet, limit: maxRows });
-      return this.#all(`SELECT ${columns} FROM ${rows} WHERE key < ? AND ${ALIVE} AND ${filter.sql}`, [
-        ...[...values, size, keyUpperBound, this.#now],
-        ...filter.parameters,
-      ]);
+      const filter = searchSql(SQLITE_DIALECT, { ...this.#query, ...unmet, limit: maxRows });
+      return this.#all(
+        `SELECT ${columns} FROM ${rows} WHERE key < ? AND ${NOT_EXPIRED_SQL} AND ${filter.sql}`,
+        [
+          ...[...values, size, keyUpperBound, this.#now],
+          ...filter.parameters,
+        ],
+      );
     };
     if (limit === undefined) {
       path.count += Number(select("count(*) AS n")[0]!.n);
@@ -299,7 +308,7 @@ class QueryExecution {
   #mergeRows(rows: readonly Row[], more: readonly Row[]): Row[] {
     const direction = this.#query.order?.descending ? -1 : 1;
     return [...new Map([...rows, ...more].map((row) => [row.key, row])).values()]
-      .sort((a, b) => direction * (compare(a.sorted, b.sorted) || byUtf8(a.key, b.key)))
+      .sort((a, b) => direction * (compareDbValues(a.sorted, b.sorted) || byUtf8(a.key, b.key)))
       .slice(0, this.#query.limit);
   }
 

@@ -12,8 +12,8 @@ import { manualWall } from "../../tests/support/stores.ts";
 import { checkListReads } from "../../tests/support/suites/list_reads.ts";
 import type { Db } from "./db.ts";
 import { SqliteKv } from "./drivers/sqlite/sqlite.ts";
-import { search } from "./memory_search.ts";
-import { compile, positionOf } from "./query.ts";
+import { searchEntries } from "./memory_search.ts";
+import { compileQuery, cursorPositionOf } from "./query.ts";
 import { SqliteSearch } from "./sqlite_search.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-search-"));
@@ -55,13 +55,13 @@ for (const when of ["never", "first", "last"]) {
         ]),
       );
       const order = pick(undefined, undefined, ...FIELDS, ...FIELDS.map((field) => `-${field}`));
-      const first = compile("sales", { where, order, limit: pick(1, 20, 256) } as never);
-      const query = { ...first, after: pick(undefined, positionOf(all[number() * 50]!, first)) };
+      const first = compileQuery("sales", { where, order, limit: pick(1, 20, 256) } as never);
+      const query = { ...first, after: pick(undefined, cursorPositionOf(all[number() * 50]!, first)) };
       const keys = (entries: readonly { key: string }[]) => entries.map(({ key }) => key);
-      assert.deepEqual(keys(await store.find(query)), keys(search(all, query)), JSON.stringify(query));
+      assert.deepEqual(keys(await store.find(query)), keys(searchEntries(all, query)), JSON.stringify(query));
       assert.equal(
         await store.count(query),
-        search(all, { ...first, order: undefined, limit: Infinity }).length,
+        searchEntries(all, { ...first, order: undefined, limit: Infinity }).length,
       );
     }
   });
@@ -76,7 +76,7 @@ test("a query reads few slices if any index suits it, and a scan lets timers run
   }
   const database = openSqlite(path);
   const pauses = (query: object) =>
-    [...new SqliteSearch(database).find(compile("sales", { limit: 256, ...query }), 0)].length;
+    [...new SqliteSearch(database).find(compileQuery("sales", { limit: 256, ...query }), 0)].length;
   const queries = [
     { where: { cents: { from: 500 } } },
     { where: { cents: { from: 10_000 } } },

@@ -11,6 +11,6 @@ const TRANSIENT_KEY_PATTERN = /^muon\.(?:outbox(?:\.for|\.later|\.due)?|flow\/(?
  * Whether a store that retains deleted entries for its watches should purge this key early. Each outbox event has a new
  * key, so each list of the relay would otherwise read past all events of the last minutes.
  */
-export function isTransient(key: string): boolean {
+export function isTransientKey(key: string): boolean {
   return TRANSIENT_KEY_PATTERN.test(key);
 }

@@ -13,7 +13,7 @@ const DUPLICATE_DETAIL_TYPE = "muon.db.Duplicate";
 const NOT_UNIQUE_DETAIL_TYPE = "muon.db.NotUnique";
 
 /** The maximum number of repeated values that an error reports, and of keys for each value. */
-export const REPORTED = { values: 10, keys: 5 } as const;
+export const REPORTED_DUPLICATES = { values: 10, keys: 5 } as const;
 
 /**
  * Returns the error for a write that would create a duplicate. It contains neither the value nor a key, because
@@ -37,7 +37,7 @@ export function duplicateError({ table, field }: DbField): MuonError {
  * ```
  */
 export function duplicateField(error: unknown): string | undefined {
-  return fieldIn(error, DUPLICATE_DETAIL_TYPE);
+  return fieldOfErrorDetail(error, DUPLICATE_DETAIL_TYPE);
 }
 
 /**
@@ -46,8 +46,8 @@ export function duplicateField(error: unknown): string | undefined {
  * @param groups For each repeated value, the full keys of its rows.
  */
 export function notUniqueError({ table, field }: DbField, groups: readonly (readonly string[])[]): MuonError {
-  const keys = groups.slice(0, REPORTED.values)
-    .map((group) => group.slice(0, REPORTED.keys).map((key) => key.slice(table.length + 1)));
+  const keys = groups.slice(0, REPORTED_DUPLICATES.values)
+    .map((group) => group.slice(0, REPORTED_DUPLICATES.keys).map((key) => key.slice(table.length + 1)));
   const isTruncated = keys.flat().length < groups.flat().length;
   const list = keys.map((group) => JSON.stringify(group)).join(", ") + (isTruncated ? ", and more" : "");
   return new MuonError(
@@ -60,11 +60,11 @@ export function notUniqueError({ table, field }: DbField, groups: readonly (read
 
 /** Returns the field of a {@link notUniqueError}, or `undefined` for any other error. */
 export function notUniqueField(error: unknown): string | undefined {
-  return fieldIn(error, NOT_UNIQUE_DETAIL_TYPE);
+  return fieldOfErrorDetail(error, NOT_UNIQUE_DETAIL_TYPE);
 }
 
 /** Returns the field that is named in an error's detail of the given type. */
-export function fieldIn(error: unknown, type: string): string | undefined {
+export function fieldOfErrorDetail(error: unknown, type: string): string | undefined {
   if (!(error instanceof MuonError)) return undefined;
   return Object(error.details?.find((detail) => detail.type === type)?.value).field;
 }

@@ -9,7 +9,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
 import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
-import { cannot, completeStores, refused } from "./abilities.ts";
+import { fullFeaturedStoreNames, missingAbilityError, unsupportedIterable } from "./abilities.ts";
 import {
   bucketOf,
   byUtf8,
@@ -23,10 +23,10 @@ import {
   type KvStep,
   type KvWatchOptions,
 } from "./kv.ts";
-import { Watches, type WatchSession } from "./watches.ts";
+import { WatchRunner, type WatchSession } from "./watches.ts";
 
 /** The maximum size of the header that {@link VersionedKv} adds to a value, in bytes. */
-export const HEADER = 64;
+export const MAX_VALUE_HEADER_BYTES = 64;
 /** How long after a write with a `ttl` a process deletes the expired entries of that bucket, in ms. */
 const SWEEP_DELAY = 600_000;
 
@@ -81,7 +81,7 @@ export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate" 
  * The key of the method that reads a range in a {@link RangedBackend}. It is a symbol because a program's own backend
  * may have a member of any name.
  */
-export const RANGE: unique symbol = Symbol("range");
+export const READ_RANGE: unique symbol = Symbol("range");
 
 /** A backend that can read a part of a bucket. */
 export interface RangedBackend extends Backend {
@@ -89,7 +89,7 @@ export interface RangedBackend extends Backend {
    * Reads the entries of a range within one bucket, and possibly others, in the order of their keys. It ignores
    * `limit`.
    */
-  [RANGE](prefix: string, options: KvListOptions): AsyncIterable<Versioned>;
+  [READ_RANGE](prefix: string, options: KvListOptions): AsyncIterable<Versioned>;
 }
 
 /**
@@ -117,7 +117,7 @@ export class VersionedKv implements Kv {
   readonly isCreated: Kv["isCreated"];
   readonly #backend: Backend & Partial<RangedBackend>;
   readonly #clock: Clock;
-  readonly #watches: Watches;
+  readonly #watches: WatchRunner;
   /** The prefixes for which a sweep of expired entries is scheduled. */
   readonly #sweeps = new Set<string>();
 
@@ -129,7 +129,7 @@ export class VersionedKv implements Kv {
     this.isCreated = backend.isCreated?.bind(backend);
     this.#backend = backend;
     this.#clock = clock;
-    this.#watches = new Watches(clock, backend);
+    this.#watches = new WatchRunner(clock, backend);
   }
 
   async get(key: string, { signal, progressed, routine }: KvOptions = {}): Promise<KvEntry | undefined> {
@@ -147,13 +147,13 @@ export class VersionedKv implements Kv {
       throw new MuonError(
         "unimplemented",
         `The store ${this.name} cannot change ${steps.length} keys at once. Choose ${
-          completeStores(this)
+          fullFeaturedStoreNames(this)
         } with --kv`,
         { id: "muon.kv" },
       );
     }
     if (this.can.conditional === false && steps.some(({ revision }) => revision !== undefined)) {
-      throw cannot(this.name, "conditional");
+      throw missingAbilityError(this.name, "conditional");
     }
     for (;;) {
       const swaps = await untilAborted(Promise.all(steps.map((step) => this.#toSwap(step))), signal);
@@ -164,11 +164,11 @@ export class VersionedKv implements Kv {
   }
 
   async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    if (this.can.list === false) throw cannot(this.name, "list");
+    if (this.can.list === false) throw missingAbilityError(this.name, "list");
     const { after = "", signal, progressed, routine } = options;
-    const { before, limit = Infinity } = RANGE in this.#backend ? options : {} as KvListOptions;
+    const { before, limit = Infinity } = READ_RANGE in this.#backend ? options : {} as KvListOptions;
     const now = this.#clock.wall();
-    const candidates = RANGE in this.#backend && bucketOf(prefix) !== ""
+    const candidates = READ_RANGE in this.#backend && bucketOf(prefix) !== ""
       ? this.#range(prefix, options)
       : await untilAborted(this.#scan(prefix, { progressed, routine }), signal);
     let remaining = limit;
@@ -188,7 +188,7 @@ export class VersionedKv implements Kv {
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    if (this.can.watch === false) return refused(this.name, "watch");
+    if (this.can.watch === false) return unsupportedIterable(this.name, "watch");
     return this.#watches.run((session) => this.#watchSession(prefix, session, options), options);
   }
 
@@ -228,7 +228,7 @@ export class VersionedKv implements Kv {
   }
 
   async *#range(prefix: string, options: KvListOptions): AsyncGenerator<DecodedEntry, void> {
-    const found = this.#backend[RANGE]!(prefix, options);
+    const found = this.#backend[READ_RANGE]!(prefix, options);
     for await (
       const versioned of options.signal === undefined ? found : iterateUntil(found, options.signal)
     ) {

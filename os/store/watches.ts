@@ -46,7 +46,7 @@ export class WatchSession {
 }
 
 /** Runs the watches of one store, and restarts them after interruptions. */
-export class Watches {
+export class WatchRunner {
   readonly #clock: Clock;
   readonly #closing = new Closing();
   readonly #keepsAlive: boolean;
@@ -65,7 +65,7 @@ export class Watches {
     this.#maxRetryDelay = options.longestPause ?? RETRY_DELAY;
   }
 
-  /** Whether {@link Watches.close} was called. */
+  /** Whether {@link WatchRunner.close} was called. */
   get closed(): boolean {
     return this.#closing.aborted;
   }

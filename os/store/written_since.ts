@@ -14,7 +14,7 @@ import type { KvEntry, KvOptions } from "./kv.ts";
 export const WRITTEN_SINCE: unique symbol = Symbol("written since");
 
 /** A request for the entries that were written after a position. */
-export interface WritesQuery {
+export interface RecentWritesQuery {
   /** The prefix of the keys. */
   readonly prefix: string;
   /** The position from an earlier response. It may come from another store, if it was restored from a backup. */
@@ -23,8 +23,8 @@ export interface WritesQuery {
   readonly limit: number;
 }
 
-/** The response to a {@link WritesQuery}. */
-export interface Writes {
+/** The response to a {@link RecentWritesQuery}. */
+export interface RecentWrites {
   /**
    * The existing entries that were written after `since`, in any order. It is `undefined` if there are too many, or if
    * the store cannot tell: it has pruned some changes, or the position belongs to another store.
@@ -45,18 +45,18 @@ export interface Writes {
 /** A store that may be able to report recent writes. */
 export interface WithWrittenSince {
   /** Returns the entries that were written since a position. */
-  [WRITTEN_SINCE]?(query: WritesQuery, options?: KvOptions): Promise<Writes>;
+  [WRITTEN_SINCE]?(query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites>;
 }
 
 /**
  * Builds a position from a store's identity and a point in its history. Stores in which a `moment` has different
  * meanings must have different `origin`s.
  */
-export function positionOf(origin: string, moment: string | number): string {
+export function writePositionOf(origin: string, moment: string | number): string {
   return `${origin}|${moment}`;
 }
 
 /** Returns the point in a store's history that a position names, or `undefined` if the position has another origin. */
-export function momentOf(position: string | undefined, origin: string): string | undefined {
+export function momentOfPosition(position: string | undefined, origin: string): string | undefined {
   return position?.startsWith(`${origin}|`) ? position.slice(origin.length + 1) : undefined;
 }

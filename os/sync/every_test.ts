@@ -17,7 +17,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { Every, type EveryOptions, kv, type Tick } from "../mod.ts";
-import { Documents } from "../kv/documents.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { lockStore } from "./lock_store.ts";
 
 const totals = kv("totals", z.number());
@@ -81,9 +81,9 @@ function deployments() {
     }
     return Shop;
   };
-  const lastRun = async <T>(use: (runs: Documents<object>) => Promise<T>) => {
+  const lastRun = async <T>(use: (runs: JsonDocuments<object>) => Promise<T>) => {
     await using mesh = await connect({ ...inMemory(), system });
-    return await use(new Documents(mesh.use(lockStore).store, "muon.jobs/"));
+    return await use(new JsonDocuments(mesh.use(lockStore).store, "muon.jobs/"));
   };
   return {
     runs,

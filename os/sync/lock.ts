@@ -16,8 +16,8 @@ import type {
 import { sleep } from "../../runtime/system/clock.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { type Fence, fencesOf, LOCKS } from "../store/fence.ts";
-import { checkName, keyIn } from "../store/names.ts";
+import { type Fence, fencesOf, LOCKS_BUCKET } from "../store/fence.ts";
+import { checkName, fullKeyOf } from "../store/names.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { SelfRenewingLease } from "./lease.ts";
 import { LOCK_TTL, type LockGrant, type LockRequest, type LockStore, lockStore } from "./lock_store.ts";
@@ -105,7 +105,7 @@ class DistributedLock implements Lock {
   }
 
   for(key: string): DistributedLock {
-    return new DistributedLock(this.#shared, { ...this.#claim, lock: keyIn(this.#claim.lock, key) });
+    return new DistributedLock(this.#shared, { ...this.#claim, lock: fullKeyOf(this.#claim.lock, key) });
   }
 
   async acquire(options: WaitOptions = {}): Promise<SelfRenewingLease> {
@@ -146,7 +146,7 @@ class DistributedLock implements Lock {
   }
 
   ready(): Promise<void> {
-    return this.#shared.locks.store.ready(LOCKS);
+    return this.#shared.locks.store.ready(LOCKS_BUCKET);
   }
 
   async report(): Promise<ResourceFact[]> {

@@ -10,7 +10,7 @@ import type { System } from "../../runtime/system/platform.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { iterateUntil } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { LOCKS } from "../store/fence.ts";
+import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
 import type { Store } from "../kv/stores.ts";
 
@@ -47,7 +47,7 @@ export class LockWaiter {
   constructor(store: Store, lock: string, system: Pick<System, "clock" | "entropy">) {
     this.#store = store;
     this.#system = system;
-    this.#lockKey = `${LOCKS}/${lock}`;
+    this.#lockKey = `${LOCKS_BUCKET}/${lock}`;
     this.#queueKey = this.#lockKey + LOCK_QUEUE_SUFFIX;
   }
 

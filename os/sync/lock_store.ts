@@ -8,7 +8,7 @@ import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/res
 import { sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { conditionOf, type Fence, LOCKS } from "../store/fence.ts";
+import { type Fence, fenceConditionOf, LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvStep } from "../store/kv.ts";
 import { isRetryable } from "../store/retries.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
@@ -60,7 +60,7 @@ export class LockStore {
 
   constructor(context: ResourceContext) {
     this.#context = context;
-    this.store = context.use(stores).of(LOCKS);
+    this.store = context.use(stores).of(LOCKS_BUCKET);
   }
 
   /**
@@ -81,7 +81,7 @@ export class LockStore {
         signal.throwIfAborted();
         const requestedAt = clock.now();
         const value = utf8(JSON.stringify({ node, since: Math.round(clock.wall()), ttl }));
-        const step = { key: `${LOCKS}/${lock}`, revision: 0, ttl, value };
+        const step = { key: `${LOCKS_BUCKET}/${lock}`, revision: 0, ttl, value };
         return pendingGrant = kv.commit(
           queueStep === undefined || kv.can.steps === 1 ? [step] : [step, queueStep],
           options,
@@ -119,19 +119,19 @@ export class LockStore {
 
   /** Restarts the time to live. Returns whether the lock was still held. */
   async renew(fence: Fence, ttl: number): Promise<boolean> {
-    const steps = [{ ...conditionOf(fence), ttl }];
+    const steps = [{ ...fenceConditionOf(fence), ttl }];
     return await this.store.use((kv, options) => kv.commit(steps, options)) !== undefined;
   }
 
   /** Releases a lock. Returns whether it was still held. */
   async release(fence: Fence): Promise<boolean> {
-    const steps = [{ ...conditionOf(fence), value: null }];
+    const steps = [{ ...fenceConditionOf(fence), value: null }];
     return await this.store.use((kv, options) => kv.commit(steps, options)) !== undefined;
   }
 
   /** Returns a lock, or `undefined` if it is free. */
   async read(lock: string, call?: StoreCall): Promise<StoredLock | undefined> {
-    const entry = await this.store.use((kv, options) => kv.get(`${LOCKS}/${lock}`, options), call);
+    const entry = await this.store.use((kv, options) => kv.get(`${LOCKS_BUCKET}/${lock}`, options), call);
     return entry && lockOf(entry);
   }
 
@@ -139,7 +139,7 @@ export class LockStore {
   async *held(name: string): AsyncGenerator<StoredLock, void> {
     const unkeyedLock = await this.read(name);
     if (unkeyedLock !== undefined) yield unkeyedLock;
-    for await (const entry of this.store.list(`${LOCKS}/${name}/`)) {
+    for await (const entry of this.store.list(`${LOCKS_BUCKET}/${name}/`)) {
       if (!entry.key.endsWith(LOCK_QUEUE_SUFFIX)) yield lockOf(entry);
     }
   }
@@ -190,7 +190,7 @@ export class LockStore {
 
 function lockOf({ key, value, revision }: KvEntry): StoredLock {
   const { node, since, ttl } = JSON.parse(text(value)) as StoredLock;
-  return { lock: key.slice(LOCKS.length + 1), node, since, ttl, token: revision };
+  return { lock: key.slice(LOCKS_BUCKET.length + 1), node, since, ttl, token: revision };
 }
 
 /** The resource that provides the {@link LockStore} to other resources. */
@@ -198,6 +198,6 @@ export const lockStore: Resource<LockStore> & BuiltIn = {
   name: "locks",
   isBuiltIn: true,
   open: (context) => new LockStore(context),
-  ready: ({ store }) => store.ready(LOCKS),
+  ready: ({ store }) => store.ready(LOCKS_BUCKET),
   close: (locks) => locks.close(),
 };

@@ -13,8 +13,8 @@ import { type Clock, outsideOfTime, sleep, sleepUntilPoll } from "../../runtime/
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
-import { LOCKS } from "../store/fence.ts";
-import { Documents } from "../kv/documents.ts";
+import { LOCKS_BUCKET } from "../store/fence.ts";
+import { JsonDocuments } from "../kv/documents.ts";
 import { lastRunText, nextRunText } from "./last_run.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
@@ -81,7 +81,7 @@ type ScheduleOptions = EveryOptions & { readonly when: string | number };
 export class Schedule implements Scheduler, RunsOnDemand {
   readonly #context: ResourceContext;
   readonly #options: ScheduleOptions;
-  readonly #runs: Documents<JobRunRecord>;
+  readonly #runs: JsonDocuments<JobRunRecord>;
   readonly #lock: Lock;
   /**
    * The next due time of each job, by name. One schedule can have several jobs, because several services may inherit
@@ -104,14 +104,14 @@ export class Schedule implements Scheduler, RunsOnDemand {
   constructor(context: ResourceContext, options: ScheduleOptions) {
     this.#context = context;
     this.#options = options;
-    this.#runs = new Documents(context.use(lockStore).store, "muon.jobs/");
+    this.#runs = new JsonDocuments(context.use(lockStore).store, "muon.jobs/");
     this.#lock = context.use(jobsLock);
   }
 
   /** Checks the schedule and the store. */
   async ready(): Promise<void> {
     await this.#parse();
-    await this.#context.use(lockStore).store.ready(LOCKS);
+    await this.#context.use(lockStore).store.ready(LOCKS_BUCKET);
   }
 
   /** Reports the last and the next run of each job. */
@@ -229,7 +229,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
   async since(name: string, first?: number): Promise<number> {
     const { use, system: { clock } } = this.#context;
     if (first !== undefined) this.#deployTimes.set(name, first);
-    const firstSeenTimes = new Documents<{ readonly since: number }>(
+    const firstSeenTimes = new JsonDocuments<{ readonly since: number }>(
       use(lockStore).store,
       "muon.jobs/!since/",
     );

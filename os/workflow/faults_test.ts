@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { notRetryable } from "../store/retries.ts";
+import { markNotRetryable } from "../store/retries.ts";
 import { encode } from "./replay/journal_entries.ts";
 
 const LOG = "muon.flow/log/shop/order/1/";
@@ -24,7 +24,7 @@ function threeSteps(done, node, work = () => {}) {
 
 /** The store of a crashed node. Unlike a node that is cut off, that node does not keep asking. */
 function dead() {
-  return away().catch((error) => Promise.reject(notRetryable(error)));
+  return away().catch((error) => Promise.reject(markNotRetryable(error)));
 }
 
 /** Lets `change` perform the commit with a number, counted from 1. */

@@ -12,7 +12,7 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
 import { validate } from "../../runtime/model/schema/schema.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
-import { CONFLICT } from "../kv/turns.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
 import { locateRun, readStarterAccount } from "./accounts.ts";
@@ -265,7 +265,7 @@ export class WorkflowOperations {
     decide: (runRecord: RunRecord, now: number) => RunUpdate | undefined | Promise<RunUpdate | undefined>,
   ): Promise<StoredRunRecord | undefined> {
     const { runs, system: { clock } } = this.#dependencies;
-    return runs.store.turns.run(runs.keys.of("run", id), async () => {
+    return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
       const stored = await runs.getExisting(id, call);
       const update = await decide(stored.head, Math.floor(clock.wall()));
       if (update === undefined) return undefined;

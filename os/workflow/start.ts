@@ -15,7 +15,7 @@ import type { Metadata } from "../../runtime/model/metadata.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { StoreCall } from "../kv/stores.ts";
-import { CONFLICT } from "../kv/turns.ts";
+import { CONFLICT } from "../kv/key_mutexes.ts";
 import { digest } from "../responses/digest.ts";
 import { type LocatedRun, locateRun } from "./accounts.ts";
 import { CALLER_ACCOUNT_HEADER, START_CAUSE_HEADER } from "./client.ts";
@@ -164,7 +164,7 @@ export class RunStarter {
       return CONFLICT;
     };
     return input.gate === undefined
-      ? runs.store.turns.run(runs.keys.of("run", located.id), attempt)
+      ? runs.store.keyMutexes.run(runs.keys.of("run", located.id), attempt)
       : gates.commitExclusively(input.gate, attempt);
   }
 

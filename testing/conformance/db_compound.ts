@@ -10,8 +10,8 @@ import { deleteMany } from "../../os/db/delete_many.ts";
 import { table } from "../../os/db/table.ts";
 import type { Db } from "../../os/store/db.ts";
 import type { KvEntry, KvStep } from "../../os/store/kv.ts";
-import { comparable, search } from "../../os/store/memory_search.ts";
-import { type AnyQuery, compile, cursorOf, positionOf } from "../../os/store/query.ts";
+import { searchEntries, toDbValue } from "../../os/store/memory_search.ts";
+import { type AnyQuery, compileQuery, cursorOf, cursorPositionOf } from "../../os/store/query.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
@@ -86,7 +86,7 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
         const all: KvEntry[] = await Array.fromAsync(db.list("visits/"));
         assert.equal(all.length, 147);
         const conditionOn = (field: keyof typeof values): unknown => {
-          const value = (): unknown => comparable(values[field]());
+          const value = (): unknown => toDbValue(values[field]());
           const [low, high] = pick<unknown[]>([-2.5, 1], [0, 1e21], [2, -2], ["a", "é"], ["1970", "2034"]);
           const ranges = field === "owner" ? [] : [{ from: low, to: high }, { from: low }, { to: high }];
           return pick(value(), value(), value(), { in: [value(), value(), value()] }, ...ranges);
@@ -98,17 +98,17 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
           );
           const order = pick(undefined, "at", "-at", "-at", "state", "-state", "rank", "-rank");
           const offset = db.queryOptions?.includes("offset") ? pick(0, 0, 3) : 0;
-          const baseQuery = compile("visits", { where, order } as AnyQuery);
-          const after = pick(undefined, cursorOf(positionOf(pick(...all), baseQuery), baseQuery));
+          const baseQuery = compileQuery("visits", { where, order } as AnyQuery);
+          const after = pick(undefined, cursorOf(cursorPositionOf(pick(...all), baseQuery), baseQuery));
           const query = { where, order, offset, after, limit: pick(1, 5, 200) } as AnyQuery;
           assert.deepEqual(
             await Array.fromAsync(rows.find(query), ({ key }) => `visits/${key}`),
-            search(all, compile("visits", query)).map(({ key }) => key),
+            searchEntries(all, compileQuery("visits", query)).map(({ key }) => key),
             JSON.stringify(query),
           );
           assert.equal(
             await rows.count({ where } as AnyQuery),
-            search(all, baseQuery).length,
+            searchEntries(all, baseQuery).length,
             JSON.stringify(where),
           );
         }

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { topic } from "../../mod.ts";
 import { event } from "../../os/outbox/waiting_event.ts";
-import { weaknessOf } from "../../os/store/abilities.ts";
+import { storeWeaknessOf } from "../../os/store/abilities.ts";
 import { kv } from "../../os/kv/bucket.ts";
 import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/store/kv.ts";
 import { lock } from "../../os/sync/lock.ts";
@@ -130,7 +130,7 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       if (here.can.watch === false) {
         await assert.rejects(here.watch("p/")[Symbol.asyncIterator]().next(), REFUSED);
       }
-      if (weaknessOf(here.can) === undefined) notApplicable("the abilities rule out none of these");
+      if (storeWeaknessOf(here.can) === undefined) notApplicable("the abilities rule out none of these");
       await using mesh = (await StoreUser.connect(here)).mesh;
       await assert.rejects(mesh.use(lock("report")).try(), REFUSED);
       const publish = event(topic("noted", anything<number>()), 1);

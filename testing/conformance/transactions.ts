@@ -9,14 +9,14 @@ import { describe } from "node:test";
 import { rewrite } from "../../os/db/rewrite.ts";
 import { kv } from "../../os/kv/bucket.ts";
 import { transaction } from "../../os/kv/transaction.ts";
-import { weaknessOf } from "../../os/store/abilities.ts";
+import { storeWeaknessOf } from "../../os/store/abilities.ts";
 import type { KvAbilities } from "../../os/store/kv.ts";
 import { notApplicable } from "./not_applicable.ts";
 import { anything, type KvSuite, REFUSED, runner, StoreUser } from "./store_user.ts";
 
 const accounts = kv("accounts", anything<number>());
 
-const hasTransactions = (can: KvAbilities): boolean => can.steps > 1 && weaknessOf(can) === undefined;
+const hasTransactions = (can: KvAbilities): boolean => can.steps > 1 && storeWeaknessOf(can) === undefined;
 
 /** Defines the tests of `transaction` and `rewrite`. */
 export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuite): void {

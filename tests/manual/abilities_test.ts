@@ -16,8 +16,8 @@ import { connect, createService, SILENT, system } from "../../mod.ts";
 import { ABILITIES as CLOUDFLARE_BROKER } from "../../os/cloudflare/broker.ts";
 import { REGISTRY as CLOUDFLARE_REGISTRY } from "../../os/cloudflare/registry.ts";
 import { ObjectStore } from "../../os/cloudflare/store.ts";
-import { databases, KIND as DB } from "../../os/db/databases.ts";
-import { KV } from "../../os/kv/kinds.ts";
+import { databases, DB_STORE_KIND as DB } from "../../os/db/databases.ts";
+import { KV_STORE_KIND } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { serveOs } from "../../os/services.ts";
 import type { DbAbilities } from "../../os/store/db.ts";
@@ -223,7 +223,7 @@ describe("stores", () => {
   // `registry:NAME` passes on the abilities of the store that it finds.
   const tables = Object.keys(DB.builtIn).filter((name) => name !== "registry");
 
-  for (const [kind, names] of [["kv", Object.keys(KV.builtIn)], ["db", tables]] as const) {
+  for (const [kind, names] of [["kv", Object.keys(KV_STORE_KIND.builtIn)], ["db", tables]] as const) {
     for (const name of names) {
       const driver = ALIASES[name] ?? name;
       const needed = SERVERS[driver];

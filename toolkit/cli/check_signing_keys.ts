@@ -6,7 +6,7 @@
 
 import { authenticator, withRules } from "../../os/auth/authenticator.ts";
 import { BUCKET } from "../../os/auth/layout.ts";
-import { parseUrls } from "../../os/kv/urls.ts";
+import { parseStoreUrls } from "../../os/kv/urls.ts";
 import { askEach, placesOf } from "../../os/nodes/places.ts";
 import type { Node, ResourceReport } from "../../plugin.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
@@ -88,7 +88,7 @@ function storeInMetadata(node: Node): KeyUser["store"] {
 function storeOfCommand(line: CommandLine): KeyUser["store"] {
   if (line.setting("kv") === undefined) return undefined;
   try {
-    const urls = parseUrls({ setting: (name: string) => line.setting(name)! }, "kv");
+    const urls = parseStoreUrls({ setting: (name: string) => line.setting(name)! }, "kv");
     const url = urls.get(BUCKET) ?? urls.get("");
     return url === undefined ? undefined : storeKindOf(url);
   } catch {

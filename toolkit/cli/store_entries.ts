@@ -9,8 +9,8 @@ import { databases } from "../../os/db/databases.ts";
 import { TableCore } from "../../os/db/table.ts";
 import type { Entry } from "../../os/kv/bucket_types.ts";
 import { type Store, stores } from "../../os/kv/stores.ts";
-import { checkName, keyIn } from "../../os/store/names.ts";
-import { type AnyQuery, compile } from "../../os/store/query.ts";
+import { checkName, fullKeyOf } from "../../os/store/names.ts";
+import { type AnyQuery, compileQuery } from "../../os/store/query.ts";
 import { isStoredDate } from "../../runtime/model/schema/json_input.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { OpenedStores } from "../store/opened_stores.ts";
@@ -65,7 +65,7 @@ export async function printEntry(
   [name = "", key = ""]: readonly string[],
   chosen: ChosenStores,
 ): Promise<0> {
-  await checked(() => keyIn(name, key), `muon store find ${name}`);
+  await checked(() => fullKeyOf(name, key), `muon store find ${name}`);
   const entry = await (await tableOf(name, chosen)).entry(key);
   if (entry === undefined) {
     throw new CommandError(`${name} has no entry ${key}`, {
@@ -85,7 +85,7 @@ export async function printRows(
 ): Promise<0> {
   const input = await readInput(words, { io });
   const query = (/^\w+:?=/.test(words[0] ?? "") ? { where: input } : input ?? {}) as AnyQuery;
-  compile(name, query);
+  compileQuery(name, query);
   const { limit = DEFAULT_ROW_LIMIT, ...search } = query;
   const bucket = await tableOf(name, chosen);
   // Use `list` if the query has no conditions, because a store that cannot search can still list a bucket.
@@ -127,7 +127,10 @@ async function withDateFields(
   { name, query }: { readonly name: string; readonly query: AnyQuery },
 ): Promise<TableCore> {
   const dateCandidates = new Set<string>();
-  compile(name, query, { mayBeDate: () => false, isDate: (field) => (dateCandidates.add(field), false) });
+  compileQuery(name, query, {
+    mayBeDate: () => false,
+    isDate: (field) => (dateCandidates.add(field), false),
+  });
   const properties: Record<string, unknown> = {};
   for (const field of dateCandidates) {
     const where = { [field]: { from: "0000", to: "9999-13" } };

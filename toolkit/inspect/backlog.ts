@@ -5,7 +5,7 @@
  * @module
  */
 
-import { KV } from "../../os/kv/kinds.ts";
+import { KV_STORE_KIND } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { lacksEndpoint } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
@@ -183,7 +183,7 @@ export async function withOwnStore<T>(
   const mesh = await line.mesh();
   const url = mesh.use(stores).urlOf("");
   if (url === "sqlite:" && await defaultFile(line, "kv.db") === undefined) return undefined;
-  const store = mesh.use(stores).create(url, KV);
+  const store = mesh.use(stores).create(url, KV_STORE_KIND);
   try {
     store.leaveEvents();
     await store.ready();

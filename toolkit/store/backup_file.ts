@@ -8,7 +8,7 @@
 import { createHash } from "node:crypto";
 import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
 import type { DbField } from "../../os/store/db.ts";
-import { isField, isName } from "../../os/store/names.ts";
+import { isFieldName, isName } from "../../os/store/names.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { fileReason } from "../../runtime/system/file_error.ts";
@@ -200,7 +200,9 @@ interface BackupLine {
 function parseLine(bytes: Uint8Array): BackupLine | undefined {
   try {
     const line = JSON.parse(text(bytes));
-    if (line.unique?.some(({ table, field }: DbField) => !isName(table) || !isField(field))) return undefined;
+    if (line.unique?.some(({ table, field }: DbField) => !isName(table) || !isFieldName(field))) {
+      return undefined;
+    }
     if (line.key === undefined) return line;
     const { key, revision, expires } = line;
     const value = typeof line.text === "string" ? utf8(line.text) : fromBase64(line.base64);

@@ -5,10 +5,10 @@
  */
 
 import { type Mesh, MuonError, type Resource } from "../../mod.ts";
-import { KIND as DB } from "../../os/db/databases.ts";
-import { KV, type StoreKind } from "../../os/kv/kinds.ts";
+import { DB_STORE_KIND as DB } from "../../os/db/databases.ts";
+import { KV_STORE_KIND, type StoreKind } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
-import { storeUrl } from "../../os/kv/urls.ts";
+import { normalizeStoreUrl } from "../../os/kv/urls.ts";
 import type { Kv } from "../../os/store/kv.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import type { TargetStore } from "./workflows.ts";
@@ -44,7 +44,7 @@ export class OpenedStores implements AsyncDisposable {
 
   /** Returns information about a store, without creating the store. */
   async inspect(rawUrl: string, namespace: string): Promise<InspectedStore> {
-    const url = storeUrl(rawUrl);
+    const url = normalizeStoreUrl(rawUrl);
     const kv = await this.#mesh.use(drivers)(url, kindOf(url, namespace));
     // Close the driver only at the end, because a user's own plugin may return the same object when the store is opened
     // later.
@@ -58,7 +58,7 @@ export class OpenedStores implements AsyncDisposable {
 
   /** Opens a store, and creates it if it is missing. */
   async open(rawUrl: string, namespace: string): Promise<TargetStore> {
-    const url = storeUrl(rawUrl);
+    const url = normalizeStoreUrl(rawUrl);
     const key = `${namespace} ${url}`;
     if (!this.#opened.has(key)) {
       const store = this.#mesh.use(stores).create(url, kindOf(url, namespace));
@@ -87,13 +87,16 @@ export class OpenedStores implements AsyncDisposable {
  * name may contain a time of day.
  */
 export function isStoreUrl(word: string): boolean {
-  const [, scheme = "", slashes] = /^([\w+-]{2,}):(\/\/)?/.exec(storeUrl(word)) ?? [];
-  return slashes !== undefined || [KV, DB].some(({ builtIn }) => Object.hasOwn(builtIn, scheme));
+  const [, scheme = "", slashes] = /^([\w+-]{2,}):(\/\/)?/.exec(normalizeStoreUrl(word)) ?? [];
+  return slashes !== undefined || [KV_STORE_KIND, DB].some(({ builtIn }) => Object.hasOwn(builtIn, scheme));
 }
 
 function kindOf(url: string, namespace: string): StoreKind {
   const name = url.split(":", 1)[0]!;
-  return { ...Object.hasOwn(DB.builtIn, name) && !Object.hasOwn(KV.builtIn, name) ? DB : KV, namespace };
+  return {
+    ...Object.hasOwn(DB.builtIn, name) && !Object.hasOwn(KV_STORE_KIND.builtIn, name) ? DB : KV_STORE_KIND,
+    namespace,
+  };
 }
 
 function displayUrl(url: string, namespace: string): string {

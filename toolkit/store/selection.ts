@@ -4,7 +4,7 @@
  * @module
  */
 
-import { partOf } from "../../os/store/abilities.ts";
+import { internalBucketOf } from "../../os/store/abilities.ts";
 
 /** The values of `--buckets` and `--except`. A name that ends in `*` matches all names with that prefix. */
 export interface Selection {
@@ -27,7 +27,7 @@ export function isPartial({ buckets, except }: Selection): boolean {
  * group: `muon.config.log` belongs to `muon.config`.
  */
 export function groupOf(key: string): string {
-  return partOf(key) ?? key.split("/", 1)[0]!;
+  return internalBucketOf(key) ?? key.split("/", 1)[0]!;
 }
 
 /** Whether a name or pattern in a {@link Selection} matches a result of {@link groupOf}. */

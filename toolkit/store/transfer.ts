@@ -4,8 +4,8 @@
  * @module
  */
 
-import { keeps, weaknessOf } from "../../os/store/abilities.ts";
-import { LOCKS } from "../../os/store/fence.ts";
+import { canStoreHold, storeWeaknessOf } from "../../os/store/abilities.ts";
+import { LOCKS_BUCKET } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvEntry, KvStep } from "../../os/store/kv.ts";
 import { LOCK_QUEUE_SUFFIX } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -123,7 +123,7 @@ export async function transfer(
   for await (const { key, value } of source.entries()) {
     signal.throwIfAborted();
     total++;
-    if (!keeps(target.kv, key)) unsupportedBuckets.add(groupOf(key));
+    if (!canStoreHold(target.kv, key)) unsupportedBuckets.add(groupOf(key));
     if (value.length <= target.kv.can.maxValue) continue;
     throw refusal(
       `The value of ${key} has ${value.length} bytes, and ${target.url} takes at most ${target.kv.can.maxValue}`,
@@ -201,7 +201,7 @@ export async function deleteWhere(
 
 function unsupportedBucketsError({ kv, url }: OpenStore, buckets: string): MuonError {
   const message =
-    `${url} ${weaknessOf(kv.can)}, so it cannot keep ${buckets}. Add --except ${buckets}, and ` +
+    `${url} ${storeWeaknessOf(kv.can)}, so it cannot keep ${buckets}. Add --except ${buckets}, and ` +
     "write those entries to another store with --buckets";
   return new MuonError("unimplemented", message, { id: "muon.kv" });
 }
@@ -230,8 +230,8 @@ export function countsIn({ kv }: OpenStore, context: TransferContext): Promise<R
 
 /** Returns how many locks are held in a store. */
 export async function heldLocks({ kv }: OpenStore, { signal }: TransferContext): Promise<number> {
-  if (weaknessOf(kv.can) !== undefined) return 0;
-  return (await Array.fromAsync(kv.list(`${LOCKS}/`, { signal }))).filter(({ key }) =>
+  if (storeWeaknessOf(kv.can) !== undefined) return 0;
+  return (await Array.fromAsync(kv.list(`${LOCKS_BUCKET}/`, { signal }))).filter(({ key }) =>
     !key.endsWith(LOCK_QUEUE_SUFFIX)
   )
     .length;
@@ -357,7 +357,7 @@ async function withIdleTimeout<T>(
 }
 
 function isData(key: string): boolean {
-  return !key.startsWith(`${LOCKS}/`) && !key.startsWith(PROBES);
+  return !key.startsWith(`${LOCKS_BUCKET}/`) && !key.startsWith(PROBES);
 }
 
 /** Returns the `failed_precondition` error for a check that has failed. */

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import type { Db, DbField } from "../../os/store/db.ts";
 import { bucketOf, type Kv, type KvEntry } from "../../os/store/kv.ts";
-import { fieldOf } from "../../os/store/memory_search.ts";
+import { fieldValueOf } from "../../os/store/memory_search.ts";
 import { notUniqueError, notUniqueField } from "../../os/store/unique.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { OpenStore, Source, TransferContext, TransferOptions } from "./transfer_types.ts";
@@ -107,6 +107,6 @@ async function checkField(
 }
 
 function hashOf(entry: KvEntry, field: string): string | undefined {
-  const value = fieldOf(entry, field);
+  const value = fieldValueOf(entry, field);
   return value === null ? undefined : createHash("sha256").update(JSON.stringify(value)).digest("base64");
 }

@@ -10,7 +10,7 @@ import { sleep } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
-import { refused } from "../../../os/store/abilities.ts";
+import { unsupportedIterable } from "../../../os/store/abilities.ts";
 import {
   bucketOf,
   byUtf8,
@@ -23,23 +23,23 @@ import {
   nextRevision,
   throwIfAborted,
 } from "../../../os/store/kv.ts";
-import { PAGE, PageSizes, upToBytes } from "../../../os/store/ranges.ts";
-import { checkQuery } from "../../../os/store/query_abilities.ts";
+import { LIST_PAGE_ENTRIES, PageSizeEstimator, takeUpToBytes } from "../../../os/store/ranges.ts";
+import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { comparable, matches, rowOf } from "../../../os/store/memory_search.ts";
+import { matchesCondition, parseRow, toDbValue } from "../../../os/store/memory_search.ts";
 import { CassandraClient, isOutdated, parseCassandraAddress, type Statement } from "./client.ts";
 import { columnsOf, indexCells, type Restriction, searchesOf, selection } from "./format.ts";
 import { CassandraSchema, hasIndex, type Layout, SPREADING } from "./schema.ts";
 import {
-  Declared,
-  FreshWork,
-  inGroups,
+  DeclaredIndexFields,
+  forEachInGroups,
+  FreshSingleFlight,
   onlyStep,
-  type Place,
-  placeOf,
-  prefixOf,
-  SharedWork,
-  tablesWith,
+  type RowLocation,
+  rowLocationOf,
+  SingleFlight,
+  tablePrefixOf,
+  tablesForPrefix,
 } from "../../../os/store/drivers/rows.ts";
 
 /**
@@ -93,10 +93,10 @@ class CassandraDb implements Db {
   readonly #client: CassandraClient;
   readonly #schema: CassandraSchema;
   readonly #system: System;
-  readonly #indexCreations = new SharedWork<void>();
-  readonly #pageSizes = new PageSizes(PAGE_SIZES);
-  readonly #declaredIndexes = new Declared();
-  readonly #existenceChecks = new FreshWork<boolean>();
+  readonly #indexCreations = new SingleFlight<void>();
+  readonly #pageSizes = new PageSizeEstimator(PAGE_SIZES);
+  readonly #declaredIndexes = new DeclaredIndexFields();
+  readonly #existenceChecks = new FreshSingleFlight<boolean>();
   /**
    * The keys with a failed write that Cassandra may still have accepted. Only a serial read decides whether such a
    * write takes effect.
@@ -111,7 +111,7 @@ class CassandraDb implements Db {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const location = placeOf(key);
+    const location = rowLocationOf(key);
     const needsSerialRead = this.#unconfirmedKeys.has(key);
     const entry = await untilAborted(this.#read(location, needsSerialRead), options?.signal);
     if (needsSerialRead) this.#unconfirmedKeys.delete(key);
@@ -122,7 +122,7 @@ class CassandraDb implements Db {
     const step = onlyStep(this.name, steps);
     if (step === undefined) return 0;
     throwIfAborted(options);
-    const committing = this.#commit(placeOf(step.key), step, options);
+    const committing = this.#commit(rowLocationOf(step.key), step, options);
     try {
       return await untilAborted(committing, options?.signal);
     } catch (error) {
@@ -138,7 +138,7 @@ class CassandraDb implements Db {
     { after, signal, progressed }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
     const firstTable = bucketOf(after ?? "");
-    for (const table of (await tablesWith(prefix, () => this.#schema.tables())).sort()) {
+    for (const table of (await tablesForPrefix(prefix, () => this.#schema.tables())).sort()) {
       if (table < firstTable) continue;
       for await (
         const row of this.#scan(table, [], {
@@ -165,7 +165,7 @@ class CassandraDb implements Db {
   }
 
   watch(): AsyncIterable<never> {
-    return refused(this.name, "watch");
+    return unsupportedIterable(this.name, "watch");
   }
 
   async find(query: DbQuery, { signal, progressed }: KvOptions = {}): Promise<KvEntry[]> {
@@ -174,14 +174,19 @@ class CassandraDb implements Db {
     await this.#search(query, async (restrictions) => {
       const rows: Row[] = [];
       let size = 0;
-      const options = { after: after?.key, signal, progressed, fetchSize: Math.min(limit + 1, 4 * PAGE) };
+      const options = {
+        after: after?.key,
+        signal,
+        progressed,
+        fetchSize: Math.min(limit + 1, 4 * LIST_PAGE_ENTRIES),
+      };
       for await (const row of this.#scan(table, restrictions, options)) {
         if (!matchesFilter(row, query)) continue;
         size += row.value?.length ?? 0;
         if (rows.push(row) >= limit || size >= bytes) break;
       }
       const merged = found.length === 0 ? rows : rows.length === 0 ? found : this.#merge(found, rows);
-      found = upToBytes(merged.slice(0, limit), bytes);
+      found = takeUpToBytes(merged.slice(0, limit), bytes);
     });
     return found.map((row) => entryOf(table, row));
   }
@@ -191,7 +196,11 @@ class CassandraDb implements Db {
     const keys = new Set<string>();
     await this.#search(filter, async (restrictions) => {
       for await (
-        const row of this.#scan(filter.table, restrictions, { signal, progressed, fetchSize: 4 * PAGE })
+        const row of this.#scan(filter.table, restrictions, {
+          signal,
+          progressed,
+          fetchSize: 4 * LIST_PAGE_ENTRIES,
+        })
       ) {
         if (matchesFilter(row, filter)) keys.add(row.key);
       }
@@ -215,14 +224,14 @@ class CassandraDb implements Db {
     return this.#client[Symbol.asyncDispose]();
   }
 
-  async #read({ table, id }: Place, serial: boolean): Promise<KvEntry | undefined> {
+  async #read({ table, id }: RowLocation, serial: boolean): Promise<KvEntry | undefined> {
     const statement = selection(this.#schema.nameOf(table), [["key = ?", id]]);
     const [row] = (await this.#client.read<Row>(statement, { serial })).rows;
     return row !== undefined && rowExists(row) ? entryOf(table, row) : undefined;
   }
 
   async #commit(
-    location: Place,
+    location: RowLocation,
     { value, revision, ttl }: KvStep,
     options?: KvOptions,
   ): Promise<number | undefined> {
@@ -271,7 +280,7 @@ class CassandraDb implements Db {
   }
 
   async #update(
-    { table, id }: Place,
+    { table, id }: RowLocation,
     update: Update,
     options: KvOptions | undefined,
   ): Promise<TransactionResult> {
@@ -303,20 +312,24 @@ class CassandraDb implements Db {
     run: (restrictions: readonly Restriction[]) => Promise<void>,
   ): Promise<void> {
     const { table, where } = query;
-    checkQuery(this, query);
+    checkStoreSupportsQuery(this, query);
     if (where.length === 0) return await run([]);
     const attempt = async (cachedLayout: Layout | undefined) => {
       const layout = where.every(({ field }) => hasIndex(cachedLayout, field))
         ? cachedLayout
         : await this.#layoutOf(table);
       const declared = this.#declaredIndexes.of(table);
-      checkQuery(this, query, (field) => layout ? hasIndex(layout, field) : declared.includes(field));
+      checkStoreSupportsQuery(
+        this,
+        query,
+        (field) => layout ? hasIndex(layout, field) : declared.includes(field),
+      );
       if (layout === undefined) return;
       // Search the rows with outdated index cells first. In the other order, both searches would miss a row that is
       // repaired between them.
       const hasOutdatedCells: Restriction = ["indexed < ?", layout.fields.length];
       if (await this.#hasMatchingRow(table, hasOutdatedCells)) await run([hasOutdatedCells]);
-      await inGroups(searchesOf(where), run);
+      await forEachInGroups(searchesOf(where), run);
     };
     // If the cached layout is outdated, retry with a fresh layout: the table may have been dropped and created again.
     await attempt(this.#schema.recent(table)).catch((error) =>
@@ -344,9 +357,11 @@ class CassandraDb implements Db {
   async *#scan(
     table: string,
     restrictions: readonly Restriction[],
-    { after, signal, progressed, fetchSize = PAGE }: KvListOptions & { readonly fetchSize?: number },
+    { after, signal, progressed, fetchSize = LIST_PAGE_ENTRIES }: KvListOptions & {
+      readonly fetchSize?: number;
+    },
   ): AsyncGenerator<Row, void> {
-    let lastKey = after?.slice(prefixOf(table).length) || undefined;
+    let lastKey = after?.slice(tablePrefixOf(table).length) || undefined;
     // Use `>=`, because two keys may have the same token. The loop below skips the rows up to `lastKey`.
     const from: Restriction[] = lastKey === undefined ? [] : [["token(key) >= token(?)", lastKey]];
     const statement = selection(this.#schema.nameOf(table), [...restrictions, ...from]);
@@ -410,9 +425,9 @@ class CassandraDb implements Db {
       ];
     };
     const rows: Row[] = [];
-    const flush = () => inGroups(rows.splice(0), (row) => this.#client.write(statementOf(row)));
+    const flush = () => forEachInGroups(rows.splice(0), (row) => this.#client.write(statementOf(row)));
     for await (const row of this.#scan(table, [["indexed < ?", fields.length]], {})) {
-      if (rows.push(row) === PAGE) await flush();
+      if (rows.push(row) === LIST_PAGE_ENTRIES) await flush();
     }
     await flush();
   }
@@ -432,13 +447,13 @@ function rowExists({ revision }: Row): boolean {
 }
 
 function matchesFilter({ value }: Row, { where }: DbFilter): boolean {
-  const row = where.length === 0 || value === null ? undefined : rowOf(value);
-  return where.every((condition) => matches(comparable(row?.[condition.field]), condition));
+  const row = where.length === 0 || value === null ? undefined : parseRow(value);
+  return where.every((condition) => matchesCondition(toDbValue(row?.[condition.field]), condition));
 }
 
 function entryOf(table: string, { key, value, revision }: Row): KvEntry {
   return {
-    key: prefixOf(table) + key,
+    key: tablePrefixOf(table) + key,
     value: plainBytes(value ?? new Uint8Array()),
     revision: revision!.toNumber(),
   };

@@ -9,7 +9,7 @@
  */
 
 import type { DbCondition, DbValue } from "../../../os/store/db.ts";
-import { comparable, rankOf, rowOf } from "../../../os/store/memory_search.ts";
+import { parseRow, sortRankOf, toDbValue } from "../../../os/store/memory_search.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import type { Statement } from "./client.ts";
@@ -80,15 +80,15 @@ export function fieldsIn(columns: readonly string[]): string[] {
 function cellsOf(value: DbValue): readonly [text: string | null, number: number | null] {
   const isIndexableText = typeof value === "string" && value !== "" &&
     utf8(value).length <= MAX_INDEXED_TEXT_BYTES;
-  return isIndexableText ? [value, null] : [null, rankOf(value) + 0];
+  return isIndexableText ? [value, null] : [null, sortRankOf(value) + 0];
 }
 
 /** Returns the `SET` assignments, and their values, that update the index columns of a row. */
 export function indexCells(value: Uint8Array, fields: readonly string[]): Required<Statement> {
-  const row = fields.length === 0 ? undefined : rowOf(value);
+  const row = fields.length === 0 ? undefined : parseRow(value);
   return [
     ["indexed", ...fields.flatMap(columnsOf)].map((column) => `"${column}" = ?`).join(", "),
-    [fields.length, ...fields.flatMap((field) => cellsOf(comparable(row?.[field])))],
+    [fields.length, ...fields.flatMap((field) => cellsOf(toDbValue(row?.[field])))],
   ];
 }
 

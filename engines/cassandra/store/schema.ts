@@ -7,7 +7,7 @@
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type CassandraClient, isOutdated } from "./client.ts";
 import { columnsOf, creation, fieldsIn, nameOf, ownerOf } from "./format.ts";
-import { SharedWork } from "../../../os/store/drivers/rows.ts";
+import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 
 /** How long the layout of a table is cached, in ms. An outdated layout costs time, but never gives a wrong result. */
 const LAYOUT_CACHE_TTL = 5_000;
@@ -40,7 +40,7 @@ export class CassandraSchema {
     string,
     { readonly name: string; readonly layout: Layout; readonly at: number }
   >();
-  readonly #tableCreations = new SharedWork<Layout>();
+  readonly #tableCreations = new SingleFlight<Layout>();
 
   constructor(client: CassandraClient, namespace: string, clock: Clock) {
     this.#client = client;

@@ -20,7 +20,7 @@ import {
   VersionedKv,
 } from "../../../os/store/versioned.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
-import { Feeds } from "../../../os/store/drivers/feeds.ts";
+import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
 
 /** The query string that detects changes below a path: the index changes with each of them, and the body stays small. */
 const CHANGES_QUERY = "?keys&separator=/";
@@ -46,7 +46,7 @@ class ConsulBackend implements Backend {
   readonly #prefix: string;
   readonly #system: System;
   readonly #watches: ConsulWatches;
-  readonly #feeds = new Feeds((prefix, signal) => this.#poll(prefix, signal));
+  readonly #feeds = new SharedChangeFeeds((prefix, signal) => this.#poll(prefix, signal));
 
   constructor(
     client: ConsulClient,

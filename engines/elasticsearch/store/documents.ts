@@ -7,7 +7,7 @@
 import type { KvEntry, KvOptions } from "../../../os/store/kv.ts";
 import type { ElasticClient, Version } from "./client.ts";
 import { aliasOf, type Document, revisionOf, valueOf } from "./format.ts";
-import { type Place, prefixOf } from "../../../os/store/drivers/rows.ts";
+import { type RowLocation, tablePrefixOf } from "../../../os/store/drivers/rows.ts";
 
 /** The path of the search API, with the option that makes a search fail if a shard does not respond. */
 export const SEARCH = "_search?allow_partial_search_results=false";
@@ -21,7 +21,7 @@ export interface Hit extends Version {
 }
 
 /** A write of one document. */
-export interface Write extends Place {
+export interface Write extends RowLocation {
   /** The new content, or `null` to delete the document. */
   readonly document: Document | null;
   /**
@@ -50,7 +50,7 @@ export class Documents {
   /** Returns the entry that a document holds. */
   entryOf(table: string, hit: Hit): KvEntry {
     const { revision, expires } = hit._source.muon ?? {};
-    const key = prefixOf(table) + hit._id;
+    const key = tablePrefixOf(table) + hit._id;
     return { key, value: valueOf(hit._source), revision: revision ?? this.revisionOf(hit, expires) };
   }
 
@@ -65,7 +65,7 @@ export class Documents {
   }
 
   /** Reads one document. Unlike a search, this sees all confirmed writes. */
-  async read({ table, id }: Place, { signal, progressed }: KvOptions = {}): Promise<Hit | undefined> {
+  async read({ table, id }: RowLocation, { signal, progressed }: KvOptions = {}): Promise<Hit | undefined> {
     const request = {
       method: "POST",
       path: this.path(table, "_mget"),

@@ -9,7 +9,7 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import { refused } from "../../../os/store/abilities.ts";
+import { unsupportedIterable } from "../../../os/store/abilities.ts";
 import {
   byUtf8,
   type KvDumped,
@@ -18,12 +18,12 @@ import {
   type KvOptions,
   type KvStep,
 } from "../../../os/store/kv.ts";
-import { positionOf } from "../../../os/store/query.ts";
-import { bytesIn, PageSizes } from "../../../os/store/ranges.ts";
+import { cursorPositionOf } from "../../../os/store/query.ts";
+import { PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { ElasticClient, parseElasticAddress, type Version } from "./client.ts";
 import { aliasOf, documentOf, searchOf, versionOf } from "./format.ts";
-import { onlyStep, placeOf, prefixOf, tablesWith } from "../../../os/store/drivers/rows.ts";
+import { onlyStep, rowLocationOf, tablePrefixOf, tablesForPrefix } from "../../../os/store/drivers/rows.ts";
 import { Documents, type Hit, SEARCH, type Write } from "./documents.ts";
 import { Indexes, type IndexesOptions } from "./indexes.ts";
 import { Sweeper } from "./sweeper.ts";
@@ -44,7 +44,7 @@ class ElasticDb implements Db {
   readonly #documents: Documents;
   readonly #indexes: Indexes;
   readonly #sweeper: Sweeper;
-  readonly #pageSizes = new PageSizes();
+  readonly #pageSizes = new PageSizeEstimator();
   readonly #closing = new AbortController();
 
   constructor(client: ElasticClient, options: ElasticDbOptions) {
@@ -57,7 +57,7 @@ class ElasticDb implements Db {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const location = placeOf(key);
+    const location = rowLocationOf(key);
     const hit = this.#unlessExpired(await this.#documents.read(location, options));
     return hit && this.#documents.entryOf(location.table, hit);
   }
@@ -69,7 +69,7 @@ class ElasticDb implements Db {
     const step = onlyStep(this.name, steps);
     if (step === undefined) return 0;
     const { value, revision, ttl, keepTtl } = step;
-    const location = placeOf(step.key);
+    const location = rowLocationOf(step.key);
     const { clock, random } = this.#options.system;
     const expiresAt = ttl === undefined ? undefined : Math.ceil(clock.wall() + ttl);
     if (ttl !== undefined) this.#sweeper.sweepLater(location.table);
@@ -114,7 +114,7 @@ class ElasticDb implements Db {
   }
 
   watch(): AsyncIterable<never> {
-    return refused(this.name, "watch");
+    return unsupportedIterable(this.name, "watch");
   }
 
   async find(query: DbQuery, options: KvOptions = {}): Promise<KvEntry[]> {
@@ -186,7 +186,7 @@ class ElasticDb implements Db {
     const { table, limit, bytes = Infinity } = query;
     const found: KvEntry[] = [];
     for (let { after } = query;;) {
-      const position = after && { ...after, key: after.key.slice(prefixOf(table).length) };
+      const position = after && { ...after, key: after.key.slice(tablePrefixOf(table).length) };
       const size = this.#pageSizes.next(table, limit - found.length);
       const search = { ...searchOf({ ...query, after: position }, this.#now()), size };
       const page = (await this.#documents.search(table, search, options)).map((hit) =>
@@ -194,14 +194,14 @@ class ElasticDb implements Db {
       );
       this.#pageSizes.note(table, page);
       found.push(...page);
-      if (page.length < size || found.length >= limit || bytesIn(found) >= bytes) return found;
+      if (page.length < size || found.length >= limit || valueBytesOf(found) >= bytes) return found;
       options.progressed?.();
-      after = positionOf(page.at(-1)!, query);
+      after = cursorPositionOf(page.at(-1)!, query);
     }
   }
 
   async *#entries(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvDumped, void> {
-    const tables = await tablesWith(prefix, async () => {
+    const tables = await tablesForPrefix(prefix, async () => {
       // Include closed indexes, so that reading one fails. Otherwise, a backup would silently omit its table.
       const mappings = await this.#indexes.mappings(
         `/${this.#options.prefix}.*/_mapping?expand_wildcards=open,closed`,
@@ -212,7 +212,7 @@ class ElasticDb implements Db {
     const tablelessEntries = tables.includes("")
       ? await Array.fromAsync(this.#rows("", prefix, options))
       : [];
-    for (const tablePrefix of tables.filter((table) => table !== "").map(prefixOf).sort(byUtf8)) {
+    for (const tablePrefix of tables.filter((table) => table !== "").map(tablePrefixOf).sort(byUtf8)) {
       while (tablelessEntries.length > 0 && byUtf8(tablelessEntries[0]!.key, tablePrefix) < 0) {
         yield tablelessEntries.shift()!;
       }
@@ -226,7 +226,7 @@ class ElasticDb implements Db {
     fullPrefix: string,
     { after = "", signal, progressed }: KvListOptions,
   ): AsyncGenerator<KvDumped, void> {
-    const tablePrefix = prefixOf(table);
+    const tablePrefix = tablePrefixOf(table);
     if (!after.startsWith(tablePrefix) && byUtf8(after, tablePrefix) > 0) return;
     if (!await this.#indexes.prepare({ table, where: [] }, signal)) return;
     const prefix = fullPrefix.slice(tablePrefix.length);

@@ -11,9 +11,9 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { fromBase64, hasAt, toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
-import { isField } from "../../../os/store/names.ts";
+import { isFieldName } from "../../../os/store/names.ts";
 import type { DbCondition, DbQuery, DbValue } from "../../../os/store/db.ts";
-import { comparable, rowOf } from "../../../os/store/memory_search.ts";
+import { parseRow, toDbValue } from "../../../os/store/memory_search.ts";
 import type { Version } from "./client.ts";
 
 /**
@@ -87,14 +87,14 @@ function columnsOf(fields: readonly string[]): object {
 
 /** Returns the document for a value. */
 export function documentOf(value: Uint8Array, metadata: Notes): Document {
-  const rowFields = Object.entries(rowOf(value) ?? {});
+  const rowFields = Object.entries(parseRow(value) ?? {});
   const row = Object.fromEntries(
     rowFields.filter(([name, part]) => PLAIN_FIELD_NAME.test(name) && isShallow(part, MAX_DEPTH)),
   );
   const reserialized = utf8(JSON.stringify(row));
   const isExact = reserialized.length === value.length && hasAt(value, 0, reserialized, reserialized.length);
-  const fields = rowFields.map(([name, part]) => [name, toIndexedValue(comparable(part))] as const)
-    .filter(([name, part]) => part !== null && isField(name));
+  const fields = rowFields.map(([name, part]) => [name, toIndexedValue(toDbValue(part))] as const)
+    .filter(([name, part]) => part !== null && isFieldName(name));
   const fieldsOfSameType = (typeExample: DbValue) =>
     Object.fromEntries(fields.filter(([, part]) => typeof part === typeof typeExample));
   const searchFields = {

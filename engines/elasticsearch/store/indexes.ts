@@ -7,12 +7,12 @@
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import { PAGE } from "../../../os/store/ranges.ts";
-import { checkQuery } from "../../../os/store/query_abilities.ts";
+import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
+import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
 import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import type { ElasticClient } from "./client.ts";
 import { aliasOf, documentOf, fieldMapping, mappingOf, unindexed } from "./format.ts";
-import { Declared, SharedWork } from "../../../os/store/drivers/rows.ts";
+import { DeclaredIndexFields, SingleFlight } from "../../../os/store/drivers/rows.ts";
 import type { Documents, Hit } from "./documents.ts";
 
 /**
@@ -52,11 +52,11 @@ export class Indexes {
   readonly #client: ElasticClient;
   readonly #documents: Documents;
   readonly #options: IndexesOptions;
-  readonly #indexCreations = new SharedWork<unknown>();
-  readonly #runningChecks = new SharedWork<readonly string[] | undefined>();
+  readonly #indexCreations = new SingleFlight<unknown>();
+  readonly #runningChecks = new SingleFlight<readonly string[] | undefined>();
   /** The last completed check of each table: the fields that were fully indexed, and the time of the check. */
   readonly #lastChecks = new Map<string, { readonly fields: readonly string[]; readonly at: number }>();
-  readonly #declaredIndexes = new Declared();
+  readonly #declaredIndexes = new DeclaredIndexFields();
   /** The tables whose latest check has found documents that must be reindexed. */
   readonly #tablesToReindex = new Set<string>();
 
@@ -113,7 +113,7 @@ export class Indexes {
     ) {
       fields = await untilAborted(this.#checkWithTimeout(table), signal);
     }
-    checkQuery(
+    checkStoreSupportsQuery(
       this.#options.db,
       query,
       (field) => (fields ?? this.#declaredIndexes.of(table)).includes(field),
@@ -161,7 +161,7 @@ export class Indexes {
   #checkAndReindex(table: string): Promise<readonly string[] | undefined> {
     return this.#runningChecks.run(table, async () => {
       this.#tablesToReindex.delete(table);
-      for (let size = PAGE;;) {
+      for (let size = LIST_PAGE_ENTRIES;;) {
         const signal = AbortSignal.any([this.#options.closing]);
         const fields = await this.#fieldsOf(table);
         if (fields === undefined) return undefined;
@@ -180,7 +180,7 @@ export class Indexes {
         const bytes = await this.#rewriteAll(table, hits);
         size = bytes / hits.length * REINDEX_BATCH.documents < REINDEX_BATCH.bytes
           ? REINDEX_BATCH.documents
-          : PAGE;
+          : LIST_PAGE_ENTRIES;
       }
     });
   }

@@ -7,7 +7,7 @@
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { PAGE } from "../../../os/store/ranges.ts";
+import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
 import type { ElasticClient } from "./client.ts";
 import { expired } from "./format.ts";
 import type { Documents } from "./documents.ts";
@@ -58,14 +58,14 @@ export class Sweeper {
       const signal = AbortSignal.any([this.#options.closing]);
       const hits = await this.#documents.search(
         table,
-        { query: expired(this.#options.system.clock.wall()), size: PAGE, _source: false },
+        { query: expired(this.#options.system.clock.wall()), size: LIST_PAGE_ENTRIES, _source: false },
         { signal },
       );
       const lines = hits.flatMap((hit) =>
         this.#documents.linesOf({ table, id: hit._id, document: null, version: hit })
       );
       if (lines.length > 0) await this.#client.write(lines, { signal });
-      if (hits.length < PAGE) return;
+      if (hits.length < LIST_PAGE_ENTRIES) return;
       await this.#documents.refresh(table, signal);
     }
   }

@@ -32,14 +32,14 @@ import {
   type KvOptions,
   type KvStep,
 } from "../../../os/store/kv.ts";
-import { Watches, type WatchSession } from "../../../os/store/watches.ts";
-import { Feeds } from "../../../os/store/drivers/feeds.ts";
-import { endOfRange, PageSizes } from "../../../os/store/ranges.ts";
+import { WatchRunner, type WatchSession } from "../../../os/store/watches.ts";
+import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
+import { endOfRange, PageSizeEstimator } from "../../../os/store/ranges.ts";
 import {
-  momentOf,
-  positionOf,
-  type Writes,
-  type WritesQuery,
+  momentOfPosition,
+  type RecentWrites,
+  type RecentWritesQuery,
+  writePositionOf,
   WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
@@ -86,16 +86,16 @@ export class EtcdKv implements Kv {
   readonly #prefix: string;
   readonly #clock: Clock;
   readonly #log: Logger;
-  readonly #watches: Watches;
-  readonly #pageSizes = new PageSizes();
-  readonly #feeds = new Feeds((prefix, signal) => this.#changes(prefix, signal));
+  readonly #watches: WatchRunner;
+  readonly #pageSizes = new PageSizeEstimator();
+  readonly #feeds = new SharedChangeFeeds((prefix, signal) => this.#changes(prefix, signal));
 
   constructor(options: EtcdKvOptions) {
     this.#client = new EtcdClient(options);
     this.#prefix = options.prefix ?? "muon/";
     this.#clock = options.clock;
     this.#log = options.log ?? SILENT;
-    this.#watches = new Watches(options.clock, { keepsAlive: true });
+    this.#watches = new WatchRunner(options.clock, { keepsAlive: true });
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -165,11 +165,14 @@ export class EtcdKv implements Kv {
    * Returns the entries that were written since a position. This works for any old position, because etcd keeps the
    * revision of each existing entry. But etcd reads all entries of the prefix to compare their revisions.
    */
-  async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery, options?: KvOptions): Promise<Writes> {
+  async [WRITTEN_SINCE](
+    { prefix, since, limit }: RecentWritesQuery,
+    options?: KvOptions,
+  ): Promise<RecentWrites> {
     const { header } = await this.#client.call<RawRange>("kv/range", this.#encodeKey(prefix), options);
     const origin = `etcd ${header.cluster_id} ${this.#prefix}`;
-    const from = Number(momentOf(since, origin));
-    const currentPosition = { position: positionOf(origin, header.revision), askAgainIn: Infinity };
+    const from = Number(momentOfPosition(since, origin));
+    const currentPosition = { position: writePositionOf(origin, header.revision), askAgainIn: Infinity };
     if (!(from <= Number(header.revision))) return { ...currentPosition, entries: undefined };
     const newerKeysRequest = {
       ...this.#encodePrefixRange(prefix),

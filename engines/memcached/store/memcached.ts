@@ -4,7 +4,7 @@
  * @module
  */
 
-import { cannot, refused } from "../../../os/store/abilities.ts";
+import { missingAbilityError, unsupportedIterable } from "../../../os/store/abilities.ts";
 import {
   isUnavailable,
   type Kv,
@@ -77,7 +77,7 @@ class MemcachedKv implements Kv {
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    if (steps.length > 1) throw cannot(this.name, "steps");
+    if (steps.length > 1) throw missingAbilityError(this.name, "steps");
     if (steps.length === 0) return 0;
     const { key, value, revision, ttl } = steps[0]!;
     const client = this.#clientOf(key);
@@ -107,11 +107,11 @@ class MemcachedKv implements Kv {
   }
 
   list(): AsyncIterable<never> {
-    return refused(this.name, "list");
+    return unsupportedIterable(this.name, "list");
   }
 
   watch(): AsyncIterable<never> {
-    return refused(this.name, "watch");
+    return unsupportedIterable(this.name, "watch");
   }
 
   /**

@@ -11,8 +11,8 @@
 
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
 import { checkedField } from "../../../os/store/query.ts";
-import { inTable } from "../../../os/store/sql_search.ts";
-import type { Constraint, Constraints } from "../../../os/store/sql_unique.ts";
+import { keyInTableSql } from "../../../os/store/sql_search.ts";
+import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
@@ -38,7 +38,7 @@ export interface StoreParts {
 }
 
 /** Creates, lists and drops the unique constraints of one store. */
-export class MysqlConstraints implements Constraints {
+export class MysqlConstraints implements UniqueConstraints {
   readonly #table: string;
   readonly #dependencies: StoreParts;
   #mayCreateTriggers = true;
@@ -48,7 +48,7 @@ export class MysqlConstraints implements Constraints {
     this.#dependencies = dependencies;
   }
 
-  async list(): Promise<Constraint[]> {
+  async list(): Promise<UniqueConstraint[]> {
     const indexes = await this.#select<Record<"name" | "id", string>>(
       `SELECT index_name AS name, index_comment AS id FROM information_schema.statistics
       WHERE table_schema = DATABASE() AND table_name = '${this.#table}' AND non_unique = 0`,
@@ -67,7 +67,7 @@ export class MysqlConstraints implements Constraints {
       FROM (SELECT CONCAT('u_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
     );
     const { name, hasColumn } = columnInfo!;
-    const value = `IF(${inTable(unique.table, KEY)}, ${hashSqlOf(unique.field)}, NULL)`;
+    const value = `IF(${keyInTableSql(unique.table, KEY)}, ${hashSqlOf(unique.field)}, NULL)`;
     try {
       await this.#alter([
         ...await this.#missingTriggers(),
@@ -99,7 +99,7 @@ export class MysqlConstraints implements Constraints {
    * Drops the unique index only. The triggers stay, because another process may be adding an index. The generated
    * column stays, because it takes no space.
    */
-  drop({ name }: Constraint): Promise<void> {
+  drop({ name }: UniqueConstraint): Promise<void> {
     return this.#alter([`ALTER TABLE ${this.#table} DROP INDEX ${name}`]);
   }
 
@@ -109,7 +109,7 @@ export class MysqlConstraints implements Constraints {
 
   async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
     const sql = `SELECT MIN(${KEY}) AS ${KEY} FROM ${this.#table}
-      WHERE ${inTable(table, KEY)} AND ${ALIVE} AND ${hashSqlOf(field)} IS NOT NULL
+      WHERE ${keyInTableSql(table, KEY)} AND ${ALIVE} AND ${hashSqlOf(field)} IS NOT NULL
       GROUP BY ${hashSqlOf(field)} HAVING COUNT(*) > 1 LIMIT ${limit}`;
     return (await this.#select<Pick<Row, "key">>(sql, ALTERING)).map(({ key }) => text(key));
   }

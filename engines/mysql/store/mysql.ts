@@ -4,7 +4,7 @@
  * @module
  */
 
-import { SharedWork } from "../../../os/store/drivers/rows.ts";
+import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import { loadMysql, MysqlLink } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
 import { Connector, type Mysql, type Query } from "../client/connection.ts";
@@ -25,11 +25,11 @@ import {
   type KvOptions,
   type KvStep,
 } from "../../../os/store/kv.ts";
-import { countAmong, findAmong } from "../../../os/store/list_scan.ts";
-import { listOf } from "../../../os/store/names.ts";
+import { countAmongCandidates, findAmongCandidates } from "../../../os/store/list_scan.ts";
+import { listFieldOf } from "../../../os/store/names.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
-import { SqlUnique } from "../../../os/store/sql_unique.ts";
-import { Watches } from "../../../os/store/watches.ts";
+import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
+import { WatchRunner } from "../../../os/store/watches.ts";
 import { Alterations } from "./alterations.ts";
 import { MysqlConstraints } from "./constraints.ts";
 import { type ExpiringEntry, readEntries, readPage, type Select } from "./pages.ts";
@@ -48,7 +48,7 @@ import {
 import { MysqlWatches } from "./watch.ts";
 import { becomeWriter, MysqlWriter } from "./writer.ts";
 import { endOfRange } from "../../../os/store/ranges.ts";
-import { type Writes, type WritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
+import { type RecentWrites, type RecentWritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
 /**
@@ -85,10 +85,10 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #writer: MysqlWriter;
   readonly #search: MysqlSearch;
   readonly #constraints: MysqlConstraints;
-  readonly #unique: SqlUnique;
-  readonly #watches: Watches;
+  readonly #unique: SqlUniqueFields;
+  readonly #watches: WatchRunner;
   readonly #changes: MysqlWatches;
-  readonly #indexCreations = new SharedWork<void>();
+  readonly #indexCreations = new SingleFlight<void>();
   readonly #loggedWarnings = new Set<string>();
   #maxPacketBytes = 0;
 
@@ -130,12 +130,12 @@ export class MysqlKv implements Db, WithOrigin {
     this.#writer = new MysqlWriter(table, writer, { clock, warn });
     this.#search = new MysqlSearch(table, reader, alterations);
     this.#constraints = new MysqlConstraints(table, { reader, search: this.#search, alterations });
-    this.#unique = new SqlUnique(this.#constraints, {
+    this.#unique = new SqlUniqueFields(this.#constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
     });
-    this.#watches = new Watches(clock, { keepsAlive: true });
+    this.#watches = new WatchRunner(clock, { keepsAlive: true });
     this.#changes = new MysqlWatches(table, { reader, poller, clock });
   }
 
@@ -189,7 +189,7 @@ export class MysqlKv implements Db, WithOrigin {
     yield* this.#entries(client, "", options);
   }
 
-  [WRITTEN_SINCE](request: WritesQuery, options?: KvOptions): Promise<Writes> {
+  [WRITTEN_SINCE](request: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
     return this.#reader.run((query) => writtenSince(query, this.#options.table, request), options);
   }
 
@@ -199,7 +199,7 @@ export class MysqlKv implements Db, WithOrigin {
 
   find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     return query.has?.length
-      ? findAmong((page) => this.#find(page, options), query)
+      ? findAmongCandidates((page) => this.#find(page, options), query)
       : this.#find(query, options);
   }
 
@@ -211,7 +211,9 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
-    if (has?.length) return await countAmong((page) => this.#find(page, options), { table, where, has });
+    if (has?.length) {
+      return await countAmongCandidates((page) => this.#find(page, options), { table, where, has });
+    }
     const [row] = await this.#search.select<{ count: number }>(
       "COUNT(*) AS count",
       { table, where },
@@ -236,7 +238,7 @@ export class MysqlKv implements Db, WithOrigin {
   index(table: string, field: string): Promise<void> {
     // Create no index for a list field. MariaDB has no such index, and MySQL's index refuses rows with long items or
     // with items of another type.
-    if (listOf(field) !== undefined) return Promise.resolve();
+    if (listFieldOf(field) !== undefined) return Promise.resolve();
     return this.#indexCreations.run(`${table}/${field}`, () => this.#search.index(table, field));
   }
 

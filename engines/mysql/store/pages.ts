@@ -5,7 +5,7 @@
  */
 
 import type { KvEntry, KvListOptions } from "../../../os/store/kv.ts";
-import { bytesIn, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
+import { PAGE_BYTES, readInPages, valueBytesOf } from "../../../os/store/ranges.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { ALIVE, COLUMNS, entryOf, KEY, REMAINING, type Row } from "./table.ts";
 
@@ -38,7 +38,7 @@ export async function readPage(select: Select, limit: number, bytes: number): Pr
   // page for the last page.
   for (let count = lastIndex === -1 ? limit : lastIndex + 1;; count = Math.min(limit, 2 * count)) {
     const rows = await select<Row>(COLUMNS, count);
-    if (rows.length < count || count === limit || bytesIn(rows) >= bytes) return rows;
+    if (rows.length < count || count === limit || valueBytesOf(rows) >= bytes) return rows;
   }
 }
 
@@ -47,7 +47,7 @@ export function readEntries(
   query: <Result>(sql: string) => Promise<Result>,
   { table, where, ...range }: KvListOptions & Readonly<Record<"table" | "where", string>>,
 ): AsyncGenerator<ExpiringEntry, void> {
-  return inPages(range, async (after, size) => {
+  return readInPages(range, async (after, size) => {
     const select: Select = (columns, limit) =>
       query(`SELECT ${columns} FROM ${table} FORCE INDEX (PRIMARY)
         WHERE ${KEY} > ${literal(after)} AND ${where} AND ${ALIVE} ORDER BY ${KEY} LIMIT ${limit}`);

@@ -14,12 +14,23 @@ import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { looseText, toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { sha256 } from "../../../runtime/util/sha256.ts";
-import { compoundOf, type IndexPlan, type IndexRange, plansFor } from "../../../os/store/compound_index.ts";
+import {
+  compoundFieldsOf,
+  type IndexPlan,
+  indexPlansFor,
+  type IndexRange,
+} from "../../../os/store/compound_index.ts";
 import type { DbCondition, DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
-import { type Dialect, headStartOf, inTable, isList, searchSql } from "../../../os/store/sql_search.ts";
+import {
+  headStartRowsOf,
+  isMultiValueCondition,
+  keyInTableSql,
+  searchSql,
+  type SqlSearchDialect,
+} from "../../../os/store/sql_search.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
-import { tracesOf } from "../../../os/store/list_scan.ts";
-import { isField } from "../../../os/store/names.ts";
+import { jsonSubstringsOf } from "../../../os/store/list_scan.ts";
+import { isFieldName } from "../../../os/store/names.ts";
 import { sortableText } from "../../../os/store/sortable.ts";
 import type { Alterations } from "./alterations.ts";
 import { ALIVE, KEY } from "./table.ts";
@@ -79,7 +90,7 @@ export function fieldsOf(value: Uint8Array): string | null {
   let fields = "";
   try {
     for (const [name, part] of Object.entries<DbValue | boolean>(JSON.parse(looseText(value)))) {
-      if (typeof part === "object" || !isField(name)) continue;
+      if (typeof part === "object" || !isFieldName(name)) continue;
       fields += `\0${name}=${toSortableText(typeof part === "boolean" ? Number(part) : part)}`;
     }
   } catch {
@@ -171,11 +182,11 @@ export class MysqlSearch {
     const { name, built: isBuilt } = found!;
     if (!isBuilt) {
       this.#indexedColumns.delete(id);
-      const fields = compoundOf(field) ?? [field];
+      const fields = compoundFieldsOf(field) ?? [field];
       const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${expressionOf(part)}, 256))`);
       const last = `LEFT(${expressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
       const indexedValueSql = hashes.length === 0 ? last : `CONCAT(${hashes.join()}, ${last})`;
-      const value = `IF(${inTable(table, KEY)}, ${indexedValueSql}, NULL)`;
+      const value = `IF(${keyInTableSql(table, KEY)}, ${indexedValueSql}, NULL)`;
       await this.#alter([
         `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${
           32 * hashes.length + INDEXED_PREFIX_BYTES
@@ -188,7 +199,7 @@ export class MysqlSearch {
 
   #compoundIndexes(table: string): (readonly string[])[] {
     return [...this.#indexedColumns.keys()].filter((id) => id.startsWith(`${table}/`))
-      .map((id) => compoundOf(id.slice(table.length + 1))).filter((fields) => fields !== undefined);
+      .map((id) => compoundFieldsOf(id.slice(table.length + 1))).filter((fields) => fields !== undefined);
   }
 
   /**
@@ -196,7 +207,7 @@ export class MysqlSearch {
    * plan that decides the most conditions, provided that it is ordered and can therefore stop at the end of the page.
    */
   async #shortestPlan(search: Search, options?: KvOptions): Promise<IndexPlan | undefined> {
-    const plans = plansFor(this.#compoundIndexes(search.table), search, { isWhole: isFullyIndexed })
+    const plans = indexPlansFor(this.#compoundIndexes(search.table), search, { isWhole: isFullyIndexed })
       .sort((a, b) => a.rest.length - b.rest.length);
     // Skip the counting if the first plan decides every condition that any other plan decides, because it then has the
     // fewest entries.
@@ -269,12 +280,13 @@ export class MysqlSearch {
       this.#indexedColumns.has(`${table}/${field}`)
     );
     if (
-      indexedCondition === undefined || secondIndexedCondition !== undefined || !isList(indexedCondition) ||
+      indexedCondition === undefined || secondIndexedCondition !== undefined ||
+      !isMultiValueCondition(indexedCondition) ||
       !fitsIndex(indexedCondition)
     ) return undefined;
     const [index, maxEntries] = [
       this.#indexedColumns.get(`${table}/${indexedCondition.field}`),
-      headStartOf(indexedCondition, search),
+      headStartRowsOf(indexedCondition, search),
     ];
     const entries = `SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
       WHERE ${
@@ -326,10 +338,11 @@ export class MysqlSearch {
 
   #whereSql({ table, where, has, order, after, offset, limit, state = ALIVE }: Search): string {
     const column = (field: string) => this.#indexedColumns.get(`${table}/${field}`);
-    const dialect = (field: (name: string) => string, maxBytes = Infinity): Dialect => ({
+    const dialect = (field: (name: string) => string, maxBytes = Infinity): SqlSearchDialect => ({
       field: (name) => [field(name)],
       value: (value) => [toSortableText(value)],
-      has: ({ item }) => tracesOf(item).map((trace) => `LOCATE(${literal(trace)}, value)`).join(" OR "),
+      has: ({ item }) =>
+        jsonSubstringsOf(item).map((trace) => `LOCATE(${literal(trace)}, value)`).join(" OR "),
       // This truncates only the values of fields: no key is long enough to be cut.
       placeholder: (_, value) => literal(utf8(String(value)).subarray(0, maxBytes)),
       key: KEY,
@@ -340,7 +353,7 @@ export class MysqlSearch {
       const { sql } = searchSql(dialect(field), { table, where: [condition] });
       // Wrap a list in `OR FALSE`. Outside of an `OR`, MariaDB turns a list of 1,000 values into a join, for which it
       // may read the whole table.
-      return isList(condition) ? `(${sql} OR FALSE)` : sql;
+      return isMultiValueCondition(condition) ? `(${sql} OR FALSE)` : sql;
     });
     // This condition skips the index entries of muon's other tables, in whose rows the column is NULL.
     if (order !== undefined && column(order.field)) filters.push(`${column(order.field)} >= X''`);

@@ -8,10 +8,10 @@
  * @module
  */
 
-import { Feeds } from "../../../os/store/drivers/feeds.ts";
-import { LOCKS } from "../../../os/store/fence.ts";
-import { type KvChange, type KvEntry, LAST } from "../../../os/store/kv.ts";
-import { PAGE } from "../../../os/store/ranges.ts";
+import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
+import { LOCKS_BUCKET } from "../../../os/store/fence.ts";
+import { type KvChange, type KvEntry, MAX_CODE_POINT } from "../../../os/store/kv.ts";
+import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
 import { WatchSession } from "../../../os/store/watches.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
@@ -36,7 +36,7 @@ export class MysqlWatches {
   readonly #reader: Client;
   readonly #poller: Client;
   readonly #clock: Clock;
-  readonly #feeds = new Feeds((_, signal) => this.#poll(signal), { single: true });
+  readonly #feeds = new SharedChangeFeeds((_, signal) => this.#poll(signal), { single: true });
   #pollPause: WatchSession | undefined;
 
   /** @param dependencies `poller` must always use the same connection. */
@@ -70,7 +70,9 @@ export class MysqlWatches {
       }
       return found;
     };
-    const entries = await read(`${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + LAST)}`);
+    const entries = await read(
+      `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + MAX_CODE_POINT)}`,
+    );
     for (const { key, revision } of entries) revisions.set(key, revision);
     yield { type: "sync", entries };
     for (;;) {
@@ -85,7 +87,7 @@ export class MysqlWatches {
       for (const [key, deadline] of deadlines) if (deadline <= now) keysToRead.add(key);
       for (const key of keysToRead) deadlines.delete(key);
       for (const remainingKeys = [...keysToRead]; remainingKeys.length > 0;) {
-        const keys = remainingKeys.splice(0, PAGE);
+        const keys = remainingKeys.splice(0, LIST_PAGE_ENTRIES);
         const found = new Map(
           (await read(`${KEY} IN (${keys.map(literal).join()})`, keys.length)).map((
             entry,
@@ -124,7 +126,7 @@ export class MysqlWatches {
       );
       if (keys === undefined || clock.now() - lastPolledAt > REMEMBERED / 2) return;
       lastPolledAt = startedAt;
-      if (keys.some((key) => key.startsWith(LOCKS))) quickPollsLeft = QUICK_POLL_COUNT;
+      if (keys.some((key) => key.startsWith(LOCKS_BUCKET))) quickPollsLeft = QUICK_POLL_COUNT;
       yield keys.map((key) => ({ key }));
     }
   }

@@ -5,8 +5,8 @@
  */
 
 import { byUtf8, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
-import { bytesIn } from "../../../os/store/ranges.ts";
-import { isTransient } from "../../../os/store/transient_keys.ts";
+import { valueBytesOf } from "../../../os/store/ranges.ts";
+import { isTransientKey } from "../../../os/store/transient_keys.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
@@ -94,7 +94,7 @@ export class MysqlWriter {
     steps: readonly KvStep[],
     { signal, progressed }: KvOptions = {},
   ): Promise<number | undefined> {
-    const bytesToSend = bytesIn(steps);
+    const bytesToSend = valueBytesOf(steps);
     const result = await this.#client.run(async (query, { number, floor, packet }) => {
       const lastRevision = this.#lastRevision = Math.max(this.#lastRevision, floor);
       if (steps.length === 0) return lastRevision;
@@ -274,7 +274,7 @@ function expiryOf(ttl: number | undefined): string {
  */
 function assignmentsOf({ key, value, ttl, keepTtl }: KvStep): string {
   // Mark a transient entry as deleted long ago, so that the next sweep removes it.
-  if (!value) return `expires = ${isTransient(key) ? 0 : NOW}, value = NULL, fields = NULL`;
+  if (!value) return `expires = ${isTransientKey(key) ? 0 : NOW}, value = NULL, fields = NULL`;
   const expires = keepTtl ? `IF(${ALIVE}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
   return `expires = ${expires}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
 }

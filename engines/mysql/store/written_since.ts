@@ -5,8 +5,13 @@
  * @module
  */
 
-import { LAST } from "../../../os/store/kv.ts";
-import { momentOf, positionOf, type Writes, type WritesQuery } from "../../../os/store/written_since.ts";
+import { MAX_CODE_POINT } from "../../../os/store/kv.ts";
+import {
+  momentOfPosition,
+  type RecentWrites,
+  type RecentWritesQuery,
+  writePositionOf,
+} from "../../../os/store/written_since.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import type { Query } from "../client/connection.ts";
 import { ALIVE, entryOf, KEY, positionsIn, readOrigin, type Row } from "./table.ts";
@@ -21,11 +26,11 @@ const REQUERY_INTERVAL = 60_000;
 export async function writtenSince(
   query: Query,
   table: string,
-  { prefix, since, limit }: WritesQuery,
-): Promise<Writes> {
+  { prefix, since, limit }: RecentWritesQuery,
+): Promise<RecentWrites> {
   const origin = `mysql ${await readOrigin(query, table, true)}`;
-  const position = positionOf(origin, JSON.stringify([...await positionsIn(query, table)]));
-  const savedRevisions = momentOf(since, origin);
+  const position = writePositionOf(origin, JSON.stringify([...await positionsIn(query, table)]));
+  const savedRevisions = momentOfPosition(since, origin);
   if (savedRevisions === undefined) return { entries: undefined, position, askAgainIn: REQUERY_INTERVAL };
   const seen = (JSON.parse(savedRevisions) as [writer: number, revision: number][]).map((pair) =>
     pair.map(Number)
@@ -36,7 +41,9 @@ export async function writtenSince(
   ];
   const rows = await query<Row[]>(
     `SELECT ${KEY}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${ranges.join(" OR ")})
-    AND ${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + LAST)} AND ${ALIVE} LIMIT ${limit + 1}`,
+    AND ${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + MAX_CODE_POINT)} AND ${ALIVE} LIMIT ${
+      limit + 1
+    }`,
   );
   return {
     entries: rows.length > limit ? undefined : rows.map(entryOf),

@@ -15,8 +15,8 @@ import { type Connection, createConnection } from "mysql2/promise";
 import { z } from "zod";
 import { connect, createService } from "../../../mod.ts";
 import type { Db, DbValue } from "../../../os/store/db.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { compile, positionOf } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
 import type { KvStep } from "../../../os/store/kv.ts";
 import { kv, table } from "../../../os/mod.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
@@ -127,9 +127,9 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
           ),
         );
       for (const [paid, offset] of [[true, 400], [false, 30], [false, 50]] as const) {
-        const query = compile("sales", { where: { paid }, order: "-cents", limit: 20, offset });
+        const query = compileQuery("sales", { where: { paid }, order: "-cents", limit: 20, offset });
         const before = await readSoFar();
-        assert.deepEqual(await db.find(query), search(all, query));
+        assert.deepEqual(await db.find(query), searchEntries(all, query));
         const read = await readSoFar() - before;
         assert.ok(read < 1_500, `the page at ${offset} has read ${read} rows`);
       }
@@ -290,11 +290,15 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
             { b: { from: pick(numbers) } },
             { b: { to: pick(texts) }, c: { from: long[1]! } },
           ]);
-          const query = compile("t", { where, order: pick([undefined, "a", "-a", "b", "-b"]), limit: 20 });
-          const expected = search(all, query);
+          const query = compileQuery("t", {
+            where,
+            order: pick([undefined, "a", "-a", "b", "-b"]),
+            limit: 20,
+          });
+          const expected = searchEntries(all, query);
           assert.deepEqual(await db.find(query), expected, JSON.stringify(query));
-          const next = { ...query, after: expected[0] && positionOf(expected[0], query) };
-          assert.deepEqual(await db.find(next), search(all, next), JSON.stringify(next));
+          const next = { ...query, after: expected[0] && cursorPositionOf(expected[0], query) };
+          assert.deepEqual(await db.find(next), searchEntries(all, next), JSON.stringify(next));
         }
       }
     });
@@ -328,12 +332,12 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
         { order: "cents" },
         { order: "-status" },
         { where: { status: 1, cents: { in: [5, 6, 7, 8, 9, 10] } }, order: "-status" },
-      ].map((query) => compile("sales", { ...query, limit: 20 }));
+      ].map((query) => compileQuery("sales", { ...query, limit: 20 }));
       for (const query of queries) {
-        const middle = search(all, { ...query, limit: 1_000 }).at(-1)!;
-        for (const page of [query, { ...query, after: positionOf(middle, query) }]) {
+        const middle = searchEntries(all, { ...query, limit: 1_000 }).at(-1)!;
+        for (const page of [query, { ...query, after: cursorPositionOf(middle, query) }]) {
           const before = await reads();
-          assert.deepEqual(await db.find(page), search(all, page));
+          assert.deepEqual(await db.find(page), searchEntries(all, page));
           const read = await reads() - before;
           assert.ok(read > 0 && read < 200, `${read} rows for ${JSON.stringify(page)}`);
         }

@@ -19,13 +19,13 @@ import { bucketOf, type KvAbilities, type KvOptions } from "../../../os/store/kv
 import {
   type Backend,
   escapeKey,
-  HEADER,
+  MAX_VALUE_HEADER_BYTES,
   type Swap,
   unescapeKey,
   type Versioned,
   VersionedKv,
 } from "../../../os/store/versioned.ts";
-import { Feeds } from "../../../os/store/drivers/feeds.ts";
+import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
 import { Intents } from "./intents.ts";
 import { Journal, type JournalState } from "./journal.ts";
 import { openBucket } from "./bucket.ts";
@@ -69,7 +69,7 @@ class NatsBackend implements Backend {
   readonly #api: JetStreamApi;
   readonly #options: NatsBackendOptions;
   readonly #removeReconnectListener: () => void;
-  readonly #feeds = new Feeds((prefix, signal) => this.#watchEntries(prefix, signal));
+  readonly #feeds = new SharedChangeFeeds((prefix, signal) => this.#watchEntries(prefix, signal));
   readonly #loggedWarnings = new Set<string>();
   /**
    * The delete markers that this process has written and still has to remove. For each marker lifetime, it has the
@@ -79,7 +79,8 @@ class NatsBackend implements Backend {
   #opening: Promise<KV> | undefined;
 
   constructor(nats: Nats, options: NatsBackendOptions) {
-    const maxValue = (nats.connection.info?.max_payload ?? 2 ** 20) - RESERVED_HEADER_BYTES - HEADER;
+    const maxValue = (nats.connection.info?.max_payload ?? 2 ** 20) - RESERVED_HEADER_BYTES -
+      MAX_VALUE_HEADER_BYTES;
     this.can = { steps: 1, durable: true, minTtl: 1, maxValue };
     this.#nats = nats;
     this.#api = new JetStreamApi(nats, options);

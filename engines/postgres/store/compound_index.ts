@@ -11,8 +11,8 @@
 import type { IndexPlan } from "../../../os/store/compound_index.ts";
 import type { DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
 import type { KvEntry } from "../../../os/store/kv.ts";
-import { MAX_INDEXED } from "../../../os/store/long_texts.ts";
-import { fieldOf } from "../../../os/store/memory_search.ts";
+import { MAX_INDEXED_BYTES } from "../../../os/store/long_texts.ts";
+import { fieldValueOf } from "../../../os/store/memory_search.ts";
 import { isName } from "../../../os/store/names.ts";
 import { sortableText } from "../../../os/store/sortable.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
@@ -24,7 +24,7 @@ import { ALIVE, withinBytes } from "./sql.ts";
  * How many bytes of a text an index stores. `equal` applies to the fields that are only compared for equality, and
  * `last` to the last field.
  */
-const INDEXED_BYTES = { equal: 256, last: MAX_INDEXED } as const;
+const INDEXED_BYTES = { equal: 256, last: MAX_INDEXED_BYTES } as const;
 /** An upper bound that sorts after all encoded values. */
 const AFTER_ALL_VALUES = utf8("t");
 
@@ -68,7 +68,9 @@ export function isWhole(value: DbValue): boolean {
  */
 export function isInOrder(page: readonly KvEntry[], { order }: DbQuery): boolean {
   return order === undefined ||
-    page.every((entry) => entry.value.length <= INDEXED_BYTES.last || isWhole(fieldOf(entry, order.field)));
+    page.every((entry) =>
+      entry.value.length <= INDEXED_BYTES.last || isWhole(fieldValueOf(entry, order.field))
+    );
 }
 
 /**

@@ -4,7 +4,7 @@ import { after, describe, test } from "node:test";
 import postgres from "postgres";
 import { createService, SILENT, system } from "../../../mod.ts";
 import { kv } from "../../../os/mod.ts";
-import { compile } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/query.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import { anything } from "../../../testing/conformance/store_user.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -101,7 +101,7 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
     store.sent.length = 0;
     for (const [n, at] of [undefined, 5, { from: 1 }, { to: "z" }].entries()) {
       for (const order of ["at", "-at"]) {
-        const query = compile("orders", {
+        const query = compileQuery("orders", {
           where: { customer: n, ...at && { at } },
           order,
           limit: 1 + n,
@@ -125,7 +125,7 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
       key: `files/${at}`,
       value: utf8(JSON.stringify({ owner: "ann", at, text: "x".repeat(size) })),
     })));
-    const query = compile("files", { where: { owner: "ann" }, order: "at", limit: 10 });
+    const query = compileQuery("files", { where: { owner: "ann" }, order: "at", limit: 10 });
     const page = await store.find({ ...query, bytes: 50_000 });
     assert.deepEqual(page, (await store.find(query)).slice(0, 3));
     assert.ok(page[2].value.length > 30_000);
@@ -147,9 +147,9 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
       ...["1e999", "-0", "0", "5e-324"].map((at) => `{"owner":"ann","at":${at}}`),
     ].map(utf8).concat(Uint8Array.of(0xff));
     await store.commit(values.map((value, n) => ({ key: `odd/${n}`, value })));
-    const page = await store.find(compile("odd", { where: { owner: "ann" }, order: "at", limit: 9 }));
+    const page = await store.find(compileQuery("odd", { where: { owner: "ann" }, order: "at", limit: 9 }));
     assert.deepEqual(page.map(({ key }) => key), ["odd/5", "odd/6", "odd/7", "odd/8"]);
-    assert.equal(await store.count(compile("odd", { where: { owner: null } })), 6);
+    assert.equal(await store.count(compileQuery("odd", { where: { owner: null } })), 6);
   });
 
   test("a role without rights searches without the index, and its SQL runs as printed", async () => {
@@ -162,7 +162,7 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
     await using store = await open(`${database.url}?schema=shop&user=app`);
     await store.commit([{ key: "orders/1", value: utf8('{"customer":"ann"}') }]);
     const { detail } = await store.index("orders", "customer,at").catch((error) => error);
-    const query = compile("orders", { where: { customer: "ann" }, order: "at", limit: 9 });
+    const query = compileQuery("orders", { where: { customer: "ann" }, order: "at", limit: 9 });
     assert.equal((await store.find(query)).length, 1);
     for (const statement of /Run as the owner: (.*\$\$); (.*)/.exec(detail).slice(1)) {
       await psql(database, statement);

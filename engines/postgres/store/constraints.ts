@@ -5,8 +5,8 @@
  */
 
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
-import { columnsOf, inTable, searchSql } from "../../../os/store/sql_search.ts";
-import type { Constraint, Constraints } from "../../../os/store/sql_unique.ts";
+import { fieldExpressionsOf, keyInTableSql, searchSql } from "../../../os/store/sql_search.ts";
+import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import {
   buildIndex,
@@ -26,7 +26,7 @@ const LIST_UNIQUE_INDEXES_SQL = `SELECT relname AS name, indisvalid AS complete,
   WHERE indrelid = 'muon_kv'::regclass AND indisunique AND relname ~ '^muon_kv_[0-9a-f]{32}$'`;
 
 /** Creates, lists and drops the unique constraints of one store. */
-export class PostgresConstraints implements Constraints {
+export class PostgresConstraints implements UniqueConstraints {
   readonly #reader: Link;
   readonly #maintenance: Maintenance;
 
@@ -35,16 +35,16 @@ export class PostgresConstraints implements Constraints {
     this.#maintenance = maintenance;
   }
 
-  list(): Promise<Constraint[]> {
-    return this.#reader.run((session) => session.query<Constraint>(LIST_UNIQUE_INDEXES_SQL));
+  list(): Promise<UniqueConstraint[]> {
+    return this.#reader.run((session) => session.query<UniqueConstraint>(LIST_UNIQUE_INDEXES_SQL));
   }
 
   async create({ table, field }: DbField): Promise<boolean> {
     const name = await missingIndex(this.#reader, table, `${field}/unique`);
     if (name === undefined) return true;
     const definition = (schema: string): string => {
-      const [rank, text] = columnsOf(dialectIn(schema), field);
-      return `(nullif(${rank}, '-Infinity'), ${text}) WHERE ${inTable(table)}`;
+      const [rank, text] = fieldExpressionsOf(dialectIn(schema), field);
+      return `(nullif(${rank}, '-Infinity'), ${text}) WHERE ${keyInTableSql(table)}`;
     };
     try {
       await buildIndex(this.#maintenance, { name, definition, kind: "UNIQUE INDEX" });
@@ -62,7 +62,7 @@ export class PostgresConstraints implements Constraints {
     }
   }
 
-  async drop({ name }: Constraint): Promise<void> {
+  async drop({ name }: UniqueConstraint): Promise<void> {
     const { link: client } = this.#maintenance;
     const schema = await client.run((_, { schema }) => Promise.resolve(schema));
     const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
@@ -77,9 +77,9 @@ export class PostgresConstraints implements Constraints {
   }
 
   async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
-    const [rank, text] = columnsOf(DIALECT, field);
+    const [rank, text] = fieldExpressionsOf(DIALECT, field);
     const sql = `SELECT min(key) AS key FROM muon_kv WHERE ${ALIVE} AND ${
-      inTable(table)
+      keyInTableSql(table)
     } AND ${rank} > '-Infinity'
       GROUP BY ${rank}, ${text} HAVING count(*) > 1 LIMIT ${limit}`;
     const rows = await this.#maintenance.link.run((session) => session.query<{ key: string }>(sql), {

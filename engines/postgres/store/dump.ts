@@ -5,7 +5,7 @@
  */
 
 import type { KvDumped, KvOptions } from "../../../os/store/kv.ts";
-import { inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
+import { PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
 import type { Link } from "./schema.ts";
 import { ALIVE, withinBytes } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
@@ -31,7 +31,7 @@ const IS_SNAPSHOT_OPEN_SQL = "SELECT WHERE current_setting('muon.dump', true) = 
  */
 export async function* dumpEntries(client: Link, options?: KvOptions): AsyncGenerator<KvDumped, void> {
   await client.run((session) => session.query(BEGIN_SNAPSHOT_SQL), options);
-  yield* inPages({}, (after, size) =>
+  yield* readInPages({}, (after, size) =>
     client.run(async (session) => {
       const rows = await session.query<Row & { ttl: number | null }>(PAGE_SQL, [after, size]);
       if ((await session.query(IS_SNAPSHOT_OPEN_SQL)).length === 0) {

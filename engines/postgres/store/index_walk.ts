@@ -6,15 +6,20 @@
  */
 
 import type { DbCondition, DbQuery, DbValue } from "../../../os/store/db.ts";
-import { compare, rankOf } from "../../../os/store/memory_search.ts";
-import { columnsOf, type Dialect, inTable, searchSql } from "../../../os/store/sql_search.ts";
+import { compareDbValues, sortRankOf } from "../../../os/store/memory_search.ts";
+import {
+  fieldExpressionsOf,
+  keyInTableSql,
+  searchSql,
+  type SqlSearchDialect,
+} from "../../../os/store/sql_search.ts";
 import { ALIVE, DIALECT } from "./sql.ts";
 
 /**
  * The dialect for a field that is known to be a text. It compares only the text column, because a comparison of (rank,
  * text) pairs would not end the scan before the last text.
  */
-const TEXT_FIELD_DIALECT: Dialect = {
+const TEXT_FIELD_DIALECT: SqlSearchDialect = {
   ...DIALECT,
   field: (name) => DIALECT.field(name).slice(1),
   value: (value) => [value!],
@@ -75,7 +80,7 @@ export function walkOf(walk: Walk): Source {
     where,
     limit: 0,
   });
-  const rank = isText ? `${columnsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
+  const rank = isText ? `${fieldExpressionsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
   return {
     select: (limit) =>
       limit(`SELECT * FROM muon_kv WHERE ${ALIVE} AND ${rank}${sql.replace(/LIMIT 0$/, "")}`),
@@ -99,20 +104,21 @@ function scanByKeys({ table, after }: Walk): Source {
  */
 function scanByValues({ table, order, after }: Walk, values: readonly DbValue[]): Source {
   const { field, descending } = order!;
-  const compareInOrder = (a: DbValue, b: DbValue): number => descending ? compare(b, a) : compare(a, b);
+  const compareInOrder = (a: DbValue, b: DbValue): number =>
+    descending ? compareDbValues(b, a) : compareDbValues(a, b);
   const remainingValues = [...new Set(values)].filter((value) =>
     after === undefined || compareInOrder(value, after.value) >= 0
   );
   const listed = remainingValues.sort(compareInOrder).map((value) => ({
-    rank: String(rankOf(value)),
+    rank: String(sortRankOf(value)),
     text: typeof value === "string" ? value : "",
     start: value === after?.value ? after.key : descending ? `${table}0` : table,
   }));
   const afterStartSql = descending
     ? "key < listed.start ORDER BY key DESC"
     : "key > listed.start ORDER BY key";
-  const rowsOfValueSql = `SELECT * FROM muon_kv WHERE ${ALIVE} AND ${inTable(table)}
-    AND (${columnsOf(DIALECT, field).join()}) = (listed.rank, listed.text) AND ${afterStartSql}`;
+  const rowsOfValueSql = `SELECT * FROM muon_kv WHERE ${ALIVE} AND ${keyInTableSql(table)}
+    AND (${fieldExpressionsOf(DIALECT, field).join()}) = (listed.rank, listed.text) AND ${afterStartSql}`;
   return {
     select: (limit) =>
       limit(

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import postgres from "postgres";
 import { SILENT, system } from "../../../mod.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { compile, positionOf } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
 import { release } from "../../../tests/support/releases.ts";
 import { without } from "../../../tools/programs.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
@@ -78,20 +78,22 @@ describe("a large table in the store postgres", { skip }, () => {
     const all = await Array.fromAsync(store.list("jobs/"));
     for (const where of [{}, { kind: 1 }, { at: null }]) {
       for (const order of ["at", "-at"]) {
-        const first = compile("jobs", { where, order, limit: 20 });
-        const found = search(all, { ...first, limit: Infinity });
+        const first = compileQuery("jobs", { where, order, limit: 20 });
+        const found = searchEntries(all, { ...first, limit: Infinity });
         // The rows without a value are at one end, and the cursors lie before, among and behind them.
         for (const entry of [undefined, found[1], found[15], found.at(-15), found.at(-2)]) {
-          const query = { ...first, after: entry && positionOf(entry, first) };
+          const query = { ...first, after: entry && cursorPositionOf(entry, first) };
           const pages = await pagesOf(
             database,
-            async () => assert.deepEqual(await store.find(query), search(all, query)),
+            async () => assert.deepEqual(await store.find(query), searchEntries(all, query)),
           );
           assert.ok(pages < 150, `${pages} pages for ${JSON.stringify(query)}`);
         }
       }
     }
-    assert.ok(await pagesOf(database, () => store.count(compile("jobs", { where: { at: null } }))) < 150);
+    assert.ok(
+      await pagesOf(database, () => store.count(compileQuery("jobs", { where: { at: null } }))) < 150,
+    );
   });
 
   for (const builder of ["the last release", "this release"]) {
@@ -112,13 +114,15 @@ describe("a large table in the store postgres", { skip }, () => {
       const all = await Array.fromAsync(store.list("jobs/"));
       for (const where of [{}, { at: null }, { at: { in: [null, 2] } }, { state: "open", at: null }]) {
         for (const order of [undefined, "at", "-at"]) {
-          const query = compile("jobs", { where, order, limit: 20 });
-          for (const kv of [store, released.kv]) assert.deepEqual(await kv.find(query), search(all, query));
+          const query = compileQuery("jobs", { where, order, limit: 20 });
+          for (const kv of [store, released.kv]) {
+            assert.deepEqual(await kv.find(query), searchEntries(all, query));
+          }
         }
-        const matching = search(all, { ...compile("jobs", { where }), limit: Infinity });
+        const matching = searchEntries(all, { ...compileQuery("jobs", { where }), limit: Infinity });
         for (const kv of [store, released.kv]) {
           assert.equal(
-            await kv.count({ table: "jobs", where: compile("jobs", { where }).where }),
+            await kv.count({ table: "jobs", where: compileQuery("jobs", { where }).where }),
             matching.length,
           );
         }
@@ -155,7 +159,7 @@ describe("a large table in the store postgres", { skip }, () => {
     for (const where of conditions) {
       for (const order of ["at", "-at", undefined]) {
         store.sent.length = 0;
-        await store.find({ ...compile("jobs", { where, order, limit: 20 }), bytes: 2 ** 22 });
+        await store.find({ ...compileQuery("jobs", { where, order, limit: 20 }), bytes: 2 ** 22 });
         assert.ok(store.sent.length > 0);
         for (const { text, parameters } of store.sent) {
           const [{ "QUERY PLAN": [{ Plan }] }] = await sql.unsafe(

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { SharedWork } from "../../../os/store/drivers/rows.ts";
+import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import {
   loadPostgres,
   type Postgres,
@@ -23,15 +23,19 @@ import type { System } from "../../../runtime/system/platform.ts";
 import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../../os/store/announcements.ts";
 import {
   COMPOUND_INDEXES,
-  compoundOf,
+  compoundFieldsOf,
   type IndexPlan,
-  isExact,
-  plansFor,
+  indexPlansFor,
+  isExactPlan,
 } from "../../../os/store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { countAmong, findAmong, type FindCandidates } from "../../../os/store/list_scan.ts";
+import {
+  countAmongCandidates,
+  findAmongCandidates,
+  type FindCandidates,
+} from "../../../os/store/list_scan.ts";
 import { rowsReadFor, withRowsRead } from "../../../os/store/rows_read.ts";
-import { SqlUnique } from "../../../os/store/sql_unique.ts";
+import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
 import {
   type KvChange,
   type KvDumped,
@@ -44,7 +48,7 @@ import {
   type KvWatchOptions,
 } from "../../../os/store/kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
-import { Watches } from "../../../os/store/watches.ts";
+import { WatchRunner } from "../../../os/store/watches.ts";
 import { isInOrder, isWhole, readPage } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
@@ -64,8 +68,8 @@ import { SharedGets } from "./shared_gets.ts";
 import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { type CommitOptions, PostgresWriter } from "./writer.ts";
-import { endOfRange, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
-import { type Writes, type WritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
+import { endOfRange, PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
+import { type RecentWrites, type RecentWritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
 const SELECT_ALIVE_SQL = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
@@ -127,10 +131,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   readonly #writer: PostgresWriter;
   /** The client that builds indexes, which may take minutes. Its connection closes soon after a build. */
   readonly #indexBuilder: Link;
-  readonly #unique: SqlUnique;
-  readonly #watches: Watches;
+  readonly #unique: SqlUniqueFields;
+  readonly #watches: WatchRunner;
   readonly #changes: PostgresWatches;
-  readonly #indexCreations = new SharedWork<void>();
+  readonly #indexCreations = new SingleFlight<void>();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexedFields = new Set<string>();
   /** The fields of each compound index, by table and then by the index's name, such as `customer,at`. */
@@ -171,12 +175,12 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
       link: this.#indexBuilder,
       system: options.system,
     });
-    this.#unique = new SqlUnique(constraints, {
+    this.#unique = new SqlUniqueFields(constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
     });
-    this.#watches = new Watches(clock, { keepsAlive: true });
+    this.#watches = new WatchRunner(clock, { keepsAlive: true });
     this.#changes = new PostgresWatches(this, this.#reader, clock);
   }
 
@@ -200,7 +204,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const { before } = options;
-    return inPages(options, async (after, size) => {
+    return readInPages(options, async (after, size) => {
       // Cut the cursor at its first U+0000, which PostgreSQL's texts cannot contain. The same keys follow the shortened
       // cursor.
       const range = [after.split("\0", 1)[0], prefix, endOfRange(prefix, before)];
@@ -213,7 +217,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     return this.#watches.run((session) => this.#changes.shared.follow(prefix, session, options), options);
   }
 
-  [WRITTEN_SINCE](query: WritesQuery, options?: KvOptions): Promise<Writes> {
+  [WRITTEN_SINCE](query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
     return this.#reader.run((session, { version }) => writtenSince(session, version, query), options);
   }
 
@@ -259,7 +263,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
-    if (this.#scansLists(query)) return await findAmong(this.#candidateFinder(options), query);
+    if (this.#scansLists(query)) return await findAmongCandidates(this.#candidateFinder(options), query);
     const plans = this.#plans(query);
     const page = await this.#find({ ...query, plans }, options);
     if (!plans[0]?.isOrdered || isInOrder(page, query)) return page;
@@ -271,7 +275,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     options?: KvOptions,
   ): Promise<KvEntry[]> {
     const { plans: [best], offset = 0, limit } = query;
-    if (isExact(best, query)) {
+    if (isExactPlan(best, query)) {
       const isSmallQuery = best.ranges.length * (offset + limit) <= MAX_ROWS_OF_SMALL_QUERY;
       const run = (sql: string, parameters: readonly unknown[]): Promise<Row[]> =>
         isSmallQuery
@@ -289,7 +293,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
     const filter = { table, where, has };
-    if (this.#scansLists(filter)) return await countAmong(this.#candidateFinder(options), filter);
+    if (this.#scansLists(filter)) return await countAmongCandidates(this.#candidateFinder(options), filter);
     return await countRows(
       this.#searcher(options),
       { ...filter, plans: this.#plans(filter) },
@@ -351,7 +355,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     search: DbFilter & Partial<DbQuery>,
     { mayOrder = true }: { readonly mayOrder?: boolean } = {},
   ): IndexPlan[] {
-    return plansFor(this.#compoundIndexes.get(search.table)?.values() ?? [], search, { isWhole, mayOrder });
+    return indexPlansFor(this.#compoundIndexes.get(search.table)?.values() ?? [], search, {
+      isWhole,
+      mayOrder,
+    });
   }
 
   /**
@@ -378,7 +385,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
       this.#compoundIndexes.get(table)?.delete(field);
       await indexField({ link: this.#indexBuilder, system: this.#options.system }, { name, table, field });
     }
-    const fields = compoundOf(field);
+    const fields = compoundFieldsOf(field);
     if (fields === undefined) this.#indexedFields.add(`${table}/${field}`);
     else this.#compoundIndexes.set(table, new Map(this.#compoundIndexes.get(table)).set(field, fields));
   }

@@ -18,8 +18,8 @@ import { without } from "../../../tools/programs.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { poolerOf, psql } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { compile, positionOf } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
 import { table } from "../../../os/mod.ts";
 import { checkRowsOfLists, checkRowsRead } from "../test_support/rows_read.ts";
 import { findRows } from "./search.ts";
@@ -291,13 +291,13 @@ describe("the store postgres", { skip }, () => {
     try {
       await sql.unsafe("SET track_functions = 'pl'; BEGIN");
       const session = { query: (text, parameters) => sql.unsafe(text, parameters) };
-      for (const query of queries.map((query) => compile("sales", { ...query, limit: 20 }))) {
-        const expected = search(all, query).map(({ key }) => key);
+      for (const query of queries.map((query) => compileQuery("sales", { ...query, limit: 20 }))) {
+        const expected = searchEntries(all, query).map(({ key }) => key);
         const before = await calls();
         assert.deepEqual((await findRows(session, query, () => true)).map(({ key }) => key), expected);
         assert.ok(await calls() - before < 10_000, JSON.stringify(query));
-        const next = { ...query, after: positionOf(search(all, query)[0], query) };
-        assert.deepEqual(await store.kv.find(next), search(all, next));
+        const next = { ...query, after: cursorPositionOf(searchEntries(all, query)[0], query) };
+        assert.deepEqual(await store.kv.find(next), searchEntries(all, next));
       }
     } finally {
       await sql.end();

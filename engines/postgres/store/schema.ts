@@ -12,10 +12,10 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { compoundOf } from "../../../os/store/compound_index.ts";
-import { longTextsError, MAX_INDEXED, REPORTED_KEYS } from "../../../os/store/long_texts.ts";
-import { listOf } from "../../../os/store/names.ts";
-import { columnsOf, inTable } from "../../../os/store/sql_search.ts";
+import { compoundFieldsOf } from "../../../os/store/compound_index.ts";
+import { longTextsError, MAX_INDEXED_BYTES, MAX_REPORTED_KEYS } from "../../../os/store/long_texts.ts";
+import { listFieldOf } from "../../../os/store/names.ts";
+import { fieldExpressionsOf, keyInTableSql } from "../../../os/store/sql_search.ts";
 import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
 import { compoundDefinition, sortableFunctionSql } from "./compound_index.ts";
 import {
@@ -237,9 +237,9 @@ export async function indexField(
   maintenance: Maintenance,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
-  const list = listOf(field);
+  const list = listFieldOf(field);
   if (list !== undefined) return await indexList(maintenance, { name, table, field: list });
-  const fields = compoundOf(field);
+  const fields = compoundFieldsOf(field);
   if (fields !== undefined) {
     return await buildIndex(maintenance, {
       name,
@@ -248,7 +248,9 @@ export async function indexField(
     });
   }
   const definition = (schema: string): string =>
-    `(${columnsOf(dialectIn(schema), field).join()}, key) WHERE ${inTable(table)} AND ${NOT_DELETED}`;
+    `(${fieldExpressionsOf(dialectIn(schema), field).join()}, key) WHERE ${
+      keyInTableSql(table)
+    } AND ${NOT_DELETED}`;
   await buildIndex(maintenance, { name, definition }).catch(async (error) => {
     throw await explainLongTexts(maintenance, error, { name, table, field });
   });
@@ -264,7 +266,7 @@ export async function explainLongTexts(
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<unknown> {
   if (Object(error).cause?.code !== PROGRAM_LIMIT_EXCEEDED) return error;
-  const [, text] = columnsOf(DIALECT, field);
+  const [, text] = fieldExpressionsOf(DIALECT, field);
   const rows = await client.run(async (session, { schema }) => {
     // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
     const [state] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
@@ -272,8 +274,8 @@ export async function explainLongTexts(
       await session.query(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`);
     }
     return await session.query<{ key: string }>(
-      `SELECT key FROM muon_kv WHERE ${inTable(table)} AND octet_length(value) > ${MAX_INDEXED}
-        AND octet_length(${text}) > ${MAX_INDEXED} ORDER BY key LIMIT ${REPORTED_KEYS + 1}`,
+      `SELECT key FROM muon_kv WHERE ${keyInTableSql(table)} AND octet_length(value) > ${MAX_INDEXED_BYTES}
+        AND octet_length(${text}) > ${MAX_INDEXED_BYTES} ORDER BY key LIMIT ${MAX_REPORTED_KEYS + 1}`,
     );
   }, { timeout: INDEXING });
   return rows.length === 0 ? error : longTextsError({ table, field }, rows.map(({ key }) => key));
@@ -300,7 +302,7 @@ async function indexList(
 ): Promise<void> {
   const definition = (schema: string): string =>
     ` USING gin (${schema}.muon_kv_list(value, '${field}') jsonb_path_ops) WITH (fastupdate = off) WHERE ${
-      inTable(table)
+      keyInTableSql(table)
     }`;
   const prerequisiteSql = await createFunctionSqlIfMissing(maintenance, "muon_kv_list", listFunctionSql);
   await buildIndex(maintenance, { name, definition, needs: prerequisiteSql });

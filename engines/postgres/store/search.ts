@@ -9,17 +9,17 @@
  * @module
  */
 
-import { type IndexPlan, isExact, undecidedBy } from "../../../os/store/compound_index.ts";
+import { conditionsNotEnforcedBy, type IndexPlan, isExactPlan } from "../../../os/store/compound_index.ts";
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { rankOf } from "../../../os/store/memory_search.ts";
-import { MANY_ROWS, withRowsRead } from "../../../os/store/rows_read.ts";
+import { sortRankOf } from "../../../os/store/memory_search.ts";
+import { SLOW_QUERY_ROWS, withRowsRead } from "../../../os/store/rows_read.ts";
 import {
-  columnsOf,
-  type Dialect,
-  headStartOf,
-  inTable,
-  isList,
+  fieldExpressionsOf,
+  headStartRowsOf,
+  isMultiValueCondition,
+  keyInTableSql,
   searchSql,
+  type SqlSearchDialect,
 } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { sourceOf } from "./compound_index.ts";
@@ -100,7 +100,7 @@ export async function findRows(
         ? probeSortIndex(query)
         : probeAmongFew(sourceMatching({ table, where: [] }), query, COLUMNS),
     ] = probes;
-    const { sql, parameters, rows } = probe(MANY_ROWS + offset + limit);
+    const { sql, parameters, rows } = probe(SLOW_QUERY_ROWS + offset + limit);
     const probedRows = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
     if (probedRows[0]!.complete) return probedRows.filter(({ key }) => key !== null);
     return withRowsRead(
@@ -123,7 +123,7 @@ async function pageOf(session: Session, probes: readonly IndexProbe[]): Promise<
 /** Returns the number of rows that match. */
 export async function countRows(session: Session, filter: Search, hasIndex: HasIndex): Promise<number> {
   const [bestPlan] = filter.plans ?? [];
-  if (isExact(bestPlan, filter)) {
+  if (isExactPlan(bestPlan, filter)) {
     const { select, parameters } = sourceOf(bestPlan, filter);
     const [row] = await session.query<{ count: string }>(
       `SELECT count(*) FROM (${select((all) => all)}) found`,
@@ -146,7 +146,7 @@ export async function countRows(session: Session, filter: Search, hasIndex: HasI
 export async function selectRows(
   session: Session,
   query: DbQuery,
-  dialect: Dialect,
+  dialect: SqlSearchDialect,
   hasIndex: HasIndex = () => false,
 ): Promise<readonly Row[]> {
   const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
@@ -160,26 +160,28 @@ export async function selectRows(
  * small, such as a table that has grown since the last `ANALYZE`.
  */
 function searchSqlWithSource(
-  dialect: Dialect,
+  dialect: SqlSearchDialect,
   search: Search,
   hasIndex: HasIndex,
 ): { readonly from: string; readonly sql: string; readonly parameters: readonly unknown[] } {
-  const list = search.where.filter(isList).find(({ field }) => hasIndex(field));
+  const list = search.where.filter(isMultiValueCondition).find(({ field }) => hasIndex(field));
   const { sql, parameters } = searchSql(dialect, {
     ...search,
     where: search.where.filter((candidate) => candidate !== list),
   });
   if (list === undefined) return { from: "muon_kv", sql, parameters };
   const pairs = [...new Set(list.in)].map((value) => ({
-    rank: String(rankOf(value)),
+    rank: String(sortRankOf(value)),
     text: typeof value === "string" ? value : "",
   }));
   // `OFFSET 0` keeps the planner from reversing the order of the join.
   const from = `(SELECT one.* FROM json_to_recordset($${
     parameters.length + 1
   }::text::json) AS listed(rank float8, text text),
-    LATERAL (SELECT * FROM muon_kv WHERE ${NOT_DELETED} AND ${inTable(search.table)}
-      AND (${columnsOf(dialect, list.field).join()}) = (listed.rank, listed.text) OFFSET 0) one) looked_up`;
+    LATERAL (SELECT * FROM muon_kv WHERE ${NOT_DELETED} AND ${keyInTableSql(search.table)}
+      AND (${
+    fieldExpressionsOf(dialect, list.field).join()
+  }) = (listed.rank, listed.text) OFFSET 0) one) looked_up`;
   return { from, sql, parameters: [...parameters, JSON.stringify(pairs)] };
 }
 
@@ -206,7 +208,7 @@ async function runUntilComplete<Result>(
  * may be far apart.
  */
 function narrowsOrder(condition: DbCondition, order: Search["order"]): boolean {
-  return condition.field === order?.field && !isList(condition);
+  return condition.field === order?.field && !isMultiValueCondition(condition);
 }
 
 /** Returns a probe for each condition with an index, except for the conditions that {@link probeInOrder} handles. */
@@ -216,14 +218,14 @@ function conditionProbes(search: Search, hasIndex: HasIndex, columns: string): I
     const probe = probeAmongFew(sourceOf(plan, search), { ...search, where: plan.rest }, columns);
     return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows);
   });
-  const conditions = undecidedBy(plans, where).filter((condition) =>
+  const conditions = conditionsNotEnforcedBy(plans, where).filter((condition) =>
     hasIndex(condition.field) && !narrowsOrder(condition, order)
   );
   const items = has.filter(({ field }) => hasIndex(`${field}[]`));
   const fieldProbes = conditions.map((condition) => {
     const rest = { ...search, where: where.filter((other) => other !== condition) };
     const probe = probeAmongFew(sourceMatching({ table, where: [condition] }), rest, columns);
-    const headStart = conditions.length + items.length === 1 ? headStartOf(condition, search) : 0;
+    const headStart = conditions.length + items.length === 1 ? headStartRowsOf(condition, search) : 0;
     return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows + headStart);
   });
   // These probes get no higher limit, because the server parses each row that the index of a list field returns.

@@ -8,9 +8,9 @@
  * @module
  */
 
-import { tracesOf } from "../../../os/store/list_scan.ts";
-import { rankOf } from "../../../os/store/memory_search.ts";
-import type { Dialect } from "../../../os/store/sql_search.ts";
+import { jsonSubstringsOf } from "../../../os/store/list_scan.ts";
+import { sortRankOf } from "../../../os/store/memory_search.ts";
+import type { SqlSearchDialect } from "../../../os/store/sql_search.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 
 /** The newest version of the format of the tables and functions. */
@@ -300,9 +300,9 @@ export function listFunctionSql(schema: string): string {
 }
 
 /** The SQL dialect for searches, for a session whose search path includes the store's schema. */
-export const DIALECT: Dialect = {
+export const DIALECT: SqlSearchDialect = {
   field: fieldSql,
-  value: (value) => [rankOf(value), typeof value === "string" ? value : ""],
+  value: (value) => [sortRankOf(value), typeof value === "string" ? value : ""],
   has: ({ field, item }, bind) =>
     (item === 0 || item === 1 ? [item, item === 1] : [item])
       .map((variant) => `muon_kv_list(value, '${field}') @> ${bind(JSON.stringify([variant]))}::text::jsonb`)
@@ -316,7 +316,9 @@ export const DIALECT: Dialect = {
     const anyOfSql = (list: readonly string[], type: string): string =>
       `ANY(ARRAY(SELECT json_array_elements_text(${bind(JSON.stringify(list))}::text::json)::${type}))`;
     const texts = values.filter((value) => typeof value === "string");
-    const ranks = values.filter((value) => typeof value !== "string").map((value) => String(rankOf(value)));
+    const ranks = values.filter((value) => typeof value !== "string").map((value) =>
+      String(sortRankOf(value))
+    );
     const matchesTextSql = `${rank} = 'Infinity' AND ${text} = ${anyOfSql(texts, "text")}`;
     return `(${matchesTextSql} OR ${rank} = ${anyOfSql(ranks, "float8")} AND ${text} = '')`;
   },
@@ -326,7 +328,7 @@ export const DIALECT: Dialect = {
  * Like {@link DIALECT}, but the planner assumes that each range is narrow, and so chooses its index. Do not use it for
  * a search that continues after a position in that index: the server might begin at the start of the range.
  */
-export const NARROW_RANGES: Dialect = {
+export const NARROW_RANGES: SqlSearchDialect = {
   ...DIALECT,
   range([rank, text], { from, to }, bind) {
     if (typeof from === "number") return `${rank} BETWEEN ${bind(from)} AND ${bind(to!)}`;
@@ -339,14 +341,16 @@ export const NARROW_RANGES: Dialect = {
  * Like {@link DIALECT}, but `has` finds only candidates, which the caller must check. It avoids `muon_kv_list`, which
  * exists only once a list field has an index.
  */
-export const CANDIDATES: Dialect = {
+export const CANDIDATES: SqlSearchDialect = {
   ...DIALECT,
   has: ({ item }, bind) =>
-    tracesOf(item).map((trace) => `position(decode(${bind(toHex(utf8(trace)))}::text, 'hex') IN value) > 0`)
+    jsonSubstringsOf(item).map((trace) =>
+      `position(decode(${bind(toHex(utf8(trace)))}::text, 'hex') IN value) > 0`
+    )
       .join(" OR "),
 };
 
 /** Like {@link DIALECT}, but for a session with any search path. `schema` must be quoted. */
-export function dialectIn(schema: string): Dialect {
+export function dialectIn(schema: string): SqlSearchDialect {
   return { ...DIALECT, field: (name) => fieldSql(name, `${schema}.`) };
 }

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { compile } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/query.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -41,7 +41,7 @@ for (const pooled of [false, true]) {
     await writer.commit(put("w/first"));
     const mirrors = [await mirror(writer, "w/"), await mirror(reader, "w/")];
     const search = async (kv) =>
-      (await kv.find(compile("w", { order: "n", limit: 9 }))).map(({ key }) => key);
+      (await kv.find(compileQuery("w", { order: "n", limit: 9 }))).map(({ key }) => key);
     for (const kv of [writer, reader]) assert.deepEqual(await search(kv), ["w/first"]);
     await until(() => psql(b, "SELECT key FROM muon_kv WHERE key = 'w/first'"), { despiteErrors: true });
 

@@ -6,7 +6,7 @@
 
 import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
 import type { Kv, KvEntry } from "../../../os/store/kv.ts";
-import { inPages, PAGE } from "../../../os/store/ranges.ts";
+import { LIST_PAGE_ENTRIES, readInPages } from "../../../os/store/ranges.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { idlePeriod, savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
@@ -195,10 +195,10 @@ export class PostgresWatches {
     readAheadRevisions: Map<string, number>,
     { signal }: BucketFeed,
   ): AsyncGenerator<KeyChange, void> {
-    for (let start = 0; start < rows.length; start += PAGE) {
-      const batch = rows.slice(start, start + PAGE);
+    for (let start = 0; start < rows.length; start += LIST_PAGE_ENTRIES) {
+      const batch = rows.slice(start, start + LIST_PAGE_ENTRIES);
       const missing = batch.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
-      const pages = inPages({ limit: missing.length }, async (after, size) => {
+      const pages = readInPages({ limit: missing.length }, async (after, size) => {
         const parameters = [JSON.stringify(missing), after, size];
         return (await this.#client.run((session) => session.query<Row>(BY_KEYS, parameters), { signal })).map(
           entryOf,

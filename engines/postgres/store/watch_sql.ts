@@ -5,7 +5,7 @@
  */
 
 import type { BucketFeed } from "../../../os/store/bucket_feed.ts";
-import { LAST } from "../../../os/store/kv.ts";
+import { MAX_CODE_POINT } from "../../../os/store/kv.ts";
 import { PAGE_BYTES } from "../../../os/store/ranges.ts";
 import type { Condition } from "../client/polls.ts";
 import { ALIVE, BYTES_BEFORE, FORMATS, withinBytes } from "./sql.ts";
@@ -61,7 +61,7 @@ export function rangesOf(feed: BucketFeed): KeyRanges {
   ) =>
     // Use an empty range for a prefix with U+0000. The server refuses such a text, and that must not fail the other
     // watches.
-    prefix.includes("\0") ? ["", ""] as const : [prefix, prefix + (exact ? "\x01" : LAST)] as const
+    prefix.includes("\0") ? ["", ""] as const : [prefix, prefix + (exact ? "\x01" : MAX_CODE_POINT)] as const
   );
   return { bounds, hasOthers: watched === undefined };
 }

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { LOCKS } from "../../../os/store/fence.ts";
+import { LOCKS_BUCKET } from "../../../os/store/fence.ts";
 import { bucketOf, isAborted, isUnavailable, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
-import { bytesIn } from "../../../os/store/ranges.ts";
-import { isTransient } from "../../../os/store/transient_keys.ts";
+import { valueBytesOf } from "../../../os/store/ranges.ts";
+import { isTransientKey } from "../../../os/store/transient_keys.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -111,7 +111,7 @@ export class PostgresWriter implements AsyncDisposable {
   }
 
   async #send(batch: readonly PendingCommit[]): Promise<void> {
-    const bytesToSend = batch.reduce((bytes, { steps }) => bytes + bytesIn(steps), 0);
+    const bytesToSend = batch.reduce((bytes, { steps }) => bytes + valueBytesOf(steps), 0);
     const progressed = (): void =>
       [...batch, ...this.#waiting].forEach(({ options }) => options.progressed?.());
     try {
@@ -210,7 +210,7 @@ export class PostgresWriter implements AsyncDisposable {
       }
     }
     this.#session = session;
-    if (this.#announceTimer === undefined || this.#unannouncedBuckets.has(LOCKS)) this.#announce();
+    if (this.#announceTimer === undefined || this.#unannouncedBuckets.has(LOCKS_BUCKET)) this.#announce();
   }
 
   #announce(): void {
@@ -241,7 +241,7 @@ function tablesOf(commits: readonly PendingCommit[]): string[] {
 }
 
 function deletesTransient({ key, value }: KvStep): boolean {
-  return value === null && isTransient(key);
+  return value === null && isTransientKey(key);
 }
 
 /**

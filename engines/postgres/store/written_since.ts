@@ -4,8 +4,13 @@
  * @module
  */
 
-import { LAST } from "../../../os/store/kv.ts";
-import { momentOf, positionOf, type Writes, type WritesQuery } from "../../../os/store/written_since.ts";
+import { MAX_CODE_POINT } from "../../../os/store/kv.ts";
+import {
+  momentOfPosition,
+  type RecentWrites,
+  type RecentWritesQuery,
+  writePositionOf,
+} from "../../../os/store/written_since.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { ALIVE, FORMATS } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
@@ -21,25 +26,25 @@ const REQUERY_INTERVAL = 60_000;
 export async function writtenSince(
   session: PostgresSession,
   version: number,
-  { prefix, since, limit }: WritesQuery,
-): Promise<Writes> {
+  { prefix, since, limit }: RecentWritesQuery,
+): Promise<RecentWrites> {
   const { position, changed } = FORMATS[version]!;
   const [head] = await session.prepared<Position>(
     `SELECT head.version, ${ORIGIN} AS origin, ${position} AS position FROM muon_kv_head head`,
     [],
   );
   const origin = `postgres ${version} ${head!.origin}`;
-  const savedPosition = head!.version === version ? momentOf(since, origin) : undefined;
+  const savedPosition = head!.version === version ? momentOfPosition(since, origin) : undefined;
   // Do not prepare this statement: its best plan depends on whether there are fewer keys or fewer changes since the
   // position. Without `ORDER BY`, the planner would expect to reach the limit early, and scan all keys.
   const rows = savedPosition === undefined ? undefined : await session.query<Row>(
     `SELECT key, value, revision FROM muon_kv kv WHERE key >= $2 AND key < $3 AND ${ALIVE} AND ${changed}
     ORDER BY revision LIMIT ${limit + 1}`,
-    [savedPosition, prefix, prefix + LAST],
+    [savedPosition, prefix, prefix + MAX_CODE_POINT],
   );
   return {
     entries: rows === undefined || rows.length > limit ? undefined : rows.map(entryOf),
-    position: positionOf(origin, head!.position),
+    position: writePositionOf(origin, head!.position),
     askAgainIn: REQUERY_INTERVAL,
   };
 }

@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import postgres from "postgres";
 import type { Db } from "../../../os/store/db.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { compile } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { compileQuery } from "../../../os/store/query.ts";
 import { openStore } from "../../../tests/support/engines.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
@@ -72,8 +72,8 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
   for (const field of indexed) await (store.kv as Db).index("orders", field);
   const all = await Array.fromAsync(store.kv.list("orders/"));
   const cases = orderQueries(rows).map(({ best, query }) => {
-    const compiled = compile("orders", query);
-    return { best, query, compiled, keys: search(all, compiled).map(({ key }) => key) };
+    const compiled = compileQuery("orders", query);
+    return { best, query, compiled, keys: searchEntries(all, compiled).map(({ key }) => key) };
   });
   const hasIndex = (field: string) => indexed.includes(field);
   const { sql, session, readSoFar } = meteredSession(url);

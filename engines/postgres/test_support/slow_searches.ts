@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT, system } from "../../../mod.ts";
-import { compile } from "../../../os/store/query.ts";
+import { compileQuery } from "../../../os/store/query.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { without } from "../../../tools/programs.ts";
@@ -55,12 +55,12 @@ export function testSlowSearches(load: () => Postgres): void {
       const runs = (count: number) => until(async () => Number(await psql(server, RUNNING)) === count);
       for (const end of ["abort", "abort", "close"]) {
         const caller = new AbortController();
-        const slow = compile("orders", { where: { coupon: 1 }, limit: 20 });
+        const slow = compileQuery("orders", { where: { coupon: 1 }, limit: 20 });
         const searches = [1, 2, 3].flatMap(() => [kv.count(slow, caller), kv.find(slow, caller)]);
         const failed = Promise.all(searches.map((search) => assert.rejects(search)));
         await runs(atOnce);
         assert.equal(await kv.commit([row]), (await kv.get(row.key))?.revision);
-        assert.equal((await kv.find(compile("orders", { limit: 1 }))).length, 1);
+        assert.equal((await kv.find(compileQuery("orders", { limit: 1 }))).length, 1);
         if (end === "abort") caller.abort();
         else await kv[Symbol.asyncDispose]();
         await failed;

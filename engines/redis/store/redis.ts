@@ -26,14 +26,14 @@ import { Commits } from "./commits.ts";
 import { type Client, type Layout, layoutOf } from "./scripts.ts";
 import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
-import { Watches } from "../../../os/store/watches.ts";
+import { WatchRunner } from "../../../os/store/watches.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
-import { bytesIn, endOfRange, PageSizes } from "../../../os/store/ranges.ts";
+import { endOfRange, PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
 import {
-  momentOf,
-  positionOf,
-  type Writes,
-  type WritesQuery,
+  momentOfPosition,
+  type RecentWrites,
+  type RecentWritesQuery,
+  writePositionOf,
   WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
@@ -83,10 +83,10 @@ export class RedisKv implements Kv {
   };
   readonly #connection: RedisLink;
   readonly #layout: Layout;
-  readonly #watches: Watches;
+  readonly #watches: WatchRunner;
   readonly #sharedWatches: SharedWatches;
   /** Estimates page sizes from earlier pages. A script could measure each page exactly, but would slow down every list. */
-  readonly #pageSizes = new PageSizes();
+  readonly #pageSizes = new PageSizeEstimator();
   readonly #system: System;
   #commits: Commits | undefined;
 
@@ -97,7 +97,7 @@ export class RedisKv implements Kv {
     this.#layout = layout;
     this.#connection = connection;
     this.#system = system;
-    this.#watches = new Watches(system.clock);
+    this.#watches = new WatchRunner(system.clock);
     this.#sharedWatches = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
   }
 
@@ -111,7 +111,7 @@ export class RedisKv implements Kv {
         this.#commits = new Commits(client as Client, this.#layout, this.#system);
       }
       return this.#commits.add(steps, { atOnce: this.#connection.isAlone });
-    }, { caller, progressed: caller.progressed, sends: bytesIn(steps), once: true });
+    }, { caller, progressed: caller.progressed, sends: valueBytesOf(steps), once: true });
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
@@ -135,15 +135,18 @@ export class RedisKv implements Kv {
     return this.#watches.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
   }
 
-  async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery, caller: KvOptions = {}): Promise<Writes> {
+  async [WRITTEN_SINCE](
+    { prefix, since, limit }: RecentWritesQuery,
+    caller: KvOptions = {},
+  ): Promise<RecentWrites> {
     const [head, , changes] = this.#layout.keys;
-    return await this.#run(async (client): Promise<Writes> => {
+    return await this.#run(async (client): Promise<RecentWrites> => {
       const [first, revision] = await client.hmget(head, "first", "revision");
       const origin = `redis ${first}`;
-      const from = Number(momentOf(since, origin));
-      const unknownWrites: Writes = {
+      const from = Number(momentOfPosition(since, origin));
+      const unknownWrites: RecentWrites = {
         entries: undefined,
-        position: positionOf(origin, revision ?? 0),
+        position: writePositionOf(origin, revision ?? 0),
         askAgainIn: WRITTEN_SINCE_LIMITS.askAgainIn,
       };
       if (!(from <= Number(revision))) return unknownWrites;

@@ -22,7 +22,7 @@ import {
   type WorkerSettings,
 } from "../../../runtime/system/worker_admin.ts";
 import { readBody } from "../../../runtime/util/body.ts";
-import { parseUrls } from "../../kv/urls.ts";
+import { parseStoreUrls } from "../../kv/urls.ts";
 import { OBJECTS, objectsOf } from "../bindings.ts";
 import { decode, encode, FOR_ADMIN } from "../link.ts";
 import { objectAt } from "../store.ts";
@@ -89,7 +89,7 @@ function workerSettings(settings: EdgeSettings): WorkerSettings {
 }
 
 function storeUrlsOf(settings: EdgeSettings, kind: "kv" | "db"): (readonly [bucket: string, url: string])[] {
-  const urls = new Map(parseUrls({ setting: () => settings.setting(kind)?.value as string }, kind));
+  const urls = new Map(parseStoreUrls({ setting: () => settings.setting(kind)?.value as string }, kind));
   // Report a default store even if none is set. The calling process would otherwise use its own default, which is a
   // file on its machine.
   if (kind === "kv" && !urls.has("")) urls.set("", OTHER_STORE);

@@ -13,9 +13,9 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { DbField } from "../../store/db.ts";
-import { SharedWork } from "../../store/drivers/rows.ts";
+import { SingleFlight } from "../../store/drivers/rows.ts";
 import type { KvDumped, KvOptions, KvStep } from "../../store/kv.ts";
-import { LIVE, type LiveStore, type SnapshotPage } from "../../store/live_store.ts";
+import { LIVE_STORE, type LiveStore, type SnapshotPage } from "../../store/live_store.ts";
 import { workflowOfDueKey } from "../../workflow/store/keys.ts";
 import type { Link } from "../link.ts";
 import { MAX_KEY, ObjectStore } from "../store.ts";
@@ -34,12 +34,12 @@ const MAX_CATCH_UP_RESPONSES = 100;
 class RemoteStore extends ObjectStore {
   readonly #client: AdminLink;
   readonly #clock: Clock;
-  readonly #pendingUniqueFields = new SharedWork<void>();
+  readonly #pendingUniqueFields = new SingleFlight<void>();
   readonly #closed: AbortController;
   #hasChangedDuringDump = false;
   #fence: KvStep | undefined;
 
-  readonly [LIVE]: LiveStore = {
+  readonly [LIVE_STORE]: LiveStore = {
     maxKey: MAX_KEY,
     changedDuringDump: () => this.#hasChangedDuringDump,
     snapshot: (options) => this.#snapshot(options),

@@ -31,8 +31,8 @@ interface KeyedChange {
  */
 export type OpenFeed<T> = (prefix: string, signal: AbortSignal) => AsyncIterable<readonly T[]>;
 
-/** One watch's subscription to a feed. It lasts until the signal passed to {@link Feeds.join} is aborted. */
-export interface Share<T> {
+/** One watch's subscription to a feed. It lasts until the signal passed to {@link SharedChangeFeeds.join} is aborted. */
+export interface FeedSubscription<T> {
   /**
    * Returns the latest change of each key since the previous call, oldest first. Returns `undefined` if the feed was
    * interrupted.
@@ -55,7 +55,7 @@ interface Feed<T> {
 }
 
 /** The change feeds of one store, which its watches share. */
-export class Feeds<T extends KeyedChange> {
+export class SharedChangeFeeds<T extends KeyedChange> {
   readonly #open: OpenFeed<T>;
   readonly #usesSingleFeed: boolean;
   readonly #feeds = new Map<string, Feed<T>>();
@@ -79,7 +79,7 @@ export class Feeds<T extends KeyedChange> {
   async join(
     prefix: string,
     watch: { readonly wake: () => void; readonly signal: AbortSignal },
-  ): Promise<Share<T>> {
+  ): Promise<FeedSubscription<T>> {
     const reader: Reader<T> = { prefix, changes: new Map(), wake: watch.wake };
     const ranges = this.#rangesFor(prefix);
     for (;;) {
@@ -127,7 +127,7 @@ export class Feeds<T extends KeyedChange> {
   async #subscribe(
     range: string,
     { reader, signal }: { readonly reader: Reader<T>; readonly signal: AbortSignal },
-  ): Promise<Share<T>> {
+  ): Promise<FeedSubscription<T>> {
     signal.throwIfAborted();
     const { readers, ready, end } = this.#feeds.get(range) ?? this.#start(range);
     const unsubscribe = (): void => {

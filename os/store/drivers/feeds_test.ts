@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EngineError } from "../../../runtime/engine_support/errors.ts";
-import { Feeds } from "./feeds.ts";
+import { SharedChangeFeeds } from "./feeds.ts";
 
 /** Feeds of a server that denies some prefixes. `send` resolves when all feeds have passed the changes on. */
 function world(denied = []) {
   const open = new Map();
-  const feeds = new Feeds(async function* (prefix, signal) {
+  const feeds = new SharedChangeFeeds(async function* (prefix, signal) {
     if (denied.includes(prefix)) throw new EngineError("denied", "no", { engine: "X", servers: "x" });
     const { readable, writable } = new TransformStream();
     const writer = writable.getWriter();

@@ -21,9 +21,9 @@ import {
 import { isNamespace } from "../../../runtime/system/namespace.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
-import { comparable, matches } from "../memory_search.ts";
-import { compile } from "../query.ts";
-import { placeOf } from "./rows.ts";
+import { matchesCondition, toDbValue } from "../memory_search.ts";
+import { compileQuery } from "../query.ts";
+import { rowLocationOf } from "./rows.ts";
 
 function generator(seed) {
   const random = seeded(seed);
@@ -58,10 +58,10 @@ test("an option for TLS turns it on, and an invalid address is refused without i
 });
 
 test("a key that could name another index, or none, is refused", () => {
-  assert.deepEqual(placeOf("orders/a/b"), { table: "orders", id: "a/b" });
-  assert.deepEqual(placeOf("muon.ready"), { table: "", id: "muon.ready" });
+  assert.deepEqual(rowLocationOf("orders/a/b"), { table: "orders", id: "a/b" });
+  assert.deepEqual(rowLocationOf("muon.ready"), { table: "", id: "muon.ready" });
   for (const key of ["", "orders/", "*/1", "a,b/1", "a'/1", `orders/${"é".repeat(257)}`]) {
-    assert.throws(() => placeOf(key), { status: "invalid_argument" }, key);
+    assert.throws(() => rowLocationOf(key), { status: "invalid_argument" }, key);
   }
 });
 
@@ -127,8 +127,10 @@ test("the searches for a query in Cassandra find each row that matches", () => {
   let matched = 0;
   for (let n = 0; n < 10_000; n++) {
     const row = { a: pick([...values, undefined]), b: pick([...values, {}]) };
-    const { where } = compile("t", { where: pick([{ a: condition() }, { a: condition(), b: condition() }]) });
-    if (!where.every((one) => matches(comparable(row[one.field]), one))) continue;
+    const { where } = compileQuery("t", {
+      where: pick([{ a: condition() }, { a: condition(), b: condition() }]),
+    });
+    if (!where.every((one) => matchesCondition(toDbValue(row[one.field]), one))) continue;
     matched++;
     const [, [, ...cells]] = indexCells(utf8(JSON.stringify(row)), ["a", "b"]);
     const holds = ([cql, from, to]) => {

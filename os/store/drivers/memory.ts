@@ -13,8 +13,8 @@ import { plainBytes } from "../../../runtime/util/bytes.ts";
 import { PushIterator } from "../../../runtime/util/push_iterator.ts";
 import { sharedBy } from "../../../runtime/util/shared.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../db.ts";
-import { search } from "../memory_search.ts";
-import { MemoryUnique } from "../memory_unique.ts";
+import { searchEntries } from "../memory_search.ts";
+import { MemoryUniqueIndex } from "../memory_unique.ts";
 import {
   byUtf8,
   type KvChange,
@@ -32,14 +32,14 @@ import { SortedKeys } from "../sorted_keys.ts";
 interface StoredEntry {
   readonly entry: KvEntry;
   /** When the entry expires, in ms on the monotonic clock. */
-  readonly until: number;
+  readonly expiresAt: number;
   readonly timer: Timer | undefined;
 }
 
 /** The in-memory entries that several `memory` stores share. */
 export class KvMemory {
   /** The unique fields, by `table/field`. */
-  readonly unique = new Map<string, MemoryUnique>();
+  readonly unique = new Map<string, MemoryUniqueIndex>();
   readonly #system: Pick<System, "clock">;
   readonly #entries = new Map<string, StoredEntry>();
   readonly #watches = new Set<(changes: readonly KvChange[]) => void>();
@@ -72,12 +72,12 @@ export class KvMemory {
   /** Returns the entry with this key, unless it is missing or has expired. */
   get(key: string): KvEntry | undefined {
     const stored = this.#entries.get(key);
-    return stored === undefined || stored.until <= this.#system.clock.now() ? undefined : stored.entry;
+    return stored === undefined || stored.expiresAt <= this.#system.clock.now() ? undefined : stored.entry;
   }
 
   /** Returns an entry's remaining time to live in ms, or `undefined` if it does not expire. */
   ttlOf(key: string): number | undefined {
-    const expiresAt = this.#entries.get(key)?.until ?? Infinity;
+    const expiresAt = this.#entries.get(key)?.expiresAt ?? Infinity;
     return expiresAt === Infinity ? undefined : expiresAt - this.#system.clock.now();
   }
 
@@ -130,7 +130,7 @@ export class KvMemory {
     for (const unique of this.unique.values()) unique.add(entry);
     this.#sortedKeys?.add(entry.key);
     const expiresAt = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
-    this.#entries.set(entry.key, { entry, until: expiresAt, timer: this.#expireAt(entry.key, expiresAt) });
+    this.#entries.set(entry.key, { entry, expiresAt, timer: this.#expireAt(entry.key, expiresAt) });
   }
 
   #expireAt(key: string, expiresAt: number): Timer | undefined {
@@ -138,7 +138,7 @@ export class KvMemory {
     const { clock } = this.#system;
     return clock.after(Math.min(MAX_DELAY, Math.max(0, expiresAt - clock.now())), () => {
       const stored = this.#entries.get(key);
-      if (stored === undefined || stored.until !== expiresAt) return;
+      if (stored === undefined || stored.expiresAt !== expiresAt) return;
       if (expiresAt > clock.now()) {
         this.#entries.set(key, { ...stored, timer: this.#expireAt(key, expiresAt) });
         return;
@@ -240,7 +240,7 @@ export class MemoryKv implements Db {
 
   async find(query: DbQuery): Promise<KvEntry[]> {
     await this.#loop.next();
-    return search(this.#memory.list(`${query.table}/`), query);
+    return searchEntries(this.#memory.list(`${query.table}/`), query);
   }
 
   async count({ table, where, has }: DbFilter): Promise<number> {
@@ -251,7 +251,9 @@ export class MemoryKv implements Db {
     await this.#loop.next();
     const { unique } = this.#memory;
     const id = `${table}/${field}`;
-    if (!unique.has(id)) unique.set(id, new MemoryUnique({ table, field }, this.#memory.list(`${table}/`)));
+    if (!unique.has(id)) {
+      unique.set(id, new MemoryUniqueIndex({ table, field }, this.#memory.list(`${table}/`)));
+    }
   }
 
   listUnique(): Promise<DbField[]> {

@@ -5,7 +5,7 @@
  */
 
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { NO_STORE_HERE } from "../kv.ts";
+import { NO_STORE_ON_EDGE_MESSAGE } from "../kv.ts";
 
 /** A plugin that always throws, with a message that says which stores to choose instead. */
 export default definePlugin({
@@ -14,7 +14,7 @@ export default definePlugin({
   namespaces: true,
   create(): never {
     throw new TypeError(
-      NO_STORE_HERE,
+      NO_STORE_ON_EDGE_MESSAGE,
     );
   },
 });

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { CONFLICT } from "../../kv/turns.ts";
+import { CONFLICT } from "../../kv/key_mutexes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { encode } from "../replay/journal_entries.ts";
 import type { RunRecord } from "../store/run_record.ts";
@@ -20,7 +20,7 @@ import { cannotRetryError, planRetry, type RetryingEngine, type RetryPlan } from
  */
 export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStoreCall): Promise<void> {
   const { runs } = engine.parts;
-  return runs.store.turns.run(runs.keys.of("run", id), async () => {
+  return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
     const stored = await runs.getExisting(id, call);
     const { parent, state } = stored.head;
     if (state !== "failed") throw cannotRetryError(id, `its state is ${state}`);

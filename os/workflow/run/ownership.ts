@@ -161,7 +161,7 @@ export class RunOwnership {
       );
     if (gate !== undefined) return gates.commitExclusively(gate, commitEnd);
     if (parent === undefined) return this.#commit(change, []);
-    return this.#runs.store.turns.run(
+    return this.#runs.store.keyMutexes.run(
       this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id),
       commitEnd,
     );

@@ -13,7 +13,7 @@ import { savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
-import { type WithWrittenSince, type Writes, WRITTEN_SINCE } from "../../store/written_since.ts";
+import { type RecentWrites, type WithWrittenSince, WRITTEN_SINCE } from "../../store/written_since.ts";
 import { decode, encode } from "../replay/journal_entries.ts";
 import { decodeRunRecord, groupOfState, runIndexValueOf, type StoredRunRecord } from "./run_record.ts";
 import { idOfKey, indexRankOf, RUN_INDEX_GROUPS, type RunIndexGroup } from "./keys.ts";
@@ -223,7 +223,7 @@ export class RunIndex {
     return [...written, ...deferredRecords.filter((stored) => stored !== undefined)];
   }
 
-  async #readWritesSince(since: string | undefined): Promise<Writes> {
+  async #readWritesSince(since: string | undefined): Promise<RecentWrites> {
     const clock = this.#clock;
     const began = clock.now();
     const query = { prefix: this.#runs.keys.of("run"), since, limit: MAX_INCREMENTAL_WRITES };

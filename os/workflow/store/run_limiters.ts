@@ -11,7 +11,7 @@
 
 import { valueText } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import { CONFLICT } from "../../kv/turns.ts";
+import { CONFLICT } from "../../kv/key_mutexes.ts";
 import type { RateAndTime } from "../../limits/time_slots.ts";
 import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
@@ -109,7 +109,7 @@ export class RunLimiters {
    * limiter state run one at a time.
    */
   commitExclusively<T>(name: string, attempt: () => Promise<T | typeof CONFLICT>): Promise<T> {
-    return this.#runs.store.turns.run(this.#runs.keys.of("gate", name), attempt);
+    return this.#runs.store.keyMutexes.run(this.#runs.keys.of("gate", name), attempt);
   }
 
   /** Returns the steps with which a new run takes a permit or joins the queue, and the fields for its run record. */

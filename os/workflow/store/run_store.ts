@@ -7,7 +7,7 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { Store, StoreCall } from "../../kv/stores.ts";
-import { sqliteFor, weaknessOf } from "../../store/abilities.ts";
+import { sqliteSuggestionFor, storeWeaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
 import { decode, encode, type JournalEntry, WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import {
@@ -68,7 +68,7 @@ const JOURNAL_PAGE_SIZE = 256;
 /** @throws {MuonError} `unimplemented`, if a store lacks an ability that workflows need. */
 export function checkAbilities(kv: Kv): void {
   const { name, can } = kv;
-  const weakness = weaknessOf(can) ?? (can.ranges !== true ? "cannot list ranges of keys" : undefined) ??
+  const weakness = storeWeaknessOf(can) ?? (can.ranges !== true ? "cannot list ranges of keys" : undefined) ??
     (can.steps < STORE_REQUIREMENTS.steps || can.maxValue < STORE_REQUIREMENTS.maxValue
       ? "allows only small commits"
       : undefined);
@@ -76,7 +76,7 @@ export function checkAbilities(kv: Kv): void {
   throw new MuonError(
     "unimplemented",
     `The store ${name} ${weakness}, so it cannot keep workflows. Choose ${
-      sqliteFor(kv)
+      sqliteSuggestionFor(kv)
     }postgres, mysql, redis or etcd for them: ` +
       "--kv muon.flow=URL",
     { id: WORKFLOW_ERROR_ID },

@@ -16,8 +16,8 @@ import {
   topic,
 } from "../../../mod.ts";
 import { BUILT_IN as AUTH } from "../../../os/auth/provider.ts";
-import { KIND as DB } from "../../../os/db/databases.ts";
-import { KV } from "../../../os/kv/kinds.ts";
+import { DB_STORE_KIND as DB } from "../../../os/db/databases.ts";
+import { KV_STORE_KIND } from "../../../os/kv/kinds.ts";
 import { config, event, Every, kv } from "../../../os/mod.ts";
 import { serveOs } from "../../../os/services.ts";
 import type { System } from "../../../plugin.ts";
@@ -94,11 +94,11 @@ async function addSettings(list: List): Promise<void> {
   }
   add(list, "plugins selector", BUILT_IN.strategies);
   const tables = [BUILT_IN.plugins, BUILT_IN.deprecated ?? {}, {
-    kv: KV.builtIn,
+    kv: KV_STORE_KIND.builtIn,
     db: DB.builtIn,
     auth: AUTH,
   }];
-  for (const [kind, table] of tables.flatMap((each) => Object.entries<typeof KV.builtIn>(each))) {
+  for (const [kind, table] of tables.flatMap((each) => Object.entries<typeof KV_STORE_KIND.builtIn>(each))) {
     for (const [name, load] of Object.entries(table)) {
       add(list, `plugins ${kind}`, [name]);
       add(list, `flags ${kind} ${name}`, Object.keys(Object((await load()).default).flags ?? {}));

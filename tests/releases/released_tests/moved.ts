@@ -17,10 +17,13 @@ import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
 export const MOVED: Moves = {
+  "os/db/current_form.ts": "os/db/upgraded_value.ts",
+  "os/kv/turns.ts": "os/kv/key_mutexes.ts",
   "os/limits/gate.ts": "os/limits/time_slots.ts",
   "os/limits/gate_store.ts": "os/limits/limiter_store.ts",
   "os/limits/turns.ts": "os/limits/event_slots.ts",
   "os/responses/shelves.ts": "os/responses/cache_partitions.ts",
+  "os/store/drivers/deno/absences.ts": "os/store/drivers/deno/empty_read_cache.ts",
   "os/workflow/parts.ts": "os/workflow/dependencies.ts",
   "os/workflow/replay/facts.ts": "os/workflow/replay/journal_entries.ts",
   "os/workflow/restore/mend.ts": "os/workflow/restore/repair.ts",

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { z } from "zod";
 import type { Mesh, MeshOptions } from "../../../mod.ts";
-import { loggedKeys } from "../../../os/store/drivers/deno/change_log.ts";
+import { changedKeysFromLog } from "../../../os/store/drivers/deno/change_log.ts";
 import { decodeHead } from "../../../os/store/drivers/deno/head.ts";
 import type { Versioned } from "../../../os/store/versioned.ts";
 import type { DenoKvStore } from "../../../runtime/system/kv_store.ts";
@@ -59,7 +59,7 @@ export const CHANGE_LOG: Part = {
     const seen = Number(beforeSeats);
     const [head] = await valuesUnder("muon.kv.head", options);
     const pages = (await valuesUnder("muon.kv.log", options)).map(versioned);
-    const logged = loggedKeys(
+    const logged = changedKeysFromLog(
       pages.filter(({ version }) => version > seen),
       decodeHead(versioned(head!)),
       seen,

@@ -12,8 +12,8 @@ import { databases } from "../../../os/db/databases.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { type Row, table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { type AnyQuery, compile, positionOf } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { type AnyQuery, compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
 import { addIndex } from "../../../os/store/query_abilities.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
@@ -81,23 +81,23 @@ export async function checkCompoundReads(
   }
   const keysOf = (entries: readonly { key: string }[]) => entries.map(({ key }) => key);
   for (const { most = 25, statements = 1, ...given } of cases) {
-    const first = compile("orders", { ...given, limit: 20 } as AnyQuery);
-    const all = search(ORDERS, { ...first, limit: Infinity });
+    const first = compileQuery("orders", { ...given, limit: 20 } as AnyQuery);
+    const all = searchEntries(ORDERS, { ...first, limit: Infinity });
     // The cursors are in the middle of the rows with one time, and of those with one state.
     for (const at of [undefined, Math.floor(all.length / 4), Math.floor(all.length * 3 / 4)]) {
       const query = {
         ...first,
         bytes: 2 ** 22,
-        after: at === undefined ? undefined : positionOf(all[at]!, first),
+        after: at === undefined ? undefined : cursorPositionOf(all[at]!, first),
       };
       await measure({ ...given, at }, { rows: most, statements }, async () => {
-        assert.deepEqual(keysOf(await db.find(query)), keysOf(search(ORDERS, query)));
+        assert.deepEqual(keysOf(await db.find(query)), keysOf(searchEntries(ORDERS, query)));
       });
     }
   }
   for (const where of [{ customer: "c1" }, { customer, at: { from: 5_900 } }, { customer, state: "open" }]) {
-    const filter = { table: "orders", where: compile("orders", { where }).where };
-    const count = search(ORDERS, { ...filter, limit: Infinity }).length;
+    const filter = { table: "orders", where: compileQuery("orders", { where }).where };
+    const count = searchEntries(ORDERS, { ...filter, limit: Infinity }).length;
     await measure(
       where,
       { rows: count, statements: 1 },
@@ -117,14 +117,14 @@ export async function checkChoiceOfIndex(
   // One condition has at most 60 rows, and the other has 6,000 or more.
   for (const where of [{ customer: "c7", state: "paid" }, { customer: "large", state: "open" }]) {
     for (const order of ["-at", "cents", undefined]) {
-      const query = compile("orders", { where, order, limit: 100 });
+      const query = compileQuery("orders", { where, order, limit: 100 });
       const { rows } = await costOf(async () => {
-        assert.deepEqual(keysOf(await db.find(query)), keysOf(search(ORDERS, query)));
+        assert.deepEqual(keysOf(await db.find(query)), keysOf(searchEntries(ORDERS, query)));
       });
       assert.ok(rows < 1_500, `${JSON.stringify({ where, order })} has read ${rows} rows`);
     }
-    const filter = { table: "orders", where: compile("orders", { where }).where };
-    const count = search(ORDERS, { ...filter, limit: Infinity }).length;
+    const filter = { table: "orders", where: compileQuery("orders", { where }).where };
+    const count = searchEntries(ORDERS, { ...filter, limit: Infinity }).length;
     const { rows } = await costOf(async () => assert.equal(await db.count(filter), count));
     assert.ok(rows < 1_500, `the count of ${JSON.stringify(where)} has read ${rows} rows`);
   }
@@ -164,7 +164,10 @@ export async function checkLongTexts(url: string, { sortsLongTexts = true } = {}
   for (const owner of [...owners, { in: owners.slice(0, 2) }]) {
     for (const title of [undefined, titles.at(-1), { from: `${long}b` }, { to: titles[1] }, { in: titles }]) {
       const where = { owner, kind: long, ...title && { title } };
-      assert.equal(await indexed.count({ where }), search(all, compile("texts", { where })).length);
+      assert.equal(
+        await indexed.count({ where }),
+        searchEntries(all, compileQuery("texts", { where })).length,
+      );
       for (const order of [undefined, "title", "-title"]) {
         const keys: string[] = [];
         let after: string | undefined;
@@ -174,7 +177,10 @@ export async function checkLongTexts(url: string, { sortsLongTexts = true } = {}
           keys.push(...rows.map(({ key }) => `texts/${key}`));
           after = rows.at(-1)!.cursor;
         }
-        assert.deepEqual(keys, search(all, compile("texts", { where, order })).map(({ key }) => key));
+        assert.deepEqual(
+          keys,
+          searchEntries(all, compileQuery("texts", { where, order })).map(({ key }) => key),
+        );
       }
     }
   }

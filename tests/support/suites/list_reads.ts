@@ -10,8 +10,8 @@ import { connect, system } from "../../../mod.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { type AnyQuery, compile } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { type AnyQuery, compileQuery } from "../../../os/store/query.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { withStore } from "../stores.ts";
 
@@ -129,7 +129,7 @@ export async function checkListReads(
     return result;
   }
   for (const { name, query, most } of casesOf(rows)) {
-    const keys = search(all, compile("orders", query)).map(({ key }) => key);
+    const keys = searchEntries(all, compileQuery("orders", query)).map(({ key }) => key);
     // The first page and the rest each read the rows of the list.
     const found = await measure(name, most ?? 2 * keys.length, () => Array.fromAsync(orders.find(query)));
     assert.deepEqual(found.map(({ key }) => `orders/${key}`), keys, name);

@@ -15,8 +15,8 @@ import { z } from "zod";
 import { connect, type Mesh, type MeshOptions, type Resource } from "../../../mod.ts";
 import { databases } from "../../../os/db/databases.ts";
 import type { Db, DbValue } from "../../../os/store/db.ts";
-import { search } from "../../../os/store/memory_search.ts";
-import { type AnyQuery, compile, positionOf } from "../../../os/store/query.ts";
+import { searchEntries } from "../../../os/store/memory_search.ts";
+import { type AnyQuery, compileQuery, cursorPositionOf } from "../../../os/store/query.ts";
 import { byUtf8, type KvEntry } from "../../../os/store/kv.ts";
 import { type Table, table } from "../../../os/mod.ts";
 import { seeded } from "../../../runtime/system/random.ts";
@@ -109,16 +109,16 @@ export function testRowStore({ server, empty, drop, ...suite }: RowStore): void 
           _id: condition(),
         }]);
         const order = db.can.order === false ? undefined : pick([undefined, "a", "-a", "-_id"]);
-        const query = compile("t", { where, order } as AnyQuery);
+        const query = compileQuery("t", { where, order } as AnyQuery);
         const found: KvEntry[] = [];
-        for (let after = query.after;; after = positionOf(found.at(-1)!, query)) {
+        for (let after = query.after;; after = cursorPositionOf(found.at(-1)!, query)) {
           const page = await db.find({ ...query, limit: 7, after });
           found.push(...page);
           if (page.length < 7) break;
         }
         if (db.can.keyOrder === false) found.sort((a, b) => byUtf8(a.key, b.key));
         const said = JSON.stringify(query).replace(/x{99,}/g, "x…");
-        const expected = search(entries, query);
+        const expected = searchEntries(entries, query);
         const brief = (all: KvEntry[]) =>
           all.map(({ key, revision, value }) => [key, revision, value.length]);
         assert.deepEqual(brief(found), brief(expected), said);
@@ -187,7 +187,7 @@ export function testRowStore({ server, empty, drop, ...suite }: RowStore): void 
             await db.commit([{ key: `${name}/${n}`, value: utf8('{"n":1}') }]);
             await db.index(name, "n");
           }));
-          assert.equal(await dbs[0]!.count(compile(name, { where: { n: 1 } } as AnyQuery)), 5);
+          assert.equal(await dbs[0]!.count(compileQuery(name, { where: { n: 1 } } as AnyQuery)), 5);
         }
       } finally {
         for (const mesh of meshes) await mesh[Symbol.asyncDispose]();

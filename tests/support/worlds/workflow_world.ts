@@ -23,10 +23,10 @@ import { definePlugin, type PluginContext } from "../../../plugin.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { AuthWorld } from "./auth_world.ts";
 import {
-  momentOf,
-  positionOf,
-  type Writes,
-  type WritesQuery,
+  momentOfPosition,
+  type RecentWrites,
+  type RecentWritesQuery,
+  writePositionOf,
   WRITTEN_SINCE,
 } from "../../../os/store/written_since.ts";
 
@@ -135,7 +135,7 @@ export class WorkflowWorld extends AuthWorld {
         },
         watch: (prefix, how) => kv.watch(prefix, how),
         ...this.#knowsWrites &&
-          { [WRITTEN_SINCE]: (query: WritesQuery) => Promise.resolve(this.#written(query)) },
+          { [WRITTEN_SINCE]: (query: RecentWritesQuery) => Promise.resolve(this.#written(query)) },
         [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
       };
     };
@@ -172,13 +172,13 @@ export class WorkflowWorld extends AuthWorld {
     });
   }
 
-  #written({ prefix, since, limit }: WritesQuery): Writes {
-    const from = Number(momentOf(since, this.origin));
+  #written({ prefix, since, limit }: RecentWritesQuery): RecentWrites {
+    const from = Number(momentOfPosition(since, this.origin));
     const all = this.memory.list(prefix);
     const entries = all.filter(({ revision }) => revision > from);
     return {
       entries: Number.isNaN(from) || entries.length > limit ? undefined : entries,
-      position: positionOf(
+      position: writePositionOf(
         this.origin,
         all.reduce((last, { revision }) => Math.max(last, revision), from || 0),
       ),

@@ -1,6 +1,6 @@
 /** `muon store` */
 import { stores } from "../../../os/kv/stores.ts";
-import { parseUrls } from "../../../os/kv/urls.ts";
+import { parseStoreUrls } from "../../../os/kv/urls.ts";
 import type { Db, DbField } from "../../../os/store/db.ts";
 import { liveStoreOf } from "../../../os/store/live_store.ts";
 import { isName } from "../../../os/store/names.ts";
@@ -49,7 +49,10 @@ const ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
 const chosenStoreUrls: Resource<readonly string[]> = {
   name: "chosen stores",
   open(context) {
-    const urlsFromFlags = [...parseUrls(context, "kv").values(), ...parseUrls(context, "db").values()];
+    const urlsFromFlags = [
+      ...parseStoreUrls(context, "kv").values(),
+      ...parseStoreUrls(context, "db").values(),
+    ];
     return [...new Set([context.use(stores).urlOf(""), ...urlsFromFlags])];
   },
 };

@@ -7,7 +7,7 @@
 
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
 import type { Versioned } from "../../versioned.ts";
-import type { Head } from "./head.ts";
+import type { DenoKvHead } from "./head.ts";
 
 /**
  * One page of the change log. It lists every key that has changed after the version `since`, up to the page's own
@@ -19,7 +19,7 @@ interface LogPage {
 }
 
 /** The head entry of a commit, with the page that the same commit adds to the change log. */
-export interface LoggedHead extends Head {
+export interface HeadWithLogPage extends DenoKvHead {
   /** The encoded page. @default {the commit adds no page} */
   readonly page?: Uint8Array;
 }
@@ -29,11 +29,11 @@ export interface LoggedHead extends Head {
  *
  * @param commit `changed`: the keys that the commit changes. `room`: how many bytes the commit has left for a page.
  */
-export function withLog(
-  previous: Head,
-  next: Head,
+export function withChangeLogPage(
+  previous: DenoKvHead,
+  next: DenoKvHead,
   { changed, room }: { readonly changed: Iterable<string>; readonly room: number },
-): LoggedHead {
+): HeadWithLogPage {
   const since = Math.max(previous.logged ?? 0, allKeysListedSince(previous));
   if (allKeysListedSince(next) <= since) return { ...next, logged: previous.logged };
   const keys = [...keysAfter(previous, since), ...changed];
@@ -47,7 +47,11 @@ export function withLog(
  *
  * @param pages The log pages after that version, oldest first.
  */
-export function loggedKeys(pages: readonly Versioned[], head: Head, seen: number): string[] | undefined {
+export function changedKeysFromLog(
+  pages: readonly Versioned[],
+  head: DenoKvHead,
+  seen: number,
+): string[] | undefined {
   const keys = keysAfter(head, seen);
   let coveredVersion = seen;
   for (const { data, version } of pages) {
@@ -60,10 +64,10 @@ export function loggedKeys(pages: readonly Versioned[], head: Head, seen: number
 }
 
 /** Returns the version after which a head entry lists every changed key. */
-function allKeysListedSince({ since, buckets }: Head): number {
+function allKeysListedSince({ since, buckets }: DenoKvHead): number {
   return buckets[0]?.[1] ?? since;
 }
 
-function keysAfter({ keys }: Head, seen: number): string[] {
+function keysAfter({ keys }: DenoKvHead, seen: number): string[] {
   return keys.filter(([, version]) => version > seen).map(([key]) => key);
 }

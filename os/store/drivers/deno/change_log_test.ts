@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, seeded } from "../../../../runtime/system/random.ts";
 import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
-import { loggedKeys, withLog } from "./change_log.ts";
+import { changedKeysFromLog, withChangeLogPage } from "./change_log.ts";
 import { advanceHead, decodeHead, encodeHead } from "./head.ts";
 
 const value = Uint8Array.of(1);
@@ -92,11 +92,11 @@ test("a seeded log names every change, or admits a gap that an earlier release h
       const changed = Array.from({ length: below(random, below(random, 5) === 0 ? 30 : 3) }, key);
       history.push(changed);
       let next = advanceHead(head, changed, version);
-      if (!hasGaps || below(random, 8) > 0) next = withLog(head, next, { changed, room: 65_000 });
+      if (!hasGaps || below(random, 8) > 0) next = withChangeLogPage(head, next, { changed, room: 65_000 });
       if (next.page) pages.push({ version, data: next.page });
       head = decodeHead({ version, data: encodeHead(next) });
       for (let seen = Math.max(0, version - 12); seen < version; seen++) {
-        const keys = loggedKeys(pages.filter((page) => page.version > seen), head, seen);
+        const keys = changedKeysFromLog(pages.filter((page) => page.version > seen), head, seen);
         const isRight = keys === undefined
           ? hasGaps
           : history.slice(seen).flat().every((key) => keys.includes(key));

@@ -12,8 +12,8 @@ import type { DenoKvStore } from "../../../../runtime/system/kv_store.ts";
 /** How long a request may take, in ms. It equals the timeout of a bucket's operations. */
 const REQUEST_TIMEOUT = 5_000;
 
-/** Options of {@link KvConnection}. */
-export interface KvConnectionOptions {
+/** Options of {@link DenoKvConnection}. */
+export interface DenoKvConnectionOptions {
   /** Opens a client. */
   readonly connect: () => Promise<DenoKvStore>;
   /**
@@ -35,18 +35,18 @@ interface Client {
 }
 
 /** Opens the database when it is first needed. Reconnects to a remote database after a request has timed out. */
-export class KvConnection {
-  readonly #options: KvConnectionOptions;
+export class DenoKvConnection {
+  readonly #options: DenoKvConnectionOptions;
   readonly #clients = new Set<Client>();
   /** The client for new requests. */
   #current: Client | undefined;
   #isClosed = false;
 
-  constructor(options: KvConnectionOptions) {
+  constructor(options: DenoKvConnectionOptions) {
     this.#options = options;
   }
 
-  /** Whether the database is remote, or {@link KvConnection.open} has created its file. */
+  /** Whether the database is remote, or {@link DenoKvConnection.open} has created its file. */
   get isCreated(): boolean {
     return this.#options.isRemote || this.#current !== undefined;
   }
@@ -65,14 +65,14 @@ export class KvConnection {
     const { clock, isRemote } = this.#options;
     const client = this.#currentClient();
     const kv = await client.opening.catch((error) => {
-      throw isRemote ? unavailable(error) : error;
+      throw isRemote ? denoKvUnavailableError(error) : error;
     });
     const timer = isRemote ? clock.after(REQUEST_TIMEOUT, () => this.#retire(client)) : undefined;
     client.requests++;
     try {
       return await this.#withTimeout(request(kv), timeout);
     } catch (error) {
-      throw unavailable(error);
+      throw denoKvUnavailableError(error);
     } finally {
       timer?.cancel();
       if (--client.requests === 0 && client !== this.#current) void this.#closeClient(client);
@@ -86,7 +86,7 @@ export class KvConnection {
   }
 
   #currentClient(): Client {
-    if (this.#isClosed) throw unavailable(new Error("the store is closed"));
+    if (this.#isClosed) throw denoKvUnavailableError(new Error("the store is closed"));
     if (this.#current !== undefined) return this.#current;
     const { connect, isRemote } = this.#options;
     const client = this.#current = {
@@ -100,7 +100,12 @@ export class KvConnection {
 
   #withTimeout<T>(response: Promise<T>, timeout: number): Promise<T> {
     const message = `no response within ${timeout} ms. If this was a write, it may still happen`;
-    return rejectAfter(this.#options.clock, timeout, response, () => unavailable(new Silence(message)));
+    return rejectAfter(
+      this.#options.clock,
+      timeout,
+      response,
+      () => denoKvUnavailableError(new Silence(message)),
+    );
   }
 
   #retire(client: Client): void {
@@ -114,7 +119,7 @@ export class KvConnection {
 }
 
 /** Converts the failure of a request into an `unavailable` error, unless it is already a `MuonError`. */
-export function unavailable(cause: unknown): MuonError {
+export function denoKvUnavailableError(cause: unknown): MuonError {
   return cause instanceof MuonError
     ? cause
     : new MuonError("unavailable", `Deno KV: ${messageOf(cause)}`, { id: "muon.kv", cause });

@@ -18,10 +18,10 @@ import { concat, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
 import { bucketOf, byUtf8, type KvListOptions } from "../../kv.ts";
 import { PAGE_BYTES } from "../../ranges.ts";
 import { expiryOf, type Versioned } from "../../versioned.ts";
-import type { LoggedHead } from "./change_log.ts";
-import type { KvConnection } from "./connection.ts";
-import { decodeHead, encodeHead, type Head } from "./head.ts";
-import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
+import type { HeadWithLogPage } from "./change_log.ts";
+import type { DenoKvConnection } from "./connection.ts";
+import { decodeHead, type DenoKvHead, encodeHead } from "./head.ts";
+import { denoKvLimitError, MAX_DENO_KV_KEY_BYTES, VERSION_BYTES } from "./limits.ts";
 import { OpenList, OpenLists } from "./open_lists.ts";
 
 /** The number of keys that one request reads together with the head entry. `getMany` takes ten keys in all. */
@@ -44,9 +44,9 @@ const LIST_PAGE_SIZE = { first: 128, most: 500 };
 const BULK_READ_TIMEOUT = 60_000;
 
 /** The head entry and the versions of some keys. They are all current for as long as the head entry has `versionstamp`. */
-export interface Snapshot {
+export interface VersionSnapshot {
   /** The head entry that the next commit builds on. */
-  readonly head: Head;
+  readonly head: DenoKvHead;
   /** Deno KV's versionstamp of the head entry, or `null` if there is no head entry yet. */
   readonly versionstamp: string | null;
   /** The version of each key. It is 0 if the key has no entry. */
@@ -54,8 +54,8 @@ export interface Snapshot {
 }
 
 /** Reads and writes the entries of one namespace in Deno KV. */
-export class Database {
-  readonly #connection: Pick<KvConnection, "use">;
+export class DenoKvDatabase {
+  readonly #connection: Pick<DenoKvConnection, "use">;
   readonly #root: string;
   readonly #headKey: DenoKvKey;
   readonly #logRoot: string;
@@ -65,7 +65,7 @@ export class Database {
   readonly #system: Pick<System, "clock" | "entropy">;
 
   constructor(
-    connection: Pick<KvConnection, "use">,
+    connection: Pick<DenoKvConnection, "use">,
     namespace: string | undefined,
     system: Pick<System, "clock" | "entropy">,
   ) {
@@ -82,17 +82,17 @@ export class Database {
     try {
       return versionedOf(await this.#connection.use((kv) => kv.get(this.#keyOf(key))));
     } catch (error) {
-      throw this.sizeOfKey(key) > MAX_KEY ? tooLarge(error) : error;
+      throw this.sizeOfKey(key) > MAX_DENO_KV_KEY_BYTES ? denoKvLimitError(error) : error;
     }
   }
 
   /** Reads the head entry. */
-  async readHead(): Promise<Head> {
+  async readHead(): Promise<DenoKvHead> {
     return decodeHead(versionedOf(await this.#connection.use((kv) => kv.get(this.#headKey))));
   }
 
   /** Reads the pages of the change log after a version, up to the version of a head entry, with one request. */
-  readLog(after: number, { version }: Head, maxPages: number): Promise<Versioned[]> {
+  readLog(after: number, { version }: DenoKvHead, maxPages: number): Promise<Versioned[]> {
     const selector = { start: this.#pageKey(after + 1), end: this.#pageKey(version + 1) };
     const limit = Math.min(maxPages, LIST_PAGE_SIZE.most);
     return this.#connection.use(
@@ -124,14 +124,14 @@ export class Database {
 
   /** Whether a running list needs the old value of a key, so that the snapshot must read the key before it is written. */
   isListing(key: string): boolean {
-    return this.#openLists.all().some((list) => list.needs(key));
+    return this.#openLists.all().some((list) => list.needsOriginalOf(key));
   }
 
   /**
    * Reads the head entry and the versions of some keys. All requests are sent at once: with a second round trip between
    * reading the head entry and committing, a process that writes continuously would always commit first.
    */
-  async snapshot(keys: readonly string[]): Promise<Snapshot> {
+  async snapshot(keys: readonly string[]): Promise<VersionSnapshot> {
     const lists = this.#openLists.all();
     const requests: Promise<DenoKvEntry[]>[] = [];
     for (let index = 0; index === 0 || index < keys.length; index += KEYS_PER_READ) {
@@ -142,7 +142,7 @@ export class Database {
     const oldest = responses.map(([head]) => head!)
       .reduce((head, other) => versionedOf(head).version < versionedOf(other).version ? head : other);
     const entries = responses.flatMap((response) => response.slice(1)).map(versionedOf);
-    for (const list of lists) list.keep(entries);
+    for (const list of lists) list.saveOriginals(entries);
     return {
       head: decodeHead(versionedOf(oldest)),
       versionstamp: oldest.versionstamp,
@@ -158,7 +158,11 @@ export class Database {
    * have replaced the head entry and the entries by then, so only the receipt can distinguish this case from a
    * conflict.
    */
-  commit({ versionstamp }: Snapshot, head: LoggedHead, entries: Iterable<Versioned>): Promise<boolean> {
+  commit(
+    { versionstamp }: VersionSnapshot,
+    head: HeadWithLogPage,
+    entries: Iterable<Versioned>,
+  ): Promise<boolean> {
     return this.#connection.use(async (kv) => {
       const { clock } = this.#system;
       const [id, startedAt] = [this.#newId(), clock.wall()];
@@ -284,7 +288,7 @@ function rangeOf(prefix: string): Bounds | undefined {
 }
 
 function encodeVersioned(version: number, data: Uint8Array): Uint8Array {
-  const stamp = new Uint8Array(VERSION);
+  const stamp = new Uint8Array(VERSION_BYTES);
   new DataView(stamp.buffer).setFloat64(0, version);
   return concat([stamp, data]);
 }
@@ -292,5 +296,5 @@ function encodeVersioned(version: number, data: Uint8Array): Uint8Array {
 function versionedOf({ key, value }: DenoKvEntry): Versioned {
   const bytes = (value ?? undefined) as Uint8Array | undefined;
   const version = bytes === undefined ? 0 : new DataView(bytes.buffer, bytes.byteOffset).getFloat64(0);
-  return { key: String(key.at(-1)), data: bytes?.subarray(VERSION), version };
+  return { key: String(key.at(-1)), data: bytes?.subarray(VERSION_BYTES), version };
 }

@@ -12,13 +12,19 @@ import { type DenoKvStore, isRemoteKv } from "../../../../runtime/system/kv_stor
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { ModuleLoading, System } from "../../../../runtime/system/platform.ts";
 import type { KvChange, KvWatchOptions } from "../../kv.ts";
-import { HEADER, RANGE, type RangedBackend, type Versioned, VersionedKv } from "../../versioned.ts";
-import { Absences } from "./absences.ts";
-import { KvConnection, Silence } from "./connection.ts";
-import { Database } from "./database.ts";
+import {
+  MAX_VALUE_HEADER_BYTES,
+  type RangedBackend,
+  READ_RANGE,
+  type Versioned,
+  VersionedKv,
+} from "../../versioned.ts";
+import { EmptyReadCache } from "./empty_read_cache.ts";
+import { DenoKvConnection, Silence } from "./connection.ts";
+import { DenoKvDatabase } from "./database.ts";
 import { GroupCommit } from "./group_commit.ts";
 import { HeadPoll } from "./head_poll.ts";
-import { MAX_VALUE, VERSION } from "./limits.ts";
+import { MAX_DENO_KV_VALUE_BYTES, VERSION_BYTES } from "./limits.ts";
 import { WriterQueue } from "./writer_queue.ts";
 
 /** How long the store tries to open a file that another process has locked, in ms. */
@@ -58,14 +64,14 @@ class KvWithRetryingWatch extends VersionedKv {
 }
 
 function backendOf(
-  connection: KvConnection,
+  connection: DenoKvConnection,
   { namespace, system, log }: {
     readonly namespace: string | undefined;
     readonly system: System;
     readonly log: Logger;
   },
 ): RangedBackend {
-  const database = new Database(connection, namespace, system);
+  const database = new DenoKvDatabase(connection, namespace, system);
   const queue = new WriterQueue(connection, namespace, system);
   const poll = new HeadPoll(database, system.clock, log);
   const commits = new GroupCommit({
@@ -75,23 +81,28 @@ function backendOf(
     log,
     committed: (head) => poll.committed(head),
   });
-  const keyReads = new Absences(poll, async function* (key): AsyncGenerator<Versioned, void> {
+  const keyReads = new EmptyReadCache(poll, async function* (key): AsyncGenerator<Versioned, void> {
     yield await database.read(key);
   });
-  const prefixReads = new Absences(poll, (prefix, options) => database.range(prefix, options));
-  const range: RangedBackend[typeof RANGE] = (prefix, options) =>
-    options.routine && !options.after ? prefixReads.look(prefix, options) : database.range(prefix, options);
+  const prefixReads = new EmptyReadCache(poll, (prefix, options) => database.range(prefix, options));
+  const range: RangedBackend[typeof READ_RANGE] = (prefix, options) =>
+    options.routine && !options.after ? prefixReads.read(prefix, options) : database.range(prefix, options);
   return {
     name: "deno",
-    can: { steps: 100, durable: true, minTtl: 1, maxValue: MAX_VALUE - VERSION - HEADER },
+    can: {
+      steps: 100,
+      durable: true,
+      minTtl: 1,
+      maxValue: MAX_DENO_KV_VALUE_BYTES - VERSION_BYTES - MAX_VALUE_HEADER_BYTES,
+    },
     // No request is needed: the plugin opens the database at once, unless its file is missing.
     isCreated: () => Promise.resolve(connection.isCreated),
     async read(key, options) {
       if (!options?.routine) return await database.read(key);
-      return (await Array.fromAsync(keyReads.look(key, options)))[0] ?? { key, data: undefined, version: 0 };
+      return (await Array.fromAsync(keyReads.read(key, options)))[0] ?? { key, data: undefined, version: 0 };
     },
     scan: (prefix, options = {}) => Array.fromAsync(range(prefix, options)),
-    [RANGE]: range,
+    [READ_RANGE]: range,
     swap: (steps, options) => commits.write(steps, options?.signal),
     changes: (prefix, signal) => poll.changes(prefix, signal),
     async [Symbol.asyncDispose]() {
@@ -115,7 +126,7 @@ export default definePlugin({
       return kv;
     };
     const isRemote = isRemoteKv(address);
-    const connection = new KvConnection({ connect, isRemote, clock });
+    const connection = new DenoKvConnection({ connect, isRemote, clock });
     const isFile = address !== undefined && !isRemote && address !== ":memory:";
     const isMissing = isFile && platform.files !== undefined &&
       await platform.files.stat(address) === undefined;

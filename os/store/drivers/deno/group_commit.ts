@@ -12,11 +12,18 @@ import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import { nextRevision } from "../../kv.ts";
 import type { Swap, Versioned } from "../../versioned.ts";
-import { withLog } from "./change_log.ts";
-import { unavailable } from "./connection.ts";
-import type { Database, Snapshot } from "./database.ts";
-import { advanceHead, type Head } from "./head.ts";
-import { firstGroup, NEARLY_FULL, roomBeside, sizeOf, tooLarge, type WriteSize } from "./limits.ts";
+import { withChangeLogPage } from "./change_log.ts";
+import { denoKvUnavailableError } from "./connection.ts";
+import type { DenoKvDatabase, VersionSnapshot } from "./database.ts";
+import { advanceHead, type DenoKvHead } from "./head.ts";
+import {
+  denoKvLimitError,
+  firstCommitGroup,
+  logPageCapacityOf,
+  NEARLY_FULL_COMMIT_BYTES,
+  type WriteSize,
+  writeSizeOf,
+} from "./limits.ts";
 import type { WriterQueue } from "./writer_queue.ts";
 
 /** Backoff after another process has committed first, in ms. */
@@ -27,7 +34,7 @@ const CONFLICTS_TO_WARN = 20;
 /** Options of {@link GroupCommit}. */
 export interface GroupCommitOptions {
   /** The database that receives the commits. */
-  readonly database: Database;
+  readonly database: DenoKvDatabase;
   /** The queue in which this process waits among the other writers. */
   readonly queue: WriterQueue;
   /** Provides the time for versions, and the jitter of the backoff. */
@@ -35,7 +42,7 @@ export interface GroupCommitOptions {
   /** The logger, which gets a line for each conflict. */
   readonly log: Logger;
   /** Called with the head entry that each commit has written. */
-  readonly committed: (head: Head) => void;
+  readonly committed: (head: DenoKvHead) => void;
 }
 
 interface PendingWrite {
@@ -66,7 +73,7 @@ export class GroupCommit {
     this.#pendingWrites.add({
       steps,
       conditions,
-      size: sizeOf(steps, this.#options.database),
+      size: writeSizeOf(steps, this.#options.database),
       signal,
       result,
     });
@@ -85,7 +92,7 @@ export class GroupCommit {
     const { queue, log, system: { clock, random } } = this.#options;
     let conflicts = 0;
     while (this.#pendingWrites.size > 0) {
-      await queue.turn();
+      await queue.waitForTurn();
       conflicts = await this.#tryCommitGroup() === "conflict" ? conflicts + 1 : 0;
       if (conflicts === 0) {
         await queue.leave();
@@ -104,13 +111,13 @@ export class GroupCommit {
 
   /** Commits the first group of waiting writes and settles their promises, unless another process commits first. */
   async #tryCommitGroup(): Promise<"settled" | "conflict"> {
-    let group = firstGroup(this.#pendingWrites);
+    let group = firstCommitGroup(this.#pendingWrites);
     try {
       const keys = new Set(group.flatMap((write) => this.#keysToRead(write)));
       const snapshot = await this.#options.database.snapshot([...keys]);
       this.#dropAborted();
       // Let writes that arrived during the read join the group, unless their conditions need a key that was not read.
-      group = firstGroup(this.#pendingWrites).filter(({ conditions }) =>
+      group = firstCommitGroup(this.#pendingWrites).filter(({ conditions }) =>
         conditions.every(({ key }) => keys.has(key))
       );
       // End the group at the first write whose key must still be read for a running list, so that later writes do not
@@ -127,7 +134,7 @@ export class GroupCommit {
       for (const write of group) write.result.resolve(results.get(write));
     } catch (error) {
       for (const { result, size } of group) {
-        result.reject(size.isOversized ? tooLarge(error) : unavailable(error));
+        result.reject(size.isOversized ? denoKvLimitError(error) : denoKvUnavailableError(error));
       }
     }
     for (const write of group) this.#pendingWrites.delete(write);
@@ -144,7 +151,7 @@ export class GroupCommit {
   /** Returns the versions of the writes whose conditions hold, or `undefined` after a conflict. */
   async #commit(
     group: readonly PendingWrite[],
-    snapshot: Snapshot,
+    snapshot: VersionSnapshot,
   ): Promise<ReadonlyMap<PendingWrite, number> | undefined> {
     const { database, committed, system: { clock } } = this.#options;
     const results = new Map<PendingWrite, number>();
@@ -162,10 +169,13 @@ export class GroupCommit {
       }
     }
     if (results.size === 0) return results;
-    const head: Head = group.some(({ size }) => size.bytes > NEARLY_FULL)
+    const head: DenoKvHead = group.some(({ size }) => size.bytes > NEARLY_FULL_COMMIT_BYTES)
       ? { version, since: version, keys: [], buckets: [] }
       : advanceHead(snapshot.head, changed.keys(), version);
-    const headWithLog = withLog(snapshot.head, head, { changed: changed.keys(), room: roomBeside(group) });
+    const headWithLog = withChangeLogPage(snapshot.head, head, {
+      changed: changed.keys(),
+      room: logPageCapacityOf(group),
+    });
     if (!await database.commit(snapshot, headWithLog, changed.values())) return undefined;
     committed(head);
     return results;

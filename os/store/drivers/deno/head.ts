@@ -17,40 +17,40 @@ import type { Versioned } from "../../versioned.ts";
 const HEAD_CAPACITY = { keys: 550, buckets: 350 };
 
 /** A key or a bucket, and the version of its last change. */
-export type Change = readonly [name: string, version: number];
+export type RecentChange = readonly [name: string, version: number];
 
 /** The content of the head entry, which every commit updates: the latest version, and the recent changes. */
-export interface Head {
+export interface DenoKvHead {
   /** The latest version that has been given to a write. */
   readonly version: number;
   /** Every change after this version is in `keys` or in `buckets`. */
   readonly since: number;
   /** The most recently changed keys, newest first. */
-  readonly keys: readonly Change[];
+  readonly keys: readonly RecentChange[];
   /** The buckets of the changes that do not fit into `keys`, newest first. */
-  readonly buckets: readonly Change[];
+  readonly buckets: readonly RecentChange[];
   /** The version of the last page of the change log. @default {unknown} */
   readonly logged?: number | undefined;
 }
 
 /** Decodes the head entry. */
-export function decodeHead({ version, data }: Pick<Versioned, "version" | "data">): Head {
+export function decodeHead({ version, data }: Pick<Versioned, "version" | "data">): DenoKvHead {
   if (data === undefined || data.length === 0) return { version, since: version, keys: [], buckets: [] };
   return { ...JSON.parse(text(data)), version };
 }
 
 /** Encodes the part of the head entry that follows the version. */
-export function encodeHead({ since, keys, buckets, logged }: Head): Uint8Array {
+export function encodeHead({ since, keys, buckets, logged }: DenoKvHead): Uint8Array {
   return utf8(JSON.stringify({ since, keys, buckets, logged }));
 }
 
 /** Returns the head entry after a commit that changes these keys, and whose last write has `version`. */
-export function advanceHead(head: Head, changed: Iterable<string>, version: number): Head {
+export function advanceHead(head: DenoKvHead, changed: Iterable<string>, version: number): DenoKvHead {
   const keys = splitAtCapacity(
-    [...Array.from(changed, (key): Change => [key, version]).reverse(), ...head.keys],
+    [...Array.from(changed, (key): RecentChange => [key, version]).reverse(), ...head.keys],
     HEAD_CAPACITY.keys,
   );
-  const displaced = keys.dropped.map(([key, version]): Change => [bucketOf(key), version]);
+  const displaced = keys.dropped.map(([key, version]): RecentChange => [bucketOf(key), version]);
   const buckets = splitAtCapacity([...displaced, ...head.buckets], HEAD_CAPACITY.buckets);
   return { version, since: buckets.dropped[0]?.[1] ?? head.since, keys: keys.kept, buckets: buckets.kept };
 }
@@ -59,10 +59,10 @@ export function advanceHead(head: Head, changed: Iterable<string>, version: numb
  * Returns the keys with a prefix that have changed after the version `seen`, oldest first. Returns `undefined` if the
  * head entry does not list them all.
  */
-export function changedKeys(head: Head, prefix: string, seen: number): string[] | undefined {
+export function changedKeysFromHead(head: DenoKvHead, prefix: string, seen: number): string[] | undefined {
   // `seen` may be ahead of the head entry, because the version goes back if the database is restored from a backup.
   if (seen < head.since || seen > head.version) return undefined;
-  const unseenNamesIn = (changes: readonly Change[]): string[] =>
+  const unseenNamesIn = (changes: readonly RecentChange[]): string[] =>
     changes.filter(([, version]) => version > seen).map(([name]) => name);
   const watchedBucket = bucketOf(prefix);
   const overlaps = (bucket: string): boolean => bucket === watchedBucket || bucket.startsWith(prefix);
@@ -74,9 +74,12 @@ export function changedKeys(head: Head, prefix: string, seen: number): string[] 
  * Takes the newest change of each name, and splits the list into the changes that fit into `capacity` bytes and those
  * that do not.
  */
-function splitAtCapacity(changes: readonly Change[], capacity: number): Record<"kept" | "dropped", Change[]> {
-  const kept: Change[] = [];
-  const dropped: Change[] = [];
+function splitAtCapacity(
+  changes: readonly RecentChange[],
+  capacity: number,
+): Record<"kept" | "dropped", RecentChange[]> {
+  const kept: RecentChange[] = [];
+  const dropped: RecentChange[] = [];
   let size = 0;
   for (const [newest] of Map.groupBy(changes, ([name]) => name).values()) {
     size += utf8(`${JSON.stringify(newest)},`).length;

@@ -7,11 +7,11 @@
 
 import { type Clock, sleep, type Timer } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
-import { LOCKS } from "../../fence.ts";
+import { LOCKS_BUCKET } from "../../fence.ts";
 import { WatchSession } from "../../watches.ts";
-import { loggedKeys } from "./change_log.ts";
-import type { Database } from "./database.ts";
-import { changedKeys, type Head } from "./head.ts";
+import { changedKeysFromLog } from "./change_log.ts";
+import type { DenoKvDatabase } from "./database.ts";
+import { changedKeysFromHead, type DenoKvHead } from "./head.ts";
 
 /**
  * The bounds of the time between two polls, in ms. Within them, the interval is a quarter of the time since any watch
@@ -28,14 +28,14 @@ const MAX_WATCHES_WITHOUT_LOG = 10;
 
 /** Polls the head entry, and reports to each watch which of its keys have changed. */
 export class HeadPoll {
-  readonly #database: Pick<Database, "readHead" | "readLog">;
+  readonly #database: Pick<DenoKvDatabase, "readHead" | "readLog">;
   readonly #clock: Clock;
   readonly #log: Logger;
   /** The prefix of each running watch, and the version up to which the watch has seen all changes. */
   readonly #watches = new Map<WatchSession, { readonly prefix: string; seen: number }>();
   /** The running reads of the change log, by their range of versions. */
   readonly #logReads = new Map<string, Promise<readonly string[] | undefined>>();
-  #head: Head | undefined;
+  #head: DenoKvHead | undefined;
   /** When `#head` was received, on the monotonic clock. */
   #headAt = -Infinity;
   #refreshing: Promise<void> | undefined;
@@ -44,7 +44,7 @@ export class HeadPoll {
   #timer: Timer | undefined;
   #isFailing = false;
 
-  constructor(database: Pick<Database, "readHead" | "readLog">, clock: Clock, log: Logger) {
+  constructor(database: Pick<DenoKvDatabase, "readHead" | "readLog">, clock: Clock, log: Logger) {
     this.#database = database;
     this.#clock = clock;
     this.#log = log;
@@ -66,7 +66,7 @@ export class HeadPoll {
       for (;;) {
         await session.wait(SESSION_WAIT_TIMEOUT);
         const [head, seen] = [this.#head!, watch.seen];
-        const keys = changedKeys(head, prefix, seen);
+        const keys = changedKeysFromHead(head, prefix, seen);
         watch.seen = head.version;
         const candidates = keys ?? await this.#loggedKeys(head, seen);
         if (candidates?.every((key) => !key.startsWith(prefix))) continue;
@@ -86,7 +86,7 @@ export class HeadPoll {
   }
 
   /** Returns a head entry that is no older than the longest poll interval. */
-  async recent(): Promise<Head> {
+  async recent(): Promise<DenoKvHead> {
     if (this.#clock.now() - this.#headAt >= POLL_INTERVAL.longest) {
       await (this.#refreshing ??= this.#read().finally(() => this.#refreshing = undefined));
     }
@@ -94,31 +94,31 @@ export class HeadPoll {
   }
 
   /** Accepts a head entry that this process has written, so that its watches need not wait for the next poll. */
-  committed(head: Head): void {
+  committed(head: DenoKvHead): void {
     if (head.version > (this.#head?.version ?? 0)) this.#publishHead(head);
   }
 
   /**
-   * Reads the changed keys from the change log with {@link loggedKeys}. Watches that need the same range of versions
+   * Reads the changed keys from the change log with {@link changedKeysFromLog}. Watches that need the same range of versions
    * share one read.
    */
-  async #loggedKeys(head: Head, seen: number): Promise<readonly string[] | undefined> {
+  async #loggedKeys(head: DenoKvHead, seen: number): Promise<readonly string[] | undefined> {
     // `seen` may be ahead of the head entry, because the version goes back if the database is restored from a backup.
     if (this.#watches.size <= MAX_WATCHES_WITHOUT_LOG || seen > head.version) return undefined;
     const range = `${seen} ${head.version}`;
     const reading = this.#logReads.get(range) ?? this.#database.readLog(seen, head, this.#watches.size)
       // Ignore a failure: the watches then reread their keys, and that read reports any error.
-      .then((pages) => loggedKeys(pages, head, seen), (): undefined => undefined)
+      .then((pages) => changedKeysFromLog(pages, head, seen), (): undefined => undefined)
       .finally(() => this.#logReads.delete(range));
     this.#logReads.set(range, reading);
     return await reading;
   }
 
-  #publishHead(head: Head): void {
+  #publishHead(head: DenoKvHead): void {
     this.#head = head;
     this.#headAt = this.#clock.now();
     for (const [session, watch] of this.#watches) {
-      if (changedKeys(head, watch.prefix, watch.seen)?.length === 0) watch.seen = head.version;
+      if (changedKeysFromHead(head, watch.prefix, watch.seen)?.length === 0) watch.seen = head.version;
       else session.wake();
     }
   }
@@ -151,7 +151,9 @@ export class HeadPoll {
     if (this.#isFailing) return POLL_INTERVAL.longest;
     // Poll quickly while a lock is watched, because a process that is slow to see a free lock loses its position in the
     // lock's queue.
-    if (this.#watches.values().some(({ prefix }) => prefix.startsWith(LOCKS))) return POLL_INTERVAL.shortest;
+    if (this.#watches.values().some(({ prefix }) => prefix.startsWith(LOCKS_BUCKET))) {
+      return POLL_INTERVAL.shortest;
+    }
     const idleTime = this.#clock.now() - this.#activeAt;
     return Math.min(POLL_INTERVAL.longest, Math.max(POLL_INTERVAL.shortest, Math.floor(idleTime / 4)));
   }

@@ -5,7 +5,7 @@ import { seeded } from "../../../../runtime/system/random.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
 import type { Kv, KvWatchOptions } from "../../kv.ts";
-import { advanceHead, changedKeys, decodeHead, encodeHead } from "./head.ts";
+import { advanceHead, changedKeysFromHead, decodeHead, encodeHead } from "./head.ts";
 
 const write = (kv: Kv, keys: string[]) =>
   Promise.all(keys.map((key) => kv.commit([{ key, value: utf8("1") }])));
@@ -46,7 +46,7 @@ test("the head stays below 1 KiB, and names exactly the changed keys or says tha
     head = decodeHead({ version, data });
     for (const prefix of ["", "b1", "b0/ä", `b${below(90)}/`, "b80/"]) {
       const seen = version - below(Math.min(version, 20));
-      const told = changedKeys(head, prefix, seen);
+      const told = changedKeysFromHead(head, prefix, seen);
       if (told === undefined) continue;
       named += told.length;
       assert.deepEqual(
@@ -56,7 +56,7 @@ test("the head stays below 1 KiB, and names exactly the changed keys or says tha
     }
   }
   assert.ok(named > 300, `${named} keys`);
-  assert.equal(changedKeys(head, "b0/", 301), undefined, "a restored database");
+  assert.equal(changedKeysFromHead(head, "b0/", 301), undefined, "a restored database");
 });
 
 test("a watch reads only the keys that have changed, and sees the writes of its process at once", async () => {

@@ -9,11 +9,11 @@ import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import type { Swap } from "../../versioned.ts";
 
 /** Size of the version at the start of each value, in bytes. */
-export const VERSION = 8;
+export const VERSION_BYTES = 8;
 /** The largest value, in bytes. */
-export const MAX_VALUE = 65_536;
+export const MAX_DENO_KV_VALUE_BYTES = 65_536;
 /** The longest key, in bytes. */
-export const MAX_KEY = 2_048;
+export const MAX_DENO_KV_KEY_BYTES = 2_048;
 /**
  * The maximum total size of the keys, and of everything, in one atomic operation. The manual allows 90 KiB of keys, but
  * Deno refuses more than 80 KiB.
@@ -29,7 +29,7 @@ const MAX_GROUP_SIZE = { steps: 997, keyBytes: 72 * 1_024, bytes: 750 * 1_024 };
  * A write above this number of bytes may leave too little capacity for both the receipt and the head entry's list of
  * changes.
  */
-export const NEARLY_FULL: number = MAX_ATOMIC_SIZE.bytes - 2 * 1_024;
+export const NEARLY_FULL_COMMIT_BYTES: number = MAX_ATOMIC_SIZE.bytes - 2 * 1_024;
 
 /** How much of an atomic operation's limits a write uses. */
 export interface WriteSize {
@@ -47,19 +47,19 @@ export interface WriteSize {
 }
 
 /** Measures how much of the limits a write uses. */
-export function sizeOf(steps: readonly Swap[], database: { sizeOfKey(key: string): number }): WriteSize {
+export function writeSizeOf(steps: readonly Swap[], database: { sizeOfKey(key: string): number }): WriteSize {
   const keySizes = steps.map(({ key }) => database.sizeOfKey(key));
-  const valueSizes = steps.map(({ data }) => data ? VERSION + data.length : 0);
+  const valueSizes = steps.map(({ data }) => data ? VERSION_BYTES + data.length : 0);
   const keyBytes = keySizes.reduce((sum, size) => sum + size, 0);
   const bytes = valueSizes.reduce((sum, size) => sum + size, 2 * keyBytes);
-  const isOversized = keySizes.some((size) => size > MAX_KEY) ||
-    valueSizes.some((size) => size > MAX_VALUE) ||
+  const isOversized = keySizes.some((size) => size > MAX_DENO_KV_KEY_BYTES) ||
+    valueSizes.some((size) => size > MAX_DENO_KV_VALUE_BYTES) ||
     keyBytes > MAX_ATOMIC_SIZE.keyBytes || bytes > MAX_ATOMIC_SIZE.bytes;
   return { steps: steps.length, keyBytes, bytes, isOversized };
 }
 
 /** Returns as many of the first writes as can share a commit. A write that Deno KV may refuse gets a commit of its own. */
-export function firstGroup<T extends { readonly size: WriteSize }>(writes: Iterable<T>): T[] {
+export function firstCommitGroup<T extends { readonly size: WriteSize }>(writes: Iterable<T>): T[] {
   const group: T[] = [];
   const remaining = { ...MAX_GROUP_SIZE };
   for (const write of writes) {
@@ -75,15 +75,15 @@ export function firstGroup<T extends { readonly size: WriteSize }>(writes: Itera
 }
 
 /** Returns how many bytes a commit with these writes has left for a page of the change log. */
-export function roomBeside(writes: readonly { readonly size: WriteSize }[]): number {
+export function logPageCapacityOf(writes: readonly { readonly size: WriteSize }[]): number {
   return Math.min(
-    MAX_VALUE - VERSION,
+    MAX_DENO_KV_VALUE_BYTES - VERSION_BYTES,
     writes.reduce((capacity, { size }) => capacity - size.bytes, MAX_GROUP_SIZE.bytes),
   );
 }
 
 /** Returns the error for a failed request that exceeded a limit. It is `invalid_argument`, because no retry can help. */
-export function tooLarge(cause: unknown): MuonError {
+export function denoKvLimitError(cause: unknown): MuonError {
   const limits = "2 KiB for a key, 64 KiB for a value, 80 KiB for all keys and 800 KiB in all";
   // Use only the first line, because the client for Node and Bun may append a native backtrace.
   const [reason] = (cause instanceof MuonError ? cause.detail : messageOf(cause)).split("\n");

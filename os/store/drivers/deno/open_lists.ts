@@ -25,14 +25,14 @@ export class OpenList {
   }
 
   /** Whether a key must be read before it is written, because the list will still reach it and lacks its original value. */
-  needs(key: string): boolean {
+  needsOriginalOf(key: string): boolean {
     return bucketOf(key) === bucketOf(this.#after) && byUtf8(this.#after, key) < 0 &&
       byUtf8(key, this.#end) < 0 && !this.#originals.has(key);
   }
 
   /** Remembers the original values of entries that were read before a write. */
-  keep(entries: readonly Versioned[]): void {
-    for (const entry of entries) if (this.needs(entry.key)) this.#originals.set(entry.key, entry);
+  saveOriginals(entries: readonly Versioned[]): void {
+    for (const entry of entries) if (this.needsOriginalOf(entry.key)) this.#originals.set(entry.key, entry);
   }
 
   /**

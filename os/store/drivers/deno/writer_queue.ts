@@ -12,7 +12,7 @@ import { sleep } from "../../../../runtime/system/clock.ts";
 import { nameIn } from "../../../../runtime/system/namespace.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import { EMPTY, toHex } from "../../../../runtime/util/bytes.ts";
-import type { KvConnection } from "./connection.ts";
+import type { DenoKvConnection } from "./connection.ts";
 
 /**
  * A process counts as busy if its commit attempts are at most this many ms apart. Only busy processes pay for reading
@@ -30,7 +30,7 @@ const TICKET_TTL = 3_600_000;
 
 /** Tracks the position of one process in the queue of a database's writers. */
 export class WriterQueue {
-  readonly #connection: Pick<KvConnection, "use">;
+  readonly #connection: Pick<DenoKvConnection, "use">;
   readonly #root: string;
   readonly #system: Pick<System, "clock" | "entropy">;
   /** The tickets that the last read found, oldest first. */
@@ -45,7 +45,7 @@ export class WriterQueue {
   #nextReadAt = 0;
 
   constructor(
-    connection: Pick<KvConnection, "use">,
+    connection: Pick<DenoKvConnection, "use">,
     namespace: string | undefined,
     system: Pick<System, "clock" | "entropy">,
   ) {
@@ -55,7 +55,7 @@ export class WriterQueue {
   }
 
   /** Resolves when this process may attempt a commit. Never rejects, because the attempt itself will report any problem. */
-  async turn(): Promise<void> {
+  async waitForTurn(): Promise<void> {
     const { clock } = this.#system;
     const now = clock.now();
     this.#firstTriedAt ??= now;

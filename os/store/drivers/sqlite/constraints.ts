@@ -9,9 +9,9 @@
 import { messageOf } from "../../../../runtime/model/errors.ts";
 import type { SqlRunner } from "../../../../runtime/system/database.ts";
 import type { DbField, DbFilter } from "../../db.ts";
-import { inTable, searchSql } from "../../sql_search.ts";
-import type { Constraint, Constraints } from "../../sql_unique.ts";
-import { DIALECT, fieldIn, findIndex, nameOf } from "../../sqlite_index.ts";
+import { keyInTableSql, searchSql } from "../../sql_search.ts";
+import type { UniqueConstraint, UniqueConstraints } from "../../sql_unique.ts";
+import { findIndex, indexNameOf, rowFieldSql, SQLITE_DIALECT } from "../../sqlite_index.ts";
 
 /** The start of the error message that a trigger raises for a duplicate. */
 const VIOLATION_MESSAGE = "another row has the same value in the unique field";
@@ -31,20 +31,20 @@ export interface SqliteFile {
 }
 
 /** Whether an error comes from a trigger that has refused a duplicate. */
-export function isViolation(error: unknown): boolean {
+export function isUniqueViolation(error: unknown): boolean {
   return messageOf(error).includes(VIOLATION_MESSAGE);
 }
 
 /** The unique constraints of one SQLite file. */
-export class SqliteConstraints implements Constraints {
-  readonly isViolation = isViolation;
+export class SqliteConstraints implements UniqueConstraints {
+  readonly isViolation = isUniqueViolation;
   readonly #file: SqliteFile;
 
   constructor(file: SqliteFile) {
     this.#file = file;
   }
 
-  async list(): Promise<Constraint[]> {
+  async list(): Promise<UniqueConstraint[]> {
     const sql = "SELECT name FROM sqlite_master WHERE type='trigger' AND name GLOB 'kv/*/*/unique_insert'";
     return (await this.#file.read((database) => database.prepare(sql).all())).map(({ name }) => {
       const [, table = "", field = ""] = String(name).replaceAll("^", "").split("/");
@@ -58,13 +58,15 @@ export class SqliteConstraints implements Constraints {
     return await this.#file.write((database) => {
       if (duplicateKeysIn(database, unique, 1).length > 0) return false;
       const index = findIndex(database, table, field)!;
-      const value = fieldIn("new", field);
+      const value = rowFieldSql("new", field);
       for (const [name, event] of Object.entries(TRIGGER_EVENTS)) {
-        database.exec(`CREATE TRIGGER IF NOT EXISTS "${nameOf(table, field)}/${name}" AFTER ${event} ON kv
-          WHEN ${inTable(table, "new.key")} AND ${value} > -9e999 BEGIN
+        database.exec(
+          `CREATE TRIGGER IF NOT EXISTS "${indexNameOf(table, field)}/${name}" AFTER ${event} ON kv
+          WHEN ${keyInTableSql(table, "new.key")} AND ${value} > -9e999 BEGIN
             SELECT RAISE(ABORT, '${VIOLATION_MESSAGE} ${labelOf(unique)}') FROM ${index.from}
-            WHERE ${index.field} = ${value} AND ${inTable(table)} AND key <> new.key;
-          END`);
+            WHERE ${index.field} = ${value} AND ${keyInTableSql(table)} AND key <> new.key;
+          END`,
+        );
       }
       return true;
     });
@@ -73,7 +75,7 @@ export class SqliteConstraints implements Constraints {
   drop({ table, field }: DbField): Promise<void> {
     return this.#file.write((database) => {
       for (const name of Object.keys(TRIGGER_EVENTS)) {
-        database.exec(`DROP TRIGGER IF EXISTS "${nameOf(table, field)}/${name}"`);
+        database.exec(`DROP TRIGGER IF EXISTS "${indexNameOf(table, field)}/${name}"`);
       }
     });
   }
@@ -84,7 +86,7 @@ export class SqliteConstraints implements Constraints {
   }
 
   expired(filter: DbFilter, limit: number): Promise<string[]> {
-    const { sql, parameters } = searchSql(DIALECT, filter);
+    const { sql, parameters } = searchSql(SQLITE_DIALECT, filter);
     return this.#file.read((database) =>
       database.prepare(`SELECT key FROM kv INDEXED BY kv_expires WHERE expires<=? AND ${sql} LIMIT ?`)
         .all(this.#file.now(), ...parameters, limit).map(({ key }) => String(key))
@@ -100,7 +102,7 @@ function labelOf({ table, field }: DbField): string {
 function duplicateKeysIn(database: SqlRunner, { table, field }: DbField, limit: number): string[] {
   const index = findIndex(database, table, field)!;
   return database.prepare(
-    `SELECT min(key) AS key FROM ${index.from} WHERE ${index.field} > -9e999 AND ${inTable(table)}
+    `SELECT min(key) AS key FROM ${index.from} WHERE ${index.field} > -9e999 AND ${keyInTableSql(table)}
     GROUP BY ${index.field} HAVING count(*) > 1 LIMIT ?`,
   ).all(limit).map(({ key }) => String(key));
 }

@@ -6,13 +6,15 @@
  */
 
 import type { KvEntry } from "../../kv.ts";
-import { bytesIn, PAGE, PAGE_BYTES } from "../../ranges.ts";
+import { LIST_PAGE_ENTRIES, PAGE_BYTES, valueBytesOf } from "../../ranges.ts";
 
 /**
  * An SQL expression that yields a small value itself, or the size of a large value. SQLite knows the size without
  * reading the value.
  */
-const VALUE_OR_SIZE = `CASE WHEN length(value) <= ${PAGE_BYTES / PAGE} THEN value ELSE length(value) END`;
+const VALUE_OR_SIZE = `CASE WHEN length(value) <= ${
+  PAGE_BYTES / LIST_PAGE_ENTRIES
+} THEN value ELSE length(value) END`;
 
 /** Runs a query for up to `limit` rows, and selects the given SQL expression as their `value`. */
 export type SelectPage = (value: string, limit: number) => readonly object[];
@@ -33,6 +35,6 @@ export function readPage<T extends KvEntry>(
     const rows = select("value", lastIndex < 0 ? limit : lastIndex + 1) as T[];
     // Read again if another process has made the values smaller since they were measured, because the short page would
     // look like the last page.
-    if (lastIndex < 0 || bytesIn(rows) >= bytes) return rows;
+    if (lastIndex < 0 || valueBytesOf(rows) >= bytes) return rows;
   }
 }

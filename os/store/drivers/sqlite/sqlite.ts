@@ -18,7 +18,7 @@ import {
 import type { System } from "../../../../runtime/system/platform.ts";
 import { COMPOUND_INDEXES } from "../../compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../db.ts";
-import { SqlUnique } from "../../sql_unique.ts";
+import { SqlUniqueFields } from "../../sql_unique.ts";
 import { buildIndex, findIndex } from "../../sqlite_index.ts";
 import { SqliteSearch } from "../../sqlite_search.ts";
 import {
@@ -30,20 +30,26 @@ import {
   type KvOptions,
   type KvStep,
   type KvWatchOptions,
-  NO_STORE_HERE,
+  NO_STORE_ON_EDGE_MESSAGE,
 } from "../../kv.ts";
-import { isViolation, SqliteConstraints } from "./constraints.ts";
-import { ALIVE, KvTable, prepareTables, TABLES } from "./table.ts";
+import { isUniqueViolation, SqliteConstraints } from "./constraints.ts";
+import { CREATE_TABLES_SQL, NOT_EXPIRED_SQL, prepareTables, SqliteKvTable } from "./table.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import type { BucketFeed } from "../../bucket_feed.ts";
 import { SharedWatches } from "../../shared_watches.ts";
-import { Watches } from "../../watches.ts";
+import { WatchRunner } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
-import { inPages } from "../../ranges.ts";
+import { readInPages } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
 import { TimeBudget } from "./time_budget.ts";
 import { folderToCreate } from "../../../../runtime/system/file_path.ts";
-import { momentOf, positionOf, type Writes, type WritesQuery, WRITTEN_SINCE } from "../../written_since.ts";
+import {
+  momentOfPosition,
+  type RecentWrites,
+  type RecentWritesQuery,
+  writePositionOf,
+  WRITTEN_SINCE,
+} from "../../written_since.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPEN_TIMEOUT = 5_000;
@@ -70,7 +76,7 @@ const STORE_FILE_KIND: FileKind = { name: "store", flag: "--kv sqlite:PATH", id:
 
 interface OpenFile {
   readonly database: SqlDatabase;
-  readonly table: KvTable;
+  readonly table: SqliteKvTable;
   readonly search: SqliteSearch;
   readonly writer: Writer;
 }
@@ -105,12 +111,12 @@ export class SqliteKv implements Db, WithOrigin {
   };
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
-  readonly #unique: SqlUnique;
+  readonly #unique: SqlUniqueFields;
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
   readonly #budget: TimeBudget;
-  readonly #watches: Watches;
+  readonly #watches: WatchRunner;
   readonly #sharedWatches: SharedWatches;
   readonly #indexing = new Map<string, Promise<void>>();
   #opening: Promise<OpenFile> | undefined;
@@ -128,7 +134,7 @@ export class SqliteKv implements Db, WithOrigin {
   constructor(path: string, system: Pick<System, "clock" | "random" | "platform">) {
     this.#path = path;
     this.#system = system;
-    this.#watches = new Watches(system.clock);
+    this.#watches = new WatchRunner(system.clock);
     this.#sharedWatches = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
     this.#loop = new FairLoop(system.platform);
     this.#budget = new TimeBudget(system);
@@ -144,7 +150,7 @@ export class SqliteKv implements Db, WithOrigin {
       index: (table, field) => this.index(table, field),
       now: () => system.clock.wall(),
     });
-    this.#unique = new SqlUnique(constraints, {
+    this.#unique = new SqlUniqueFields(constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#commit(steps, options),
@@ -176,7 +182,7 @@ export class SqliteKv implements Db, WithOrigin {
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const { before, signal } = options;
     let pages = 0;
-    return inPages(options, async (after, limit) => {
+    return readInPages(options, async (after, limit) => {
       await (pages++ === 0 ? this.#loop.next() : this.#yieldToEventLoop());
       signal?.throwIfAborted();
       const { table } = this.#currentFile() ?? await this.#open();
@@ -195,9 +201,9 @@ export class SqliteKv implements Db, WithOrigin {
     const now = this.#system.clock.wall();
     const select = (value: string) =>
       snapshot.database.prepare(
-        `SELECT key, ${value} AS value, revision, expires FROM kv WHERE key>? AND ${ALIVE} ORDER BY key LIMIT ?`,
+        `SELECT key, ${value} AS value, revision, expires FROM kv WHERE key>? AND ${NOT_EXPIRED_SQL} ORDER BY key LIMIT ?`,
       );
-    const rows = inPages<KvEntry & { readonly expires: number | null }>({}, async (after, limit) => {
+    const rows = readInPages<KvEntry & { readonly expires: number | null }>({}, async (after, limit) => {
       if (after !== "") await this.#yieldToEventLoop();
       signal?.throwIfAborted();
       return this.#read(() => readPage((value, size) => select(value).all(after, now, size), limit));
@@ -219,10 +225,10 @@ export class SqliteKv implements Db, WithOrigin {
     });
   }
 
-  async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery): Promise<Writes> {
+  async [WRITTEN_SINCE]({ prefix, since, limit }: RecentWritesQuery): Promise<RecentWrites> {
     const origin = `sqlite ${await this[READ_ORIGIN]({ create: true })}`;
     const { table } = this.#currentFile() ?? await this.#open();
-    const from = Number(momentOf(since, origin) ?? -1);
+    const from = Number(momentOfPosition(since, origin) ?? -1);
     const { changes, revision } = this.#read(() =>
       table.changes(() => true, { since: from, prefix, now: this.#system.clock.wall() })
     );
@@ -232,7 +238,7 @@ export class SqliteKv implements Db, WithOrigin {
       entries: changes === undefined || changes.length > limit
         ? undefined
         : changes.flatMap((change): KvEntry[] => change.type === "set" ? [change.entry] : []),
-      position: mayKeepPosition ? since! : positionOf(origin, revision),
+      position: mayKeepPosition ? since! : writePositionOf(origin, revision),
       askAgainIn: RECENT_WRITES_POLLING.askAgainIn,
     };
   }
@@ -367,7 +373,7 @@ export class SqliteKv implements Db, WithOrigin {
       for (const deadline = clock.now() + OPEN_TIMEOUT;;) {
         try {
           prepareTables(database, path);
-          const table = new KvTable(database);
+          const table = new SqliteKvTable(database);
           if (database.checkpoint !== undefined) {
             database.exec(`PRAGMA wal_autocheckpoint=${WAL_PAGES.blocking}`);
           }
@@ -458,7 +464,7 @@ function tryCommit(
     writeAtomically(database, () => revision = table.commit(steps, now));
     return revision;
   } catch (error) {
-    if (isViolation(error)) return { violation: error };
+    if (isUniqueViolation(error)) return { violation: error };
     throw error;
   }
 }
@@ -467,7 +473,7 @@ function tryCommit(
 function isGone(database: SqlDatabase): boolean {
   if (database.replaced()) return true;
   try {
-    return missingTables(database, TABLES).length > 0;
+    return missingTables(database, CREATE_TABLES_SQL).length > 0;
   } catch {
     // Ignore the error here: the operation itself will report why the file cannot be read.
     return false;
@@ -495,7 +501,7 @@ export default definePlugin({
   namespaces: true,
   create({ address, namespace, system }) {
     const { platform } = system;
-    if (platform.runtime === "workers") throw new TypeError(NO_STORE_HERE);
+    if (platform.runtime === "workers") throw new TypeError(NO_STORE_ON_EDGE_MESSAGE);
     if (platform.openDatabase === undefined || platform.files === undefined) {
       throw new TypeError(`${platform.runtime} has no files and no SQLite: choose another store with --kv`);
     }

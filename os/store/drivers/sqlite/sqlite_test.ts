@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { openSqlite } from "../../../../adapters/machine/sqlite.ts";
 import { VirtualClock } from "../../../../testing.ts";
 import { manualWall } from "../../../../tests/support/stores.ts";
-import { compile } from "../../query.ts";
+import { compileQuery } from "../../query.ts";
 import { SqliteKv } from "./sqlite.ts";
 import { NEEDS_POSIX } from "../../../../tests/support/systems.ts";
 
@@ -104,7 +104,7 @@ test("the index of a large file is built again after the entries were dropped", 
       Array.from({ length }, (_, n) => ({ key: n === 0 ? `sales/${length}` : `other/${n}`, value })),
     );
     await store.index("sales", "cents");
-    const found = await store.find(compile("sales", { where: { cents: 1 }, limit: 10 }));
+    const found = await store.find(compileQuery("sales", { where: { cents: 1 }, limit: 10 }));
     assert.deepEqual(found.map(({ key }) => key), [`sales/${length}`]);
     const database = openSqlite(path);
     database.exec("DROP TABLE kv");

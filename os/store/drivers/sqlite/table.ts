@@ -21,7 +21,7 @@ import { readPage } from "./pages.ts";
 /** Version of the tables, stored in the file's `user_version`. */
 const SCHEMA_VERSION = 1;
 /** The number of entries that are read at a time. */
-export const PAGE = 256;
+export const SQLITE_PAGE_SIZE = 256;
 /** The number of changes that the change log retains for watches that have not read them yet. */
 const RETAINED_CHANGES = 10_000;
 /** The number of commits between two prunings of the change log. */
@@ -35,7 +35,7 @@ const COMMITS_PER_EXPIRY_SWEEP = 100;
  * `kv` holds the entries. `change` is the log of the latest changes, for watches, and its last row has the latest
  * revision. `forgotten` holds the revision of the last change that was pruned from `change`.
  */
-export const TABLES = `
+export const CREATE_TABLES_SQL = `
 CREATE TABLE IF NOT EXISTS kv(key TEXT NOT NULL UNIQUE, revision INTEGER NOT NULL, expires REAL, value BLOB NOT NULL);
 CREATE INDEX IF NOT EXISTS kv_expires ON kv(expires) WHERE expires IS NOT NULL;
 CREATE TABLE IF NOT EXISTS change(revision INTEGER NOT NULL, key TEXT NOT NULL, PRIMARY KEY(revision, key)) WITHOUT ROWID;
@@ -43,13 +43,13 @@ CREATE TABLE IF NOT EXISTS forgotten(revision INTEGER NOT NULL);
 INSERT INTO forgotten SELECT 0 WHERE NOT EXISTS(SELECT 1 FROM forgotten);`;
 
 /** The SQL that creates the tables that a file lacks, and records the version of its format. */
-export const FILE_TABLES: string = `${TABLES}\nPRAGMA user_version=${SCHEMA_VERSION};`;
+export const CREATE_FILE_TABLES_SQL: string = `${CREATE_TABLES_SQL}\nPRAGMA user_version=${SCHEMA_VERSION};`;
 
 /** The SQL condition that an entry has not expired at the time given as its parameter. */
-export const ALIVE = "(expires IS NULL OR expires>?)";
+export const NOT_EXPIRED_SQL = "(expires IS NULL OR expires>?)";
 
 /** Reads and writes entries. Writes must run in a transaction. */
-export class KvTable {
+export class SqliteKvTable {
   readonly #get: SqlStatement;
   readonly #revisionDiffers: SqlStatement;
   readonly #expiryOf: SqlStatement;
@@ -78,20 +78,20 @@ export class KvTable {
    */
   constructor(database: SqlRunner, { cleansUp = true }: { readonly cleansUp?: boolean } = {}) {
     this.#cleansUp = cleansUp;
-    this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
+    this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${NOT_EXPIRED_SQL}`);
     // Return a row only if the revision differs, because most conditions hold, and a statement that returns no row is
     // cheaper.
     this.#revisionDiffers = database.prepare(
-      `SELECT 1 WHERE coalesce((SELECT revision FROM kv WHERE key=? AND ${ALIVE}), 0) IS NOT ?`,
+      `SELECT 1 WHERE coalesce((SELECT revision FROM kv WHERE key=? AND ${NOT_EXPIRED_SQL}), 0) IS NOT ?`,
     );
-    this.#expiryOf = database.prepare(`SELECT expires FROM kv WHERE key=? AND ${ALIVE}`);
+    this.#expiryOf = database.prepare(`SELECT expires FROM kv WHERE key=? AND ${NOT_EXPIRED_SQL}`);
     this.#database = database;
     this.#put = database.prepare(
       `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
        ON CONFLICT(key) DO UPDATE SET revision=excluded.revision, expires=excluded.expires, value=excluded.value`,
     );
     this.#delete = database.prepare("DELETE FROM kv WHERE key=?");
-    this.#extendExpiry = database.prepare(`UPDATE kv SET expires=? WHERE key=? AND ${ALIVE}`);
+    this.#extendExpiry = database.prepare(`UPDATE kv SET expires=? WHERE key=? AND ${NOT_EXPIRED_SQL}`);
     this.#logChange = database.prepare("INSERT OR IGNORE INTO change VALUES(?,?)");
     this.#lastRevision = database.prepare("SELECT revision FROM change ORDER BY revision DESC LIMIT 1");
     this.#keysChangedSince = database.prepare(
@@ -121,7 +121,7 @@ export class KvTable {
   /** Returns a page of the entries that have a prefix and come after a key. */
   list(
     prefix: string,
-    { after = "", before, limit = PAGE, now }: KvListOptions & { readonly now: number },
+    { after = "", before, limit = SQLITE_PAGE_SIZE, now }: KvListOptions & { readonly now: number },
   ): KvEntry[] {
     // Pass only the higher lower bound, because SQLite seeks by only one of several.
     const from = byUtf8(after, prefix) > 0 ? after : prefix;
@@ -132,7 +132,7 @@ export class KvTable {
   #listStatement(value: string): SqlStatement {
     if (!this.#listStatements.has(value)) {
       const sql =
-        `SELECT key, ${value} AS value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`;
+        `SELECT key, ${value} AS value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${NOT_EXPIRED_SQL} ORDER BY key LIMIT ?`;
       this.#listStatements.set(value, this.#database.prepare(sql));
     }
     return this.#listStatements.get(value)!;
@@ -235,13 +235,13 @@ export class KvTable {
  */
 export function prepareTables(database: SqlDatabase, path: string): void {
   createTables(database, {
-    create: FILE_TABLES,
+    create: CREATE_FILE_TABLES_SQL,
     version: SCHEMA_VERSION,
     what: `the entries in "${path}"`,
   });
-  if (missingTables(database, TABLES).length === 0) return;
+  if (missingTables(database, CREATE_TABLES_SQL).length === 0) return;
   writeAtomically(database, () => {
-    if (missingTables(database, TABLES).includes("kv")) dropIndexTables(database);
-    database.exec(TABLES);
+    if (missingTables(database, CREATE_TABLES_SQL).includes("kv")) dropIndexTables(database);
+    database.exec(CREATE_TABLES_SQL);
   });
 }

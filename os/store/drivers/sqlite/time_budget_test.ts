@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { system } from "../../../../mod.ts";
-import { compile } from "../../query.ts";
+import { compileQuery } from "../../query.ts";
 import { SqliteKv } from "./sqlite.ts";
 import { TimeBudget } from "./time_budget.ts";
 
@@ -26,7 +26,7 @@ async function searchesPerTurn(ms: number, visitors: number): Promise<number> {
   const platform = { ...machine.platform, openDatabase };
   await using store = new SqliteKv(join(folder, `${ms}-${visitors}.db`), { ...machine, clock, platform });
   await store.get("checks/1");
-  const query = compile("checks", { where: { monitor: "a" }, limit: 5 });
+  const query = compileQuery("checks", { where: { monitor: "a" }, limit: 5 });
   let inTurn = 0, most = 0, isDone = false;
   const nextTurn = () => {
     inTurn = 0;

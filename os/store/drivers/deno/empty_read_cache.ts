@@ -7,13 +7,13 @@
 
 import type { KvListOptions } from "../../kv.ts";
 import type { Versioned } from "../../versioned.ts";
-import { changedKeys } from "./head.ts";
+import { changedKeysFromHead } from "./head.ts";
 import type { HeadPoll } from "./head_poll.ts";
 
 type ReadFunction = (prefix: string, options: Pick<KvListOptions, "progressed">) => AsyncIterable<Versioned>;
 
 /** Remembers the prefixes for which a read function has found nothing, so that it need not be called again. */
-export class Absences {
+export class EmptyReadCache {
   readonly #poll: Pick<HeadPoll, "recent">;
   readonly #read: ReadFunction;
   /** For each prefix, the version of the head entry at which the read last found nothing. */
@@ -29,10 +29,10 @@ export class Absences {
    * Reads the entries with a prefix. Skips the read if the last one found nothing, and a recent head entry shows no
    * change since then.
    */
-  async *look(prefix: string, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
+  async *read(prefix: string, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
     const head = await this.#poll.recent();
     const emptyAt = this.#emptyAt.get(prefix);
-    const isStillEmpty = emptyAt !== undefined && changedKeys(head, prefix, emptyAt)?.length === 0;
+    const isStillEmpty = emptyAt !== undefined && changedKeysFromHead(head, prefix, emptyAt)?.length === 0;
     let isEmpty = true;
     for await (const entry of isStillEmpty ? [] : this.#read(prefix, { progressed })) {
       if (entry.data === undefined) continue;

@@ -25,13 +25,13 @@ const BACKOFF = { after: 2, longest: 32 } as const;
  * @param waiting Call it before waiting for the user's code, so that the mutex can be released. That code may be slow,
  *   or may need the mutex itself.
  */
-export type Attempt<T> = (waiting: () => void) => Promise<T | typeof CONFLICT>;
+export type UpdateAttempt<T> = (waiting: () => void) => Promise<T | typeof CONFLICT>;
 
 /**
  * Serializes the attempts to change a key, with one mutex per key. The mutexes only save work: correctness comes from
  * the store's revision conditions.
  */
-export class Turns {
+export class KeyMutexes {
   readonly #system: Pick<System, "clock" | "random">;
   readonly #isShared: () => boolean;
   /**
@@ -48,8 +48,10 @@ export class Turns {
    * @param isolate The isolate, on the edge, where each request opens the store again.
    */
   constructor(system: Pick<System, "clock" | "random">, isShared: () => boolean, isolate?: Isolate) {
-    if (isolate !== undefined && !isolate.memory.has(Turns)) isolate.memory.set(Turns, new Map());
-    this.#isolateLocks = isolate?.memory.get(Turns) as Map<string, { readonly until: number }> | undefined;
+    if (isolate !== undefined && !isolate.memory.has(KeyMutexes)) isolate.memory.set(KeyMutexes, new Map());
+    this.#isolateLocks = isolate?.memory.get(KeyMutexes) as
+      | Map<string, { readonly until: number }>
+      | undefined;
     this.#system = system;
     this.#isShared = isShared;
   }
@@ -58,12 +60,12 @@ export class Turns {
    * Runs an attempt under the key's mutex, and repeats it until it has no conflict. If the signal is aborted, rejects
    * with its reason.
    */
-  run<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+  run<T>(key: string, attempt: UpdateAttempt<T>, signal?: AbortSignal): Promise<T> {
     return this.#repeat(key, attempt, { signal, conflicts: 0 });
   }
 
   /**
-   * Works like {@link Turns.run}, after a first attempt without a mutex has had a conflict. The attempt holds the
+   * Works like {@link KeyMutexes.run}, after a first attempt without a mutex has had a conflict. The attempt holds the
    * mutexes of all keys. They are always acquired in sorted order, which prevents deadlocks.
    */
   retry<T>(
@@ -73,7 +75,7 @@ export class Turns {
   ): Promise<T> {
     const [firstKey = "", ...otherKeys] = keys.toSorted();
     const repeatOptions = { signal, conflicts: 1 };
-    const acquiringFrom = (index: number): Attempt<T> => async (waiting) => {
+    const acquiringFrom = (index: number): UpdateAttempt<T> => async (waiting) => {
       // This `await` also prevents a stack overflow when there are thousands of keys.
       await waiting();
       if (index === otherKeys.length) return await attempt();
@@ -87,13 +89,13 @@ export class Turns {
   }
 
   /** Whether an attempt holds or waits for the mutex of a key. */
-  isTaken(key: string): boolean {
+  isLocked(key: string): boolean {
     return this.#lastRelease.has(key);
   }
 
   async #repeat<T>(
     key: string,
-    attempt: Attempt<T>,
+    attempt: UpdateAttempt<T>,
     { signal, conflicts }: { readonly signal: AbortSignal | undefined; readonly conflicts: number },
   ): Promise<T> {
     const { clock, random } = this.#system;

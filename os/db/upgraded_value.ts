@@ -9,8 +9,8 @@ import { typeOf } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { decodedJson, StoredForms } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { isContainer, isSame, type StoredValue } from "../kv/stored_value.ts";
-import { viewOf } from "./row_values.ts";
+import { isPlainObjectOrArray, isSameValue, type StoredValue } from "../kv/stored_value.ts";
+import { comparisonTextOf } from "./row_values.ts";
 
 /**
  * A part of a value that the schema parses to something other than what is stored. All items of a list have the same
@@ -30,7 +30,11 @@ type PartFilter = (part: ChangedPart) => boolean;
  *
  * @throws {MuonError} `invalid_argument`, if the value does not fit the schema, or its conversion would remove a field.
  */
-export async function currentForm(schema: StandardSchemaV1, json: string, key: string): Promise<StoredValue> {
+export async function upgradeStoredValue(
+  schema: StandardSchemaV1,
+  json: string,
+  key: string,
+): Promise<StoredValue> {
   const forms = new StoredForms(schema, `value of ${key}`);
   // Parse the JSON again for each call, because a schema may modify its input.
   const parse = (text: string): unknown =>
@@ -38,7 +42,11 @@ export async function currentForm(schema: StandardSchemaV1, json: string, key: s
   const parsedValue = await parse(json);
   const parsesToSameValue = async (text: string): Promise<boolean> => {
     try {
-      return isSame(await parse(text), parsedValue, (a, b) => viewOf(a) === viewOf(b));
+      return isSameValue(
+        await parse(text),
+        parsedValue,
+        (a, b) => comparisonTextOf(a) === comparisonTextOf(b),
+      );
     } catch {
       return false;
     }
@@ -53,7 +61,7 @@ export async function currentForm(schema: StandardSchemaV1, json: string, key: s
     if (await parsesToSameValue(text)) best = { ...best, json: text, stored: JSON.parse(text) };
   };
   await tryStoreParts(() => true);
-  if (isSame(best.stored, parsedValue)) return { ...best, isInput: false };
+  if (isSameValue(best.stored, parsedValue)) return { ...best, isInput: false };
   // Try all added parts at once, because random defaults parse to the same result only if all of them are stored
   // together.
   await tryStoreParts(({ kind }) => kind === "added");
@@ -125,7 +133,7 @@ function withParsedParts(
 }
 
 function losesField(stored: unknown, parsedValue: unknown): boolean {
-  return isContainer(stored) &&
+  return isPlainObjectOrArray(stored) &&
     Object.entries(stored).some(([name, part]) =>
       isRecord(stored) && Object(parsedValue)[name] === undefined ||
       losesField(part, Object(parsedValue)[name])
@@ -137,11 +145,13 @@ function losesField(stored: unknown, parsedValue: unknown): boolean {
  * JSON may omit their state, as the JSON of a secret does.
  */
 function isStorable(value: unknown): boolean {
-  if (isContainer(value)) return Object.values(value).every((part) => part === undefined || isStorable(part));
+  if (isPlainObjectOrArray(value)) {
+    return Object.values(value).every((part) => part === undefined || isStorable(part));
+  }
   return value === null || typeof value === "string" || typeof value === "boolean" ||
     Number.isFinite(value instanceof Date ? value.getTime() : value);
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return isContainer(value) && !Array.isArray(value);
+  return isPlainObjectOrArray(value) && !Array.isArray(value);
 }
