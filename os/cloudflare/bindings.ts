@@ -8,14 +8,14 @@ import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 
 /** The name of the binding for this Worker's Durable Objects. */
-export const OBJECTS = "MUON";
+export const OBJECTS_BINDING = "MUON";
 /**
  * The name of the binding for the queue that this Worker consumes. The bindings for the queues of other Workers begin
  * with this name and `_`.
  */
-export const OWN_QUEUE = "MUON_QUEUE";
+export const OWN_QUEUE_BINDING = "MUON_QUEUE";
 /** The prefix of the names of service bindings. */
-export const SERVICES = "MUON_SERVICE_";
+export const SERVICE_BINDING_PREFIX = "MUON_SERVICE_";
 
 /** A service binding, or the stub of a Durable Object. */
 export interface Fetcher {
@@ -44,7 +44,7 @@ export interface QueueBinding {
 export interface OutgoingMessage {
   /** The name of the queue's binding. */
   readonly binding: string;
-  /** The message body: an encoded `Parcel`. */
+  /** The message body: an encoded `QueuedEvent`. */
   readonly body: Uint8Array;
 }
 
@@ -63,9 +63,9 @@ export function bindingsOf<T>(environment: EdgeEnvironment, prefix: string, meth
  * @throws {MuonError} `failed_precondition`, if a variable or another kind of binding has the name of a queue binding.
  */
 export function queuesOf(environment: EdgeEnvironment): Map<string, QueueBinding> {
-  const queues = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send");
+  const queues = bindingsOf<QueueBinding>(environment, OWN_QUEUE_BINDING, "send");
   const nonQueueName = Object.keys(environment).find((name) =>
-    name.startsWith(`${OWN_QUEUE}_`) && !queues.has(name)
+    name.startsWith(`${OWN_QUEUE_BINDING}_`) && !queues.has(name)
   );
   if (nonQueueName === undefined) return queues;
   throw missingBindingError(`${nonQueueName} is no queue`, [
@@ -79,17 +79,17 @@ export function queuesOf(environment: EdgeEnvironment): Map<string, QueueBinding
  * @param purpose The feature that needs the binding, for the error message.
  * @throws {MuonError} `failed_precondition`, if the binding is missing.
  */
-export function objectsOf(
+export function durableObjectsOf(
   environment: EdgeEnvironment,
   purpose: string,
-  binding: string = OBJECTS,
+  binding: string = OBJECTS_BINDING,
 ): ObjectNamespace {
   const objects = environment[binding] as ObjectNamespace | undefined;
   if (typeof objects?.idFromName === "function") return objects;
   const entry = `"name": "${binding}", "class_name": "MuonObject"`;
   throw missingBindingError(
     `${purpose} needs the binding ${binding}`,
-    binding === OBJECTS
+    binding === OBJECTS_BINDING
       ? [
         `"durable_objects": { "bindings": [{ ${entry} }] }`,
         '"migrations": [{ "tag": "muon", "new_sqlite_classes": ["MuonObject"] }]',
@@ -99,22 +99,22 @@ export function objectsOf(
 }
 
 /** Returns the error for a Worker that lacks the binding for its own queue. */
-export function missingQueue(purpose: string): MuonError {
-  return missingBindingError(`${purpose} needs the binding ${OWN_QUEUE}`, [
-    `"queues": { "producers": [{ "binding": "${OWN_QUEUE}", "queue": "WORKER-events" }], ` +
+export function missingQueueError(purpose: string): MuonError {
+  return missingBindingError(`${purpose} needs the binding ${OWN_QUEUE_BINDING}`, [
+    `"queues": { "producers": [{ "binding": "${OWN_QUEUE_BINDING}", "queue": "WORKER-events" }], ` +
     '"consumers": [{ "queue": "WORKER-events", "max_batch_timeout": 0, "max_retries": 100, ' +
     '"retry_delay": 300, "dead_letter_queue": "WORKER-dead" }] }',
   ]);
 }
 
 /** Returns the name of the binding that leads to a service. */
-export function bindingOf(service: string): string {
-  return SERVICES + service.toUpperCase().replaceAll(/[^A-Z\d]+/g, "_");
+export function serviceBindingNameOf(service: string): string {
+  return SERVICE_BINDING_PREFIX + service.toUpperCase().replaceAll(/[^A-Z\d]+/g, "_");
 }
 
 /** Returns the error for a call to a service without a binding. */
-export function missingService(service: string): MuonError {
-  const binding = bindingOf(service);
+export function missingServiceBindingError(service: string): MuonError {
+  const binding = serviceBindingNameOf(service);
   return missingBindingError(`A call to "${service}" needs the binding ${binding}`, [
     `"services": [{ "binding": "${binding}", "service": "ITS-WORKER", "entrypoint": "internal" }]`,
   ]);

@@ -19,17 +19,38 @@ import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import type { Kv } from "../store/kv.ts";
-import { missingQueue, type OutgoingMessage, OWN_QUEUE, type QueueBinding, queuesOf } from "./bindings.ts";
-import { waitForDeployment } from "./failed_start.ts";
-import { eventsLink, LaterEvents, Letters } from "./kept_events.ts";
-import { type Arrival, leaveInQueue, type Mailbox, type QueueMessage, type Slot } from "./mailbox.ts";
-import { MAX_DELAY, MAX_EVENT, pack, packNew, type Parcel, parcelOf, secondsOf, send } from "./parcel.ts";
-import { pauseAfter, SHORTEST_PAUSE } from "./pauses.ts";
+import {
+  missingQueueError,
+  type OutgoingMessage,
+  OWN_QUEUE_BINDING,
+  type QueueBinding,
+  queuesOf,
+} from "./bindings.ts";
+import { requeueUntilDeployment } from "./failed_start.ts";
+import { eventsObjectClient, ObjectDeadLetterStore, ObjectDelayedEventStore } from "./stored_events.ts";
+import {
+  leaveInQueue,
+  type Mailbox,
+  type QueueMessage,
+  type ReceivedQueueMessage,
+  type SubscriptionInbox,
+} from "./mailbox.ts";
+import {
+  decodeQueuedEvent,
+  delaySecondsOf,
+  encodeNewEvent,
+  encodeQueuedEvent,
+  MAX_QUEUE_DELAY_SECONDS,
+  MAX_QUEUED_EVENT_BYTES,
+  type QueuedEvent,
+  sendToQueue,
+} from "./queued_event.ts";
+import { MIN_RETRY_DELAY, retryDelayAfter } from "./retry_delays.ts";
 import { ObjectStore } from "./store.ts";
-import { logRefusal, sendEach } from "./unsent.ts";
+import { logRefusal, sendToQueues } from "./unsent.ts";
 
 /** The abilities of the broker. Cloudflare Queues do not preserve the order of messages. */
-export const ABILITIES: BrokerAbilities = {
+export const QUEUES_ABILITIES: BrokerAbilities = {
   durable: true,
   ack: true,
   replay: false,
@@ -38,7 +59,7 @@ export const ABILITIES: BrokerAbilities = {
   postpone: true,
   wildcard: false,
   schedule: true,
-  maxEvent: MAX_EVENT,
+  maxEvent: MAX_QUEUED_EVENT_BYTES,
 };
 
 /** Options of {@link QueuesDriver}. */
@@ -58,10 +79,10 @@ export interface QueuesOptions {
 /** A driver for Cloudflare Queues. */
 export class QueuesDriver implements QueueDriver {
   readonly name = "cloudflare";
-  readonly can = ABILITIES;
+  readonly can = QUEUES_ABILITIES;
   readonly namespace: string | undefined;
-  readonly schedule: LaterEvents;
-  readonly letters: Letters;
+  readonly schedule: ObjectDelayedEventStore;
+  readonly letters: ObjectDeadLetterStore;
   readonly #options: QueuesOptions;
   readonly #fairLoop: FairLoop;
   readonly #queues: ReadonlyMap<string, QueueBinding>;
@@ -70,13 +91,13 @@ export class QueuesDriver implements QueueDriver {
   constructor(options: QueuesOptions) {
     const { environment, namespace, system, log } = this.#options = options;
     const queues = queuesOf(environment);
-    if (queues.size === 0) throw missingQueue("An event");
+    if (queues.size === 0) throw missingQueueError("An event");
     this.namespace = namespace;
     this.#fairLoop = new FairLoop(system.platform);
     this.#queues = queues;
-    const kv = (): Kv => new ObjectStore(eventsLink(environment, namespace, log), system.clock);
-    this.schedule = new LaterEvents(kv, namespace, system.clock);
-    this.letters = new Letters(kv, system, async (queuedEvent) => {
+    const kv = (): Kv => new ObjectStore(eventsObjectClient(environment, namespace, log), system.clock);
+    this.schedule = new ObjectDelayedEventStore(kv, namespace, system.clock);
+    this.letters = new ObjectDeadLetterStore(kv, system, async (queuedEvent) => {
       const inboxes = this.#inboxesFor(queuedEvent);
       await Promise.all(inboxes.map((inbox) => this.#sendToSubscription(inbox, queuedEvent)));
       return inboxes.length > 0;
@@ -89,8 +110,8 @@ export class QueuesDriver implements QueueDriver {
     { signal }: { signal?: AbortSignal | undefined },
   ): Promise<number> {
     const queuedEvent = { namespace: this.namespace, topic, message };
-    const body = packNew(queuedEvent);
-    const otherQueues = [...this.#queues.keys()].filter((binding) => binding !== OWN_QUEUE);
+    const body = encodeNewEvent(queuedEvent);
+    const otherQueues = [...this.#queues.keys()].filter((binding) => binding !== OWN_QUEUE_BINDING);
     const messages = [
       ...this.#inboxesFor(queuedEvent).map((inbox) => this.#messageFor(inbox, queuedEvent)),
       ...otherQueues.map((binding) => ({ binding, body })),
@@ -112,7 +133,7 @@ export class QueuesDriver implements QueueDriver {
         mailbox.remove(inbox);
         await Promise.all(
           inbox.waiting.splice(0).map((received) =>
-            this.#deadLetterOrphan(received.carrier, received.parcel).finally(received.settled)
+            this.#deadLetterOrphan(received.queueMessage, received.queuedEvent).finally(received.settled)
           ),
         );
       },
@@ -138,7 +159,7 @@ export class QueuesDriver implements QueueDriver {
 
   async #receive(queueMessage: QueueMessage): Promise<void> {
     const { mailbox, system: { clock } } = this.#options;
-    const queuedEvent = parcelOf(queueMessage.body);
+    const queuedEvent = decodeQueuedEvent(queueMessage.body);
     if (queuedEvent.namespace !== this.namespace) {
       if (mailbox.of(queuedEvent.topic).length > 0) {
         const { topic, namespace = "none" } = queuedEvent;
@@ -166,13 +187,13 @@ export class QueuesDriver implements QueueDriver {
       attempt: attempt + queueMessage.attempts - 1,
     };
     await new Promise<void>((settled) =>
-      inboxes[0]!.add({ parcel: addressedEvent, carrier: queueMessage, settled })
+      inboxes[0]!.add({ queuedEvent: addressedEvent, queueMessage, settled })
     );
   }
 
   #toReserved(
-    { parcel: queuedEvent, carrier: queueMessage, settled }: Arrival,
-    inbox: Slot,
+    { queuedEvent, queueMessage, settled }: ReceivedQueueMessage,
+    inbox: SubscriptionInbox,
     queue: string | undefined,
   ): Reserved {
     const { topic, message, attempt } = queuedEvent;
@@ -187,8 +208,8 @@ export class QueuesDriver implements QueueDriver {
           id: message.id,
           error,
         });
-        const pause = pauseAfter(SHORTEST_PAUSE * 2 ** (queueMessage.attempts - 1));
-        queueMessage.retry({ delaySeconds: secondsOf(Math.max(delay, pause)) });
+        const pause = retryDelayAfter(MIN_RETRY_DELAY * 2 ** (queueMessage.attempts - 1));
+        queueMessage.retry({ delaySeconds: delaySecondsOf(Math.max(delay, pause)) });
         settled();
       });
     return {
@@ -205,7 +226,7 @@ export class QueuesDriver implements QueueDriver {
   }
 
   /** Returns the inboxes of the subscriptions in this Worker that an event is addressed to. */
-  #inboxesFor({ topic, to }: Parcel): readonly Slot[] {
+  #inboxesFor({ topic, to }: QueuedEvent): readonly SubscriptionInbox[] {
     const { mailbox } = this.#options;
     return to === undefined
       ? mailbox.of(topic)
@@ -218,12 +239,12 @@ export class QueuesDriver implements QueueDriver {
    */
   async #sendAll(messages: readonly OutgoingMessage[]): Promise<void> {
     const { environment, namespace, log } = this.#options;
-    const refusals = await sendEach(messages, this.#queues);
+    const refusals = await sendToQueues(messages, this.#queues);
     if (refusals.length === 0) return;
     const { error } = refusals[0]!;
     if (refusals.length === messages.length) throw error;
     try {
-      await eventsLink(environment, namespace, log)("resend", refusals.map(({ message }) => message));
+      await eventsObjectClient(environment, namespace, log)("resend", refusals.map(({ message }) => message));
     } catch {
       // Report the queue's error, and not that of the Durable Object: a Worker that only publishes is not required to
       // have Durable Objects.
@@ -233,29 +254,35 @@ export class QueuesDriver implements QueueDriver {
   }
 
   /** Sends an event to one subscription of this Worker, for delivery after `delay` ms. */
-  async #sendToSubscription(inbox: Slot, queuedEvent: Parcel, delay = 0): Promise<void> {
+  async #sendToSubscription(inbox: SubscriptionInbox, queuedEvent: QueuedEvent, delay = 0): Promise<void> {
     const { binding, body } = this.#messageFor(inbox, queuedEvent, delay);
-    await send(this.#queues.get(binding)!, body, secondsOf(delay));
+    await sendToQueue(this.#queues.get(binding)!, body, delaySecondsOf(delay));
   }
 
   /**
    * Builds the message that addresses an event to one subscription of this Worker. Without a delay, the subscription
    * counts the message as in transit.
    */
-  #messageFor(inbox: Slot, { stalled: _, ...queuedEvent }: Parcel, delay = 0): OutgoingMessage {
-    if (!this.#queues.has(OWN_QUEUE)) throw missingQueue(`The subscription to "${inbox.topic}"`);
-    const due = delay > MAX_DELAY * 1_000 ? this.#options.system.clock.wall() + delay : undefined;
-    if (delay <= 0) inbox.underway++;
-    return { binding: OWN_QUEUE, body: pack({ ...queuedEvent, to: inbox.name, due }) };
+  #messageFor(
+    inbox: SubscriptionInbox,
+    { stalled: _, ...queuedEvent }: QueuedEvent,
+    delay = 0,
+  ): OutgoingMessage {
+    if (!this.#queues.has(OWN_QUEUE_BINDING)) throw missingQueueError(`The subscription to "${inbox.topic}"`);
+    const due = delay > MAX_QUEUE_DELAY_SECONDS * 1_000
+      ? this.#options.system.clock.wall() + delay
+      : undefined;
+    if (delay <= 0) inbox.inTransitCount++;
+    return { binding: OWN_QUEUE_BINDING, body: encodeQueuedEvent({ ...queuedEvent, to: inbox.name, due }) };
   }
 
   /**
    * Postpones an event whose subscription this Worker lacks, and dead-letters it once it has waited too long. During a
    * rollout, the publisher may run a version that already has the subscription.
    */
-  async #waitForSubscription(queueMessage: QueueMessage, queuedEvent: Parcel): Promise<void> {
+  async #waitForSubscription(queueMessage: QueueMessage, queuedEvent: QueuedEvent): Promise<void> {
     const { environment, system: { clock }, log } = this.#options;
-    if (!await waitForDeployment(queueMessage, environment, clock.wall())) {
+    if (!await requeueUntilDeployment(queueMessage, environment, clock.wall())) {
       return await this.#deadLetterOrphan(queueMessage, queuedEvent);
     }
     const { topic, message: { id }, to: queue, stalled } = queuedEvent;
@@ -265,7 +292,7 @@ export class QueuesDriver implements QueueDriver {
     queueMessage.ack();
   }
 
-  async #deadLetterOrphan(queueMessage: QueueMessage, queuedEvent: Parcel): Promise<void> {
+  async #deadLetterOrphan(queueMessage: QueueMessage, queuedEvent: QueuedEvent): Promise<void> {
     const reason =
       "its subscription is closed: this Worker does not have it any more, or MUON_QUEUE is the queue of another";
     const { topic, message: { id }, to: queue, attempt = 1 } = queuedEvent;

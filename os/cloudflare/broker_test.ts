@@ -9,9 +9,9 @@ import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { queuesOf } from "./bindings.ts";
 import { QueuesDriver } from "./broker.ts";
-import { decode, encode } from "./link.ts";
+import { decodeCbor, encodeCbor } from "./object_client.ts";
 import { Mailbox } from "./mailbox.ts";
-import { pack } from "./parcel.ts";
+import { encodeQueuedEvent } from "./queued_event.ts";
 
 const DAY = 86_400_000;
 const EVENT = { topic: "placed", message: { id: "1", header: {}, body: utf8("{}") } };
@@ -33,9 +33,9 @@ async function worker(handle: (delivery: Delivery) => DeliveryResult = () => {})
         : Promise.resolve(state.sent.push([body, delaySeconds])),
   };
   const fetch = (_url: string, { body }: { body: Uint8Array }) => {
-    const [letter] = decode<{ value: Uint8Array }[]>(body);
-    state.reasons.push(decode<{ reason: string }>(letter!.value).reason);
-    return Promise.resolve(new Response(encode(1)));
+    const [letter] = decodeCbor<{ value: Uint8Array }[]>(body);
+    state.reasons.push(decodeCbor<{ reason: string }>(letter!.value).reason);
+    return Promise.resolve(new Response(encodeCbor(1)));
   };
   const environment = { MUON_QUEUE, MUON: { idFromName: String, get: () => ({ fetch }) } };
   const driver = new QueuesDriver({
@@ -69,7 +69,7 @@ async function worker(handle: (delivery: Delivery) => DeliveryResult = () => {})
 
 test("a retry waits longer than a queue can delay a message", async () => {
   await using w = await worker(({ attempt }) => attempt === 1 ? { retry: 1.5 * DAY } : undefined);
-  await w.receive(pack(EVENT));
+  await w.receive(encodeQueuedEvent(EVENT));
   for (const seconds of [86_400, 43_200]) {
     const [body, delay] = w.sent.pop()!;
     assert.deepEqual([delay, w.attempts], [seconds, [1]]);
@@ -81,7 +81,7 @@ test("a retry waits longer than a queue can delay a message", async () => {
 
 test("deliveries that ended in a crash count as attempts", async () => {
   await using w = await worker();
-  for (const attempts of [3, 4]) assert.equal(await w.receive(pack(EVENT), attempts), "ack");
+  for (const attempts of [3, 4]) assert.equal(await w.receive(encodeQueuedEvent(EVENT), attempts), "ack");
   assert.deepEqual(w.attempts, [3]);
   assert.match(w.reasons.join(), /may or may not have finished/);
 });
@@ -93,16 +93,16 @@ test("a full queue fails a publication, and keeps the message whose retry it ref
     status: "unavailable",
     message: /Storage Limit/,
   });
-  assert.equal(await w.receive(pack(EVENT)), "retry");
+  assert.equal(await w.receive(encodeQueuedEvent(EVENT)), "retry");
 });
 
 test("what no subscription can take is kept", async () => {
   await using w = await worker();
-  for (const body of [encode({ ...EVENT, muon: 2 }), { some: "json" }, utf8("bytes")]) {
+  for (const body of [encodeCbor({ ...EVENT, muon: 2 }), { some: "json" }, utf8("bytes")]) {
     assert.equal(await w.receive(body), "retry");
   }
   assert.deepEqual(w.reasons, []);
-  assert.equal(await w.receive(pack({ ...EVENT, to: "removed" })), "ack");
+  assert.equal(await w.receive(encodeQueuedEvent({ ...EVENT, to: "removed" })), "ack");
   await w.clock.advance(DAY / 2);
   assert.equal(await w.receive(w.sent.pop()[0]), "ack");
   assert.match(w.reasons.join(), /^its subscription is closed/);
@@ -112,7 +112,7 @@ test("what no subscription can take is kept", async () => {
 test("a wrong namespace and a variable in place of a queue are not silent", async () => {
   await using w = await worker();
   for (const topic of ["placed", "other"]) {
-    assert.equal(await w.receive(pack({ ...EVENT, topic, namespace: "shop" })), "ack");
+    assert.equal(await w.receive(encodeQueuedEvent({ ...EVENT, topic, namespace: "shop" })), "ack");
   }
   assert.deepEqual([w.attempts, w.warnings], [[], ["an event of another namespace is dropped"]]);
   assert.throws(() => queuesOf({ MUON_QUEUE_MAILER: "mailer-events" }), /MUON_QUEUE_MAILER is no queue/);

@@ -20,7 +20,7 @@ import { testLock } from "../../testing/conformance/lock.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 import type { ObjectNamespace, QueueBinding } from "./bindings.ts";
 import { QueuesDriver } from "./broker.ts";
-import { decode, linkTo } from "./link.ts";
+import { decodeCbor, durableObjectClient } from "./object_client.ts";
 import { Mailbox, type QueueMessage } from "./mailbox.ts";
 import { ObjectStore } from "./store.ts";
 
@@ -32,7 +32,7 @@ const left: string[] = [];
 
 // miniflare delivers one batch at a time, and Cloudflare many. So the bridge does not wait for the handlers.
 const sink = createServer(async (request, response) => {
-  const batch = decode<QueueMessage[]>(await buffer(request));
+  const batch = decodeCbor<QueueMessage[]>(await buffer(request));
   void consumer?.receive(batch.map((one) => ({ ...one, ack() {}, retry: () => void left.push(one.id) })));
   response.end();
 }).listen(0, "127.0.0.1");
@@ -68,7 +68,7 @@ const MUON_QUEUE: QueueBinding = {
 let count = 0;
 
 function stores() {
-  const link = linkTo(MUON, `store-${count++}`);
+  const link = durableObjectClient(MUON, `store-${count++}`);
   const [here, there] = [new ObjectStore(link, system.clock), new ObjectStore(link, system.clock)];
   return {
     here,

@@ -12,11 +12,11 @@ import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { definePlugin, type PluginDefinition } from "../../runtime/plugin/plugin.ts";
-import { missingQueue, objectsOf, OWN_QUEUE, queuesOf } from "./bindings.ts";
-import { ABILITIES, QueuesDriver, type QueuesOptions } from "./broker.ts";
+import { durableObjectsOf, missingQueueError, OWN_QUEUE_BINDING, queuesOf } from "./bindings.ts";
+import { QUEUES_ABILITIES, QueuesDriver, type QueuesOptions } from "./broker.ts";
 import { Mailbox, type QueueMessage } from "./mailbox.ts";
-import { secondsOf } from "./parcel.ts";
-import { SHORTEST_PAUSE } from "./pauses.ts";
+import { delaySecondsOf } from "./queued_event.ts";
+import { MIN_RETRY_DELAY } from "./retry_delays.ts";
 
 /** How long a batch may take, in ms. Cloudflare itself terminates the invocation after 15 minutes. */
 const MAX_BATCH_DURATION = 14 * 60_000;
@@ -45,7 +45,7 @@ export class QueueConsumer {
       name: "cloudflare",
       takesAddress: false,
       namespaces: true,
-      can: ABILITIES,
+      can: QUEUES_ABILITIES,
       create: (context) => {
         const { system, log, namespace } = context;
         const environment = system.platform.bindings ?? {};
@@ -59,14 +59,14 @@ export class QueueConsumer {
     for (const { name, subscriptions } of this.#services) {
       for (const subscription of subscriptions) {
         const subscriptionLabel = `The subscription of "${name}" to "${subscription.topic}"`;
-        checkSubscribe({ name: "cloudflare", can: ABILITIES }, subscription);
+        checkSubscribe({ name: "cloudflare", can: QUEUES_ABILITIES }, subscription);
         if ((subscription.timeout ?? 0) > MAX_BATCH_DURATION) {
           throw new RangeError(
             `${subscriptionLabel} may have a timeout of at most ${MAX_BATCH_DURATION} ms on Cloudflare: current value is ${subscription.timeout}`,
           );
         }
-        if (!queuesOf(environment).has(OWN_QUEUE)) throw missingQueue(subscriptionLabel);
-        objectsOf(environment, `${subscriptionLabel}, for its dead letters,`);
+        if (!queuesOf(environment).has(OWN_QUEUE_BINDING)) throw missingQueueError(subscriptionLabel);
+        durableObjectsOf(environment, `${subscriptionLabel}, for its dead letters,`);
       }
     }
   }
@@ -88,7 +88,7 @@ export class QueueConsumer {
     const invocation = core.visit(waitUntil, environment);
     for (const { service, member, topic, options, deliver } of core.subscriptions) {
       const queue = queueNameOf(service, { ...options, member });
-      await broker.subscribe(topic, (delivery) => deliver(delivery, invocation, ABILITIES), {
+      await broker.subscribe(topic, (delivery) => deliver(delivery, invocation, QUEUES_ABILITIES), {
         ...options,
         queue,
       });
@@ -106,7 +106,7 @@ export class QueueConsumer {
     await broker[Symbol.asyncDispose]();
     // Mark the remaining messages for retry, or Cloudflare would count them as handled. `retry` has no effect on an
     // acknowledged message.
-    for (const message of messages) message.retry({ delaySeconds: secondsOf(SHORTEST_PAUSE) });
+    for (const message of messages) message.retry({ delaySeconds: delaySecondsOf(MIN_RETRY_DELAY) });
   }
 
   #createDriver(options: Omit<QueuesOptions, "mailbox">): QueuesDriver {

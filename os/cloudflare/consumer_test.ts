@@ -6,7 +6,7 @@ import { Method, Service, Subscribe, system, topic } from "../../edge.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { SteppedClock, track } from "../../tests/support/stepped_time.ts";
 import { cloudflare } from "./mod.ts";
-import { unpack } from "./parcel.ts";
+import { tryDecodeQueuedEvent } from "./queued_event.ts";
 
 const MINUTE = 60_000;
 const placed = topic("placed", z.number());
@@ -112,7 +112,7 @@ describe("a batch of a Worker's queue", () => {
   test("that runs out of time leaves one copy of the event that it interrupts", async () => {
     const { clock, queue, place, consume } = worker({ subscribe: { concurrency: 1 } });
     for (const minutes of [10, 5]) await place(minutes);
-    const ids = () => queue.map((body) => unpack(body).message.id);
+    const ids = () => queue.map((body) => tryDecodeQueuedEvent(body).message.id);
     const [, interrupted] = ids();
     await consume();
     await clock.advance(14 * MINUTE);
@@ -146,7 +146,9 @@ describe("a subscription of a Worker", () => {
     test(title, async () => {
       const { clock, handled, queue, place, consume } = worker(settings);
       await place(1);
-      assert.deepEqual(queue.map(unpack).map(({ to, namespace }) => ({ to, namespace })), [expected]);
+      assert.deepEqual(queue.map(tryDecodeQueuedEvent).map(({ to, namespace }) => ({ to, namespace })), [
+        expected,
+      ]);
       await consume();
       await clock.advance(MINUTE);
       assert.deepEqual(handled, [1]);

@@ -7,14 +7,14 @@ import { Method, Service, Subscribe } from "../../edge.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/fakes/played_cloudflare.ts";
 import { event, kv } from "../mod.ts";
-import { pack } from "./parcel.ts";
+import { encodeQueuedEvent } from "./queued_event.ts";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 const WORKING = { MUON_MAIL_KEY: "key" };
 const notes = kv("notes", z.number());
 const mail = { name: "mail", open: ({ setting }) => setting("mail_key") };
-const FROM_ANOTHER_WORKER = pack({
+const FROM_ANOTHER_WORKER = encodeQueuedEvent({
   topic: "placed",
   message: { id: "1", header: { "Content-Type": "application/json" }, body: utf8('"a"') },
 });

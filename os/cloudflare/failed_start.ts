@@ -13,11 +13,11 @@ import { messageOf } from "../../runtime/model/errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { redactError } from "../../runtime/system/redact.ts";
-import { bindingsOf, missingQueue, OWN_QUEUE, type QueueBinding } from "./bindings.ts";
-import { addLetter, eventsLink } from "./kept_events.ts";
+import { bindingsOf, missingQueueError, OWN_QUEUE_BINDING, type QueueBinding } from "./bindings.ts";
+import { eventsObjectClient, storeDeadLetter } from "./stored_events.ts";
 import { leaveInQueue, type QueueMessage } from "./mailbox.ts";
-import { pack, parcelOf, secondsOf, send } from "./parcel.ts";
-import { pauseAfter } from "./pauses.ts";
+import { decodeQueuedEvent, delaySecondsOf, encodeQueuedEvent, sendToQueue } from "./queued_event.ts";
+import { retryDelayAfter } from "./retry_delays.ts";
 import { ObjectStore } from "./store.ts";
 
 /** How long an event waits for a deployment that can handle it, before it becomes a dead letter, in ms. */
@@ -56,12 +56,12 @@ async function postpone(
   queueMessage: QueueMessage,
   { error, environment, system, log }: FailedStart,
 ): Promise<void> {
-  const queuedEvent = parcelOf(queueMessage.body);
+  const queuedEvent = decodeQueuedEvent(queueMessage.body);
   const { namespace, topic, message: { id }, to: queue, attempt = 1 } = queuedEvent;
-  if (await waitForDeployment(queueMessage, environment, system.clock.wall())) return;
+  if (await requeueUntilDeployment(queueMessage, environment, system.clock.wall())) return;
   const reason = `the Worker cannot start: ${redactError(messageOf(error))}`;
-  const kv = new ObjectStore(eventsLink(environment, namespace, log), system.clock);
-  await addLetter(kv, { parcel: queuedEvent, queue, attempts: attempt - 1, reason }, system);
+  const kv = new ObjectStore(eventsObjectClient(environment, namespace, log), system.clock);
+  await storeDeadLetter(kv, { parcel: queuedEvent, queue, attempts: attempt - 1, reason }, system);
   log.error("event became a dead letter", { topic, queue, id, reason });
 }
 
@@ -71,23 +71,23 @@ async function postpone(
  *
  * @param now The time in ms since the epoch.
  */
-export async function waitForDeployment(
+export async function requeueUntilDeployment(
   queueMessage: QueueMessage,
   environment: EdgeEnvironment,
   now: number,
 ): Promise<boolean> {
-  const queuedEvent = parcelOf(queueMessage.body);
+  const queuedEvent = decodeQueuedEvent(queueMessage.body);
   // On the first delivery, count the wait from now. The message's timestamp is the time of sending, which a long delay
   // may have followed.
   const firstDelivery = queueMessage.attempts > 1 ? queueMessage.timestamp?.getTime() ?? now : now;
   const { stalled: stalledSince = firstDelivery } = queuedEvent;
   if (now - stalledSince >= DEPLOYMENT_WAIT_TIMEOUT) return false;
-  const ownQueue = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send").get(OWN_QUEUE);
-  if (ownQueue === undefined) throw missingQueue("An event that must wait");
-  await send(
+  const ownQueue = bindingsOf<QueueBinding>(environment, OWN_QUEUE_BINDING, "send").get(OWN_QUEUE_BINDING);
+  if (ownQueue === undefined) throw missingQueueError("An event that must wait");
+  await sendToQueue(
     ownQueue,
-    pack({ ...queuedEvent, stalled: stalledSince }),
-    secondsOf(pauseAfter(now - stalledSince)),
+    encodeQueuedEvent({ ...queuedEvent, stalled: stalledSince }),
+    delaySecondsOf(retryDelayAfter(now - stalledSince)),
   );
   return true;
 }

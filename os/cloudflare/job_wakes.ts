@@ -8,18 +8,18 @@ import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 import { isUnavailable } from "../store/kv.ts";
-import { objectsOf } from "./bindings.ts";
-import { linkTo } from "./link.ts";
-import { pauseAfter } from "./pauses.ts";
+import { durableObjectsOf } from "./bindings.ts";
+import { durableObjectClient } from "./object_client.ts";
+import { retryDelayAfter } from "./retry_delays.ts";
 
 /** Makes the Durable Object of a job check whether the job is due. */
 export function wakeJob(job: string, { parts }: EdgeCore, environment: EdgeEnvironment): Promise<void> {
   const name = nameIn(parts.options.namespace, `job/${job}`);
-  return linkTo(objectsOf(environment, job), name, parts.log)("wake", job);
+  return durableObjectClient(durableObjectsOf(environment, job), name, parts.log)("wake", job);
 }
 
 /** Wakes the Durable Objects of all jobs, and remembers whether that has succeeded. */
-export class JobWakes {
+export class JobWaker {
   readonly #jobs: readonly string[];
   readonly #core: EdgeCore;
   /** When the first attempt began, and when the next one may begin, in ms on the monotonic clock. */
@@ -42,7 +42,7 @@ export class JobWakes {
   async wake(environment: EdgeEnvironment): Promise<void> {
     const { system: { clock }, log } = this.#core.parts;
     this.#firstAttemptAt ??= clock.now();
-    this.#retryAt = clock.now() + pauseAfter(clock.now() - this.#firstAttemptAt);
+    this.#retryAt = clock.now() + retryDelayAfter(clock.now() - this.#firstAttemptAt);
     try {
       await Promise.all(this.#jobs.map((job) => wakeJob(job, this.#core, environment)));
       this.isDone = true;

@@ -6,8 +6,8 @@
  */
 
 import type { Logger } from "../../runtime/system/log.ts";
-import { type Parcel, secondsOf } from "./parcel.ts";
-import { LONGEST_PAUSE } from "./pauses.ts";
+import { delaySecondsOf, type QueuedEvent } from "./queued_event.ts";
+import { MAX_RETRY_DELAY } from "./retry_delays.ts";
 
 /** A message in a batch that Cloudflare Queues deliver to a Worker. */
 export interface QueueMessage {
@@ -30,7 +30,7 @@ export interface QueueMessage {
  * retries only a limited number of times.
  */
 export function leaveInQueue(queueMessage: QueueMessage, error: unknown, log: Logger): void {
-  const delaySeconds = secondsOf(LONGEST_PAUSE);
+  const delaySeconds = delaySecondsOf(MAX_RETRY_DELAY);
   log.error("a message stays in the queue", {
     id: queueMessage.id,
     attempts: queueMessage.attempts,
@@ -41,30 +41,30 @@ export function leaveInQueue(queueMessage: QueueMessage, error: unknown, log: Lo
 }
 
 /** A message that has been received for one subscription. */
-export interface Arrival {
+export interface ReceivedQueueMessage {
   /** The decoded event, with the attempt number of this delivery. */
-  readonly parcel: Parcel & { readonly attempt: number };
+  readonly queuedEvent: QueuedEvent & { readonly attempt: number };
   /** The Cloudflare message that contained the event. */
-  readonly carrier: QueueMessage;
+  readonly queueMessage: QueueMessage;
   /** Reports that the message has been dealt with. Call it after `ack` or `retry`. */
   readonly settled: () => void;
 }
 
 /** The inbox of one subscription: the received messages that wait for a handler. */
-export class Slot {
+export class SubscriptionInbox {
   /** The topic of the subscription. */
   readonly topic: string;
   /** The name of the subscription, which is unique within its topic. */
   readonly name: string;
   /** The messages that no handler has taken yet, oldest first. */
-  readonly waiting: Arrival[] = [];
+  readonly waiting: ReceivedQueueMessage[] = [];
   /** Whether new events are sent to this subscription. */
   isOpen = true;
   /**
    * The number of messages that were sent to this subscription and have not arrived yet. It is accurate only if the
    * same isolate sends and receives them.
    */
-  underway = 0;
+  inTransitCount = 0;
   readonly #waitingConsumers = new Set<() => void>();
 
   constructor(topic: string, name: string) {
@@ -73,16 +73,16 @@ export class Slot {
   }
 
   /** Adds a received message, and wakes a waiting consumer. */
-  add(received: Arrival): void {
-    this.underway = Math.max(0, this.underway - 1);
+  add(received: ReceivedQueueMessage): void {
+    this.inTransitCount = Math.max(0, this.inTransitCount - 1);
     this.waiting.push(received);
     // Wake only the consumer that has waited longest, so that consumers get messages in rotation.
     this.#waitingConsumers.values().next().value?.();
   }
 
   /** Waits for messages, then removes and returns up to `count` of them. Returns an empty list if the signal is aborted. */
-  async take(count: number, signal: AbortSignal): Promise<readonly Arrival[]> {
-    while (this.waiting.length === 0 && !signal.aborted && (this.isOpen || this.underway > 0)) {
+  async take(count: number, signal: AbortSignal): Promise<readonly ReceivedQueueMessage[]> {
+    while (this.waiting.length === 0 && !signal.aborted && (this.isOpen || this.inTransitCount > 0)) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const wake = (): void => {
         this.#waitingConsumers.delete(wake);
@@ -107,27 +107,27 @@ export class Slot {
 
 /** The inboxes of all subscriptions of a Worker. */
 export class Mailbox {
-  readonly #inboxes = new Map<string, Slot>();
+  readonly #inboxes = new Map<string, SubscriptionInbox>();
 
   /** Returns the inbox of a subscription, and creates it if it does not exist. */
-  open(topic: string, name: string): Slot {
-    const inbox = this.find(topic, name) ?? new Slot(topic, name);
+  open(topic: string, name: string): SubscriptionInbox {
+    const inbox = this.find(topic, name) ?? new SubscriptionInbox(topic, name);
     this.#inboxes.set(`${topic} ${name}`, inbox);
     return inbox;
   }
 
   /** Returns the inbox of a subscription, or `undefined` if there is none. */
-  find(topic: string, name: string): Slot | undefined {
+  find(topic: string, name: string): SubscriptionInbox | undefined {
     return this.#inboxes.get(`${topic} ${name}`);
   }
 
   /** Returns the open inboxes of a topic, which get its new events. */
-  of(topic: string): readonly Slot[] {
+  of(topic: string): readonly SubscriptionInbox[] {
     return [...this.#inboxes.values()].filter((inbox) => inbox.topic === topic && inbox.isOpen);
   }
 
   /** Closes and removes the inbox of a subscription. */
-  remove(inbox: Slot): void {
+  remove(inbox: SubscriptionInbox): void {
     inbox.close();
     this.#inboxes.delete(`${inbox.topic} ${inbox.name}`);
   }

@@ -27,21 +27,33 @@ import { EdgeSettings as Settings } from "../../runtime/edge/settings.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import type { EveryScheduler } from "../sync/every.ts";
 import { storedNameOf } from "../../runtime/model/job.ts";
-import { objectsOf } from "./bindings.ts";
+import { durableObjectsOf } from "./bindings.ts";
 import { QueueConsumer } from "./consumer.ts";
 import { postponeBatch } from "./failed_start.ts";
-import { JobWakes, wakeJob } from "./job_wakes.ts";
+import { JobWaker, wakeJob } from "./job_wakes.ts";
 import type { QueueMessage } from "./mailbox.ts";
-import { type Basics, objectClass, type ObjectHost } from "./object.ts";
-import { LATER, LETTERS, manageLater, manageLetters, refusalOf, WORKFLOWS } from "./operator.ts";
-import { fetchOver, RECORDS, REGISTRY, type WorkerRecords } from "./registry.ts";
-import { STORES } from "./store.ts";
+import { createDurableObjectClass, type DurableObjectHost, type SystemAndLogger } from "./object.ts";
+import {
+  DEAD_LETTERS_PATH,
+  DELAYED_EVENTS_PATH,
+  manageDeadLetters,
+  manageDelayedEvents,
+  refuseWithoutOperatorToken,
+  WORKFLOWS_PATH,
+} from "./operator.ts";
+import {
+  BINDINGS_REGISTRY_PLUGIN,
+  fetchThroughBindings,
+  SERVICE_RECORDS_PATH,
+  type WorkerRecords,
+} from "./registry.ts";
+import { OBJECT_STORE_PLUGINS } from "./store.ts";
 import { warmUpFor } from "./warm_up.ts";
-import { type CloudflareWorker, WORKER_PARTS, type WorkerParts } from "./worker_parts.ts";
+import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "./worker_types.ts";
 
 export { withAdmin } from "./admin/with_admin.ts";
 export type { MuonObjectClass } from "./object.ts";
-export type { CloudflareWorker } from "./worker_parts.ts";
+export type { CloudflareWorker } from "./worker_types.ts";
 
 const DEFAULTS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };
 /** The execution context for a caller that passes no `ctx`. Work that continues after the response may then be cut off. */
@@ -81,13 +93,13 @@ export function cloudflare(
   const jobs = [...schedulers.keys()];
   const hasWorkflows = definitions.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined));
   const consumer = new QueueConsumer(definitions);
-  const plugins = [REGISTRY, consumer.plugin, ...STORES];
+  const plugins = [BINDINGS_REGISTRY_PLUGIN, consumer.plugin, ...OBJECT_STORE_PLUGINS];
   const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
     const options = typeof settings === "function" ? settings(environment) : settings;
     const host: EdgeHost = {
       plugins,
       defaults: DEFAULTS,
-      fetch: fetchOver(environment),
+      fetch: fetchThroughBindings(environment),
       wakesWorkflows: true,
     };
     const broker = new Settings({ ...options, [HOST]: host }, environment).choice("broker", {
@@ -96,7 +108,7 @@ export function cloudflare(
     });
     const deliversEvents = broker?.name === "cloudflare";
     if (deliversEvents) consumer.check(environment);
-    if (jobs.length > 0) objectsOf(environment, `The job ${jobs[0]}`);
+    if (jobs.length > 0) durableObjectsOf(environment, `The job ${jobs[0]}`);
     return { ...options, [HOST]: { ...host, delivers: deliversEvents } };
   };
   const warmUp = warmUpFor(definitions, { plugins, defaults: DEFAULTS });
@@ -104,7 +116,7 @@ export function cloudflare(
     & Edge
     & HasCore;
 
-  const systemAndLogOf = (environment: EdgeEnvironment): Basics => {
+  const systemAndLogOf = (environment: EdgeEnvironment): SystemAndLogger => {
     let options: HostedOptions = {};
     try {
       options = (typeof settings === "function" ? settings(environment) : settings) ?? {};
@@ -115,7 +127,7 @@ export function cloudflare(
     const chosenSystem = options.system ?? system();
     return { system: chosenSystem, log: edgeLogger(chosenSystem, options) };
   };
-  const jobWakers = new WeakMap<EdgeCore, JobWakes>();
+  const jobWakers = new WeakMap<EdgeCore, JobWaker>();
   const startInvocation = async (
     rawEnvironment: unknown,
     rawContext: unknown,
@@ -124,7 +136,7 @@ export function cloudflare(
     const context = (rawContext ?? NOOP_EXECUTION_CONTEXT) as StartedInvocation["context"];
     const waitUntil: WaitUntil = (promise) => context.waitUntil(promise);
     const core = await app[CORE](environment, waitUntil);
-    if (!jobWakers.has(core)) jobWakers.set(core, new JobWakes(jobs, core));
+    if (!jobWakers.has(core)) jobWakers.set(core, new JobWaker(jobs, core));
     return { core, environment, context, waitUntil, wakes: jobWakers.get(core)! };
   };
   const createFetchHandler =
@@ -143,37 +155,37 @@ export function cloudflare(
   ): Promise<Response> => {
     const { core, environment, context, waitUntil } = invocation;
     const url = request.url.includes("/.muon/") ? new URL(request.url) : undefined;
-    if (isTrusted && url?.pathname === RECORDS) {
+    if (isTrusted && url?.pathname === SERVICE_RECORDS_PATH) {
       const { namespace } = core.parts.options;
       return Response.json({ namespace, records: core.recordsAt(placeOf(url)) } satisfies WorkerRecords);
     }
-    const isForWorkflows = hasWorkflows && url?.pathname === WORKFLOWS;
-    if (url?.pathname !== LETTERS && url?.pathname !== LATER && !isForWorkflows) {
+    const isForWorkflows = hasWorkflows && url?.pathname === WORKFLOWS_PATH;
+    if (url?.pathname !== DEAD_LETTERS_PATH && url?.pathname !== DELAYED_EVENTS_PATH && !isForWorkflows) {
       return await (isTrusted ? app.internal! : app).fetch(request, environment, context);
     }
-    const refusal = isTrusted ? undefined : await refusalOf(request, core);
+    const refusal = isTrusted ? undefined : await refuseWithoutOperatorToken(request, core);
     if (refusal !== undefined) return refusal;
     if (isForWorkflows) {
       const { manageWorkflows } = await import("./workflow_operator.ts");
       return await manageWorkflows(request, definitions, core.visit(waitUntil, environment));
     }
     await using broker = consumer.open(core, environment).broker;
-    if (url.pathname === LATER) return await manageLater(request, broker);
-    return await manageLetters(request, broker.deadLetters!);
+    if (url.pathname === DELAYED_EVENTS_PATH) return await manageDelayedEvents(request, broker);
+    return await manageDeadLetters(request, broker.deadLetters!);
   };
-  const objectHost: ObjectHost = {
+  const objectHost: DurableObjectHost = {
     jobs,
     timesOf: (job) => schedulers.get(job)?.times,
-    basics: systemAndLogOf,
+    systemAndLogOf,
     start: app[CORE],
     wake: wakeJob,
   };
-  const internals: WorkerParts = { objectHost, options: hostedOptionsOf, enter: startInvocation };
+  const internals: WorkerInternals = { objectHost, options: hostedOptionsOf, startInvocation };
   return {
-    ...{ [WORKER_PARTS]: internals },
+    ...{ [WORKER_INTERNALS]: internals },
     fetch: createFetchHandler(false),
     internal: { fetch: createFetchHandler(true) },
-    MuonObject: objectClass(objectHost),
+    MuonObject: createDurableObjectClass(objectHost),
     async queue(batch, rawEnvironment, context) {
       const { messages } = batch as { readonly messages: readonly QueueMessage[] };
       const environment = rawEnvironment as EdgeEnvironment;
@@ -204,5 +216,5 @@ interface StartedInvocation {
   readonly environment: EdgeEnvironment;
   readonly context: { waitUntil: WaitUntil };
   readonly waitUntil: WaitUntil;
-  readonly wakes: JobWakes;
+  readonly wakes: JobWaker;
 }

@@ -16,14 +16,19 @@ import type { KvStep } from "../store/kv.ts";
 import { rowsReadFor } from "../store/rows_read.ts";
 import { SqlUniqueFields } from "../store/sql_unique.ts";
 import type { JobScheduleSpec } from "../sync/every.ts";
-import { OBJECTS, queuesOf } from "./bindings.ts";
-import { DUE, releaseDue } from "./kept_events.ts";
-import { FOR_ADMIN, type Link, type Operations, respond } from "./link.ts";
+import { OBJECTS_BINDING, queuesOf } from "./bindings.ts";
+import { DELAYED_EVENT_PREFIX, publishDueEvents } from "./stored_events.ts";
+import {
+  ADMIN_OPERATION_PREFIX,
+  type DurableObjectClient,
+  type DurableObjectOperations,
+  handleObjectRequest,
+} from "./object_client.ts";
 import { ObjectSql, type ObjectStorage } from "./object_sql.ts";
-import { ObjectOutbox, outboxTimeOf } from "./outbox.ts";
-import { pauseAfter } from "./pauses.ts";
+import { ObjectOutbox, outboxAlarmTimeOf } from "./outbox.ts";
+import { retryDelayAfter } from "./retry_delays.ts";
 import { ObjectStore } from "./store.ts";
-import { logRefusal, sendEach, UnsentMessages } from "./unsent.ts";
+import { logRefusal, sendToQueues, UnsentMessages } from "./unsent.ts";
 import { WorkflowAlarms } from "./workflow_alarms.ts";
 
 /**
@@ -41,7 +46,7 @@ export type MuonObjectClass = new (state: unknown, environment: unknown) => {
 };
 
 /** The system and the logger, which a Worker has even if its services cannot start. */
-export interface Basics {
+export interface SystemAndLogger {
   /** Provides the clock for alarms, and random ids. */
   readonly system: System;
   /** The logger for failed alarms and failed starts. */
@@ -49,13 +54,13 @@ export interface Basics {
 }
 
 /** What a Durable Object needs from the Worker that exports its class. */
-export interface ObjectHost {
+export interface DurableObjectHost {
   /** The names of the Worker's jobs and workflows. */
   readonly jobs: readonly string[];
   /** Returns the schedule of a job, or `undefined` for a workflow. */
   readonly timesOf: (job: string) => JobScheduleSpec | undefined;
   /** Creates the system and the logger, without starting the services. */
-  readonly basics: (environment: EdgeEnvironment) => Basics;
+  readonly systemAndLogOf: (environment: EdgeEnvironment) => SystemAndLogger;
   /**
    * Starts the Worker's services. No store operation may wait for this function, because the services use stores while
    * they start.
@@ -64,13 +69,13 @@ export interface ObjectHost {
   /** Wakes the Durable Object of one of the Worker's jobs. */
   readonly wake: (job: string, core: EdgeCore, environment: EdgeEnvironment) => Promise<void>;
   /** Creates the operations that `withAdmin` adds, by name. @default {the Worker has no admin operations} */
-  readonly adminOperations?: (parts: ObjectParts) => object;
+  readonly adminOperations?: (parts: DurableObjectInternals) => object;
 }
 
 /** The internals of a Durable Object that the admin operations use. */
-export interface ObjectParts {
+export interface DurableObjectInternals {
   /** The operations that the object offers to Workers. */
-  readonly operations: Operations;
+  readonly operations: DurableObjectOperations;
   /** The object's stored entries. */
   readonly sql: ObjectSql;
   /** Sets the object's alarm to now, so that it checks for due work. */
@@ -86,7 +91,7 @@ interface ObjectState {
 }
 
 /** Creates the Durable Object class for a Worker. */
-export function objectClass(host: ObjectHost): MuonObjectClass {
+export function createDurableObjectClass(host: DurableObjectHost): MuonObjectClass {
   return class extends MuonObject {
     constructor(state: unknown, environment: unknown) {
       super(host, state as ObjectState, environment as EdgeEnvironment);
@@ -95,7 +100,7 @@ export function objectClass(host: ObjectHost): MuonObjectClass {
 }
 
 class MuonObject {
-  readonly #host: ObjectHost;
+  readonly #host: DurableObjectHost;
   readonly #state: ObjectState;
   readonly #environment: EdgeEnvironment;
   readonly #system: System;
@@ -111,11 +116,11 @@ class MuonObject {
    */
   #alarmTime = Infinity;
 
-  constructor(host: ObjectHost, state: ObjectState, environment: EdgeEnvironment) {
+  constructor(host: DurableObjectHost, state: ObjectState, environment: EdgeEnvironment) {
     this.#host = host;
     this.#state = state;
     this.#environment = environment;
-    const { system, log } = host.basics(environment);
+    const { system, log } = host.systemAndLogOf(environment);
     this.#system = system;
     this.#log = log;
     void state.blockConcurrencyWhile(async () => {
@@ -124,7 +129,7 @@ class MuonObject {
   }
 
   fetch(request: Request): Promise<Response> {
-    return respond(request, this.#perform);
+    return handleObjectRequest(request, this.#perform);
   }
 
   async alarm(): Promise<void> {
@@ -140,7 +145,7 @@ class MuonObject {
       if (this.#sql.needsCleanUp) this.#wakeAt(clock.wall());
       if (failingSince !== undefined) this.#sql.setNote("failing", undefined);
     } catch (error) {
-      const pause = pauseAfter(clock.wall() - Number(failingSince ?? clock.wall()));
+      const pause = retryDelayAfter(clock.wall() - Number(failingSince ?? clock.wall()));
       this.#log.error("an alarm has failed, and is tried again", { pause, error });
       this.#wakeAt(clock.wall() + pause);
       // Store when the failures began, because Cloudflare evicts the object from memory during a long pause.
@@ -179,12 +184,12 @@ class MuonObject {
     return this.#unsentMessages ??= new UnsentMessages(this.#sql, this.#system, this.#log);
   }
 
-  readonly #operations: Operations = {
+  readonly #operations: DurableObjectOperations = {
     get: (key) => this.#sql.get(key),
     list: (range) => this.#sql.list(range),
     changes: (watch) => this.#sql.changes(watch),
     report: (queries) => this.#sql.report(queries),
-    resend: (messages) => this.#wakeAt(this.#unsent.keep(messages)),
+    resend: (messages) => this.#wakeAt(this.#unsent.store(messages)),
     find: ({ withRowsRead, ...query }) => {
       const entries = this.#sql.find(query);
       return withRowsRead ? { entries, rowsRead: rowsReadFor(entries) } : entries;
@@ -202,7 +207,7 @@ class MuonObject {
     wake: (job) => {
       if (!this.#host.jobs.includes(job)) {
         const text =
-          `The objects of ${OBJECTS} do not have the job ${job}: bind this Worker's own class, without script_name`;
+          `The objects of ${OBJECTS_BINDING} do not have the job ${job}: bind this Worker's own class, without script_name`;
         throw new MuonError("failed_precondition", text, { id: "muon.cloudflare" });
       }
       if (this.#sql.note("job") !== job) this.#sql.setNote("job", job);
@@ -222,16 +227,16 @@ class MuonObject {
     const now = this.#system.clock.wall();
     if (this.#sql.needsCleanUp) this.#wakeAt(now);
     if (revision === undefined) return undefined;
-    this.#outbox.committed(steps);
+    this.#outbox.onCommitted(steps);
     this.#wakeAt(Math.min(...steps.map((step) => alarmTimeOf(step, now))));
     return revision;
   }
 
-  readonly #perform: Link = async (operation, input): Promise<never> => {
-    const isForAdmin = operation.startsWith(FOR_ADMIN);
+  readonly #perform: DurableObjectClient = async (operation, input): Promise<never> => {
+    const isForAdmin = operation.startsWith(ADMIN_OPERATION_PREFIX);
     if (!isForAdmin) this.#refuseDuringRestore();
     const operations = isForAdmin ? this.#adminOperations() : this.#operations;
-    const name = isForAdmin ? operation.slice(FOR_ADMIN.length) : operation;
+    const name = isForAdmin ? operation.slice(ADMIN_OPERATION_PREFIX.length) : operation;
     if (Object.hasOwn(operations, name)) return await Reflect.get(operations, name)(input) as never;
     throw ownError(
       "unimplemented",
@@ -268,7 +273,7 @@ class MuonObject {
    * Performs the store operations of the alarm itself. Its commits skip the usual bookkeeping: they reserve no outbox
    * events for a request, and the alarm computes its own next time.
    */
-  readonly #performInAlarm: Link = async (operation, input): Promise<never> =>
+  readonly #performInAlarm: DurableObjectClient = async (operation, input): Promise<never> =>
     (operation === "commit" && this.#sql.restoring === undefined
       ? this.#sql.commit(input as KvStep[])
       : await this.#perform(operation, input)) as never;
@@ -289,7 +294,7 @@ class MuonObject {
     await using kv = new ObjectStore(this.#performInAlarm, clock);
     return Math.min(
       await this.#workflows.wakeDue(clock.wall(), wake),
-      await releaseDue(this.#sql, (body) => this.#sendToAll(body), clock.wall()),
+      await publishDueEvents(this.#sql, (body) => this.#sendToAll(body), clock.wall()),
       await this.#unsent.resend(queuesOf(this.#environment)),
       await this.#outbox.relay({ kv, start, waitUntil }),
     );
@@ -308,10 +313,10 @@ class MuonObject {
   async #sendToAll(body: Uint8Array): Promise<void> {
     const queues = queuesOf(this.#environment);
     if (queues.size === 0) throw new Error("the Worker has no binding of a queue any more");
-    const refusals = await sendEach([...queues.keys()].map((binding) => ({ binding, body })), queues);
+    const refusals = await sendToQueues([...queues.keys()].map((binding) => ({ binding, body })), queues);
     if (refusals.length === 0) return;
     if (refusals.length === queues.size) throw refusals[0]!.error;
-    this.#unsent.keep(refusals.map(({ message }) => message));
+    this.#unsent.store(refusals.map(({ message }) => message));
     for (const refusal of refusals) logRefusal(this.#log, refusal);
   }
 
@@ -329,5 +334,7 @@ class MuonObject {
 }
 
 function alarmTimeOf(step: KvStep, now: number): number {
-  return step.value && step.key.startsWith(DUE) ? Number(step.key.split("/", 2)[1]) : outboxTimeOf(step, now);
+  return step.value && step.key.startsWith(DELAYED_EVENT_PREFIX)
+    ? Number(step.key.split("/", 2)[1])
+    : outboxAlarmTimeOf(step, now);
 }

@@ -25,7 +25,7 @@ import { endOfRange } from "../store/ranges.ts";
 import { ChangeReports } from "./change_reports.ts";
 
 /** A page ends once its values total this many bytes, because a Durable Object has only 128 MB of memory. */
-export const PAGE_BYTES = 4_000_000;
+export const MAX_PAGE_BYTES = 4_000_000;
 /** How long the request of a watch waits for a change before it gets an empty response, in ms. */
 const LONG_POLL_TIMEOUT = 20_000;
 /** The minimum time for which the change log retains a change, in ms, so that watches and isolates can still read it. */
@@ -51,7 +51,7 @@ export interface ObjectStorage {
 }
 
 /** One page of entries. */
-export interface Page {
+export interface EntryPage {
   /** The entries of this page. */
   readonly entries: readonly KvEntry[];
   /** Whether more pages may follow. */
@@ -59,7 +59,7 @@ export interface Page {
 }
 
 /** The changes since a given revision. */
-export interface Changes {
+export interface ChangesSinceRevision {
   /** The changes, or `undefined` if the change log lacks them, so that all entries must be read again. */
   readonly changes: readonly KvChange[] | undefined;
   /** The store's latest revision. */
@@ -220,7 +220,7 @@ export class ObjectSql {
   list(
     { prefix, after = "", before, limit = SQLITE_PAGE_SIZE }: KvRange & { readonly prefix: string },
     { withTtl = false }: { readonly withTtl?: boolean } = {},
-  ): Page {
+  ): EntryPage {
     const now = this.#clock.wall();
     const ttl = withTtl ? ", expires-? AS ttl" : "";
     const rows = this.#storage.sql.exec(
@@ -239,14 +239,14 @@ export class ObjectSql {
     for (const row of rows) {
       const entry = rowOf(row) as unknown as KvEntry;
       entries.push(entry);
-      if ((bytes += entry.value.length) >= PAGE_BYTES) return { entries, more: true };
+      if ((bytes += entry.value.length) >= MAX_PAGE_BYTES) return { entries, more: true };
     }
     return { entries, more: entries.length === limit };
   }
 
   /** Returns the changes after a revision. If there are none yet, waits a limited time for one (a long poll). */
-  async changes({ prefix, since }: { prefix: string; since: number }): Promise<Changes> {
-    const read = (): Changes => {
+  async changes({ prefix, since }: { prefix: string; since: number }): Promise<ChangesSinceRevision> {
+    const read = (): ChangesSinceRevision => {
       const now = this.#clock.wall();
       this.#storage.transactionSync(() => this.#table.expire(now));
       return this.#table.changes((key) => key.startsWith(prefix), { since, now });

@@ -14,22 +14,22 @@ import { EdgeKey } from "../../runtime/system/edge_key.ts";
 import { httpStatusOf } from "../../runtime/transport/http/errors.ts";
 
 /** The path of the endpoint for dead letters. */
-export const LETTERS = "/.muon/dead-letters";
+export const DEAD_LETTERS_PATH = "/.muon/dead-letters";
 /** The path of the endpoint for delayed events. */
-export const LATER = "/.muon/later";
+export const DELAYED_EVENTS_PATH = "/.muon/later";
 /** The path of the endpoint for workflows. */
-export const WORKFLOWS = "/.muon/workflows";
+export const WORKFLOWS_PATH = "/.muon/workflows";
 /** The minimum length of the operator token. */
 const MIN_TOKEN_LENGTH = 16;
 
 /** Checks the operator token of a request. Returns a 403 response, or `undefined` if the token is correct. */
-export async function refusalOf(
+export async function refuseWithoutOperatorToken(
   request: Request,
   { settings, parts }: EdgeCore,
 ): Promise<Response | undefined> {
   const token = settings.setting("operator_token")?.value ?? "";
   // Compare signatures instead of the tokens themselves, because signatures are compared in constant time.
-  const key = new EdgeKey(LETTERS, parts.system.clock);
+  const key = new EdgeKey(DEAD_LETTERS_PATH, parts.system.clock);
   const givenSignature = await key.sign(request.headers.get("authorization") ?? "");
   if (token.length >= MIN_TOKEN_LENGTH && await key.verify(`Bearer ${token}`, givenSignature)) {
     return undefined;
@@ -40,7 +40,7 @@ export async function refusalOf(
 }
 
 /** Handles a request for delayed events: `GET` lists them, and `POST` delivers one now. */
-export async function manageLater({ method, url }: Request, broker: Broker): Promise<Response> {
+export async function manageDelayedEvents({ method, url }: Request, broker: Broker): Promise<Response> {
   const { topic, id } = Object.fromEntries(new URL(url).searchParams);
   const delayedEventStores = [{ name: "broker", messages: broker }];
   try {
@@ -64,7 +64,10 @@ export async function manageLater({ method, url }: Request, broker: Broker): Pro
  * Handles a request for dead letters: `GET` lists them. With `?id=`, `POST` delivers them again and `DELETE` deletes
  * them.
  */
-export async function manageLetters({ method, url }: Request, deadLetters: DeadLetters): Promise<Response> {
+export async function manageDeadLetters(
+  { method, url }: Request,
+  deadLetters: DeadLetters,
+): Promise<Response> {
   const id = new URL(url).searchParams.get("id");
   if (method === "GET") return Response.json(await listLetters(deadLetters));
   if (method === "POST" && id) return Response.json(await redriveLetters(deadLetters, { id }));

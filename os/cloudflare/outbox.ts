@@ -15,7 +15,7 @@ import { KvOutbox } from "../outbox/kv_outbox.ts";
 import { OUTBOX } from "../outbox/outbox_entries.ts";
 import type { OutboxEntry, PageOptions, Relayed } from "../outbox/outbox_store.ts";
 import type { ObjectSql } from "./object_sql.ts";
-import { pauseAfter } from "./pauses.ts";
+import { retryDelayAfter } from "./retry_delays.ts";
 
 /** How long the request that wrote an event has to publish it before the alarm takes over, in ms. */
 const PUBLISH_GRACE_PERIOD = 3_000;
@@ -28,7 +28,7 @@ const contextResource: Resource<ResourceContext> = { name: "outbox alarm", open:
  * Returns when the alarm must check the outbox because of a commit step, in ms since the epoch. Returns `Infinity` if
  * the step adds nothing to the outbox.
  */
-export function outboxTimeOf({ key, value }: KvStep, now: number): number {
+export function outboxAlarmTimeOf({ key, value }: KvStep, now: number): number {
   if (!value) return Infinity;
   if (key.startsWith(OUTBOX.due)) return Number(key.split("/", 3)[2]) || now;
   return isInLane(key) ? now + PUBLISH_GRACE_PERIOD : Infinity;
@@ -39,7 +39,7 @@ function isInLane(key: string): boolean {
 }
 
 /** What the alarm needs to publish events. */
-export interface RelayOptions {
+export interface AlarmRelayOptions {
   /** The Durable Object's own store. */
   readonly kv: Kv;
   /** Starts the services of the Worker. */
@@ -64,7 +64,7 @@ export class ObjectOutbox {
   }
 
   /** Reserves the events that a request's commit has written, and ends the reservation of those that it has deleted. */
-  committed(steps: readonly KvStep[]): void {
+  onCommitted(steps: readonly KvStep[]): void {
     for (const { key, value } of steps) {
       if (value === null) this.#reservedUntil.delete(key);
       else if (value !== undefined && isInLane(key)) {
@@ -74,7 +74,7 @@ export class ObjectOutbox {
   }
 
   /** Publishes due events for up to a few seconds. Returns when the alarm should call this method again. */
-  async relay(options: RelayOptions): Promise<number> {
+  async relay(options: AlarmRelayOptions): Promise<number> {
     const clock = this.#clock;
     for (const [key, until] of this.#reservedUntil) {
       if (until <= clock.wall()) this.#reservedUntil.delete(key);
@@ -91,7 +91,7 @@ export class ObjectOutbox {
     return false;
   }
 
-  async #publish({ kv, start, waitUntil }: RelayOptions): Promise<number> {
+  async #publish({ kv, start, waitUntil }: AlarmRelayOptions): Promise<number> {
     const clock = this.#clock;
     const core = await start();
     const invocation = core.visit(waitUntil);
@@ -104,7 +104,7 @@ export class ObjectOutbox {
       const { failingSince } = outbox;
       const pause = failingSince === undefined
         ? PUBLISH_GRACE_PERIOD
-        : pauseAfter(clock.wall() - failingSince);
+        : retryDelayAfter(clock.wall() - failingSince);
       return Math.min(next, clock.wall() + pause);
     });
   }

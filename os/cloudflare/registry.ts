@@ -10,12 +10,18 @@ import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { definePlugin, type PluginDefinition } from "../../runtime/plugin/plugin.ts";
 import { createFollowedRegistry, type FollowedBackend } from "../../runtime/registry/followed.ts";
-import { bindingOf, bindingsOf, type Fetcher, missingService, SERVICES } from "./bindings.ts";
+import {
+  bindingsOf,
+  type Fetcher,
+  missingServiceBindingError,
+  SERVICE_BINDING_PREFIX,
+  serviceBindingNameOf,
+} from "./bindings.ts";
 
 /** The path at which the entry point `internal` reports the namespace and the service records of its Worker. */
-export const RECORDS = "/.muon/records";
+export const SERVICE_RECORDS_PATH = "/.muon/records";
 
-/** The response at {@link RECORDS}. */
+/** The response at {@link SERVICE_RECORDS_PATH}. */
 export interface WorkerRecords {
   /** The namespace of the Worker. */
   readonly namespace?: string | undefined;
@@ -35,10 +41,10 @@ function hostOf(binding: string): string {
  * Returns a `fetch` that sends requests for this registry's nodes through their service bindings, and all other
  * requests through the network.
  */
-export function fetchOver(environment: EdgeEnvironment): typeof fetch {
+export function fetchThroughBindings(environment: EdgeEnvironment): typeof fetch {
   const workers = new Map(
     Array.from(
-      bindingsOf<Fetcher>(environment, SERVICES, "fetch"),
+      bindingsOf<Fetcher>(environment, SERVICE_BINDING_PREFIX, "fetch"),
       ([name, worker]) => [hostOf(name), worker],
     ),
   );
@@ -74,7 +80,7 @@ export class BindingsBackend implements FollowedBackend {
 
   /** Returns the bindings of a service, or all service bindings if `service` is `undefined`. */
   bindingsTo(service: string | undefined): readonly [string, Fetcher][] {
-    return [...bindingsOf<Fetcher>(this.#environment, SERVICES, "fetch")]
+    return [...bindingsOf<Fetcher>(this.#environment, SERVICE_BINDING_PREFIX, "fetch")]
       .filter(([name]) => service === undefined || isBindingFor(name, service));
   }
 
@@ -85,7 +91,7 @@ export class BindingsBackend implements FollowedBackend {
         notProcessed: true,
       });
     };
-    const response = await worker.fetch(`http://${hostOf(binding)}${RECORDS}`)
+    const response = await worker.fetch(`http://${hostOf(binding)}${SERVICE_RECORDS_PATH}`)
       .catch((error) => fail("unavailable", `does not respond: ${messageOf(error)}`));
     const body = await response.json().catch(() => {}) as Partial<WorkerRecords> | undefined;
     if (response.status >= 500) fail("unavailable", `responds with status ${response.status}`);
@@ -100,7 +106,7 @@ export class BindingsBackend implements FollowedBackend {
 }
 
 function isBindingFor(binding: string, service: string): boolean {
-  return `${binding}__`.startsWith(`${bindingOf(service)}__`);
+  return `${binding}__`.startsWith(`${serviceBindingNameOf(service)}__`);
 }
 
 /**
@@ -109,13 +115,15 @@ function isBindingFor(binding: string, service: string): boolean {
  */
 class StrictBackend extends BindingsBackend {
   override async read(service: string | undefined): Promise<readonly ServiceRecord[]> {
-    if (service !== undefined && this.bindingsTo(service).length === 0) throw missingService(service);
+    if (service !== undefined && this.bindingsTo(service).length === 0) {
+      throw missingServiceBindingError(service);
+    }
     return await super.read(service);
   }
 }
 
 /** The registry plugin `cloudflare`, for `MUON_REGISTRY`. */
-export const REGISTRY: PluginDefinition = definePlugin({
+export const BINDINGS_REGISTRY_PLUGIN: PluginDefinition = definePlugin({
   kind: "registry",
   name: "cloudflare",
   takesAddress: false,

@@ -2,7 +2,7 @@ import { createFollowedRegistry } from "../../runtime/registry/followed.ts";
 import { testReadOnlyRegistry } from "../../testing/conformance/registry_read_only.ts";
 import { VirtualClock } from "../../testing.ts";
 import { Method, Service } from "../../edge.ts";
-import { bindingOf } from "./bindings.ts";
+import { serviceBindingNameOf } from "./bindings.ts";
 import { cloudflare } from "./mod.ts";
 import { BindingsBackend } from "./registry.ts";
 
@@ -30,7 +30,7 @@ testReadOnlyRegistry({
     return {
       registry,
       list(service, nodes) {
-        const names = ["", "__B", "__C"].map((node) => bindingOf(service) + node);
+        const names = ["", "__B", "__C"].map((node) => serviceBindingNameOf(service) + node);
         for (const name of names) delete environment[name];
         for (const name of names.slice(0, nodes)) environment[name] = workerOf(service);
         const hosts = ["", "--b", "--c"].map((node) => `muon-service-${service}${node}.invalid:80`);

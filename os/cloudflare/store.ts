@@ -17,11 +17,11 @@ import { listFieldOf } from "../store/names.ts";
 import { indexEachField } from "../store/query_abilities.ts";
 import { withRowsRead } from "../store/rows_read.ts";
 import { WatchRunner, type WatchSession } from "../store/watches.ts";
-import { OBJECTS, objectsOf } from "./bindings.ts";
-import { type Link, linkTo } from "./link.ts";
+import { durableObjectsOf, OBJECTS_BINDING } from "./bindings.ts";
+import { type DurableObjectClient, durableObjectClient } from "./object_client.ts";
 
 /** The maximum size of a key, in bytes. A key and its value must together fit in a row of 2 MB. */
-export const MAX_KEY = 8_000;
+export const MAX_KEY_BYTES = 8_000;
 /** The longest pause before a failed watch starts again, in ms. */
 const MAX_WATCH_RETRY_DELAY = 30_000;
 
@@ -39,10 +39,10 @@ export class ObjectStore implements Db {
   };
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
-  readonly #client: Link;
+  readonly #client: DurableObjectClient;
   readonly #watches: WatchRunner;
 
-  constructor(client: Link, clock: Clock) {
+  constructor(client: DurableObjectClient, clock: Clock) {
     this.#client = client;
     this.#watches = new WatchRunner(clock, { longestPause: MAX_WATCH_RETRY_DELAY });
   }
@@ -52,8 +52,8 @@ export class ObjectStore implements Db {
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    if (steps.some(({ key }) => utf8(key).length > MAX_KEY)) {
-      throw sizeLimitError(`A key in a Durable Object may have at most ${MAX_KEY} bytes`);
+    if (steps.some(({ key }) => utf8(key).length > MAX_KEY_BYTES)) {
+      throw sizeLimitError(`A key in a Durable Object may have at most ${MAX_KEY_BYTES} bytes`);
     }
     if (steps.some(({ value }) => (value?.length ?? 0) > this.can.maxValue)) {
       throw sizeLimitError(`A value in a Durable Object may have at most ${this.can.maxValue} bytes`);
@@ -159,9 +159,9 @@ function sizeLimitError(message: string): MuonError {
 function createStore(
   { address = "", namespace, system, log }: Pick<PluginContext, "address" | "namespace" | "system" | "log">,
 ): Db {
-  const { binding, name } = objectAt(address, namespace);
-  const objects = objectsOf(system.platform.bindings ?? {}, "The store", binding);
-  return new ObjectStore(linkTo(objects, name, log), system.clock);
+  const { binding, name } = parseObjectAddress(address, namespace);
+  const objects = durableObjectsOf(system.platform.bindings ?? {}, "The store", binding);
+  return new ObjectStore(durableObjectClient(objects, name, log), system.clock);
 }
 
 /**
@@ -169,17 +169,20 @@ function createStore(
  *
  * @throws {TypeError} If the address is invalid.
  */
-export function objectAt(address: string, namespace: string | undefined): { binding: string; name: string } {
+export function parseObjectAddress(
+  address: string,
+  namespace: string | undefined,
+): { binding: string; name: string } {
   const [, binding, object = "main"] = /^(\w*)(?:\/([\w.-]+))?$/.exec(address) ?? [];
   if (binding === undefined) {
     throw new TypeError(
       `The URL must be like cloudflare:BINDING/OBJECT: current value is cloudflare:${address}`,
     );
   }
-  return { binding: binding || OBJECTS, name: nameIn(namespace, `store/${object}`) };
+  return { binding: binding || OBJECTS_BINDING, name: nameIn(namespace, `store/${object}`) };
 }
 
 /** The store plugins `cloudflare`, for `MUON_KV` and `MUON_DB`. */
-export const STORES: readonly PluginDefinition[] = (["kv", "db"] as const).map((kind) =>
+export const OBJECT_STORE_PLUGINS: readonly PluginDefinition[] = (["kv", "db"] as const).map((kind) =>
   definePlugin({ kind, name: "cloudflare", namespaces: true, create: createStore })
 );

@@ -12,8 +12,8 @@ import type { System } from "../../runtime/system/platform.ts";
 import { type KvEntry, MAX_CODE_POINT } from "../store/kv.ts";
 import type { OutgoingMessage, QueueBinding } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
-import { send } from "./parcel.ts";
-import { pauseAfter, SHORTEST_PAUSE } from "./pauses.ts";
+import { sendToQueue } from "./queued_event.ts";
+import { MIN_RETRY_DELAY, retryDelayAfter } from "./retry_delays.ts";
 
 const UNSENT_PREFIX = "muon.events.unsent/";
 /** How long an unsent message is stored, in ms. Dead letters are stored equally long. */
@@ -22,7 +22,7 @@ const UNSENT_MESSAGE_TTL = 30 * 86_400_000;
 const MAX_MESSAGES_PER_ALARM = 100;
 
 /** A message that its queue has refused. */
-export interface Refusal {
+export interface RefusedQueueMessage {
   /** The message, with the binding of its queue. */
   readonly message: OutgoingMessage;
   /** The error with which sending failed. */
@@ -30,16 +30,16 @@ export interface Refusal {
 }
 
 /** Sends messages to their queues, and returns those that were refused. */
-export async function sendEach(
+export async function sendToQueues(
   messages: readonly OutgoingMessage[],
   queues: ReadonlyMap<string, QueueBinding>,
-): Promise<readonly Refusal[]> {
-  const refusals: Refusal[] = [];
+): Promise<readonly RefusedQueueMessage[]> {
+  const refusals: RefusedQueueMessage[] = [];
   await Promise.all(messages.map(async (message) => {
     try {
       const queue = queues.get(message.binding);
       if (queue === undefined) throw new Error(`The Worker has no binding ${message.binding}`);
-      await send(queue, message.body);
+      await sendToQueue(queue, message.body);
     } catch (error) {
       refusals.push({ message, error });
     }
@@ -48,7 +48,7 @@ export async function sendEach(
 }
 
 /** Logs that a queue has refused a message, and that the message will be resent. */
-export function logRefusal(log: Logger, { message, error }: Refusal): void {
+export function logRefusal(log: Logger, { message, error }: RefusedQueueMessage): void {
   log.warn("a queue has refused an event, and gets it later", { binding: message.binding, error });
 }
 
@@ -67,7 +67,7 @@ export class UnsentMessages {
   }
 
   /** Stores messages that were refused just now. Returns when to call {@link UnsentMessages.resend}. */
-  keep(messages: readonly OutgoingMessage[]): number {
+  store(messages: readonly OutgoingMessage[]): number {
     const { clock, entropy } = this.#system;
     const now = Math.floor(clock.wall());
     this.#sql.commit(
@@ -76,7 +76,7 @@ export class UnsentMessages {
       )),
     );
     for (const { binding } of messages) {
-      if (!this.#retryAt.has(binding)) this.#retryAt.set(binding, now + SHORTEST_PAUSE);
+      if (!this.#retryAt.has(binding)) this.#retryAt.set(binding, now + MIN_RETRY_DELAY);
     }
     return Math.min(...messages.map(({ binding }) => this.#retryAt.get(binding)!));
   }
@@ -100,12 +100,12 @@ export class UnsentMessages {
     for (let count = 0; count < MAX_MESSAGES_PER_ALARM; count++) {
       const entry = this.#firstEntry(`${UNSENT_PREFIX}${binding}/`);
       if (entry === undefined) return Infinity;
-      const [refusal] = await sendEach([{ binding, body: entry.value }], queues);
+      const [refusal] = await sendToQueues([{ binding, body: entry.value }], queues);
       if (refusal !== undefined) {
         logRefusal(this.#log, refusal);
         // Use the shortest delay if the queue has just accepted messages: it is only busy, and not broken.
         const failingFor = count > 0 ? 0 : clock.wall() - Number(entry.key.split("/")[2]);
-        const retryAt = clock.wall() + pauseAfter(failingFor);
+        const retryAt = clock.wall() + retryDelayAfter(failingFor);
         this.#retryAt.set(binding, retryAt);
         return retryAt;
       }

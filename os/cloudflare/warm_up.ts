@@ -12,19 +12,19 @@ import { checkGuards } from "../../runtime/server/guards.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import type { ChangeQuery } from "../store/change_reads.ts";
 import { warmUpOf } from "../warm_ups.ts";
-import { OBJECTS } from "./bindings.ts";
-import { decode, encode } from "./link.ts";
+import { OBJECTS_BINDING } from "./bindings.ts";
+import { decodeCbor, encodeCbor } from "./object_client.ts";
 
 const EMPTY_OBJECTS = {
   idFromName: (name: string): string => name,
   get: () => ({
     fetch(url: string, { body }: { readonly body: Uint8Array }): Pick<Response, "status" | "arrayBuffer"> {
       const output = url.endsWith("/report")
-        ? { changes: decode<ChangeQuery[]>(body).map(() => [{ type: "sync", entries: [] }]), revision: 0 }
+        ? { changes: decodeCbor<ChangeQuery[]>(body).map(() => [{ type: "sync", entries: [] }]), revision: 0 }
         // Report an index as complete, because the store would otherwise repeat the request forever.
         : url.endsWith("/index") || undefined;
       // Return a plain object, because workerd cannot create a `Response` with a body in global scope.
-      return { status: 200, arrayBuffer: () => Promise.resolve(encode(output).buffer) };
+      return { status: 200, arrayBuffer: () => Promise.resolve(encodeCbor(output).buffer) };
     },
   }),
 };
@@ -39,7 +39,7 @@ export function warmUpFor(definitions: readonly ServiceDefinition[], host: EdgeH
   byKind.delete(undefined);
   return {
     options: { uses: [...byKind.values()], [HOST]: host },
-    environment: { [OBJECTS]: EMPTY_OBJECTS },
+    environment: { [OBJECTS_BINDING]: EMPTY_OBJECTS },
     handle: (ctx) => Promise.all(Array.from(byKind, ([warmUp, resource]) => warmUp!(ctx.use(resource)))),
   };
 }

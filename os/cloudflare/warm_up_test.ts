@@ -6,7 +6,7 @@ import { definitionOf, Method, Service } from "../../edge.ts";
 import { calls } from "../../runtime/edge/parts.ts";
 import { warmUp } from "../../runtime/edge/warm_up.ts";
 import { allow, kv, table } from "../mod.ts";
-import { STORES } from "./store.ts";
+import { OBJECT_STORE_PLUGINS } from "./store.ts";
 import { warmUpFor } from "./warm_up.ts";
 
 test("the warm-up tries one bucket and the login, and runs no code of the user", async () => {
@@ -28,7 +28,7 @@ test("the warm-up tries one bucket and the login, and runs no code of the user",
     read() {}
   }
   const definitions = [definitionOf(Notes)];
-  const host = warmUpFor(definitions, { plugins: STORES, defaults: { kv: "cloudflare:" } });
+  const host = warmUpFor(definitions, { plugins: OBJECT_STORE_PLUGINS, defaults: { kv: "cloudflare:" } });
   assert.deepEqual(host.options.uses.map(({ name }) => name), ["table b", "auth rules"]);
   assert.equal(await warmUp({ definitions, host, system: createSystem, loaders: calls, headOf }), 200);
   assert.equal(runs, 0);

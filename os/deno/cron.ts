@@ -19,15 +19,15 @@ const MAX_CLOCK_SKEW = 10_000;
  * Returns the name under which a job is registered with `Deno.cron`, which allows up to 64 letters, digits, spaces, `-`
  * and `_`.
  */
-export function cronName(job: string): string {
+export function denoCronNameOf(job: string): string {
   return `${job.replaceAll(/[^\w-]/g, " ").slice(0, 55)} ${rankOf(0, job).toString(16)}`;
 }
 
 /** Runs one job at each of its scheduled times within the current minute. */
-export class MinuteRunner {
+export class CronJobRunner {
   /** The name for `Deno.cron`. */
   readonly name: string;
-  /** When Deno must call {@link MinuteRunner.wake}. */
+  /** When Deno must call {@link CronJobRunner.wake}. */
   readonly times: WakeTimes;
   readonly #job: string;
   readonly #everyScheduler: EveryScheduler | undefined;
@@ -37,11 +37,11 @@ export class MinuteRunner {
     const { scheduler } = job;
     this.#job = `${service}/${storedNameOf(job)}`;
     this.#everyScheduler = "times" in scheduler ? scheduler as EveryScheduler : undefined;
-    this.name = cronName(this.#job);
+    this.name = denoCronNameOf(this.#job);
     this.times = new WakeTimes(this.#everyScheduler?.times, now);
   }
 
-  /** Handles a call from `Deno.cron`, by running the job as {@link MinuteRunner.run} does. */
+  /** Handles a call from `Deno.cron`, by running the job as {@link CronJobRunner.run} does. */
   async wake(core: Pick<EdgeCore, "parts" | "runJobs" | "visit">): Promise<void> {
     if (!this.times.isEveryMinute) {
       // Record that the job existed before this wake time, because this may be the first instance since the deployment.

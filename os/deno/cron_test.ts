@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../runtime/system/clock.ts";
 import { VirtualClock } from "../../testing.ts";
-import { cronName, MinuteRunner } from "./cron.ts";
+import { CronJobRunner, denoCronNameOf } from "./cron.ts";
 
 /** Calls a runner as Deno does for three minutes. Returns the seconds at which its job has begun. */
 async function timesOf(interval: number, takes: number) {
@@ -18,7 +18,7 @@ async function timesOf(interval: number, takes: number) {
     await sleep(clock, takes);
     return due;
   };
-  const runner = new MinuteRunner("shop", { member: "report", scheduler: { times: { when: interval } } }, 0);
+  const runner = new CronJobRunner("shop", { member: "report", scheduler: { times: { when: interval } } }, 0);
   let busy = false;
   for (let minute = 0; minute < 3; minute++) {
     if (!busy) {
@@ -39,7 +39,7 @@ test("a run that reaches into the next minute costs none of its times", async ()
 });
 
 test("jobs have different names that Deno takes", () => {
-  const names = ["a.b/c", "a/b.c", `${"x".repeat(128)}/größe`, `${"x".repeat(128)}/$`].map(cronName);
+  const names = ["a.b/c", "a/b.c", `${"x".repeat(128)}/größe`, `${"x".repeat(128)}/$`].map(denoCronNameOf);
   assert.equal(new Set(names).size, 4);
   for (const name of names) assert.match(name, /^[\w -]{1,64}$/);
 });

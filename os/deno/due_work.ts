@@ -26,7 +26,7 @@ const IDLE_POLLS_NEEDED = 2;
 const STORED_WORK_TIMEOUT = 50_000;
 
 /** Detects whether events, workflow runs or jobs are due for the services of a process. */
-export class DueWork {
+export class DueWorkMonitor {
   readonly #dependencies: ServiceParts;
   readonly #schedules: Schedule[] = [];
   readonly #workflows: { isWorking(): Promise<boolean>; hasDueRuns(): Promise<boolean> }[] = [];

@@ -6,7 +6,7 @@ import { outboxes } from "../../runtime/events/outboxes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { Every, Workflow, workflows } from "../mod.ts";
-import { DueWork } from "./due_work.ts";
+import { DueWorkMonitor } from "./due_work.ts";
 import { MINUTE } from "./wake_times.ts";
 
 const HOUR = 60 * MINUTE;
@@ -40,7 +40,7 @@ function createWorld() {
 
   async function start(sleeps = true) {
     let due;
-    const beforeStart = () => due = new DueWork(ServiceCore.partsOf(service), { sleeps });
+    const beforeStart = () => due = new DueWorkMonitor(ServiceCore.partsOf(service), { sleeps });
     const service = createService({ ...options, beforeStart }).handle(Chores);
     await service.start();
     await clock.advance(0);

@@ -17,7 +17,7 @@ import { StartError } from "../../runtime/system/start_error.ts";
 import { isOnDenoDeploy } from "../../runtime/system/unshared_files.ts";
 import { stores } from "../kv/stores.ts";
 import { parseStoreUrls } from "../kv/urls.ts";
-import { DueWork } from "./due_work.ts";
+import { DueWorkMonitor } from "./due_work.ts";
 
 /**
  * How long a shutdown waits for running work, in ms. The rest of the platform's 5 s is for releasing runs, events and
@@ -37,7 +37,7 @@ export interface InstanceOptions {
   /** Whether the services need `Deno.cron`, and the runtime does not have it. */
   readonly lacksCron: boolean;
   /** Called when the services have started. */
-  readonly onStart: (dueWork: DueWork) => void;
+  readonly onStart: (dueWork: DueWorkMonitor) => void;
 }
 
 /** Runs services until they stop, and then exits the process, because a registered cron job would keep it alive. */
@@ -48,10 +48,10 @@ export async function runInstance(
   const { platform, clock } = options.system ?? await assembler.system();
   const isHosted = isOnDenoDeploy(platform);
   if (isHosted) saveStatements(clock);
-  let dueWork: DueWork;
+  let dueWork: DueWorkMonitor;
   const prepare = async (): Promise<void> => {
     const dependencies = ServiceCore.partsOf(service);
-    dueWork = new DueWork(dependencies, { sleeps: isHosted });
+    dueWork = new DueWorkMonitor(dependencies, { sleeps: isHosted });
     limitShutdownTime(dependencies);
     // Open the store now, because only an open store publishes the events that an earlier process has left in its
     // outbox.

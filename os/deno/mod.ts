@@ -23,7 +23,7 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { edgeLogger } from "../../runtime/edge/log.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
-import { MinuteRunner } from "./cron.ts";
+import { CronJobRunner } from "./cron.ts";
 import { MINUTE } from "./wake_times.ts";
 
 export { denoDeploy } from "./deploy.ts";
@@ -91,7 +91,7 @@ export function deno(services: object | readonly object[], settings: EdgeSetting
   const features = { ...system().platform, ...platform };
   const cron = features.cron as CronWithOptions | undefined;
   const runners = [services].flat().map((service) => definitionOf(service as never))
-    .flatMap(({ name, jobs = [] }) => jobs.map((job) => new MinuteRunner(name, job, clock.wall())));
+    .flatMap(({ name, jobs = [] }) => jobs.map((job) => new CronJobRunner(name, job, clock.wall())));
   const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
     if (features.openDenoKv === undefined || (runners.length > 0 && cron === undefined)) {
       throw new StartError(

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import * as z from "zod";
 import { Method, Service, Subscribe, topic } from "../../mod.ts";
-import { encode } from "../../os/cloudflare/link.ts";
+import { encodeCbor } from "../../os/cloudflare/object_client.ts";
 import { event, Every, kv, table, Workflow, workflows } from "../../os/mod.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { put } from "../../tests/support/suites/worker_recovery.ts";
@@ -111,7 +111,7 @@ test("a restore brings expiries and unique rules, into a store that has only the
 
 /** The response of a Worker whose release has no snapshots. */
 function withoutSnapshots() {
-  const body = encode({ status: "unimplemented", detail: "no such operation" });
+  const body = encodeCbor({ status: "unimplemented", detail: "no such operation" });
   return new Response(body, { status: 500, headers: { "muon-admin": "1" } });
 }
 

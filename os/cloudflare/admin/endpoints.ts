@@ -23,9 +23,9 @@ import {
 } from "../../../runtime/system/worker_admin.ts";
 import { readBody } from "../../../runtime/util/body.ts";
 import { parseStoreUrls } from "../../kv/urls.ts";
-import { OBJECTS, objectsOf } from "../bindings.ts";
-import { decode, encode, FOR_ADMIN } from "../link.ts";
-import { objectAt } from "../store.ts";
+import { durableObjectsOf, OBJECTS_BINDING } from "../bindings.ts";
+import { ADMIN_OPERATION_PREFIX, decodeCbor, encodeCbor } from "../object_client.ts";
+import { parseObjectAddress } from "../store.ts";
 
 /** What the admin endpoints need from the current invocation of the Worker. */
 export interface AdminInvocation {
@@ -48,17 +48,17 @@ export async function respondToAdmin(request: Request, invocation: AdminInvocati
     case "store":
       return await forwardToStore(searchParams, body, invocation);
     case "settings":
-      return new Response(encode(workerSettings(invocation.settings)));
+      return new Response(encodeCbor(workerSettings(invocation.settings)));
     case "records":
-      return new Response(encode((await invocation.start()).core.recordsAt(decode(body))));
+      return new Response(encodeCbor((await invocation.start()).core.recordsAt(decodeCbor(body))));
     case "publish": {
-      const { topic, message, at, delay } = decode<
+      const { topic, message, at, delay } = decodeCbor<
         { topic: string; message: Message } & PublishMessageOptions
       >(body);
       return await withBroker(invocation, (broker) => broker.publish(topic, message, { at, delay }));
     }
     case "cancel": {
-      const { topic, id } = decode<{ topic: string; id: string }>(body);
+      const { topic, id } = decodeCbor<{ topic: string; id: string }>(body);
       return await withBroker(invocation, (broker) => broker.cancel?.(topic, id) ?? false);
     }
     default:
@@ -72,7 +72,7 @@ async function withBroker(
 ): Promise<Response> {
   const { core, waitUntil } = await start();
   const visit = core.visit(waitUntil, environment);
-  return new Response(encode(await visit.during(() => work(visit.mesh.broker))));
+  return new Response(encodeCbor(await visit.during(() => work(visit.mesh.broker))));
 }
 
 function workerSettings(settings: EdgeSettings): WorkerSettings {
@@ -119,17 +119,20 @@ async function forwardToStore(
   if (!/^\w+$/.test(operation) || (namespace !== "" && !isNamespace(namespace))) {
     throw ownError("invalid_argument", "The operation or the namespace is invalid");
   }
-  const { binding, name } = objectAt(address, namespace || undefined);
+  const { binding, name } = parseObjectAddress(address, namespace || undefined);
   const isUsed = namespace === (settings.options.namespace ?? "") &&
     [...storeUrlsOf(settings, "kv"), ...storeUrlsOf(settings, "db")].some(([, usedUrl]) => usedUrl === url);
   // Allow a binding other than `MUON` only for a store that this Worker uses. Such a binding may lead to the program's
   // own Durable Object class, or to the other stores of another Worker.
-  if (binding !== OBJECTS && !isUsed) {
+  if (binding !== OBJECTS_BINDING && !isUsed) {
     throw ownError("permission_denied", `The Worker does not use the store ${url}`);
   }
-  const objects = objectsOf(environment, "The store", binding);
+  const objects = durableObjectsOf(environment, "The store", binding);
   return await objects.get(objects.idFromName(name))
-    .fetch(`http://muon.invalid/${FOR_ADMIN}${operation}`, { method: "POST", body: body as BodyInit })
+    .fetch(`http://muon.invalid/${ADMIN_OPERATION_PREFIX}${operation}`, {
+      method: "POST",
+      body: body as BodyInit,
+    })
     .catch((cause) => {
       throw ownError("unavailable", `The Durable Object "${name}" does not respond: ${messageOf(cause)}`);
     });

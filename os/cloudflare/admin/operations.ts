@@ -8,9 +8,9 @@
 import type { MuonError } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
 import type { KvDumped, KvStep } from "../../store/kv.ts";
-import { failureOf, type Operations } from "../link.ts";
-import type { ObjectParts } from "../object.ts";
-import { PAGE, readSnapshot, type SnapshotRequest, type SnapshotResponse } from "./snapshot.ts";
+import { type DurableObjectOperations, failureFieldsOf } from "../object_client.ts";
+import type { DurableObjectInternals } from "../object.ts";
+import { ADMIN_PAGE_SIZE, readSnapshot, type SnapshotRequest, type SnapshotResponse } from "./snapshot.ts";
 
 /** The result of one commit in a batch. */
 export interface CommitOutcome {
@@ -31,7 +31,7 @@ export interface DumpPage {
 }
 
 /** The ordinary operations of a store, plus those for backing up, copying and restoring its entries. */
-export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
+export interface AdminOperations extends Omit<DurableObjectOperations, "wake" | "resend"> {
   /** Performs several commits in order. Each commit succeeds or fails independently of the others. */
   commitEach(commits: readonly (readonly KvStep[])[]): Promise<readonly CommitOutcome[]>;
   /** Returns a page of the entries after a key, each with its remaining time to live. */
@@ -49,14 +49,16 @@ export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
 }
 
 /** A client function that performs an admin operation in a Durable Object. */
-export type AdminLink = <K extends keyof AdminOperations>(
+export type ObjectAdminClient = <K extends keyof AdminOperations>(
   operation: K,
   input: Parameters<AdminOperations[K]>[0],
   signal?: AbortSignal,
 ) => Promise<Awaited<ReturnType<AdminOperations[K]>>>;
 
 /** Creates the admin operations of one Durable Object. */
-export function adminOperations({ operations, sql, wake, log }: ObjectParts): AdminOperations {
+export function createAdminOperations(
+  { operations, sql, wake, log }: DurableObjectInternals,
+): AdminOperations {
   const { wake: _wake, resend: _resend, ...storeOperations } = operations;
   const checkNoUnfinishedRestore = (): void => {
     if (sql.restoring === undefined) return;
@@ -85,7 +87,7 @@ export function adminOperations({ operations, sql, wake, log }: ObjectParts): Ad
         try {
           outcomes.push({ revision: await operations.commit(steps) });
         } catch (error) {
-          outcomes.push({ failure: failureOf(error) });
+          outcomes.push({ failure: failureFieldsOf(error) });
         }
       }
       return outcomes;
@@ -96,7 +98,10 @@ export function adminOperations({ operations, sql, wake, log }: ObjectParts): Ad
     },
     dump(after) {
       checkAndLogPageRead(after);
-      return { ...sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true }), revision: sql.revision() };
+      return {
+        ...sql.list({ prefix: "", after, limit: ADMIN_PAGE_SIZE }, { withTtl: true }),
+        revision: sql.revision(),
+      };
     },
     restoring: () => sql.restoring,
     beginRestore(id) {

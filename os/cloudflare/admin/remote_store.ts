@@ -17,11 +17,11 @@ import { SingleFlight } from "../../store/drivers/rows.ts";
 import type { KvDumped, KvOptions, KvStep } from "../../store/kv.ts";
 import { LIVE_STORE, type LiveStore, type SnapshotPage } from "../../store/live_store.ts";
 import { workflowOfDueKey } from "../../workflow/store/keys.ts";
-import type { Link } from "../link.ts";
-import { MAX_KEY, ObjectStore } from "../store.ts";
-import type { AdminLink, CommitOutcome } from "./operations.ts";
-import { repeatingLink } from "./repeating_link.ts";
-import type { LogPosition } from "./snapshot.ts";
+import type { DurableObjectClient } from "../object_client.ts";
+import { MAX_KEY_BYTES, ObjectStore } from "../store.ts";
+import type { CommitOutcome, ObjectAdminClient } from "./operations.ts";
+import { withRetriedRequests } from "./retrying_client.ts";
+import type { ChangeLogPosition } from "./snapshot.ts";
 
 /** The maximum number of commits in one request. */
 const MAX_COMMITS_PER_REQUEST = 256;
@@ -32,7 +32,7 @@ const MAX_COMMITS_PER_REQUEST = 256;
 const MAX_CATCH_UP_RESPONSES = 100;
 
 class RemoteStore extends ObjectStore {
-  readonly #client: AdminLink;
+  readonly #client: ObjectAdminClient;
   readonly #clock: Clock;
   readonly #pendingUniqueFields = new SingleFlight<void>();
   readonly #closed: AbortController;
@@ -40,7 +40,7 @@ class RemoteStore extends ObjectStore {
   #fence: KvStep | undefined;
 
   readonly [LIVE_STORE]: LiveStore = {
-    maxKey: MAX_KEY,
+    maxKey: MAX_KEY_BYTES,
     changedDuringDump: () => this.#hasChangedDuringDump,
     snapshot: (options) => this.#snapshot(options),
     fence: (entry) => void (this.#fence = entry),
@@ -49,7 +49,7 @@ class RemoteStore extends ObjectStore {
     endRestore: (id, options) => this.#client("endRestore", id, options?.signal),
   };
 
-  constructor(client: AdminLink, system: System, closed: AbortController) {
+  constructor(client: ObjectAdminClient, system: System, closed: AbortController) {
     super(withBatchedCommits(client, system), system.clock);
     this.#client = client;
     this.#clock = system.clock;
@@ -100,7 +100,7 @@ class RemoteStore extends ObjectStore {
   }
 
   async *#snapshot(options?: KvOptions): AsyncGenerator<SnapshotPage, void> {
-    let since: LogPosition | undefined;
+    let since: ChangeLogPosition | undefined;
     let catchUpResponses = 0;
     for (let after = "";;) {
       const page = await this.#client("snapshot", { after, since }, options?.signal);
@@ -115,7 +115,7 @@ class RemoteStore extends ObjectStore {
 }
 
 /** Wraps a client so that concurrent commits share one request. A restore or a rewrite makes many commits at once. */
-function withBatchedCommits(client: AdminLink, { platform }: System): Link {
+function withBatchedCommits(client: ObjectAdminClient, { platform }: System): DurableObjectClient {
   const batches = new OrderedBatches<{ readonly steps: readonly KvStep[] }, CommitOutcome>({
     platform,
     most: MAX_COMMITS_PER_REQUEST,
@@ -126,7 +126,9 @@ function withBatchedCommits(client: AdminLink, { platform }: System): Link {
     },
   });
   return async (operation, input, signal): Promise<never> => {
-    if (operation !== "commit") return await (client as Link)(operation, input, signal) as never;
+    if (operation !== "commit") {
+      return await (client as DurableObjectClient)(operation, input, signal) as never;
+    }
     const { revision, failure } = await untilAborted(
       batches.add({ steps: input as KvStep[] }, signal),
       signal,
@@ -147,7 +149,7 @@ export default definePlugin({
       readonly mayRestore: boolean;
     };
     const query = new URLSearchParams({ address, namespace });
-    const client: AdminLink = (operation, input, signal) =>
+    const client: ObjectAdminClient = (operation, input, signal) =>
       mayRestore
         ? worker.request(`store?${query}&operation=${operation}`, input, signal)
         : worker.request(`store?${query}&operation=ifWhole`, { operation, input }, signal);
@@ -155,7 +157,7 @@ export default definePlugin({
     // Retry failed requests only for `muon store`. A script shares the store with running services, so it cannot find
     // out whether a write whose response was lost has taken effect.
     return new RemoteStore(
-      mayRestore ? repeatingLink(client, worker, closed.signal) : client,
+      mayRestore ? withRetriedRequests(client, worker, closed.signal) : client,
       system,
       closed,
     );

@@ -7,13 +7,13 @@
 
 import { byUtf8, type KvDumped } from "../../store/kv.ts";
 import type { SnapshotPage } from "../../store/live_store.ts";
-import { type ObjectSql, PAGE_BYTES } from "../object_sql.ts";
+import { MAX_PAGE_BYTES, type ObjectSql } from "../object_sql.ts";
 
 /** The maximum number of entries in a page, and of change log rows that one request reads. */
-export const PAGE = 1_000;
+export const ADMIN_PAGE_SIZE = 1_000;
 
 /** The position up to which the change log has been read. */
-export interface LogPosition {
+export interface ChangeLogPosition {
   /** The revision of the last change that was read. */
   readonly revision: number;
   /** The key of the last change that was read. @default {all keys of that revision have been read} */
@@ -25,7 +25,7 @@ export interface SnapshotRequest {
   /** The last key of the pages that the reader has received. */
   readonly after: string;
   /** The position up to which the reader has received changes. @default {the reader needs no changes} */
-  readonly since?: LogPosition | undefined;
+  readonly since?: ChangeLogPosition | undefined;
 }
 
 /** A page of a snapshot, with the position at which to continue. */
@@ -34,7 +34,7 @@ export interface SnapshotResponse extends SnapshotPage {
    * The change log position for the next request. If the position has a key, more changes follow, and this page has no
    * entries.
    */
-  readonly since: LogPosition;
+  readonly since: ChangeLogPosition;
   /** Whether more pages may follow. */
   readonly more: boolean;
 }
@@ -49,11 +49,11 @@ export function readSnapshot(sql: ObjectSql, { after, since }: SnapshotRequest):
     ? {}
     : readChangedEntries(sql, { after, since });
   if (stop !== undefined) return { entries: [], more: true, changed, lacksChanges, since: stop };
-  const page = sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true });
+  const page = sql.list({ prefix: "", after, limit: ADMIN_PAGE_SIZE }, { withTtl: true });
   return { ...page, changed, lacksChanges, since: { revision: sql.revision() } };
 }
 
-function logReachesBackTo(sql: ObjectSql, { revision, key }: LogPosition): boolean {
+function logReachesBackTo(sql: ObjectSql, { revision, key }: ChangeLogPosition): boolean {
   const lastPrunedRevision = Number(
     sql.database.prepare("SELECT max(revision) AS last FROM forgotten").get()!.last,
   );
@@ -69,11 +69,14 @@ function logReachesBackTo(sql: ObjectSql, { revision, key }: LogPosition): boole
  */
 function readChangedEntries(
   sql: ObjectSql,
-  { after, since }: { readonly after: string; readonly since: LogPosition },
-): { readonly changed?: readonly KvDumped[]; readonly stop?: LogPosition | undefined } {
+  { after, since }: { readonly after: string; readonly since: ChangeLogPosition },
+): { readonly changed?: readonly KvDumped[]; readonly stop?: ChangeLogPosition | undefined } {
   const rows = sql.database.prepare(
     "SELECT revision, key FROM change WHERE revision>=? AND (revision>? OR key>?) ORDER BY revision, key LIMIT ?",
-  ).all(since.revision, since.revision, since.key ?? null, PAGE) as { revision: number; key: string }[];
+  ).all(since.revision, since.revision, since.key ?? null, ADMIN_PAGE_SIZE) as {
+    revision: number;
+    key: string;
+  }[];
   const changed = new Map<string, KvDumped>();
   let bytes = 0;
   for (const { revision, key } of rows) {
@@ -82,9 +85,9 @@ function readChangedEntries(
     const [found] = sql.list({ prefix: key, limit: 1 }, { withTtl: true }).entries;
     const entry = found?.key === key ? found : { key, value: new Uint8Array(), revision, ttl: 0 };
     changed.set(key, entry);
-    if ((bytes += entry.value.length) >= PAGE_BYTES) {
+    if ((bytes += entry.value.length) >= MAX_PAGE_BYTES) {
       return { changed: [...changed.values()], stop: { revision, key } };
     }
   }
-  return { changed: [...changed.values()], stop: rows.length === PAGE ? rows.at(-1) : undefined };
+  return { changed: [...changed.values()], stop: rows.length === ADMIN_PAGE_SIZE ? rows.at(-1) : undefined };
 }

@@ -17,11 +17,11 @@ import {
   ADMIN_SUBJECT,
   adminKey,
 } from "../../../runtime/system/worker_admin.ts";
-import { encode, failureOf } from "../link.ts";
-import { objectClass } from "../object.ts";
-import { type CloudflareWorker, WORKER_PARTS, type WorkerParts } from "../worker_parts.ts";
+import { encodeCbor, failureFieldsOf } from "../object_client.ts";
+import { createDurableObjectClass } from "../object.ts";
+import { type CloudflareWorker, WORKER_INTERNALS, type WorkerInternals } from "../worker_types.ts";
 import { respondToAdmin } from "./endpoints.ts";
-import { adminOperations } from "./operations.ts";
+import { createAdminOperations } from "./operations.ts";
 
 /**
  * Lets the `muon` command and scripts reach a Worker by its URL, with `--worker` or the option `worker` of `connect`.
@@ -38,7 +38,7 @@ import { adminOperations } from "./operations.ts";
  * ```
  */
 export function withAdmin(app: CloudflareWorker): CloudflareWorker {
-  const internals: WorkerParts | undefined = Object(app)[WORKER_PARTS];
+  const internals: WorkerInternals | undefined = Object(app)[WORKER_INTERNALS];
   if (internals === undefined) throw new TypeError("withAdmin takes the result of cloudflare()");
   let secrets: SecretReader | undefined;
   const withAdminCheck =
@@ -67,15 +67,15 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
       const { body, status } = await respondToAdmin(request, {
         settings,
         environment,
-        start: () => internals.enter(rawEnvironment, context),
-      }).catch((error) => new Response(encode(failureOf(error)), { status: 500 }));
+        start: () => internals.startInvocation(rawEnvironment, context),
+      }).catch((error) => new Response(encodeCbor(failureFieldsOf(error)), { status: 500 }));
       return new Response(body, { status, headers: { [ADMIN_RESPONSE]: "1", "cache-control": "no-store" } });
     };
   return {
     ...app,
     fetch: withAdminCheck(app),
     internal: { fetch: withAdminCheck(app.internal) },
-    MuonObject: objectClass({ ...internals.objectHost, adminOperations }),
+    MuonObject: createDurableObjectClass({ ...internals.objectHost, adminOperations: createAdminOperations }),
   };
 }
 

@@ -13,7 +13,7 @@ import { runMuon } from "../../../tests/support/command.ts";
 import { OPERATOR_TOKEN } from "../../../tests/support/fakes/played_cloudflare.ts";
 import { adminWorld, SECRET, WORKER } from "../../../tests/support/worlds/admin_world.ts";
 import { allow, event, kv, rewrite, table } from "../../mod.ts";
-import { decode, encode } from "../link.ts";
+import { decodeCbor, encodeCbor } from "../object_client.ts";
 import { withAdmin } from "../mod.ts";
 
 const users = table("users", z.object({ email: z.string() }), { unique: ["email"] });
@@ -48,13 +48,13 @@ class Shop {
 const ENDPOINTS = ["settings", "records", "publish", "cancel", "store?operation=dump", "other"];
 const proofOf = (secret, clock, subject = "admin") => new EdgeKey(secret, clock).proofFor(subject);
 
-function post({ played }, path, { headers = {}, entry = played.app, body = encode("") } = {}) {
+function post({ played }, path, { headers = {}, entry = played.app, body = encodeCbor("") } = {}) {
   return entry.fetch(new Request(WORKER + path, { method: "POST", headers, body }), played.environment);
 }
 
 async function asOwner(world, endpoint, body) {
   const headers = { "muon-admin-token": await proofOf(SECRET, world.played.clock) };
-  return decode(await (await post(world, `/.muon/admin/${endpoint}`, { headers, body })).arrayBuffer());
+  return decodeCbor(await (await post(world, `/.muon/admin/${endpoint}`, { headers, body })).arrayBuffer());
 }
 
 test("without the secret each endpoint refuses, also at internal, and with every older token", async () => {
@@ -261,7 +261,7 @@ test("the owner reaches only stores, and of other bindings only those that the W
       "constructor": "unimplemented",
     })
   ) assert.equal((await asOwner(world, `store?operation=${query}`)).status, status, query);
-  const inherited = encode({ operation: "constructor" });
+  const inherited = encodeCbor({ operation: "constructor" });
   assert.equal((await asOwner(world, "store?operation=ifWhole", inherited)).status, "unimplemented");
   assert.equal((await asOwner(world, "other")).status, "unimplemented");
   assert.equal((await asOwner(world, "settings", new Uint8Array(16_000_001))).status, "resource_exhausted");

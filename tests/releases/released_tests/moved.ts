@@ -17,6 +17,12 @@ import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
 export const MOVED: Moves = {
+  "os/cloudflare/admin/repeating_link.ts": "os/cloudflare/admin/retrying_client.ts",
+  "os/cloudflare/kept_events.ts": "os/cloudflare/stored_events.ts",
+  "os/cloudflare/link.ts": "os/cloudflare/object_client.ts",
+  "os/cloudflare/parcel.ts": "os/cloudflare/queued_event.ts",
+  "os/cloudflare/pauses.ts": "os/cloudflare/retry_delays.ts",
+  "os/cloudflare/worker_parts.ts": "os/cloudflare/worker_types.ts",
   "os/db/current_form.ts": "os/db/upgraded_value.ts",
   "os/kv/turns.ts": "os/kv/key_mutexes.ts",
   "os/limits/gate.ts": "os/limits/time_slots.ts",

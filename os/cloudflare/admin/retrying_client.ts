@@ -10,13 +10,17 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import type { WorkerConnection } from "../../../runtime/service/worker/connection.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
-import type { AdminLink, CommitOutcome } from "./operations.ts";
+import type { CommitOutcome, ObjectAdminClient } from "./operations.ts";
 
 /**
  * Wraps a client so that it retries failed requests. The signal `closed` aborts the requests that have no signal of
  * their own.
  */
-export function repeatingLink(client: AdminLink, worker: WorkerConnection, closed: AbortSignal): AdminLink {
+export function withRetriedRequests(
+  client: ObjectAdminClient,
+  worker: WorkerConnection,
+  closed: AbortSignal,
+): ObjectAdminClient {
   return (operation, input, signal = closed) =>
     worker.repeating(async (isRepeat): Promise<never> => {
       const pendingResult = client(operation, input, signal);
@@ -56,7 +60,7 @@ export function repeatingLink(client: AdminLink, worker: WorkerConnection, close
  */
 async function revisionIfApplied(
   steps: readonly KvStep[],
-  client: AdminLink,
+  client: ObjectAdminClient,
   signal: AbortSignal,
 ): Promise<number | undefined> {
   let revision = 0;

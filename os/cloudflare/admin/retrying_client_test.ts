@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Service } from "../../../mod.ts";
 import { assertEachLoss, put } from "../../../tests/support/suites/worker_recovery.ts";
 import { adminWorld } from "../../../tests/support/worlds/admin_world.ts";
-import { repeatingLink } from "./repeating_link.ts";
+import { withRetriedRequests } from "./retrying_client.ts";
 
 @Service("shop")
 class Shop {}
@@ -18,7 +18,7 @@ test("a restore ends whichever response is lost", async () => {
 test("a repeated request has the result of its first attempt", async () => {
   using world = await adminWorld(Shop);
   const once = (operation, input) => world.perform("main", operation, input);
-  const twice = repeatingLink(once, { repeating: (send) => send(false).then(() => send(true)) });
+  const twice = withRetriedRequests(once, { repeating: (send) => send(false).then(() => send(true)) });
   const ifNew = (...steps) => steps.map((step) => ({ ...step, revision: 0 }));
   const unique = { table: "users", field: "email" };
   await twice("addUnique", unique);

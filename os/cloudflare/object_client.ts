@@ -19,7 +19,7 @@ import type { ObjectNamespace, OutgoingMessage } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
 /** The operations that a Durable Object offers to Workers. */
-export interface Operations
+export interface DurableObjectOperations
   extends
     Pick<ObjectSql, "get" | "list" | "changes" | "report" | "count" | "index">,
     Required<Pick<Db, "addUnique" | "listUnique" | "dropUnique">> {
@@ -34,7 +34,7 @@ export interface Operations
    * The same as `find`, for queries with `has` or `offset`. It has its own name so that an object of an earlier release
    * refuses the query, instead of ignoring those options.
    */
-  findWithOptions: Operations["find"];
+  findWithOptions: DurableObjectOperations["find"];
   /** The same as `count`, for filters with `has`. */
   countWithOptions: ObjectSql["count"];
   /** The same as `index`, for a field that holds a list. */
@@ -50,24 +50,24 @@ export interface Operations
 }
 
 /** A client function that performs an operation in a Durable Object. */
-export type Link = <K extends keyof Operations>(
+export type DurableObjectClient = <K extends keyof DurableObjectOperations>(
   operation: K,
-  input: Parameters<Operations[K]>[0],
+  input: Parameters<DurableObjectOperations[K]>[0],
   signal?: AbortSignal,
-) => Promise<Awaited<ReturnType<Operations[K]>>>;
+) => Promise<Awaited<ReturnType<DurableObjectOperations[K]>>>;
 
 /** The prefix of the operation names in requests that `withAdmin` forwards. */
-export const FOR_ADMIN = "admin/";
+export const ADMIN_OPERATION_PREFIX = "admin/";
 
 let marshal: Marshal | undefined;
 
 /** Encodes a value as CBOR, into a new buffer that nothing else shares. */
-export function encode(value: unknown): Uint8Array<ArrayBuffer> {
+export function encodeCbor(value: unknown): Uint8Array<ArrayBuffer> {
   return (marshal ??= cbor().bind()).encode(value).slice();
 }
 
 /** Decodes a value from CBOR. */
-export function decode<T>(bytes: Uint8Array | ArrayBuffer): T {
+export function decodeCbor<T>(bytes: Uint8Array | ArrayBuffer): T {
   return (marshal ??= cbor().bind()).decode(bytes instanceof Uint8Array ? bytes : new Uint8Array(bytes)) as T;
 }
 
@@ -75,7 +75,11 @@ export function decode<T>(bytes: Uint8Array | ArrayBuffer): T {
  * Returns a client for the Durable Object with this name. If the object is unreachable, operations reject with
  * `unavailable`. The client logs each such failure, so that no loop retries silently.
  */
-export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SILENT): Link {
+export function durableObjectClient(
+  objects: ObjectNamespace,
+  name: string,
+  log: Logger = SILENT,
+): DurableObjectClient {
   const send = async (operation: string, init: RequestInit): Promise<[number, ArrayBuffer]> => {
     // Get a new stub for each request, because a stub that has failed stays broken.
     const response = await objects.get(objects.idFromName(name)).fetch(
@@ -86,7 +90,11 @@ export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SIL
   };
   return async (operation, input, signal) => {
     signal?.throwIfAborted();
-    const pendingResponse = send(operation, { method: "POST", body: encode(input), signal: signal ?? null });
+    const pendingResponse = send(operation, {
+      method: "POST",
+      body: encodeCbor(input),
+      signal: signal ?? null,
+    });
     const [httpStatus, body] = await untilAborted(pendingResponse, signal).catch((cause) => {
       signal?.throwIfAborted();
       const text = `The Durable Object "${name}" does not respond: ${messageOf(cause)}`;
@@ -97,24 +105,24 @@ export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SIL
       log.warn("a call to a Durable Object has failed", { operation, retryable, error });
       throw retryable ? error : markNotRetryable(error);
     });
-    if (httpStatus === 200) return decode<never>(body);
-    const { status, detail, id, details } = decode<MuonError>(body);
+    if (httpStatus === 200) return decodeCbor<never>(body);
+    const { status, detail, id, details } = decodeCbor<MuonError>(body);
     throw ownError(status, detail, { id, ...details && { details } });
   };
 }
 
-/** Handles the request of a {@link Link} inside the Durable Object, and encodes the result or the error as the response. */
-export async function respond(request: Request, perform: Link): Promise<Response> {
+/** Handles the request of a {@link DurableObjectClient} inside the Durable Object, and encodes the result or the error as the response. */
+export async function handleObjectRequest(request: Request, perform: DurableObjectClient): Promise<Response> {
   try {
-    const operation = new URL(request.url).pathname.slice(1) as keyof Operations;
-    return new Response(encode(await perform(operation, decode(await request.arrayBuffer()))));
+    const operation = new URL(request.url).pathname.slice(1) as keyof DurableObjectOperations;
+    return new Response(encodeCbor(await perform(operation, decodeCbor(await request.arrayBuffer()))));
   } catch (error) {
-    return new Response(encode(failureOf(error)), { status: 500 });
+    return new Response(encodeCbor(failureFieldsOf(error)), { status: 500 });
   }
 }
 
 /** Converts an error to the fields that an error response contains. */
-export function failureOf(error: unknown): Pick<MuonError, "status" | "detail" | "id" | "details"> {
+export function failureFieldsOf(error: unknown): Pick<MuonError, "status" | "detail" | "id" | "details"> {
   const { status, detail, id, details } = sqlFailure(error) === "full"
     ? new MuonError(
       "resource_exhausted",

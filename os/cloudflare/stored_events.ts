@@ -22,13 +22,13 @@ import { nameIn } from "../../runtime/system/namespace.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
-import { objectsOf } from "./bindings.ts";
-import { decode, encode, type Link, linkTo } from "./link.ts";
+import { durableObjectsOf } from "./bindings.ts";
+import { decodeCbor, type DurableObjectClient, durableObjectClient, encodeCbor } from "./object_client.ts";
 import type { ObjectSql } from "./object_sql.ts";
-import { packNew, type Parcel, unpack } from "./parcel.ts";
+import { encodeNewEvent, type QueuedEvent, tryDecodeQueuedEvent } from "./queued_event.ts";
 
 /** The key prefix of delayed events. In each key, the due time follows the prefix. */
-export const DUE = "muon.events.due/";
+export const DELAYED_EVENT_PREFIX = "muon.events.due/";
 const DUE_TIME_BY_ID_PREFIX = "muon.events.later/";
 const DEAD_LETTER_PREFIX = "muon.events.dead/";
 /** The number of digits to which a time in a key is padded. */
@@ -39,12 +39,20 @@ const DEAD_LETTER_TTL = 30 * 86_400_000;
 const MAX_EVENTS_PER_ALARM = 100;
 
 /** Returns a client for the Durable Object that stores a Worker's delayed events and dead letters. */
-export function eventsLink(environment: EdgeEnvironment, namespace: string | undefined, log: Logger): Link {
-  return linkTo(objectsOf(environment, "An event for later"), nameIn(namespace, "events"), log);
+export function eventsObjectClient(
+  environment: EdgeEnvironment,
+  namespace: string | undefined,
+  log: Logger,
+): DurableObjectClient {
+  return durableObjectClient(
+    durableObjectsOf(environment, "An event for later"),
+    nameIn(namespace, "events"),
+    log,
+  );
 }
 
-/** Stores delayed events. The alarm of the Durable Object publishes them when they are due: see {@link releaseDue}. */
-export class LaterEvents implements ScheduleStore {
+/** Stores delayed events. The alarm of the Durable Object publishes them when they are due: see {@link publishDueEvents}. */
+export class ObjectDelayedEventStore implements ScheduleStore {
   readonly #openKv: () => Kv;
   readonly #namespace: string | undefined;
   readonly #clock: Clock;
@@ -60,7 +68,7 @@ export class LaterEvents implements ScheduleStore {
     message: Message,
     { at, signal }: Parameters<ScheduleStore["add"]>[2],
   ): Promise<void> {
-    const value = packNew({ namespace: this.#namespace, topic, message });
+    const value = encodeNewEvent({ namespace: this.#namespace, topic, message });
     await this.#replace(eventNameOf(topic, message.id), { time: paddedTimeOf(at), value }, signal);
   }
 
@@ -73,10 +81,10 @@ export class LaterEvents implements ScheduleStore {
   ): Promise<readonly ScheduledMessage[]> {
     const scheduledMessages: ScheduledMessage[] = [];
     let size = 0;
-    for await (const { key, value } of this.#openKv().list(DUE)) {
-      const queuedEvent = unpack(value);
+    for await (const { key, value } of this.#openKv().list(DELAYED_EVENT_PREFIX)) {
+      const queuedEvent = tryDecodeQueuedEvent(value);
       if (queuedEvent === undefined || !matches(queuedEvent, { topic, id })) continue;
-      const at = Number(key.slice(DUE.length, DUE.length + TIME_DIGITS));
+      const at = Number(key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS));
       scheduledMessages.push({ topic: queuedEvent.topic, message: queuedEvent.message, at });
       size += queuedEvent.message.body.length;
       if (scheduledMessages.length === limit || size >= bytes) break;
@@ -89,14 +97,15 @@ export class LaterEvents implements ScheduleStore {
     const name = eventNameOf(topic, id);
     for (;;) {
       const dueTimeEntry = await kv.get(DUE_TIME_BY_ID_PREFIX + name);
-      const eventEntry = dueTimeEntry && await kv.get(`${DUE}${text(dueTimeEntry.value)}/${name}`);
+      const eventEntry = dueTimeEntry &&
+        await kv.get(`${DELAYED_EVENT_PREFIX}${text(dueTimeEntry.value)}/${name}`);
       if (dueTimeEntry === undefined || eventEntry === undefined) return false;
       const now = Math.floor(this.#clock.wall());
       if (Number(text(dueTimeEntry.value)) <= now) return true;
       const steps: KvStep[] = [
         { key: dueTimeEntry.key, value: utf8(paddedTimeOf(now)), revision: dueTimeEntry.revision },
         { key: eventEntry.key, value: null },
-        { key: `${DUE}${paddedTimeOf(now)}/${name}`, value: eventEntry.value },
+        { key: `${DELAYED_EVENT_PREFIX}${paddedTimeOf(now)}/${name}`, value: eventEntry.value },
       ];
       if (await kv.commit(steps) !== undefined) return true;
     }
@@ -135,10 +144,10 @@ export class LaterEvents implements ScheduleStore {
         revision: oldDueTimeEntry?.revision ?? 0,
       }];
       if (oldDueTimeEntry !== undefined) {
-        steps.push({ key: `${DUE}${text(oldDueTimeEntry.value)}/${name}`, value: null });
+        steps.push({ key: `${DELAYED_EVENT_PREFIX}${text(oldDueTimeEntry.value)}/${name}`, value: null });
       }
       if (replacement !== undefined) {
-        steps.push({ key: `${DUE}${replacement.time}/${name}`, value: replacement.value });
+        steps.push({ key: `${DELAYED_EVENT_PREFIX}${replacement.time}/${name}`, value: replacement.value });
       }
       if (await kv.commit(steps, { signal }) !== undefined) return oldDueTimeEntry !== undefined;
     }
@@ -149,18 +158,20 @@ export class LaterEvents implements ScheduleStore {
  * Publishes a batch of the delayed events that are due. Runs inside the Durable Object that stores them. Returns when
  * the next event is due, in ms since the epoch.
  */
-export async function releaseDue(
+export async function publishDueEvents(
   sql: ObjectSql,
   send: (body: Uint8Array) => Promise<void>,
   now: number,
 ): Promise<number> {
   for (let count = 0;; count++) {
-    const [entry] = sql.list({ prefix: DUE, limit: 1 }).entries;
+    const [entry] = sql.list({ prefix: DELAYED_EVENT_PREFIX, limit: 1 }).entries;
     if (entry === undefined) return Infinity;
     const { key, value, revision } = entry;
-    const time = key.slice(DUE.length, DUE.length + TIME_DIGITS);
+    const time = key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS);
     if (Number(time) > now || count === MAX_EVENTS_PER_ALARM) return Number(time);
-    const dueTimeEntry = sql.get(DUE_TIME_BY_ID_PREFIX + key.slice(DUE.length + TIME_DIGITS + 1));
+    const dueTimeEntry = sql.get(
+      DUE_TIME_BY_ID_PREFIX + key.slice(DELAYED_EVENT_PREFIX.length + TIME_DIGITS + 1),
+    );
     if (dueTimeEntry !== undefined && text(dueTimeEntry.value) === time) {
       sql.commit([{ key: dueTimeEntry.key, value: null }]);
     }
@@ -170,32 +181,32 @@ export async function releaseDue(
 }
 
 interface StoredDeadLetter extends Pick<DeadLetter, "queue" | "attempts" | "reason" | "time"> {
-  readonly parcel: Parcel;
+  readonly parcel: QueuedEvent;
 }
 
 /** Stores a dead letter. */
-export async function addLetter(
+export async function storeDeadLetter(
   kv: Kv,
   deadLetter: Omit<StoredDeadLetter, "time">,
   { clock, entropy }: Pick<System, "clock" | "entropy">,
 ): Promise<void> {
   const time = clock.wall();
   const key = `${DEAD_LETTER_PREFIX}${paddedTimeOf(time)}/${uuid(entropy)}`;
-  await kv.commit([{ key, value: encode({ ...deadLetter, time }), ttl: DEAD_LETTER_TTL }]);
+  await kv.commit([{ key, value: encodeCbor({ ...deadLetter, time }), ttl: DEAD_LETTER_TTL }]);
 }
 
 /** Stores the dead letters of a Worker in a Durable Object. */
-export class Letters implements LetterStore {
+export class ObjectDeadLetterStore implements LetterStore {
   size = 0;
   readonly #openKv: () => Kv;
   readonly #system: Pick<System, "clock" | "entropy">;
-  readonly #deliver: (queuedEvent: Parcel) => Promise<boolean>;
+  readonly #deliver: (queuedEvent: QueuedEvent) => Promise<boolean>;
 
   /** @param deliver Sends an event to its subscription. Returns `false` if the subscription no longer exists. */
   constructor(
     openKv: () => Kv,
     system: Pick<System, "clock" | "entropy">,
-    deliver: (queuedEvent: Parcel) => Promise<boolean>,
+    deliver: (queuedEvent: QueuedEvent) => Promise<boolean>,
   ) {
     this.#openKv = openKv;
     this.#system = system;
@@ -204,13 +215,15 @@ export class Letters implements LetterStore {
 
   /** Stores a dead letter. */
   async add(deadLetter: Omit<StoredDeadLetter, "time">): Promise<void> {
-    await addLetter(this.#openKv(), deadLetter, this.#system);
+    await storeDeadLetter(this.#openKv(), deadLetter, this.#system);
     this.size++;
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for await (const { key, value } of this.#openKv().list(DEAD_LETTER_PREFIX)) {
-      const { parcel: { topic, message }, queue, attempts, reason, time } = decode<StoredDeadLetter>(value);
+      const { parcel: { topic, message }, queue, attempts, reason, time } = decodeCbor<StoredDeadLetter>(
+        value,
+      );
       yield { id: key, letter: { topic, queue, message, attempts, reason, time } };
     }
   }
@@ -229,7 +242,7 @@ export class Letters implements LetterStore {
   async redrive(key: string): Promise<"delivered" | "missing" | "closed"> {
     const entry = await this.#openKv().get(key);
     if (entry === undefined) return "missing";
-    if (!await this.#deliver({ ...decode<StoredDeadLetter>(entry.value).parcel, attempt: 1 })) {
+    if (!await this.#deliver({ ...decodeCbor<StoredDeadLetter>(entry.value).parcel, attempt: 1 })) {
       return "closed";
     }
     await this.remove(key);

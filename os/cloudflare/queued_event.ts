@@ -10,18 +10,18 @@ import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { isBytes } from "../../runtime/util/bytes.ts";
 import type { QueueBinding } from "./bindings.ts";
-import { decode, encode } from "./link.ts";
+import { decodeCbor, encodeCbor } from "./object_client.ts";
 
 /**
  * The maximum size of an event with its headers, in bytes. A queue message may have 128,000 bytes, and the remainder is
  * reserved for the name of a subscription.
  */
-export const MAX_EVENT = 126_000;
+export const MAX_QUEUED_EVENT_BYTES = 126_000;
 /** The longest delay that Cloudflare Queues allow for a message, in seconds. */
-export const MAX_DELAY = 86_400;
+export const MAX_QUEUE_DELAY_SECONDS = 86_400;
 
 /** The content of a queue message: an event, with its destination and its delivery state. */
-export interface Parcel {
+export interface QueuedEvent {
   /** The namespace of the publisher. */
   readonly namespace?: string | undefined;
   /** The topic of the event. */
@@ -45,8 +45,8 @@ export interface Parcel {
 }
 
 /** Encodes an event as the body of a queue message. */
-export function pack(queuedEvent: Parcel): Uint8Array {
-  return encode({ muon: 1, ...queuedEvent });
+export function encodeQueuedEvent(queuedEvent: QueuedEvent): Uint8Array {
+  return encodeCbor({ muon: 1, ...queuedEvent });
 }
 
 /**
@@ -54,12 +54,12 @@ export function pack(queuedEvent: Parcel): Uint8Array {
  *
  * @throws {RefusedMessage} If the event is too large.
  */
-export function packNew(queuedEvent: Parcel): Uint8Array {
-  const bytes = pack(queuedEvent);
-  if (bytes.length <= MAX_EVENT) return bytes;
+export function encodeNewEvent(queuedEvent: QueuedEvent): Uint8Array {
+  const bytes = encodeQueuedEvent(queuedEvent);
+  if (bytes.length <= MAX_QUEUED_EVENT_BYTES) return bytes;
   throw new RefusedMessage(
     `the event for "${queuedEvent.topic}" has ${bytes.length} bytes with its headers, and Cloudflare Queues take at most ` +
-      `${MAX_EVENT}: store the data, and publish its key`,
+      `${MAX_QUEUED_EVENT_BYTES}: store the data, and publish its key`,
   );
 }
 
@@ -68,10 +68,10 @@ export function packNew(queuedEvent: Parcel): Uint8Array {
  *
  * @throws {MuonError} If a later version of muon has written the message.
  */
-export function unpack(body: unknown): Parcel | undefined {
-  let decoded: Parcel & { readonly muon?: number };
+export function tryDecodeQueuedEvent(body: unknown): QueuedEvent | undefined {
+  let decoded: QueuedEvent & { readonly muon?: number };
   try {
-    decoded = Object(body instanceof ArrayBuffer || isBytes(body) ? decode(body) : undefined);
+    decoded = Object(body instanceof ArrayBuffer || isBytes(body) ? decodeCbor(body) : undefined);
   } catch {
     return undefined;
   }
@@ -87,8 +87,8 @@ export function unpack(body: unknown): Parcel | undefined {
  *
  * @throws {MuonError} If the body is not an event of muon, or a later version of muon has written it.
  */
-export function parcelOf(body: unknown): Parcel {
-  const queuedEvent = unpack(body);
+export function decodeQueuedEvent(body: unknown): QueuedEvent {
+  const queuedEvent = tryDecodeQueuedEvent(body);
   if (queuedEvent !== undefined) return queuedEvent;
   const text =
     "The message is no event of muon. If this Worker consumes other queues, export a queue() of your " +
@@ -97,8 +97,8 @@ export function parcelOf(body: unknown): Parcel {
 }
 
 /** Converts a delay in ms to whole seconds, within the range that a queue accepts. */
-export function secondsOf(delay: number): number {
-  return Math.max(0, Math.min(MAX_DELAY, Math.ceil(delay / 1_000)));
+export function delaySecondsOf(delay: number): number {
+  return Math.max(0, Math.min(MAX_QUEUE_DELAY_SECONDS, Math.ceil(delay / 1_000)));
 }
 
 /**
@@ -106,7 +106,7 @@ export function secondsOf(delay: number): number {
  *
  * @throws {MuonError} `unavailable`, for any failure. That includes a queue that is full or gets too many messages.
  */
-export async function send(queue: QueueBinding, bytes: Uint8Array, delaySeconds = 0): Promise<void> {
+export async function sendToQueue(queue: QueueBinding, bytes: Uint8Array, delaySeconds = 0): Promise<void> {
   try {
     // Send a copy, because workerd detaches the buffer that it is given.
     await queue.send(bytes.slice(), { contentType: "bytes", delaySeconds });

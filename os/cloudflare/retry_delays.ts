@@ -5,9 +5,9 @@
  */
 
 /** The delay before the first retry, in ms. */
-export const SHORTEST_PAUSE = 5_000;
+export const MIN_RETRY_DELAY = 5_000;
 /** The longest retry delay, in ms. At this delay, the 100 retries of a queue last 16 hours. */
-export const LONGEST_PAUSE = 600_000;
+export const MAX_RETRY_DELAY = 600_000;
 
 /**
  * Returns the delay before the next retry, in ms. The delay equals the time since the first failure, so it doubles with
@@ -15,6 +15,6 @@ export const LONGEST_PAUSE = 600_000;
  *
  * @param failingFor The time since the first failure, in ms.
  */
-export function pauseAfter(failingFor: number): number {
-  return Math.min(LONGEST_PAUSE, Math.max(SHORTEST_PAUSE, Math.ceil(failingFor)));
+export function retryDelayAfter(failingFor: number): number {
+  return Math.min(MAX_RETRY_DELAY, Math.max(MIN_RETRY_DELAY, Math.ceil(failingFor)));
 }

@@ -8,7 +8,7 @@ import type { Edge } from "../../edge.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment, HostedOptions } from "../../runtime/edge/options.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
-import type { MuonObjectClass, ObjectHost } from "./object.ts";
+import type { DurableObjectHost, MuonObjectClass } from "./object.ts";
 
 /** A Cloudflare Worker. Use it as the default export, and also export its properties `internal` and `MuonObject`. */
 export interface CloudflareWorker extends Edge {
@@ -20,17 +20,17 @@ export interface CloudflareWorker extends Edge {
   readonly MuonObject: MuonObjectClass;
 }
 
-/** The property key under which a Worker holds its {@link WorkerParts}. */
-export const WORKER_PARTS: unique symbol = Symbol("worker parts");
+/** The property key under which a Worker holds its {@link WorkerInternals}. */
+export const WORKER_INTERNALS: unique symbol = Symbol("worker parts");
 
 /** The internals of a Worker that `withAdmin` uses. */
-export interface WorkerParts {
+export interface WorkerInternals {
   /** What the Worker's Durable Objects need from it. */
-  readonly objectHost: ObjectHost;
+  readonly objectHost: DurableObjectHost;
   /** Returns the Worker's options for an environment. */
   options(environment: EdgeEnvironment): HostedOptions;
   /** Starts the Worker's services for an invocation, unless they are already running. */
-  enter(
+  startInvocation(
     environment: unknown,
     context: unknown,
   ): Promise<{ readonly core: EdgeCore; readonly waitUntil: WaitUntil }>;
