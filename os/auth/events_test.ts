@@ -12,7 +12,7 @@ import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../web/access/authorize.ts";
 import { createGateway, events } from "../../web/gateway/mod.ts";
 import { BrokerHistory } from "../event/broker_history.ts";
-import { stepOf } from "../outbox/outbox_entries.ts";
+import { enqueueStepOf } from "../outbox/outbox_entries.ts";
 import { stores } from "../kv/stores.ts";
 import { accountOf, allow, allowAnyone, auth, event, kv, kvDefinition, outbox } from "../mod.ts";
 import { serveOs } from "../services.ts";
@@ -166,7 +166,7 @@ test("an event that waits in an outbox with its token keeps it", async () => {
   await using world = new AuthWorld();
   const { mesh, shop, user, next } = await start(world);
   await next(shop.store());
-  const step = stepOf({
+  const step = enqueueStepOf({
     id: "old",
     topic: "placed",
     header: user.metadata,
@@ -196,7 +196,7 @@ test("no caller can supply an account", async () => {
   await world.serve((service) => serveOs(service, ["kv"]));
   const stranger = await world.mesh({ files: new VirtualFiles(world.clock) });
   const write = async (topic: string, ...scopes: string[]) => {
-    const step = stepOf({
+    const step = enqueueStepOf({
       id: crypto.randomUUID(),
       topic,
       header: metadata,

@@ -10,7 +10,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ACCOUNT_HEADER } from "../../runtime/events/event_credentials.ts";
 import type { KvChange, KvStep } from "../store/kv.ts";
-import { eventIn, valueOf } from "../outbox/outbox_entries.ts";
+import { encodeOutboxEntry, outboxEventOfStep } from "../outbox/outbox_entries.ts";
 import { accountOf } from "./allow.ts";
 import { isOsService } from "./auth.ts";
 import { SECRETS } from "./layout.ts";
@@ -60,10 +60,10 @@ export function checkAccess(call: Call, access: "read" | "write", key: string): 
  * @throws {MuonError} `permission_denied` if the topic is reserved for muon.
  */
 export function checkedEvent(call: Call & Pick<Context, "log">, step: KvStep): KvStep {
-  const event = eventIn(step);
+  const event = outboxEventOfStep(step);
   if (event === undefined) return step;
   const header = checkedHeader(call, event.topic, event.header);
-  return header === event.header ? step : { ...step, value: valueOf({ ...event, header }) };
+  return header === event.header ? step : { ...step, value: encodeOutboxEntry({ ...event, header }) };
 }
 
 /**

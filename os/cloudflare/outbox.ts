@@ -12,15 +12,15 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { Relay } from "../outbox/relay/relay.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { KvOutbox } from "../outbox/kv_outbox.ts";
-import { OUTBOX } from "../outbox/outbox_entries.ts";
-import type { OutboxEntry, PageOptions, Relayed } from "../outbox/outbox_store.ts";
+import { OUTBOX_PREFIXES } from "../outbox/outbox_entries.ts";
+import type { BatchOutcome, OutboxEntry, PageOptions } from "../outbox/outbox_store.ts";
 import type { ObjectSql } from "./object_sql.ts";
 import { retryDelayAfter } from "./retry_delays.ts";
 
 /** How long the request that wrote an event has to publish it before the alarm takes over, in ms. */
 const PUBLISH_GRACE_PERIOD = 3_000;
 /** The key prefixes of the events that wait to be published. */
-const LANE_PREFIXES: readonly string[] = [OUTBOX.shared, OUTBOX.lanes];
+const LANE_PREFIXES: readonly string[] = [OUTBOX_PREFIXES.shared, OUTBOX_PREFIXES.lanes];
 
 const contextResource: Resource<ResourceContext> = { name: "outbox alarm", open: (context) => context };
 
@@ -30,7 +30,7 @@ const contextResource: Resource<ResourceContext> = { name: "outbox alarm", open:
  */
 export function outboxAlarmTimeOf({ key, value }: KvStep, now: number): number {
   if (!value) return Infinity;
-  if (key.startsWith(OUTBOX.due)) return Number(key.split("/", 3)[2]) || now;
+  if (key.startsWith(OUTBOX_PREFIXES.due)) return Number(key.split("/", 3)[2]) || now;
   return isInLane(key) ? now + PUBLISH_GRACE_PERIOD : Infinity;
 }
 
@@ -79,7 +79,7 @@ export class ObjectOutbox {
     for (const [key, until] of this.#reservedUntil) {
       if (until <= clock.wall()) this.#reservedUntil.delete(key);
     }
-    const hasDelayedEvents = this.#sql.list({ prefix: OUTBOX.due, limit: 1 }).entries.length > 0;
+    const hasDelayedEvents = this.#sql.list({ prefix: OUTBOX_PREFIXES.due, limit: 1 }).entries.length > 0;
     const next = hasDelayedEvents || this.#hasAbandonedEvents() ? await this.#publish(options) : Infinity;
     return Math.min(next, this.#reservedUntil.size > 0 ? clock.wall() + PUBLISH_GRACE_PERIOD : Infinity);
   }
@@ -138,7 +138,7 @@ class AbandonedEvents extends KvOutbox {
     return entries;
   }
 
-  override settle(relayed: Relayed): Promise<void> {
+  override settle(relayed: BatchOutcome): Promise<void> {
     this.#hasPublished ||= relayed.published.length > 0;
     return super.settle(relayed);
   }

@@ -21,7 +21,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { checkEvent, type TakenEvent, topicOf } from "../outbox/waiting_event.ts";
+import { type CapturedEvent, checkEvent, topicOf } from "../outbox/waiting_event.ts";
 import type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 import { type BucketOptions, commitWrite, fencesFor, isRevisionConflict } from "./bucket_writes.ts";
 import type { Draft } from "./draft.ts";
@@ -90,7 +90,7 @@ export function bucketCoreOf(bucket: unknown, usage: string): BucketCore {
 
 /** A snapshot of a write's options, taken when the write began. */
 interface CapturedWriteOptions extends Omit<WriteOptions, "publish"> {
-  readonly publish?: TakenEvent | undefined;
+  readonly publish?: CapturedEvent | undefined;
 }
 
 /** Implements {@link Bucket}. */

@@ -8,7 +8,7 @@
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import type { TakenEvent } from "../outbox/waiting_event.ts";
+import type { CapturedEvent } from "../outbox/waiting_event.ts";
 import { checkStoreCanHold, fullFeaturedStoreNames } from "../store/abilities.ts";
 import { type Fence, fenceConditionOf, fencesOf, LOCKS_BUCKET } from "../store/fence.ts";
 import type { Kv, KvOptions, KvStep } from "../store/kv.ts";
@@ -40,7 +40,7 @@ export interface BucketWrite {
   /** The lock that the program has passed as the option `lease`. @default {none} */
   readonly lease?: Fence | undefined;
   /** The event to publish with the write. @default {none} */
-  readonly publish?: TakenEvent | undefined;
+  readonly publish?: CapturedEvent | undefined;
 }
 
 /** Commits one write, and returns its revision. */

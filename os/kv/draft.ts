@@ -7,7 +7,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { inOneCommit } from "../outbox/outbox_entries.ts";
+import { orderStepsForCommit } from "../outbox/outbox_entries.ts";
 import { missingAbilityError, storeWeaknessOf } from "../store/abilities.ts";
 import { fenceConditionOf } from "../store/fence.ts";
 import { bucketOf, type Kv, type KvEntry, type KvOptions, type KvStep } from "../store/kv.ts";
@@ -131,7 +131,7 @@ export class Draft {
           eventSteps.push(store.publication(write.publish, this.call as Parent | undefined));
         }
       }
-      const events = inOneCommit(eventSteps);
+      const events = orderStepsForCommit(eventSteps);
       const steps = this.#steps().concat(events);
       for (const { fences } of writesByFence.values()) steps.push(fenceConditionOf(fences[0]!));
       this.#checkSupported(kv, steps.length);

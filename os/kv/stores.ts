@@ -17,7 +17,7 @@ import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { Closing } from "../../runtime/util/closing.ts";
-import type { EventToPublish, TakenEvent } from "../outbox/waiting_event.ts";
+import type { CapturedEvent, EventToPublish } from "../outbox/waiting_event.ts";
 import { type Recent, recent } from "../recent.ts";
 import { checkStoreCanHold, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
@@ -242,12 +242,12 @@ export class Store {
   }
 
   /** Captures the event of a write from its caller, so that it can later be passed to {@link Store.publication}. */
-  take(event: EventToPublish, parent?: Parent): TakenEvent {
+  take(event: EventToPublish, parent?: Parent): CapturedEvent {
     return this.#outbox.take(event, parent);
   }
 
   /** Returns the commit step that adds an event to the outbox. Call {@link Store.committed} after the commit. */
-  publication(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
+  publication(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
     return this.#outbox.step(event, parent);
   }
 

@@ -32,15 +32,15 @@ const RETRY_DELAY = 5_000;
  * same id as the original, and its processes must not take the events that the original's processes are about to
  * publish.
  */
-export const OVERDUE = 5_000;
+export const ALIAS_OVERDUE_AFTER = 5_000;
 
 /**
  * The place where an outbox records the id of each broker. A broker is identified by the name that events carry, which
  * includes its address.
  */
-export interface BrokerNotes {
+export interface BrokerIdStore {
   /** Returns the recorded ids by broker name: that of `ownBroker`, and those of the other brokers that have events. */
-  notedIds(ownBroker: string): Promise<ReadonlyMap<string, string>>;
+  storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>>;
   /** Records the id of a broker, and replaces any id that was recorded for that broker before. */
   noteId(broker: string, id: string): Promise<void>;
 }
@@ -81,7 +81,7 @@ export interface BrokerAliasesOptions {
 export class BrokerAliases {
   /** The aliases that had events at the last update. */
   names: readonly string[] = [];
-  readonly #idStore: BrokerNotes;
+  readonly #idStore: BrokerIdStore;
   readonly #options: BrokerAliasesOptions;
   /** The names of all other brokers, aliases or not, that had events at the last update. */
   #otherBrokers: readonly string[] = [];
@@ -95,7 +95,7 @@ export class BrokerAliases {
   #updating: Promise<void> | undefined;
   #idRequest: Promise<string | undefined> | undefined;
 
-  constructor(idStore: BrokerNotes, options: BrokerAliasesOptions) {
+  constructor(idStore: BrokerIdStore, options: BrokerAliasesOptions) {
     this.#idStore = idStore;
     this.#options = options;
   }
@@ -136,7 +136,7 @@ export class BrokerAliases {
   }
 
   #readStoredIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
-    return this.#idStore.notedIds(ownBroker).catch((error): ReadonlyMap<string, string> => {
+    return this.#idStore.storedBrokerIds(ownBroker).catch((error): ReadonlyMap<string, string> => {
       if (failureOf(error) === "denied" || MuonError.from(error).status === "permission_denied") {
         return new Map();
       }

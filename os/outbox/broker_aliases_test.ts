@@ -10,8 +10,8 @@ import { DAY, start } from "../../tests/support/outbox/world.ts";
 import { MemoryKv } from "../store/drivers/memory.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { eventOf, OUTBOX, prefixOf, stepOf } from "./outbox_entries.ts";
-import { BATCH } from "./outbox_store.ts";
+import { decodeOutboxEntry, enqueueStepOf, OUTBOX_PREFIXES, outboxPrefixOf } from "./outbox_entries.ts";
+import { OUTBOX_BATCH_SIZE } from "./outbox_store.ts";
 
 const storedId = () => Promise.resolve("1");
 
@@ -41,7 +41,9 @@ test("a process that only reads a store leaves its broker alone, and one that pu
 test("an account that may not use the notes in a store publishes and cancels by the address", async () => {
   await using world = await start(inKv);
   const deny = (key) => {
-    if (key.startsWith(OUTBOX.brokers)) throw new MuonError("permission_denied", "no rule allows it");
+    if (key.startsWith(OUTBOX_PREFIXES.brokers)) {
+      throw new MuonError("permission_denied", "no rule allows it");
+    }
   };
   Object.assign(world.hooks, { list: deny, commit: ([{ key }]) => deny(key) });
   const shop = await world.process("a", undefined, { storedId });
@@ -60,20 +62,20 @@ test("of the settings of a timer that no relay has seen, the last one counts, wh
       for (const address of order) await settle(address);
       const timers = await outboxOf("one").findScheduled({ limit: 9, bytes: 999 });
       assert.deepEqual(timers.map(({ at }) => at), [2_000]);
-      assert.deepEqual(await Array.fromAsync(kv.list(OUTBOX.lanes)), []);
+      assert.deepEqual(await Array.fromAsync(kv.list(OUTBOX_PREFIXES.lanes)), []);
     }
   }
 });
 
 test("timers whose new settings wait at another address are not published, and hold up no other timer", async () => {
   const { clock, kv, outboxOf, set, settle } = twoAddresses();
-  const ids = Array.from({ length: BATCH + 1 }, (_, id) => `${id}`);
+  const ids = Array.from({ length: OUTBOX_BATCH_SIZE + 1 }, (_, id) => `${id}`);
   for (const id of [...ids, "unmoved"]) await set("one", 1_000, id).then(() => settle("one"));
   for (const id of ids) await set("other", 9_000, id);
   await clock.advance(1_000);
   await outboxOf("one").look("one");
-  const lane = await Array.fromAsync(kv.list(prefixOf("lanes", "one")));
-  assert.deepEqual(lane.map(({ value }) => eventOf(value).id), ["unmoved"]);
+  const lane = await Array.fromAsync(kv.list(outboxPrefixOf("lanes", "one")));
+  assert.deepEqual(lane.map(({ value }) => decodeOutboxEntry(value).id), ["unmoved"]);
 });
 
 test("a timer that an earlier release has moved is not replaced by an older setting", async () => {
@@ -95,7 +97,15 @@ test("a new setting replaces an indexed timer, also if the clock of its writer i
   await set("one", 1_000);
   await settle("one");
   await kv.commit([
-    stepOf({ id: "1", topic: "a", header: {}, body: new Uint8Array(), time: -1, at: 2_000, broker: "other" }),
+    enqueueStepOf({
+      id: "1",
+      topic: "a",
+      header: {},
+      body: new Uint8Array(),
+      time: -1,
+      at: 2_000,
+      broker: "other",
+    }),
   ]);
   await settle("other");
   assert.deepEqual((await outboxOf("one").findScheduled({ limit: 9, bytes: 999 })).map(({ at }) => at), [
@@ -135,7 +145,7 @@ function twoAddresses() {
         at,
         broker,
       };
-      await kv.commit([stepOf(event)]);
+      await kv.commit([enqueueStepOf(event)]);
     },
     async settle(address, outbox = outboxOf(address)) {
       await outbox.look(address);

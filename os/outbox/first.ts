@@ -38,7 +38,7 @@ export interface FirstOptions {
 }
 
 /** The caller of `first`. */
-export interface Asker {
+export interface FirstCaller {
   /** The context of the handler; `undefined` if the outbox does not come from `ctx.use`. */
   readonly call: ServerCall | undefined;
   /** The resource context with which the outbox was opened. */
@@ -84,7 +84,7 @@ const checkedQueues: Resource<Set<string>> = {
  *   mistake is not treated like `first(tx)`, which means the current event.
  * @throws {TypeError} If the arguments are invalid, or the service's edition does not allow this way to call `first`.
  */
-export function claimOf(args: readonly unknown[], caller: Asker): Claim {
+export function claimOf(args: readonly unknown[], caller: FirstCaller): Claim {
   checkEditionRules(args, caller);
   if (args.length === 0) return claimOfEvent(caller, { mayBeKey: false });
   const [id] = args;
@@ -108,12 +108,12 @@ export function claimOf(args: readonly unknown[], caller: Asker): Claim {
  * If the service declares an edition, rejects the ways to call `first` whose records depend on the name or the position
  * of a method.
  */
-function checkEditionRules(args: readonly unknown[], caller: Asker): void {
+function checkEditionRules(args: readonly unknown[], caller: FirstCaller): void {
   const problem = editionProblemOf(args, caller);
   if (problem !== undefined && hasEdition(caller)) throw new TypeError(`With an edition, ${problem}`);
 }
 
-function editionProblemOf(args: readonly unknown[], { call, context }: Asker): string | undefined {
+function editionProblemOf(args: readonly unknown[], { call, context }: FirstCaller): string | undefined {
   const [id] = args;
   if (typeof id === "object" && id !== null) {
     return (id as FirstOptions).scope === undefined
@@ -139,13 +139,13 @@ function editionProblemOf(args: readonly unknown[], { call, context }: Asker): s
  * Whether the caller's edition requires scopes for `first`. If the handler is unknown, any service of the process may
  * be the caller, so all services must have such an edition.
  */
-function hasEdition({ call, context }: Asker): boolean {
+function hasEdition({ call, context }: FirstCaller): boolean {
   if (call !== undefined) return applies("scopedFirst", serviceIn(context, call.service));
   const { services = [] } = partsOf(context);
   return services.length > 0 && services.every((service) => applies("scopedFirst", service));
 }
 
-function claimOfEvent(caller: Asker, { mayBeKey }: { readonly mayBeKey: boolean }): Claim {
+function claimOfEvent(caller: FirstCaller, { mayBeKey }: { readonly mayBeKey: boolean }): Claim {
   const { eventId = "", uniqueEventId, eventNotBefore = 0 } = caller.call ?? {};
   if (uniqueEventId === undefined) {
     throw new TypeError(
@@ -160,7 +160,7 @@ function claimOfEvent(caller: Asker, { mayBeKey }: { readonly mayBeKey: boolean 
   };
 }
 
-function claimOfKey(options: FirstOptions, caller: Asker): KeyClaim {
+function claimOfKey(options: FirstOptions, caller: FirstCaller): KeyClaim {
   checkNames(options, { names: ["key", "scope", "adopt"], of: "first" });
   const { key, scope, adopt = false } = options;
   checkNonEmptyString("key", key);
@@ -188,7 +188,7 @@ function checkNonEmptyString(name: string, value: unknown): void {
 
 function baseClaimOf(
   id: string,
-  { call, context: { namespace, system } }: Asker,
+  { call, context: { namespace, system } }: FirstCaller,
 ): Pick<Claim, "common" | "now"> {
   return {
     common: { id, handler: nameIn(namespace, commonHandlerOf(call)) },
@@ -210,7 +210,7 @@ function commonHandlerOf(call: ServerCall | undefined): string {
 }
 
 /** Returns the names of the owners under which a key without a scope is recorded. */
-function ownersOf({ call, context }: Asker): readonly string[] {
+function ownersOf({ call, context }: FirstCaller): readonly string[] {
   if (call === undefined) {
     // Record the key for every service of the process. Any of them may be the caller, and may later move to its own
     // process.
@@ -235,7 +235,7 @@ function warnIfAmbiguous(call: ServerCall, context: ResourceContext): void {
   if (new Set(topics).size > 1 || topics.some(isPattern)) call.log.warn(AMBIGUOUS_ID_WARNING, { queue });
 }
 
-function warnNotShared({ call, context }: Asker): void {
+function warnNotShared({ call, context }: FirstCaller): void {
   const warning = context.use(sharingWarning);
   if (warning.isLogged) return;
   warning.isLogged = true;

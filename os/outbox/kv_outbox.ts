@@ -12,33 +12,33 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
 import { Closing } from "../../runtime/util/closing.ts";
-import { BrokerAliases, type BrokerNotes, OVERDUE, type OwnBroker } from "./broker_aliases.ts";
+import { ALIAS_OVERDUE_AFTER, BrokerAliases, type BrokerIdStore, type OwnBroker } from "./broker_aliases.ts";
 import { KvTimers } from "./kv_timers.ts";
 import {
   type Backlog,
-  BATCH,
-  type Found,
-  LEASE,
+  BacklogCounter,
+  type BatchOutcome,
+  type EntryRefusal,
+  MIN_LEASE_DURATION,
+  OUTBOX_BATCH_SIZE,
   type OutboxEntry,
+  type OutboxPollResult,
   type OutboxStore,
   type PageOptions,
-  type Refusal,
-  type Relayed,
-  Tally,
 } from "./outbox_store.ts";
 import type { Kv, KvEntry, KvListOptions, KvStep } from "../store/kv.ts";
 import {
-  brokerIn,
-  commit,
+  brokerOfKey,
+  commitInChunks,
+  decodeOutboxEntry,
   duePrefixOf,
+  enqueueStepOf,
+  eventKeysOf,
   type EventName,
-  eventOf,
-  keysOf,
   leaseKey,
-  leftPrefixOf,
-  OUTBOX,
-  prefixOf,
-  stepOf,
+  leftForServicePrefixOf,
+  OUTBOX_PREFIXES,
+  outboxPrefixOf,
 } from "./outbox_entries.ts";
 
 /** The delay before a failed watch is started again, in ms. */
@@ -88,7 +88,7 @@ export interface KvOutboxOptions {
 }
 
 /** Stores the events of an outbox in a key-value store. */
-export class KvOutbox implements OutboxStore, BrokerNotes {
+export class KvOutbox implements OutboxStore, BrokerIdStore {
   readonly #open: () => Promise<Kv>;
   readonly #clock: Clock;
   readonly #services: readonly string[];
@@ -130,17 +130,19 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     this.#timers = new KvTimers({ open, clock, aliases: this.#aliases, signal: this.#closing.signal });
   }
 
-  async notedIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
+  async storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
     const kv = await this.#open();
     const options = { signal: this.#closing.signal, routine: false, poll: true };
     const ids = new Map<string, string>();
-    for await (const { key, value } of kv.list(OUTBOX.brokers, options)) ids.set(brokerIn(key), text(value));
+    for await (const { key, value } of kv.list(OUTBOX_PREFIXES.brokers, options)) {
+      ids.set(brokerOfKey(key), text(value));
+    }
     for (const broker of [...ids.keys()].filter((name) => name !== ownBroker)) {
-      const leftPrefixes = this.#services.map((service) => leftPrefixOf({ service, broker }));
+      const leftPrefixes = this.#services.map((service) => leftForServicePrefixOf({ service, broker }));
       // Check the lane before the index, because a relay moves a timer from the lane to the index. In the other order,
       // both checks could miss the timer.
-      if (await hasEntries(kv, prefixOf("lanes", broker), options)) continue;
-      const prefixes = [prefixOf("due", broker), ...leftPrefixes];
+      if (await hasEntries(kv, outboxPrefixOf("lanes", broker), options)) continue;
+      const prefixes = [outboxPrefixOf("due", broker), ...leftPrefixes];
       const found = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
       if (!found.includes(true)) ids.delete(broker);
     }
@@ -149,13 +151,13 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
 
   async noteId(broker: string, id: string): Promise<void> {
     await (await this.#open()).commit([{
-      key: OUTBOX.brokers + encodeURIComponent(broker),
+      key: OUTBOX_PREFIXES.brokers + encodeURIComponent(broker),
       value: utf8(id),
     }]);
   }
 
   /** Records that this process has committed an event. */
-  written(): void {
+  recordWrite(): void {
     this.#mayHaveEventsToTakeBack = true;
   }
 
@@ -166,11 +168,13 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   async takeBack(broker: string): Promise<void> {
     const kv = await this.#open();
     for (const service of this.#services) {
-      for (const { key, revision } of await listInCommitOrder(kv, leftPrefixOf({ service, broker }))) {
+      for (
+        const { key, revision } of await listInCommitOrder(kv, leftForServicePrefixOf({ service, broker }))
+      ) {
         const entry = await kv.get(key);
-        const event = entry && eventOf(entry.value);
+        const event = entry && decodeOutboxEntry(entry.value);
         if (event !== undefined) {
-          await commit(kv, [{ key, value: null, revision }, stepOf({ ...event, broker })]);
+          await commitInChunks(kv, [{ key, value: null, revision }, enqueueStepOf({ ...event, broker })]);
         }
       }
     }
@@ -182,11 +186,11 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     const { signal } = this.#closing;
     const poll = (prefix: string) => hasEntries(kv, prefix, { signal, poll: true });
     const isOrphaned = async (lane: string): Promise<boolean> =>
-      await poll(prefixOf("lanes", lane)) && await kv.get(leaseKey(lane), { signal }) === undefined;
+      await poll(outboxPrefixOf("lanes", lane)) && await kv.get(leaseKey(lane), { signal }) === undefined;
     const found = await Promise.all([
       isOrphaned(ANY_BROKER),
       isOrphaned(broker),
-      poll(prefixOf("due", broker)),
+      poll(outboxPrefixOf("due", broker)),
     ]);
     if (found.includes(true)) return true;
     await this.#aliases.update({ publishes: false });
@@ -197,15 +201,15 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     return Promise.resolve();
   }
 
-  async look(broker: string): Promise<Found> {
+  async look(broker: string): Promise<OutboxPollResult> {
     const kv = await this.#open();
     await this.#aliases.update({ publishes: true });
     const aliases = this.#aliases.names;
     if (await this.#isQuiet(kv, broker)) return { lanes: [], next: this.#timerSchedule.next, isQuiet: true };
     if (this.#timerSchedule.next <= this.#clock.wall() || this.#timerSchedule.stale <= this.#clock.now()) {
-      let next = await this.#timers.admit(broker, broker);
+      let next = await this.#timers.enqueueDue(broker, broker);
       for (const alias of aliases) {
-        next = Math.min(next, await this.#timers.admit(alias, broker));
+        next = Math.min(next, await this.#timers.enqueueDue(alias, broker));
         await this.takeBack(alias);
       }
       this.#timerSchedule = { next, stale: this.#clock.now() + TIMER_INDEX_POLL_INTERVAL };
@@ -215,12 +219,12 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     const lanes = [ANY_BROKER, broker];
     const hasEvents = await Promise.all(
       lanes.map(async (lane) =>
-        this.#lanes.get(lane)?.entries.size || await hasEntries(kv, prefixOf("lanes", lane))
+        this.#lanes.get(lane)?.entries.size || await hasEntries(kv, outboxPrefixOf("lanes", lane))
       ),
     );
     this.#mayHaveEventsToTakeBack ||= hasEvents.some(Boolean);
     for (const position of this.#leftForWriter.keys()) {
-      if (![...lanes, ...aliases].includes(brokerIn(position))) this.#leftForWriter.delete(position);
+      if (![...lanes, ...aliases].includes(brokerOfKey(position))) this.#leftForWriter.delete(position);
     }
     const overdue: string[] = [];
     let hasEarlierEvents = false;
@@ -247,8 +251,8 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
       this.#timerSchedule.next <= soon;
     if (isBusy || !savesStatements(this.#clock)) return false;
     const found = await Promise.all([
-      ...[ANY_BROKER, broker].map((lane) => hasEntries(kv, prefixOf("lanes", lane), { poll: true })),
-      hasEntries(kv, prefixOf("due", broker), { before: duePrefixOf(broker, soon), poll: true }),
+      ...[ANY_BROKER, broker].map((lane) => hasEntries(kv, outboxPrefixOf("lanes", lane), { poll: true })),
+      hasEntries(kv, outboxPrefixOf("due", broker), { before: duePrefixOf(broker, soon), poll: true }),
     ]);
     return !found.includes(true);
   }
@@ -261,9 +265,9 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   async #aliasStateOf(kv: Kv, lane: string): Promise<"overdue" | "comes first" | undefined> {
     const firstCheckAt = this.#firstAliasCheckAt ??= this.#clock.wall();
     let comesFirst = false;
-    for await (const { value } of kv.list(prefixOf("lanes", lane), { routine: true })) {
-      const { time = -Infinity, key } = eventOf(value) ?? {};
-      if (time <= this.#clock.wall() - OVERDUE) return "overdue";
+    for await (const { value } of kv.list(outboxPrefixOf("lanes", lane), { routine: true })) {
+      const { time = -Infinity, key } = decodeOutboxEntry(value) ?? {};
+      if (time <= this.#clock.wall() - ALIAS_OVERDUE_AFTER) return "overdue";
       comesFirst ||= key !== undefined && time <= firstCheckAt;
     }
     return comesFirst ? "comes first" : undefined;
@@ -272,7 +276,7 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   async lease(lane: string): Promise<boolean> {
     if (this.#aliases.names.includes(lane) && !this.#leases.has(this.#ownLane)) return false;
     const kv = await this.#open();
-    const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(LEASE, kv.can.minTtl) };
+    const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(MIN_LEASE_DURATION, kv.can.minTtl) };
     const heldRevision = this.#leases.get(lane);
     const revision = (heldRevision && await kv.commit([{ ...step, revision: heldRevision }])) ??
       await kv.commit([{ ...step, revision: 0 }]);
@@ -309,26 +313,28 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     return { hasTopic, keys: new Set(Array.from(this.#leftForWriter.values(), ({ eventKey }) => eventKey)) };
   }
 
-  async settle({ published, refused, postponed }: Relayed): Promise<void> {
+  async settle({ published, refused, postponed }: BatchOutcome): Promise<void> {
     const kv = await this.#open();
-    await commit(kv, published.map(({ position: key }) => ({ key, value: null })));
+    await commitInChunks(kv, published.map(({ position: key }) => ({ key, value: null })));
     for (const [entry, refusalInfo] of refused) {
       const { position, order: revision, event } = entry;
       if (refusalInfo.movedTo !== undefined) {
-        await commit(kv, [
+        await commitInChunks(kv, [
           { key: position, value: null, revision },
-          stepOf({ ...event!, broker: refusalInfo.movedTo }),
+          enqueueStepOf({ ...event!, broker: refusalInfo.movedTo }),
         ]);
       } else if (refusalInfo.leftTo !== undefined && event?.key !== undefined) {
         this.#leftForWriter.set(position, { revision, eventKey: event.key });
-      } else await commit(kv, refusalStepsOf(entry as EntryWithValue, { ...refusalInfo, kv }));
+      } else await commitInChunks(kv, refusalStepsOf(entry as EntryWithValue, { ...refusalInfo, kv }));
     }
-    await this.#timers.postpone(postponed, this.#ownLane);
+    await this.#timers.moveToIndex(postponed, this.#ownLane);
     for (const { event } of postponed) {
       this.#timerSchedule.next = Math.min(this.#timerSchedule.next, event!.at!);
     }
     for (const { position } of [...published, ...refused.keys(), ...postponed]) {
-      if (!this.#leftForWriter.has(position)) this.#lanes.get(brokerIn(position))?.entries.delete(position);
+      if (!this.#leftForWriter.has(position)) {
+        this.#lanes.get(brokerOfKey(position))?.entries.delete(position);
+      }
     }
   }
 
@@ -342,7 +348,9 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
       while (!signal.aborted) {
         try {
           const kv = await this.#open();
-          for await (const { type } of kv.watch(OUTBOX.shared, { signal })) if (type !== "delete") onChange();
+          for await (const { type } of kv.watch(OUTBOX_PREFIXES.shared, { signal })) {
+            if (type !== "delete") onChange();
+          }
         } catch {
           // A failed watch can be ignored, because the relay also polls the outbox every second.
           await sleep(this.#clock, WATCH_RETRY_DELAY, { signal, background: true }).catch(() => {});
@@ -367,22 +375,22 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   async backlog(): Promise<Backlog> {
     const kv = await this.#open();
     const { signal } = this.#closing;
-    const counter = new Tally();
-    const prefixes = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later];
+    const counter = new BacklogCounter();
+    const prefixes = [OUTBOX_PREFIXES.shared, OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later];
     if (savesStatements(this.#clock)) {
-      const polls = [...prefixes, OUTBOX.refused].map((prefix) =>
+      const polls = [...prefixes, OUTBOX_PREFIXES.refused].map((prefix) =>
         hasEntries(kv, prefix, { signal, poll: true })
       );
       if (!(await Promise.all(polls)).includes(true)) return counter.backlog;
     }
     for (const prefix of prefixes) {
       for await (const { key, value } of kv.list(prefix, { signal })) {
-        const { time, at } = eventOf(value) ?? {};
-        if (at === undefined) counter.waiting(brokerIn(key), time);
-        else counter.scheduled(brokerIn(key), at);
+        const { time, at } = decodeOutboxEntry(value) ?? {};
+        if (at === undefined) counter.waiting(brokerOfKey(key), time);
+        else counter.scheduled(brokerOfKey(key), at);
       }
     }
-    for await (const _ of kv.list(OUTBOX.refused, { signal })) counter.refused++;
+    for await (const _ of kv.list(OUTBOX_PREFIXES.refused, { signal })) counter.refused++;
     return counter.backlog;
   }
 
@@ -392,17 +400,19 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     // Move the indexed timers first. The entries in the lane are newer, and must replace delayed events with the same
     // id.
     for (const kind of ["later", "lanes"] as const) {
-      for (const { key } of await listInCommitOrder(kv, prefixOf(kind, from))) {
+      for (const { key } of await listInCommitOrder(kv, outboxPrefixOf(kind, from))) {
         const entry = await kv.get(key);
-        const event = entry && eventOf(entry.value);
+        const event = entry && decodeOutboxEntry(entry.value);
         if (event === undefined || (event.at !== undefined && to === ANY_BROKER)) continue;
-        const index = kind === "later" ? [{ key: keysOf(from, event).due(event.at ?? 0), value: null }] : [];
+        const index = kind === "later"
+          ? [{ key: eventKeysOf(from, event).due(event.at ?? 0), value: null }]
+          : [];
         const steps = [
           { key, value: null, revision: entry!.revision },
           ...index,
-          stepOf({ ...event, broker: to }),
+          enqueueStepOf({ ...event, broker: to }),
         ];
-        if (await commit(kv, steps)) moved++;
+        if (await commitInChunks(kv, steps)) moved++;
       }
     }
     return moved;
@@ -419,7 +429,7 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     // Accept only entries up to a revision that was seen before the listing began. A listing is not a snapshot: beyond
     // that revision, it may contain an event but miss an earlier event.
     for (let completeRevision = this.#leases.get(name) ?? 0, tries = 0; tries < 2; tries++) {
-      const all = await listInCommitOrder(kv, prefixOf("lanes", name));
+      const all = await listInCommitOrder(kv, outboxPrefixOf("lanes", name));
       entries.clear();
       for (const entry of all) {
         const cached = previous?.entries.get(entry.key);
@@ -431,7 +441,7 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
       completeRevision = all.at(-1)!.revision;
     }
     for (const [position, { revision }] of this.#leftForWriter) {
-      if (brokerIn(position) === name && entries.get(position)?.revision !== revision) {
+      if (brokerOfKey(position) === name && entries.get(position)?.revision !== revision) {
         this.#leftForWriter.delete(position);
       }
     }
@@ -456,7 +466,7 @@ async function readOldest(
   for (const rest = entries.values(); result.length === 0;) {
     const batch: ListedEntry[] = [];
     let bytes = 0;
-    for (let next; batch.length < BATCH && bytes < PAGE_BYTES && !(next = rest.next()).done;) {
+    for (let next; batch.length < OUTBOX_BATCH_SIZE && bytes < PAGE_BYTES && !(next = rest.next()).done;) {
       if (!isWanted(next.value)) continue;
       batch.push(next.value);
       bytes += next.value.bytes;
@@ -469,7 +479,7 @@ async function readOldest(
         entries.delete(listed.key);
         continue;
       }
-      const event = eventOf(entry.value);
+      const event = decodeOutboxEntry(entry.value);
       listed.topic = event?.topic;
       listed.eventKey = event?.key;
       if (isWanted(listed)) {
@@ -495,12 +505,12 @@ async function listInCommitOrder(kv: Kv, prefix: string): Promise<readonly Liste
  */
 function refusalStepsOf(
   { position, event, value }: EntryWithValue,
-  { reason, leftTo, kv }: Refusal & { readonly kv: Kv },
+  { reason, leftTo, kv }: EntryRefusal & { readonly kv: Kv },
 ): readonly KvStep[] {
   const valueWithReason = event && utf8(JSON.stringify({ ...JSON.parse(text(value)), refused: reason }));
   return [
     {
-      key: (leftTo === undefined ? OUTBOX.refused : leftPrefixOf(leftTo)) +
+      key: (leftTo === undefined ? OUTBOX_PREFIXES.refused : leftForServicePrefixOf(leftTo)) +
         position.slice(position.indexOf("/") + 1),
       value: valueWithReason !== undefined && valueWithReason.length <= kv.can.maxValue
         ? valueWithReason

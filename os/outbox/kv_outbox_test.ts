@@ -6,7 +6,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { leftPrefixOf } from "./outbox_entries.ts";
+import { leftForServicePrefixOf } from "./outbox_entries.ts";
 
 const A = "redis://a:6379";
 const B = "redis://b:6379";
@@ -284,7 +284,7 @@ test("an event that is set again for a time whose stale key is being deleted is 
 
 test("an event that two processes take back for their service at once is published once", async () => {
   await using world = await start(inKv);
-  const left = leftPrefixOf({ service: "shop", broker: A });
+  const left = leftForServicePrefixOf({ service: "shop", broker: A });
   await world.put(`${left}1`, stored("1"));
   let other;
   beforeDeletion(world, left, async () => {

@@ -19,18 +19,18 @@ import { EMPTY } from "../../runtime/util/bytes.ts";
 import type { Kv, KvEntry, KvStep } from "../store/kv.ts";
 import type { BrokerAliases } from "./broker_aliases.ts";
 import {
-  brokerIn,
-  commit,
-  dueIn,
+  brokerOfKey,
+  commitInChunks,
+  decodeOutboxEntry,
+  encodeOutboxEntry,
+  enqueueStepOf,
+  eventKeysOf,
   type EventName,
-  eventOf,
-  keysOf,
-  OUTBOX,
-  prefixOf,
-  stepOf,
-  valueOf,
+  OUTBOX_PREFIXES,
+  outboxPrefixOf,
+  parseDueKey,
 } from "./outbox_entries.ts";
-import { BATCH, type OutboxEntry } from "./outbox_store.ts";
+import { OUTBOX_BATCH_SIZE, type OutboxEntry } from "./outbox_store.ts";
 
 /** Options of {@link KvTimers}. */
 export interface KvTimersOptions {
@@ -68,7 +68,7 @@ export class KvTimers {
   }
 
   /** Moves the timers that the relay has read from their lanes to the index. */
-  async postpone(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
+  async moveToIndex(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
     if (entries.length === 0) return;
     const addresses = await this.#addresses(ownBroker);
     for (const entry of entries) await this.#moveToIndex(entry, addresses);
@@ -83,8 +83,8 @@ export class KvTimers {
     addresses: readonly string[],
   ): Promise<void> {
     const kv = await this.#open();
-    const address = brokerIn(position);
-    const keys = keysOf(address, event!);
+    const address = brokerOfKey(position);
+    const keys = eventKeysOf(address, event!);
     const { time = 0 } = event!;
     for (;;) {
       const otherVersions: TimerEntries[] = [];
@@ -96,15 +96,15 @@ export class KvTimers {
       const isReplaced = otherVersions.some(({ unseen, indexed }) =>
         unseen === undefined
           ? indexed !== undefined && indexed.revision > revision &&
-            (eventOf(indexed.value)?.time ?? 0) > time
+            (decodeOutboxEntry(indexed.value)?.time ?? 0) > time
           : unseen.revision > revision
       );
       const steps = isReplaced ? [{ key: keys.later, value: null }] : [
         ...otherVersions.flatMap(({ deletion }) => deletion),
-        { key: keys.later, value: valueOf(event!) },
+        { key: keys.later, value: encodeOutboxEntry(event!) },
         { key: keys.due(event!.at!), value: EMPTY },
       ];
-      if (await commit(kv, [{ key: position, value: null, revision }, ...steps])) return;
+      if (await commitInChunks(kv, [{ key: position, value: null, revision }, ...steps])) return;
       if ((await kv.get(position))?.revision !== revision) return;
     }
   }
@@ -113,15 +113,15 @@ export class KvTimers {
    * Moves a batch of due timers from the index of a broker address to the lane of that address. Returns when the next
    * timer is due.
    */
-  async admit(address: string, ownBroker: string): Promise<number> {
+  async enqueueDue(address: string, ownBroker: string): Promise<number> {
     const kv = await this.#open();
     let addresses: readonly string[] | undefined;
     let count = 0;
-    for await (const index of kv.list(prefixOf("due", address), { routine: true })) {
-      const { at, later } = dueIn(address, index.key);
-      if (at > this.#clock.wall() || count === BATCH) return at;
+    for await (const index of kv.list(outboxPrefixOf("due", address), { routine: true })) {
+      const { at, later } = parseDueKey(address, index.key);
+      if (at > this.#clock.wall() || count === OUTBOX_BATCH_SIZE) return at;
       const entry = await kv.get(later);
-      const event = entry && eventOf(entry.value);
+      const event = entry && decodeOutboxEntry(entry.value);
       const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
       // Move the timer only if it still has this due time. Otherwise it was rescheduled or canceled, and only the index
       // entry is deleted.
@@ -130,14 +130,17 @@ export class KvTimers {
         steps.push(
           // Fail the commit if the lane has a newer version that no relay has indexed yet, because that version
           // replaces this timer.
-          ...addresses.map((brokerAddress) => ({ key: keysOf(brokerAddress, event).unseen, revision: 0 })),
+          ...addresses.map((brokerAddress) => ({
+            key: eventKeysOf(brokerAddress, event).unseen,
+            revision: 0,
+          })),
           { key: later, value: null, revision: entry!.revision },
-          stepOf({ ...event, broker: address, at: undefined }),
+          enqueueStepOf({ ...event, broker: address, at: undefined }),
         );
       }
       // Count only successful moves. A replaced timer stays in the index until a relay has read its new version, and
       // must not fill the batch and block other timers.
-      if (await commit(kv, steps)) count++;
+      if (await commitInChunks(kv, steps)) count++;
     }
     return Infinity;
   }
@@ -175,12 +178,12 @@ export class KvTimers {
     const kv = await this.#open();
     // The keys of indexed timers to skip, because the lane has a newer version that the relay has not indexed yet.
     const replaced = new Set<string>();
-    for (const prefix of [OUTBOX.lanes, OUTBOX.later]) {
+    for (const prefix of [OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later]) {
       for await (const { key, value } of kv.list(prefix, { signal: this.#signal })) {
-        const event = eventOf(value);
+        const event = decodeOutboxEntry(value);
         if (event?.at === undefined || replaced.has(key)) continue;
-        const broker = brokerIn(key);
-        if (prefix === OUTBOX.lanes) replaced.add(keysOf(broker, event).later);
+        const broker = brokerOfKey(key);
+        if (prefix === OUTBOX_PREFIXES.lanes) replaced.add(eventKeysOf(broker, event).later);
         yield { topic: event.topic, at: event.at, message: event, broker };
       }
     }
@@ -199,20 +202,23 @@ export class KvTimers {
     for (;;) {
       const { unseen, indexed, deletion } = await readTimerEntries(kv, broker, name);
       if (deletion.length === 0) return false;
-      const event = publishes ? eventOf((unseen ?? indexed)!.value) : undefined;
-      const publication = event && stepOf({ ...event, broker, at: undefined, time: this.#clock.wall() });
-      if (await commit(kv, publication === undefined ? deletion : [...deletion, publication])) return true;
+      const event = publishes ? decodeOutboxEntry((unseen ?? indexed)!.value) : undefined;
+      const publication = event &&
+        enqueueStepOf({ ...event, broker, at: undefined, time: this.#clock.wall() });
+      if (await commitInChunks(kv, publication === undefined ? deletion : [...deletion, publication])) {
+        return true;
+      }
     }
   }
 }
 
 async function readTimerEntries(kv: Kv, address: string, name: EventName): Promise<TimerEntries> {
-  const keys = keysOf(address, name);
+  const keys = eventKeysOf(address, name);
   // Read the lane's key first, because the relay moves the event from there to the index. In the other order, both
   // reads could miss it.
   const [unseen, indexed] = [await kv.get(keys.unseen), await kv.get(keys.later)];
   if (unseen === undefined && indexed === undefined) return { unseen, indexed, deletion: [] };
-  const at = indexed && eventOf(indexed.value)?.at;
+  const at = indexed && decodeOutboxEntry(indexed.value)?.at;
   const deletion = [
     { key: keys.unseen, value: null, revision: unseen?.revision ?? 0 },
     { key: keys.later, value: null, revision: indexed?.revision ?? 0 },

@@ -8,19 +8,26 @@ import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/sche
 import { isPromise } from "../../runtime/util/async.ts";
 import { MysqlOutbox } from "../../engines/mysql/outbox/mysql_outbox.ts";
 import type { MysqlPool, PostgresLayer } from "./orm/layer_types.ts";
-import { clientOf, hasMethods, isBunSqlWithoutPostgres, layerOfPool } from "./orm/layers.ts";
+import { hasMethods, isBunSqlWithoutPostgres, layerOfPool, underlyingClientOf } from "./orm/layers.ts";
 import { unsuitableClient } from "./orm/unsuitable_client.ts";
-import type { Backlog, Found, OutboxEntry, OutboxStore, PageOptions, Relayed } from "./outbox_store.ts";
+import type {
+  Backlog,
+  BatchOutcome,
+  OutboxEntry,
+  OutboxPollResult,
+  OutboxStore,
+  PageOptions,
+} from "./outbox_store.ts";
 import { PostgresOutbox } from "../../engines/postgres/outbox/postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "./sql/sql_outbox.ts";
-import type { Writer } from "./sql/writer.ts";
+import type { OutboxWriter } from "./sql/writer.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
 
 /** An outbox that writes events within the program's database transactions. */
 export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready">;
 
 /** Options of {@link openOutbox}. */
-export interface OpenOptions extends SqlOutboxOptions {
+export interface OpenOutboxOptions extends SqlOutboxOptions {
   /** A custom database layer that the program supplies. @default {the layer is detected from the database object} */
   readonly layer: PostgresLayer<never> | undefined;
 }
@@ -32,28 +39,28 @@ export interface OpenOptions extends SqlOutboxOptions {
  *   the next use.
  * @throws {TypeError} If the outbox does not support this kind of database.
  */
-export function openOutbox(useDatabase: () => unknown, options: OpenOptions): TransactionalOutbox {
+export function openOutbox(useDatabase: () => unknown, options: OpenOutboxOptions): TransactionalOutbox {
   const database = useDatabase();
   if (isPromise(database)) {
     return new DeferredOutbox(async () => openServerOutbox(await useDatabase(), options));
   }
-  const client = clientOf(database);
+  const client = underlyingClientOf(database);
   return isSqlite(client)
     ? new SqliteOutbox(client, { ...options, database })
     : openServerOutbox(database, options);
 }
 
-function openServerOutbox(database: unknown, baseOptions: OpenOptions): SqlOutbox {
+function openServerOutbox(database: unknown, baseOptions: OpenOutboxOptions): SqlOutbox {
   const options = { ...baseOptions, database };
   if (options.layer !== undefined) {
-    return new PostgresOutbox(database, { ...options, layer: options.layer, isCustom: true });
+    return new PostgresOutbox(database, { ...options, layer: options.layer, isCustomLayer: true });
   }
-  const client = clientOf(database);
+  const client = underlyingClientOf(database);
   if (isBunSqlWithoutPostgres(client)) {
     throw unsuitableClient(database, "Bun.SQL can have an outbox only on PostgreSQL");
   }
   const layer = layerOfPool(client);
-  if (layer !== undefined) return new PostgresOutbox(client, { ...options, layer, isCustom: false });
+  if (layer !== undefined) return new PostgresOutbox(client, { ...options, layer, isCustomLayer: false });
   // A `mysql2` pool with the callback API provides the promise API through its method `promise`.
   const pool = Object(client).promise?.() ?? client;
   if (hasMethods(client, "escapeId") && hasMethods(pool, "getConnection")) {
@@ -84,8 +91,8 @@ class DeferredOutbox implements TransactionalOutbox {
     return this.#opened?.largestPage;
   }
 
-  writerIn(transaction: unknown): Writer {
-    const writer = async (): Promise<Writer> => (await this.#getOutbox()).writerIn(transaction);
+  writerIn(transaction: unknown): OutboxWriter {
+    const writer = async (): Promise<OutboxWriter> => (await this.#getOutbox()).writerIn(transaction);
     return this.#opened?.writerIn(transaction) ?? {
       add: async (events) => await (await writer()).add(events),
       cancel: async (timer) => await (await writer()).cancel(timer),
@@ -101,7 +108,7 @@ class DeferredOutbox implements TransactionalOutbox {
     await (await this.#getOutbox()).prepare();
   }
 
-  async look(broker: string): Promise<Found> {
+  async look(broker: string): Promise<OutboxPollResult> {
     return await (await this.#getOutbox()).look(broker);
   }
 
@@ -117,7 +124,7 @@ class DeferredOutbox implements TransactionalOutbox {
     return await (await this.#getOutbox()).oldest(lane, skip, page);
   }
 
-  async settle(relayed: Relayed): Promise<void> {
+  async settle(relayed: BatchOutcome): Promise<void> {
     await (await this.#getOutbox()).settle(relayed);
   }
 

@@ -41,25 +41,25 @@ import type {
   ServerTransaction,
 } from "./orm/layer_types.ts";
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
-import { clientOf } from "./orm/layers.ts";
+import { underlyingClientOf } from "./orm/layers.ts";
 import { Relays } from "./relay/relays.ts";
 import { isD1, SetUpWarnings, warnOfD1 } from "./set_up_warnings.ts";
 import { ClientTrial } from "./sql/client_trial.ts";
-import { laneOf } from "./sql/rows.ts";
+import { laneIdOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
+  type CapturedEvent,
+  captureEvent,
   checkEvent,
-  encodeWaiting,
+  encodeWaitingEvent,
   type EventToPublish,
   type OutboxPublishOptions,
-  servicesOf,
-  takeEvent,
-  type TakenEvent,
+  serviceNamesOf,
   topicOf,
-  withWriter,
+  withWriterHeader,
   WRITER_HEADER,
 } from "./waiting_event.ts";
-import { type NewEvent, withoutReplaced, type Writer } from "./sql/writer.ts";
+import { type NewEvent, type OutboxWriter, withoutReplacedTimers } from "./sql/writer.ts";
 
 export type { OutboxPublishOptions } from "./waiting_event.ts";
 
@@ -224,7 +224,7 @@ export function outbox(
       openDatabaseOutbox(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
-    bind: (events, context) => counted(events.within(context as ServerCall), context),
+    bind: (events, context) => counted(events.forCall(context as ServerCall), context),
     ...{
       [RELAY_DUE]: (opened: unknown) => opened instanceof DatabaseOutboxImpl ? opened.caughtUp() : undefined,
     },
@@ -245,7 +245,7 @@ interface OutboxSettings {
  */
 function isOpenedLate(resource: AnyResource, context: ResourceContext): boolean {
   const { isStarting, isListed } = partsOf(context);
-  return servicesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
+  return serviceNamesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
     !isListed?.(resource);
 }
 
@@ -277,7 +277,7 @@ function openDatabaseOutbox(
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
-  const servicesWithOwnLane = servicesOf(context).filter((name) =>
+  const servicesWithOwnLane = serviceNamesOf(context).filter((name) =>
     lane === undefined ? applies("ownLane", serviceIn(context, name)) : lane === "service"
   );
   if (orm !== undefined) trackOrm(context.use(orm));
@@ -295,8 +295,8 @@ function openDatabaseOutbox(
     owner: uuid(entropy),
     brokerName,
     broker: ownBrokerOf(context),
-    services: servicesOf(context),
-    withLanes: servicesWithOwnLane,
+    services: serviceNamesOf(context),
+    servicesWithOwnLane,
     startRelay: (lane) => relays.start(lane),
   });
   relays.start(store);
@@ -312,11 +312,11 @@ function openDatabaseOutbox(
   return new DatabaseOutboxImpl({
     store,
     relays,
-    withLanes: servicesWithOwnLane,
+    servicesWithOwnLane,
     listed: registration,
     codecs,
     context,
-    setUp: setUpWarnings,
+    setUpWarnings,
     trial,
   });
 }
@@ -333,18 +333,18 @@ function clientTrialOf(database: Resource<unknown>, { isolate }: ResourceContext
 
 function trackOrm(orm: unknown): void {
   // Ignore a failure to open the ORM. The program gets that error where it uses the ORM.
-  if (isPromise(orm)) orm.then(clientOf).catch(() => {});
-  else clientOf(orm);
+  if (isPromise(orm)) orm.then(underlyingClientOf).catch(() => {});
+  else underlyingClientOf(orm);
 }
 
 interface OutboxDependencies {
   readonly store: TransactionalOutbox;
   readonly relays: Relays;
   /** The names of the services that write to their own lanes. */
-  readonly withLanes: readonly string[];
+  readonly servicesWithOwnLane: readonly string[];
   readonly codecs: Codecs;
   readonly listed: Disposable;
-  readonly setUp: SetUpWarnings;
+  readonly setUpWarnings: SetUpWarnings;
   readonly trial: ClientTrial | undefined;
   readonly context: ResourceContext;
 }
@@ -362,7 +362,7 @@ class DatabaseOutboxImpl {
   }
 
   /** Returns the outbox for one handler call. The events that it writes belong to the trace of that call. */
-  within(call: ServerCall): DatabaseOutboxImpl {
+  forCall(call: ServerCall): DatabaseOutboxImpl {
     return new DatabaseOutboxImpl(this.#dependencies, call);
   }
 
@@ -380,14 +380,14 @@ class DatabaseOutboxImpl {
     // This call only validates the transaction. The transaction is validated again below, because it may end while an
     // asynchronous schema is awaited.
     this.#writerIn(transaction);
-    this.#dependencies.setUp.publishes();
+    this.#dependencies.setUpWarnings.onPublish();
     if (!Array.isArray(events) || events.some((item) => !("options" in Object(item)))) {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
     const report = onDroppedKey(this.#call, this.#dependencies.context.log);
     const { codecs, context } = this.#dependencies;
-    const capturedEvents = events.map((event) => takeEvent(event, { codecs, report, context }));
+    const capturedEvents = events.map((event) => captureEvent(event, { codecs, report, context }));
     const validations = capturedEvents.map((event) => {
       const validation = checkEvent(event);
       event.passed.keep();
@@ -402,7 +402,7 @@ class DatabaseOutboxImpl {
     return this.#write(validations, () => {
       const encoded = capturedEvents.map((event) => this.#encode(event));
       const ids = encoded.map(({ id }) => id);
-      const added = this.store.writerIn(transaction).add(withoutReplaced(encoded));
+      const added = this.store.writerIn(transaction).add(withoutReplacedTimers(encoded));
       return isPromise(added) ? added.then(() => ids) : ids;
     });
   }
@@ -434,9 +434,9 @@ class DatabaseOutboxImpl {
     await this.store[Symbol.asyncDispose]();
   }
 
-  #writerIn(transaction: unknown): Writer {
+  #writerIn(transaction: unknown): OutboxWriter {
     this.#dependencies.trial?.throwIfRefused();
-    this.#dependencies.setUp.gets(transaction);
+    this.#dependencies.setUpWarnings.onTransaction(transaction);
     return this.store.writerIn(transaction);
   }
 
@@ -453,14 +453,14 @@ class DatabaseOutboxImpl {
     return this.store instanceof SqliteOutbox ? change() : Promise.all(validations).then(change);
   }
 
-  #encode(event: TakenEvent): NewEvent {
+  #encode(event: CapturedEvent): NewEvent {
     const encodeOptions = { ...this.#dependencies, parent: this.#call };
-    const waiting = withWriter(encodeWaiting(event, encodeOptions), encodeOptions);
+    const waiting = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
     partsOf(encodeOptions.context).countWritten?.(waiting.topic, encodeOptions.parent?.invocation?.service);
-    const service = encodeOptions.withLanes.find((name) => name === waiting.header[WRITER_HEADER]);
+    const service = encodeOptions.servicesWithOwnLane.find((name) => name === waiting.header[WRITER_HEADER]);
     return {
       ...waiting,
-      lane: service === undefined ? undefined : laneOf(service),
+      lane: service === undefined ? undefined : laneIdOf(service),
       isNamedTimer: waiting.at !== undefined && waiting.id === event.options.id,
     };
   }

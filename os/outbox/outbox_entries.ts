@@ -22,12 +22,12 @@
 import { OCCURRENCE_HEADER, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
-import type { Heir } from "./outbox_store.ts";
-import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
+import type { TargetService } from "./outbox_store.ts";
+import { parseWaitingEvent, type WaitingEvent } from "./waiting_event.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 
 /** The key prefixes of the outbox's entries. */
-export const OUTBOX = {
+export const OUTBOX_PREFIXES = {
   shared: "muon.outbox/",
   lanes: "muon.outbox.for/",
   later: "muon.outbox.later/",
@@ -43,18 +43,18 @@ const DUE_TIME_DIGITS = 15;
 export type EventName = Pick<WaitingEvent, "topic" | "id">;
 
 /** Returns the key prefix of a broker's entries of one kind. */
-export function prefixOf(kind: "lanes" | "later" | "due", broker: string): string {
+export function outboxPrefixOf(kind: "lanes" | "later" | "due", broker: string): string {
   return kind === "lanes" && broker === ANY_BROKER
-    ? OUTBOX.shared
-    : `${OUTBOX[kind]}${encodeURIComponent(broker)}/`;
+    ? OUTBOX_PREFIXES.shared
+    : `${OUTBOX_PREFIXES[kind]}${encodeURIComponent(broker)}/`;
 }
 
 /**
  * Returns the key prefix of the events that another service could not publish, and has left for the service that wrote
  * them.
  */
-export function leftPrefixOf({ service, broker }: Heir): string {
-  return `${OUTBOX.refused}left/${encodeURIComponent(service)}/${encodeURIComponent(broker)}/`;
+export function leftForServicePrefixOf({ service, broker }: TargetService): string {
+  return `${OUTBOX_PREFIXES.refused}left/${encodeURIComponent(service)}/${encodeURIComponent(broker)}/`;
 }
 
 /** Returns the key of a lane's lease. */
@@ -66,36 +66,36 @@ export function leaseKey(lane: string): string {
  * Returns the store keys under which an event for a broker can be: `now` when it is due, `unseen` while it is delayed
  * and not indexed yet, and `later` with the index key `due` once a relay has indexed it.
  */
-export function keysOf(
+export function eventKeysOf(
   broker: string,
   { topic, id }: EventName,
 ): Readonly<Record<"now" | "unseen" | "later", string>> & { due(at: number): string } {
-  const [lane, name] = [prefixOf("lanes", broker), `${encodeURIComponent(topic)}/${id}`];
+  const [lane, name] = [outboxPrefixOf("lanes", broker), `${encodeURIComponent(topic)}/${id}`];
   return {
     now: `${lane}${broker === ANY_BROKER ? "" : "now/"}${name}`,
     unseen: `${lane}later/${name}`,
-    later: prefixOf("later", broker) + name,
+    later: outboxPrefixOf("later", broker) + name,
     due: (at) => `${duePrefixOf(broker, at)}${name}`,
   };
 }
 
 /** Returns the key prefix in the timer index for the events that are due at the time `at`. */
 export function duePrefixOf(broker: string, at: number): string {
-  return `${prefixOf("due", broker)}${String(Math.ceil(at)).padStart(DUE_TIME_DIGITS, "0")}/`;
+  return `${outboxPrefixOf("due", broker)}${String(Math.ceil(at)).padStart(DUE_TIME_DIGITS, "0")}/`;
 }
 
 /** Parses a key of the timer index into the due time (`at`) and the key of the delayed event (`later`). */
-export function dueIn(broker: string, key: string): { readonly at: number; readonly later: string } {
-  const rest = key.slice(prefixOf("due", broker).length);
+export function parseDueKey(broker: string, key: string): { readonly at: number; readonly later: string } {
+  const rest = key.slice(outboxPrefixOf("due", broker).length);
   return {
     at: Number(rest.slice(0, DUE_TIME_DIGITS)) || 0,
-    later: prefixOf("later", broker) + rest.slice(DUE_TIME_DIGITS + 1),
+    later: outboxPrefixOf("later", broker) + rest.slice(DUE_TIME_DIGITS + 1),
   };
 }
 
 /** Returns the broker name in the key of a lane entry or of a delayed event. */
-export function brokerIn(key: string): string {
-  if (key.startsWith(OUTBOX.shared)) return ANY_BROKER;
+export function brokerOfKey(key: string): string {
+  if (key.startsWith(OUTBOX_PREFIXES.shared)) return ANY_BROKER;
   const name = key.split("/", 2)[1]!;
   try {
     return decodeURIComponent(name);
@@ -105,14 +105,14 @@ export function brokerIn(key: string): string {
 }
 
 /** Returns the commit step that adds an event to the lane of its broker. */
-export function stepOf(event: WaitingEvent): KvStep {
+export function enqueueStepOf(event: WaitingEvent): KvStep {
   const { topic, header, at } = event;
   // Give a due timer a key that is unique to this occurrence. It must not overwrite an earlier occurrence with the same
   // id that is still waiting for the broker.
   const isDueTimer = at === undefined && header[OCCURRENCE_HEADER] !== undefined;
   const id = isDueTimer ? uniqueIdOf(topic, event)! : event.id;
-  const { now, unseen } = keysOf(event.broker ?? ANY_BROKER, { topic, id });
-  return { key: at === undefined ? now : unseen, value: valueOf(event) };
+  const { now, unseen } = eventKeysOf(event.broker ?? ANY_BROKER, { topic, id });
+  return { key: at === undefined ? now : unseen, value: encodeOutboxEntry(event) };
 }
 
 /**
@@ -120,7 +120,7 @@ export function stepOf(event: WaitingEvent): KvStep {
  * due event gets its sequence number in its key, before the topic, because relays publish the events of one commit in
  * key order.
  */
-export function inOneCommit(steps: readonly KvStep[]): readonly KvStep[] {
+export function orderStepsForCommit(steps: readonly KvStep[]): readonly KvStep[] {
   if (steps.length < 2) return steps;
   return Array.from(new Map(steps.map((step) => [step.key, step])), ([key, step], index) => ({
     ...step,
@@ -132,31 +132,33 @@ export function inOneCommit(steps: readonly KvStep[]): readonly KvStep[] {
 }
 
 /** Encodes an event as the value of a store entry. */
-export function valueOf({ id, topic, key, header, body, time, at }: WaitingEvent): Uint8Array {
+export function encodeOutboxEntry({ id, topic, key, header, body, time, at }: WaitingEvent): Uint8Array {
   return utf8(JSON.stringify({ id, topic, key, header, body: toBase64(body), time, at }));
 }
 
 /** Decodes the value of a store entry. Returns `undefined` if the value is not a valid event. */
-export function eventOf(value: Uint8Array): WaitingEvent | undefined {
+export function decodeOutboxEntry(value: Uint8Array): WaitingEvent | undefined {
   try {
     const { body, ...fields } = JSON.parse(text(value));
-    return typeof body === "string" ? eventFrom({ ...fields, body: fromBase64(body) }) : undefined;
+    return typeof body === "string" ? parseWaitingEvent({ ...fields, body: fromBase64(body) }) : undefined;
   } catch {
     return undefined;
   }
 }
 
 /** Returns the event that a commit step writes to an outbox, or `undefined` if the step writes no event. */
-export function eventIn({ key, value }: KvStep): WaitingEvent | undefined {
-  const mayBePublished = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later].some((prefix) => key.startsWith(prefix));
-  return mayBePublished && value ? eventOf(value) : undefined;
+export function outboxEventOfStep({ key, value }: KvStep): WaitingEvent | undefined {
+  const mayBePublished = [OUTBOX_PREFIXES.shared, OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later].some((
+    prefix,
+  ) => key.startsWith(prefix));
+  return mayBePublished && value ? decodeOutboxEntry(value) : undefined;
 }
 
 /**
  * Commits the steps in chunks of the largest size that the store allows. Stops and returns `false` if the condition of
  * a step does not hold.
  */
-export async function commit(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
+export async function commitInChunks(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
   for (let at = 0; at < steps.length; at += kv.can.steps) {
     if (await kv.commit(steps.slice(at, at + kv.can.steps)) === undefined) return false;
   }

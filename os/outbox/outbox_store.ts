@@ -13,21 +13,21 @@ import type { LaneState, OutboxState } from "../../runtime/model/event.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 
 /** The number of events that are read at a time, unless the store and the broker can handle more. */
-export const BATCH = 100;
+export const OUTBOX_BATCH_SIZE = 100;
 /**
  * The shortest duration of a lease, in ms. A process that died or froze keeps other processes from publishing for this
  * long.
  */
-export const LEASE = 2_000;
+export const MIN_LEASE_DURATION = 2_000;
 /** The longest duration of a lease, in ms. It is reached in a pool where statements wait very long for a connection. */
-export const LONGEST_LEASE = 60_000;
+export const MAX_LEASE_DURATION = 60_000;
 
 /**
  * Returns how long a lease must last, in ms. `wait` is the time that one statement can take, and so the time that
  * taking or renewing the lease can take.
  */
-export function leaseFor(wait: number = 0): number {
-  return Math.min(LONGEST_LEASE, LEASE + Math.ceil(3 * wait));
+export function leaseDurationFor(wait: number = 0): number {
+  return Math.min(MAX_LEASE_DURATION, MIN_LEASE_DURATION + Math.ceil(3 * wait));
 }
 
 /** An entry of a lane. */
@@ -51,20 +51,20 @@ export interface OutboxEntry {
 }
 
 /** The outcome of publishing a batch of entries. */
-export interface Relayed {
+export interface BatchOutcome {
   /** The entries that were published. The store deletes them. */
   readonly published: OutboxEntry[];
   /**
    * The entries that this process can never publish, each with the reason. The store moves them out of this process's
    * lanes.
    */
-  readonly refused: Map<OutboxEntry, Refusal>;
+  readonly refused: Map<OutboxEntry, EntryRefusal>;
   /** The entries that are delayed events. The store moves them out of the lane until they are due. */
   readonly postponed: OutboxEntry[];
 }
 
 /** Why an entry cannot be published, and where it goes instead. */
-export interface Refusal {
+export interface EntryRefusal {
   /** The reason, as text for operators. */
   readonly reason: string;
   /**
@@ -73,7 +73,7 @@ export interface Refusal {
    *
    * @default {no process can publish the event}
    */
-  readonly leftTo?: Heir | undefined;
+  readonly leftTo?: TargetService | undefined;
   /**
    * The broker to whose lane the event moves, because the event's subscribers use that broker.
    * @default {the event moves to no other lane}
@@ -82,7 +82,7 @@ export interface Refusal {
 }
 
 /** The service for which an event is left when another service cannot publish it. */
-export interface Heir {
+export interface TargetService {
   /** The service that has written the event. */
   readonly service: string;
   /** The name of the event's broker. */
@@ -90,7 +90,7 @@ export interface Heir {
 }
 
 /** The result of {@link RelaySource.look}. */
-export interface Found {
+export interface OutboxPollResult {
   /** The lanes that have events for the broker. */
   readonly lanes: readonly string[];
   /** When the next delayed event is due, in ms since the epoch. */
@@ -124,7 +124,7 @@ export interface SkippedBrokers {
 }
 
 /** Entries of one broker that have waited so long for events of other brokers that they may overtake those events. */
-export interface Overdue {
+export interface OverdueEntries {
   /** The entries that have waited long enough. */
   readonly entries: readonly OutboxEntry[];
   /** The other brokers, whose events the entries may overtake. */
@@ -156,7 +156,7 @@ export interface PageOptions {
    *
    * @default {the entries wait for the earlier events of all brokers}
    */
-  readonly findOverdue?: ((waiting: readonly OutboxEntry[]) => readonly Overdue[]) | undefined;
+  readonly findOverdue?: ((waiting: readonly OutboxEntry[]) => readonly OverdueEntries[]) | undefined;
 }
 
 /** The storage from which a relay reads its events. */
@@ -171,7 +171,7 @@ export interface RelaySource {
   /** Creates the tables. Does nothing if they exist. */
   prepare(): Promise<void>;
   /** Polls the outbox: moves a batch of the broker's due timers into its lane, and returns the lanes that have events. */
-  look(broker: string): Promise<Found>;
+  look(broker: string): Promise<OutboxPollResult>;
   /** Takes or renews the lease of a lane, for at least `ms`. Returns `false` if another process holds the lease. */
   lease(lane: string, ms: number): Promise<boolean>;
   /** Releases the lease of a lane. */
@@ -179,7 +179,7 @@ export interface RelaySource {
   /** Returns the oldest entries of a lane, except entries whose topic is in `skip`. */
   oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]>;
   /** Applies the outcome of a batch: removes the published, refused and postponed entries from their lanes. */
-  settle(relayed: Relayed): Promise<void>;
+  settle(relayed: BatchOutcome): Promise<void>;
   /** Registers a callback that is called whenever an event may have been committed. */
   watch(onChange: () => void): void;
   /**
@@ -206,7 +206,7 @@ export type Backlog = Pick<OutboxState, "lanes" | "refused" | "stranded">;
 type LaneCounts = { -readonly [K in keyof LaneState]: LaneState[K] };
 
 /** Counts events, to build a {@link Backlog}. */
-export class Tally {
+export class BacklogCounter {
   readonly #lanes = new Map<string, LaneCounts>();
   refused = 0;
 

@@ -6,7 +6,7 @@
 
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import { clientOf, hasMethods, untrackedOrmOf } from "./orm/layers.ts";
+import { hasMethods, underlyingClientOf, untrackedOrmOf } from "./orm/layers.ts";
 
 const NOT_IN_USES_WARNING =
   "the outbox is not in uses, so after a restart its timers and waiting events are not published until it is used " +
@@ -17,7 +17,7 @@ const UNTRACKED_ORM_WARNING =
   "that was rolled back. Pass the resource of the ORM, as in outbox(client, { orm: db }), and list the outbox in uses";
 
 /** The facts about an outbox's set-up that decide which warnings apply. */
-export interface SetUp {
+export interface OutboxSetUp {
   /** The logger for the warnings. */
   readonly log: Logger;
   /** Whether a service has opened the outbox at its first use, and not at the start. */
@@ -31,11 +31,11 @@ export interface SetUp {
 
 /** Logs each set-up warning once, at the moment when the mistake first has an effect. */
 export class SetUpWarnings {
-  readonly #setUp: SetUp;
+  readonly #setUp: OutboxSetUp;
   #hasPublished = false;
   #hasWarnedOfOrm = false;
 
-  constructor(setUp: SetUp) {
+  constructor(setUp: OutboxSetUp) {
     this.#setUp = setUp;
   }
 
@@ -43,7 +43,7 @@ export class SetUpWarnings {
    * Warns if the transaction comes from an ORM that the outbox does not track yet. Call this before the outbox inspects
    * the transaction, which starts the tracking.
    */
-  gets(transaction: unknown): void {
+  onTransaction(transaction: unknown): void {
     const orm = this.#hasWarnedOfOrm || this.#setUp.hasOwnLayer ? undefined : untrackedOrmOf(transaction);
     if (orm === undefined) return;
     this.#hasWarnedOfOrm = true;
@@ -54,7 +54,7 @@ export class SetUpWarnings {
    * Warns if the outbox is not listed in `uses`. Call this when an event is written: an outbox that is used only for
    * `first` has nothing to publish, and needs no warning.
    */
-  publishes(): void {
+  onPublish(): void {
     if (this.#setUp.isOpenedLate && !this.#hasPublished) this.#setUp.log.warn(NOT_IN_USES_WARNING);
     this.#hasPublished = true;
   }
@@ -62,7 +62,7 @@ export class SetUpWarnings {
 
 /** Whether a database is Cloudflare's D1, which looks like SQLite, but has batches instead of transactions. */
 export function isD1(database: Resource<unknown>, { isolate, use }: ResourceContext): boolean {
-  return isolate !== undefined && hasMethods(clientOf(use(database)), "prepare", "exec", "batch");
+  return isolate !== undefined && hasMethods(underlyingClientOf(use(database)), "prepare", "exec", "batch");
 }
 
 /** Warns, once for each isolate, that an outbox cannot work on D1. */

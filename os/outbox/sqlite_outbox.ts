@@ -11,34 +11,39 @@ import { bindable, sqlFailure } from "../../runtime/system/database.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { type Claim, recordSync, timersOf } from "./sql/handled.ts";
+import { type Claim, recordClaimSync, timerHandlerNameOf } from "./sql/handled.ts";
 import type { SqliteDatabase } from "./orm/layer_types.ts";
-import { clientOf, hasMethods, layerOfTransaction } from "./orm/layers.ts";
+import { hasMethods, layerOfTransaction, underlyingClientOf } from "./orm/layers.ts";
 import type { EventName } from "./outbox_entries.ts";
-import { BATCH, LEASE, type OutboxEntry, type Relayed } from "./outbox_store.ts";
 import {
-  type AdmittedMarks,
-  ALL_LANES,
+  type BatchOutcome,
+  MIN_LEASE_DURATION,
+  OUTBOX_BATCH_SIZE,
+  type OutboxEntry,
+} from "./outbox_store.ts";
+import {
+  type DueTimerMarks,
   type LaneLease,
+  SHARED_LEASE_OWNER,
   SqlOutbox,
   type SqlOutboxOptions,
 } from "./sql/sql_outbox.ts";
-import { NOTE_TIME, notesInHandled } from "./sql/broker_notes.ts";
+import { BROKER_ID_ROW_TIME, brokerIdStatementsOf } from "./sql/broker_ids.ts";
 import type { PageQuery } from "./sql/pages.ts";
 import {
   columnsOf,
-  isLeft,
-  isTimerOf,
+  isLeftForServiceSql,
+  isTimerInNamespaceSql,
   MARK_HEADER,
-  markOf,
-  refusalOf,
+  refusalStatementOf,
   type Row,
   type Statement,
+  waitingMarkOf,
 } from "./sql/rows.ts";
-import { type Expressions, PAGE, pageUpdateOf, type Update } from "./sql/sql_table.ts";
-import { outboxTables, tableNames } from "./sql/tables.ts";
-import { notWritable } from "./sql/write_check.ts";
-import type { NewEvent, Writer } from "./sql/writer.ts";
+import { pageUpdateOf, ROWS_PER_STATEMENT, type RowUpdate, type SqlExpressions } from "./sql/sql_table.ts";
+import { createOutboxTablesSql, tableNames } from "./sql/tables.ts";
+import { notWritableError } from "./sql/write_check.ts";
+import type { NewEvent, OutboxWriter } from "./sql/writer.ts";
 
 /** The methods that `node:sqlite`, `bun:sqlite` and `better-sqlite3` have in common. */
 type Client = Omit<SqliteDatabase, "isTransaction">;
@@ -57,14 +62,14 @@ function hasTransaction(database: unknown): boolean {
 const BUSY_RETRY_DELAY = 10;
 const MAX_BUSY_ATTEMPTS = 500;
 
-const EXPRESSIONS: Expressions = {
+const EXPRESSIONS: SqlExpressions = {
   mark: "refused",
   body: "body",
-  inserted: "NULL",
+  insertedAt: "NULL",
   handledKey: "event",
   indexOf: "instr",
   handledTime: "$1",
-  notes: notesInHandled(String(NOTE_TIME)),
+  brokerIds: brokerIdStatementsOf(String(BROKER_ID_ROW_TIME)),
   limit: String,
   keyIn: (table) => `${table}.key`,
   isOneOf: (column, texts, parameter) =>
@@ -77,12 +82,12 @@ const SELECT_HANDLED_TIME = "SELECT time FROM muon_handled WHERE event = $1 AND 
  * Takes or renews a lease, unless another owner holds it. It also takes over a lease that ends too far in the future,
  * because that lease was written before the clock was set back.
  */
-const TAKE_LEASE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
-  ON CONFLICT (lane) DO UPDATE SET owner = $2, until = $3 + ${LEASE}
-  WHERE owner = $2 OR until < $3 OR until > $3 + ${2 * LEASE} RETURNING lane`;
+const TAKE_LEASE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${MIN_LEASE_DURATION})
+  ON CONFLICT (lane) DO UPDATE SET owner = $2, until = $3 + ${MIN_LEASE_DURATION}
+  WHERE owner = $2 OR until < $3 OR until > $3 + ${2 * MIN_LEASE_DURATION} RETURNING lane`;
 
 /** Releases the shared lease $1, unless one of the broker's lanes still has a valid lease at the time $2. */
-const RELEASE_SHARED_LEASE = `DELETE FROM muon_lease WHERE lane = $1 AND owner = '${ALL_LANES}'
+const RELEASE_SHARED_LEASE = `DELETE FROM muon_lease WHERE lane = $1 AND owner = '${SHARED_LEASE_OWNER}'
   AND NOT EXISTS (SELECT 1 FROM muon_lease WHERE lane > $1 || ' ' AND lane < $1 || '!' AND until >= $2)`;
 
 /** The statements of the readiness check. They need as much disk space as a few events, and leave no row behind. */
@@ -98,18 +103,18 @@ const TRIAL_WRITE = [
 const markUnmarkedSql = (where: string): string =>
   `UPDATE muon_outbox
   SET refused = coalesce(CASE WHEN json_valid(header) THEN json_extract(header, '$."${MARK_HEADER}"') END, $1)
-  WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${PAGE})
-    AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${2 * LEASE})
+  WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${ROWS_PER_STATEMENT})
+    AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${2 * MIN_LEASE_DURATION})
   RETURNING position`;
 
 const FROM_DUE_TIMERS =
-  `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${BATCH}`;
+  `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${OUTBOX_BATCH_SIZE}`;
 
 /** Runs a prepared statement with the values of `$1`, `$2`… */
 type PreparedStatement = (values: readonly unknown[]) => readonly Row[];
 
 /** Stores the events of an outbox in SQLite. */
-export class SqliteOutbox extends SqlOutbox implements Writer {
+export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   /** Always `undefined`: the outbox shares the program's connection, so it never waits for a pool. */
   readonly wait: undefined;
   readonly #database: Client;
@@ -138,8 +143,9 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
    * Returns the writer for a transaction. The outbox writes through its own database object, so the transaction must be
    * open on that object.
    */
-  writerIn(candidate: unknown): Writer {
-    const isTransaction = hasTransaction(clientOf(candidate)) || layerOfTransaction(candidate) !== undefined;
+  writerIn(candidate: unknown): OutboxWriter {
+    const isTransaction = hasTransaction(underlyingClientOf(candidate)) ||
+      layerOfTransaction(candidate) !== undefined;
     if (isTransaction && hasTransaction(this.#database)) return this;
     throw new TypeError(
       'The database has no open transaction: write database.exec("BEGIN IMMEDIATE") before. ' +
@@ -156,15 +162,15 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
         ...[id, topic, key, header, body, mark],
       ]);
     }
-    this.expect(events);
+    this.expectEvents(events);
     // Wake the relays at the end of this tick. The SQLite clients are synchronous, so the transaction is usually
     // committed by then.
-    this.#platform.endOfTurn(() => this.changed());
+    this.#platform.endOfTurn(() => this.wakeRelays());
   }
 
   cancel({ topic, id }: EventName): boolean {
     const remove = `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${
-      isTimerOf(this.namespace)
+      isTimerInNamespaceSql(this.namespace)
     } RETURNING position`;
     if (this.#runInTransaction([remove, id, topic]).length === 0) return false;
     this.#runInTransaction(this.#timerChangeStatementOf({ topic, id }));
@@ -173,7 +179,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
 
   first(claim: Claim): boolean {
     const sql = "INSERT OR IGNORE INTO muon_handled VALUES ($1, $2, $3) RETURNING event";
-    return recordSync(claim, {
+    return recordClaimSync(claim, {
       insert: ({ id, handler }, time) => this.#runInTransaction([sql, id, handler, time / 1_000]).length > 0,
       timeOf: ({ id, handler }) => {
         const [storedRow] = this.#run([SELECT_HANDLED_TIME, id, handler]);
@@ -201,36 +207,36 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       );
       this.#hasWritten = false;
     } catch (error) {
-      if (sqlFailure(error) !== "locked") throw notWritable(error);
+      if (sqlFailure(error) !== "locked") throw notWritableError(error);
     }
   }
 
-  protected async remove({ published, refused }: Relayed): Promise<void> {
+  protected async remove({ published, refused }: BatchOutcome): Promise<void> {
     const remove = "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
     const statements = [
       ...published.map(({ position, event }): Statement => [remove, position, event!.id]),
-      ...Array.from(refused, ([entry, refusal]) => refusalOf(entry, refusal)),
+      ...Array.from(refused, ([entry, refusal]) => refusalStatementOf(entry, refusal)),
     ];
     if (statements.length > 0) await this.write(...statements);
   }
 
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
-    const [row] = await this.read([SELECT_HANDLED_TIME, id, timersOf(topic, this.namespace)]);
+    const [row] = await this.read([SELECT_HANDLED_TIME, id, timerHandlerNameOf(topic, this.namespace)]);
     return row && String(row.time);
   }
 
   async noteId(broker: string, id: string): Promise<void> {
-    await this.write(...EXPRESSIONS.notes.replace(broker, id));
+    await this.write(...EXPRESSIONS.brokerIds.replace(broker, id));
   }
 
-  async noteChangeOf(timer: EventName): Promise<void> {
+  async recordTimerChange(timer: EventName): Promise<void> {
     await this.write(this.#timerChangeStatementOf(timer));
   }
 
   #timerChangeStatementOf({ topic, id }: EventName): Statement {
     return [
       "INSERT INTO muon_handled VALUES ($1, $2, $3) ON CONFLICT (event, handler) DO UPDATE SET time = max(time + 1, $3)",
-      ...[id, timersOf(topic, this.namespace), this.#clock.wall()],
+      ...[id, timerHandlerNameOf(topic, this.namespace), this.#clock.wall()],
     ];
   }
 
@@ -238,7 +244,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     const take = (name: string, owner: string): boolean =>
       this.#run([TAKE_LEASE, name, owner, this.#clock.wall()]).length > 0;
     return this.#write(() =>
-      (shared === undefined || take(shared, ALL_LANES)) && take(exclusive, this.#owner)
+      (shared === undefined || take(shared, SHARED_LEASE_OWNER)) && take(exclusive, this.#owner)
     );
   }
 
@@ -253,20 +259,20 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
    * Returns the oldest events of a lane. Events of skipped topics are scanned only once, one page at a time, and later
    * reads start after them.
    */
-  protected override async page(query: PageQuery): Promise<readonly OutboxEntry[]> {
+  protected override async readPage(query: PageQuery): Promise<readonly OutboxEntry[]> {
     const { broker, lane, skip, skippedBrokers } = query;
     const hasSkips = skip.size > 0 || skippedBrokers !== undefined;
     // Do not use the remembered position while any event is left for its service. Such an event returns at its old
     // position, which a read after the remembered position would miss.
-    const selectAnyLeftEvent = `SELECT 1 FROM muon_outbox WHERE ${isLeft("refused")} LIMIT 1`;
-    if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.page(query);
+    const selectAnyLeftEvent = `SELECT 1 FROM muon_outbox WHERE ${isLeftForServiceSql("refused")} LIMIT 1`;
+    if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.readPage(query);
     const topics = JSON.stringify([[...skip], skippedBrokers]);
     if (this.#skippedUpTo.get(lane)?.topics !== topics) this.#skippedUpTo.set(lane, { topics, position: 0 });
     const skipped = this.#skippedUpTo.get(lane)!;
     for (let hasMoreToSkip = hasSkips; hasMoreToSkip; await this.pause()) {
       const rows = await this.read([
-        `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${PAGE}`,
-        ...[markOf(lane === ANY_BROKER ? lane : broker), skipped.position],
+        `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${ROWS_PER_STATEMENT}`,
+        ...[waitingMarkOf(lane === ANY_BROKER ? lane : broker), skipped.position],
       ]);
       const firstWantedIndex = rows.findIndex(({ topic }) =>
         !skip.has(String(topic)) && !skippedBrokers?.has(String(topic))
@@ -274,15 +280,15 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       skipped.position = Number(
         rows[(firstWantedIndex < 0 ? rows.length : firstWantedIndex) - 1]?.position ?? skipped.position,
       );
-      hasMoreToSkip = firstWantedIndex < 0 && rows.length === PAGE;
+      hasMoreToSkip = firstWantedIndex < 0 && rows.length === ROWS_PER_STATEMENT;
     }
-    return await super.page({ ...query, after: skipped.position });
+    return await super.readPage({ ...query, after: skipped.position });
   }
 
   async forget(before: number, signal: AbortSignal): Promise<void> {
     for (let after: unknown = ""; !signal.aborted; await this.pause()) {
       const [{ last } = {}] = await this.read([
-        `SELECT max(event) AS last FROM (SELECT event FROM muon_handled WHERE event > $1 ORDER BY event LIMIT ${PAGE})`,
+        `SELECT max(event) AS last FROM (SELECT event FROM muon_handled WHERE event > $1 ORDER BY event LIMIT ${ROWS_PER_STATEMENT})`,
         after,
       ]);
       if (last === null) return;
@@ -326,7 +332,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return this.#write(() => statements.map((statement) => this.#run(statement)).at(-1)!);
   }
 
-  async updatePage(update: Update): Promise<number> {
+  async updatePage(update: RowUpdate): Promise<number> {
     return (await this.write(pageUpdateOf(update, EXPRESSIONS))).length;
   }
 
@@ -334,11 +340,11 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return new Promise((resolve) => this.#platform.endOfTurn(resolve));
   }
 
-  protected async adopt(where: string): Promise<number> {
-    return (await this.write([markUnmarkedSql(where), markOf(ANY_BROKER), this.#clock.wall()])).length;
+  protected async markUnmarkedRows(where: string): Promise<number> {
+    return (await this.write([markUnmarkedSql(where), waitingMarkOf(ANY_BROKER), this.#clock.wall()])).length;
   }
 
-  protected async admit({ lane, after, due }: AdmittedMarks): Promise<number> {
+  protected async enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {
     const columns = "id, topic, key, header, body";
     const moved = await this.write(
       [
@@ -388,10 +394,10 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       for (const { version } of rows) checkFormat("the table muon_outbox", String(version));
     }
     const missing = this.#missingTables();
-    if (missing.length > 0) this.losses.found(missing);
+    if (missing.length > 0) this.lossDetector.recordMissingTables(missing);
     // Forget the remembered positions, because the positions of a new table begin at 1 again.
     this.#skippedUpTo.clear();
-    this.#database.exec(outboxTables("sqlite").join(";"));
+    this.#database.exec(createOutboxTablesSql("sqlite").join(";"));
   }
 
   /**

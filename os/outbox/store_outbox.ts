@@ -19,20 +19,20 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { Relay } from "./relay/relay.ts";
 import {
-  encodeWaiting,
+  type CapturedEvent,
+  captureEvent,
+  encodeWaitingEvent,
   type EventToPublish,
-  servicesOf,
-  takeEvent,
-  type TakenEvent,
+  serviceNamesOf,
   type WaitingEvent,
-  withWriter,
+  withWriterHeader,
 } from "./waiting_event.ts";
 import { storeWeaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { type EventName, stepOf } from "./outbox_entries.ts";
-import { WrittenEvent } from "./written_event.ts";
+import { enqueueStepOf, type EventName } from "./outbox_entries.ts";
+import { SingleEventOutbox } from "./single_event_outbox.ts";
 
 /** How often a process without a relay checks for events that a dead process has left behind, in ms. */
 const ORPHAN_POLL_INTERVAL = 2_000;
@@ -61,7 +61,7 @@ export class StoreOutbox implements AsyncDisposable {
   /** Whether another process serves this store, and also publishes the store's events. */
   #isPublishedByServer = false;
   /**
-   * The store, if each request publishes only the events that it wrote itself (see {@link WrittenEvent}). Otherwise
+   * The store, if each request publishes only the events that it wrote itself (see {@link SingleEventOutbox}). Otherwise
    * `undefined`.
    */
   #directPublishStore: Kv | undefined;
@@ -78,7 +78,7 @@ export class StoreOutbox implements AsyncDisposable {
     this.#context = context;
     this.#url = store.url;
     this.#kvOutbox = new KvOutbox(() => store.open(), context.system.clock, {
-      services: servicesOf(context),
+      services: serviceNamesOf(context),
       broker: ownBrokerOf(context),
       log: context.log,
     });
@@ -100,8 +100,8 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   /** Captures an event that the caller has passed to a write, so that the caller's later changes do not affect it. */
-  take(event: EventToPublish, parent?: Parent): TakenEvent {
-    return takeEvent(event, {
+  take(event: EventToPublish, parent?: Parent): CapturedEvent {
+    return captureEvent(event, {
       codecs: this.#codecs ??= createCodecs([], LIMITS),
       report: onDroppedKey(parent, this.#context.log),
       context: this.#context,
@@ -112,8 +112,8 @@ export class StoreOutbox implements AsyncDisposable {
    * Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after that commit has
    * succeeded.
    */
-  step(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
-    const waitingEvent = encodeWaiting("passed" in event ? event : this.take(event, parent), {
+  step(event: EventToPublish | CapturedEvent, parent: Parent | undefined): KvStep {
+    const waitingEvent = encodeWaitingEvent("passed" in event ? event : this.take(event, parent), {
       context: this.#context,
       parent,
     });
@@ -123,21 +123,23 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   #stepFor(waitingEvent: WaitingEvent, parent: Parent | undefined): KvStep {
-    if (this.#isPublishedByServer || this.#directPublishStore !== undefined) return stepOf(waitingEvent);
+    if (this.#isPublishedByServer || this.#directPublishStore !== undefined) {
+      return enqueueStepOf(waitingEvent);
+    }
     // Even a process that normally leaves its events to services must publish them itself if the store has no
     // transactions. Services write no events to such a store, and so never check it for events.
     if (!this.leavesEvents || !this.#hasTransactions) this.#startRelay();
-    else if (waitingEvent.at === undefined) return stepOf({ ...waitingEvent, broker: undefined });
-    return stepOf(withWriter(waitingEvent, { context: this.#context, parent }));
+    else if (waitingEvent.at === undefined) return enqueueStepOf({ ...waitingEvent, broker: undefined });
+    return enqueueStepOf(withWriterHeader(waitingEvent, { context: this.#context, parent }));
   }
 
   /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
   committed({ key, value }: KvStep, revision: number): void {
     partsOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
-    this.#kvOutbox.written();
+    this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;
-    const written = new WrittenEvent(
+    const written = new SingleEventOutbox(
       this.#directPublishStore,
       { key, value: value!, revision },
       context.system.clock,

@@ -33,7 +33,7 @@ import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { headersOfForm, type StoredForm } from "./record_form.ts";
+import { headersOfRecordFormat, type StoredRecordFormat } from "./record_format.ts";
 
 /**
  * The header that holds the name of the service that wrote an event. Like all headers that begin with `Micro-Outbox`,
@@ -102,26 +102,26 @@ export function event<S extends StandardSchemaV1>(
 }
 
 /** An event that has been captured from the caller of a write, with a copy of its options. */
-export interface TakenEvent extends Omit<EventToPublish, "event"> {
+export interface CapturedEvent extends Omit<EventToPublish, "event"> {
   /** The event's value. Call its method `keep` before any `await`, so that the caller's later changes do not affect it. */
   readonly passed: PassedEvent;
   /** The record settings that the outbox stores with the event. */
-  readonly form: StoredForm;
+  readonly form: StoredRecordFormat;
 }
 
 /**
- * Captures an event and copies its options. Most mistakes in them are detected only later, by {@link encodeWaiting}.
+ * Captures an event and copies its options. Most mistakes in them are detected only later, by {@link encodeWaitingEvent}.
  *
  * @throws {TypeError} If `headers`, `raw` or `tombstone` is invalid.
  */
-export function takeEvent(
+export function captureEvent(
   { topic, event, options }: EventToPublish,
   { codecs, report, context }: {
     readonly codecs: Codecs;
     readonly report: OnDroppedKey | undefined;
     readonly context: Partial<ResourceContext>;
   },
-): TakenEvent {
+): CapturedEvent {
   const form = recordFormOf(event, options ?? {});
   const isExternal = externalBrokerOf(partsOf(context).broker, topic?.name) !== undefined;
   const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal, log: context.log });
@@ -142,7 +142,7 @@ export function takeEvent(
  * @throws {MuonError} `invalid_argument`, if the event does not match the schema. If a call fails with this error, the
  *   stack is logged.
  */
-export function checkEvent({ topic, passed }: TakenEvent): Promise<unknown> | undefined {
+export function checkEvent({ topic, passed }: CapturedEvent): Promise<unknown> | undefined {
   checkTopicName(topic?.name);
   const refuse = (error: unknown): never => {
     if (error instanceof MuonError && error.status === "invalid_argument") REFUSED_VALUES.add(error);
@@ -173,8 +173,8 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * @throws {TypeError | RangeError} If an option is invalid, or the topic is a pattern.
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
-export function encodeWaiting(
-  { topic, passed, options, form }: TakenEvent,
+export function encodeWaitingEvent(
+  { topic, passed, options, form }: CapturedEvent,
   writer: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly parent: Parent | undefined;
@@ -210,7 +210,7 @@ export function encodeWaiting(
     header: {
       ...metadata.without(OCCURRENCE_HEADER).toJSON(),
       ...header,
-      ...headersOfForm(form.headers === undefined ? form : { ...form, headers: strip(form.headers) }),
+      ...headersOfRecordFormat(form.headers === undefined ? form : { ...form, headers: strip(form.headers) }),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
     },
     body,
@@ -224,7 +224,7 @@ export function encodeWaiting(
 }
 
 /** Returns the names of the services that a process runs. */
-export function servicesOf(context: Partial<ResourceContext>): readonly string[] {
+export function serviceNamesOf(context: Partial<ResourceContext>): readonly string[] {
   return partsOf(context).services?.map(({ name }) => name) ?? [];
 }
 
@@ -232,11 +232,11 @@ export function servicesOf(context: Partial<ResourceContext>): readonly string[]
  * Adds a header with the service that wrote an event: the service of the current call, or else the first service of the
  * process. In a process without services, such as a mesh from `connect`, the event is returned unchanged.
  */
-export function withWriter(
+export function withWriterHeader(
   event: WaitingEvent,
   { context, parent }: { readonly context: Partial<ResourceContext>; readonly parent: Parent | undefined },
 ): WaitingEvent {
-  const services = servicesOf(context);
+  const services = serviceNamesOf(context);
   const writer = services.find((name) => name === parent?.invocation?.service) ?? services[0];
   return writer === undefined ? event : { ...event, header: { ...event.header, [WRITER_HEADER]: writer } };
 }
@@ -264,7 +264,7 @@ function checkSize({ id, topic, key, header, body }: WaitingEvent, limit: number
  * Builds an event from the fields that were read from an outbox. Returns `undefined` if the fields are not a valid
  * event.
  */
-export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEvent | undefined {
+export function parseWaitingEvent(fields: Readonly<Record<string, unknown>>): WaitingEvent | undefined {
   const { id, topic, key, header, body, time, at } = fields;
   const isText = (value: unknown) => typeof value === "string";
   const timeOf = (value: unknown) =>

@@ -8,7 +8,7 @@ import { openStore } from "../../tests/support/engines.ts";
 import { ownedDatabase } from "../../tests/support/sql_databases.ts";
 import { without } from "../../tools/programs.ts";
 import { psql } from "../../tools/servers/postgres.ts";
-import { keysOf } from "../outbox/outbox_entries.ts";
+import { eventKeysOf } from "../outbox/outbox_entries.ts";
 
 const KEYS = "SELECT muon_kv.key FROM muon_kv WHERE muon_kv.key LIKE '%/1' ORDER BY 1";
 const KEYS_IN = {
@@ -20,7 +20,7 @@ for (const [engine, keysIn] of Object.entries(KEYS_IN)) {
   test(`${engine} removes the rows of deleted events, and no others`, { skip: without(engine) }, async () => {
     await using database = await ownedDatabase(engine);
     await using store = await openStore(database.url);
-    const { now, unseen: waiting, later, due } = keysOf("redis", { topic: "a", id: "1" });
+    const { now, unseen: waiting, later, due } = eventKeysOf("redis", { topic: "a", id: "1" });
     const deleted = [now, later, due(1), "orders/1"];
     await store.kv.commit([...deleted, waiting].map((key) => ({ key, value: utf8("1") })));
     assert.equal(await store.kv.commit([{ key: waiting, value: null, revision: 1 }]), undefined);

@@ -6,7 +6,7 @@
  */
 
 import { BUCKET, SECRETS, SIGNING_KEY } from "../../os/auth/layout.ts";
-import { brokerIn, OUTBOX } from "../../os/outbox/outbox_entries.ts";
+import { brokerOfKey, OUTBOX_PREFIXES } from "../../os/outbox/outbox_entries.ts";
 import type { Source } from "./transfer_types.ts";
 
 /** The store that the entries are written to. */
@@ -32,7 +32,9 @@ export function withWarnings(source: Source, destination: Destination): Source &
       for await (const entry of source.entries()) {
         const { key } = entry;
         hasSigningKey ||= key === SECRETS + SIGNING_KEY;
-        if (key.startsWith(OUTBOX.lanes) || key.startsWith(OUTBOX.later)) brokers.add(brokerIn(key));
+        if (key.startsWith(OUTBOX_PREFIXES.lanes) || key.startsWith(OUTBOX_PREFIXES.later)) {
+          brokers.add(brokerOfKey(key));
+        }
         yield entry;
       }
     },

@@ -7,15 +7,15 @@
 import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
-import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
-import { ALL_LANES, type LaneLease } from "../../../os/outbox/sql/sql_outbox.ts";
+import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
+import { type LaneLease, SHARED_LEASE_OWNER } from "../../../os/outbox/sql/sql_outbox.ts";
 import type { MysqlConnection } from "./query.ts";
 
 /**
  * The SQL condition that a lease has not expired. A lease that ends too far in the future is also invalid, because it
  * was taken before the clock was set back.
  */
-const IS_LEASE_VALID = `time BETWEEN ${NOW} AND ${NOW} + ${2 * LONGEST_LEASE * 1_000}`;
+const IS_LEASE_VALID = `time BETWEEN ${NOW} AND ${NOW} + ${2 * MAX_LEASE_DURATION * 1_000}`;
 const RENEW_LEASE = `UPDATE muon_outbox_locks SET owner = $2, time = ${NOW} + $3 WHERE name = SHA2($1, 256)
   AND (owner = $2 OR NOT ${IS_LEASE_VALID})`;
 const INSERT_LEASE = `INSERT IGNORE INTO muon_outbox_locks VALUES (SHA2($1, 256), ${NOW} + $3, $2)`;
@@ -35,7 +35,7 @@ export async function takeLease(
     return (await connection.change([RENEW_LEASE, ...values])).affectedRows > 0 ||
       (await connection.change([INSERT_LEASE, ...values])).affectedRows > 0;
   }
-  return (shared === undefined || await take(shared, ALL_LANES)) &&
+  return (shared === undefined || await take(shared, SHARED_LEASE_OWNER)) &&
     await take(exclusive, ownerPrefixOf(shared) + owner);
 }
 
@@ -54,7 +54,9 @@ export async function freeLease(
     `SELECT 1 FROM muon_outbox_locks WHERE ${IS_LEASE_VALID} AND LOCATE($1, owner) = 1 LIMIT 1`,
     ownerPrefixOf(shared),
   ]);
-  if (otherLaneLeases.length === 0) await connection.change([EXPIRE_LEASE, rowNameOf(shared), ALL_LANES]);
+  if (otherLaneLeases.length === 0) {
+    await connection.change([EXPIRE_LEASE, rowNameOf(shared), SHARED_LEASE_OWNER]);
+  }
 }
 
 function rowNameOf(lease: string): string {

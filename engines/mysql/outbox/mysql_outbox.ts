@@ -13,34 +13,44 @@ import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
 import { type Clock, rejectAfter } from "../../../runtime/system/clock.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
-import { clientOf } from "../../../os/outbox/orm/layers.ts";
+import { underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
-import { BATCH, type Relayed } from "../../../os/outbox/outbox_store.ts";
+import { type BatchOutcome, OUTBOX_BATCH_SIZE } from "../../../os/outbox/outbox_store.ts";
 import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
-import { NOTE_TIME } from "../../../os/outbox/sql/broker_notes.ts";
+import { BROKER_ID_ROW_TIME } from "../../../os/outbox/sql/broker_ids.ts";
 import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
 import {
-  dueOf,
+  dueTimeOfMark,
   MARK_HEADER,
-  markOf,
-  refusalOf,
+  refusalStatementOf,
   type Row,
   type Statement,
+  waitingMarkOf,
 } from "../../../os/outbox/sql/rows.ts";
 import {
-  type AdmittedMarks,
+  type DueTimerMarks,
   type LaneLease,
   SqlOutbox,
   type SqlOutboxOptions,
 } from "../../../os/outbox/sql/sql_outbox.ts";
-import { type Expressions, PAGE, type Update } from "../../../os/outbox/sql/sql_table.ts";
-import { IS_SCHEDULED, mayNotCreate, outboxTables, tableNames } from "../../../os/outbox/sql/tables.ts";
-import { notWritable, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
-import type { NewEvent, Writer } from "../../../os/outbox/sql/writer.ts";
+import { ROWS_PER_STATEMENT, type RowUpdate, type SqlExpressions } from "../../../os/outbox/sql/sql_table.ts";
+import {
+  cannotCreateTablesError,
+  createOutboxTablesSql,
+  IS_SCHEDULED,
+  tableNames,
+} from "../../../os/outbox/sql/tables.ts";
+import { notWritableError, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
+import type { NewEvent, OutboxWriter } from "../../../os/outbox/sql/writer.ts";
 import { freeLease, takeLease } from "./leases.ts";
-import { borrowFrom, ONLY, withAutocommit } from "./loans.ts";
-import { BY_POSITION, inDatabase, type MysqlConnection, onTransaction } from "./query.ts";
-import { lockNameOf, MysqlWriter, type MysqlWriterHost } from "./writer.ts";
+import { borrowFrom, NO_CHAIN_NO_RELEASE, withAutocommit } from "./borrowed_connections.ts";
+import {
+  type MysqlConnection,
+  OUTBOX_BY_PRIMARY_KEY,
+  withDatabasePrefix,
+  wrapMysqlTransaction,
+} from "./query.ts";
+import { MysqlWriter, type MysqlWriterHost, timerLockNameOf } from "./writer.ts";
 
 /** How long a transaction waits for another connection to create the missing tables, in ms. */
 const CREATE_TABLES_TIMEOUT = 5_000;
@@ -52,21 +62,21 @@ const STATEMENT_KIND_LENGTH = 80;
 const INSERT_NOTHING =
   "INSERT INTO muon_outbox (id, topic, header, body) SELECT '', '', '', '' FROM DUAL WHERE FALSE";
 const COLUMNS = "id, topic, `key`, header, body";
-const EXPRESSIONS: Expressions = {
+const EXPRESSIONS: SqlExpressions = {
   mark: "refused",
   body: "body",
-  inserted: "NULL",
+  insertedAt: "NULL",
   handledKey: "name",
   handledTime: "$1 * 1000",
   // Broker ids are stored in `muon_outbox_locks`, because `muon_handled` has no text column in MySQL.
-  notes: {
-    isNoNote: "TRUE",
+  brokerIds: {
+    isNotBrokerIdRow: "TRUE",
     select: (
       broker,
     ) => ["SELECT owner AS id FROM muon_outbox_locks WHERE name = SHA2($1, 256)", brokerIdRowNameOf(broker)],
     replace: (broker, id) => [[
       `INSERT INTO muon_outbox_locks VALUES (SHA2($1, 256), ${
-        NOTE_TIME * 1_000
+        BROKER_ID_ROW_TIME * 1_000
       }, $2) ON DUPLICATE KEY UPDATE owner = $2`,
       ...[brokerIdRowNameOf(broker), id],
     ]],
@@ -80,7 +90,7 @@ const EXPRESSIONS: Expressions = {
 
 /** Stores the events of an outbox in MySQL or MariaDB. */
 export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
-  hasChecked = false;
+  hasCheckedTables = false;
   /**
    * The database in which the tables were first found. Later statements name it, because a pooled connection may switch
    * to another database.
@@ -99,7 +109,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     this.#pool = new BorrowedPool(clock, () => borrowFrom(pool));
     this.#clock = clock;
     this.#owner = options.owner;
-    this.#commitPolls = new CommitPolls(clock, () => this.changed());
+    this.#commitPolls = new CommitPolls(clock, () => this.wakeRelays());
     this.#writeCheck = new WriteCheck(this.#pool, { clock, write: () => this.#writeNothing() });
   }
 
@@ -107,9 +117,9 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return this.#pool.wait;
   }
 
-  writerIn(transactionOrOrm: unknown): Writer {
-    const transaction = clientOf(transactionOrOrm);
-    const connection = onTransaction(transaction);
+  writerIn(transactionOrOrm: unknown): OutboxWriter {
+    const transaction = underlyingClientOf(transactionOrOrm);
+    const connection = wrapMysqlTransaction(transaction);
     if (connection !== undefined) return new MysqlWriter(connection, transaction as object, this);
     throw new TypeError(
       "This is no transaction: pass what getConnection of mysql2/promise returns, " +
@@ -121,9 +131,9 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return `${this.#owner} ${this.#tokenCount++}`;
   }
 
-  added(events: readonly NewEvent[]): void {
+  onEventsAdded(events: readonly NewEvent[]): void {
     this.#pool.answered();
-    this.expect(events);
+    this.expectEvents(events);
     this.#commitPolls.restart();
   }
 
@@ -147,7 +157,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
    * Creates the missing tables on another connection. The wait has a timeout, because the pool may have no connection
    * left.
    */
-  async createTablesAside(): Promise<void> {
+  async createTablesOnOtherConnection(): Promise<void> {
     const message = "The outbox has no tables yet, and gets no connection to create them. List it in uses";
     const timeoutError = (): MuonError => new MuonError("unavailable", message, { id: "muon.outbox" });
     await rejectAfter(this.#clock, CREATE_TABLES_TIMEOUT, this.repair(), timeoutError);
@@ -156,19 +166,19 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   async lastChangeOf(timer: EventName): Promise<string | undefined> {
     const [lock] = await this.read([
       "SELECT time FROM muon_outbox_locks WHERE name = SHA2($1, 256)",
-      lockNameOf(timer),
+      timerLockNameOf(timer),
     ]);
     return lock && String(lock.time);
   }
 
   noteId(broker: string, id: string): Promise<void> {
-    return this.#write(...EXPRESSIONS.notes.replace(broker, id));
+    return this.#write(...EXPRESSIONS.brokerIds.replace(broker, id));
   }
 
-  async noteChangeOf(timer: EventName): Promise<void> {
+  async recordTimerChange(timer: EventName): Promise<void> {
     await this.#write([
       "UPDATE muon_outbox_locks SET time = time + 1 WHERE name = SHA2($1, 256)",
-      lockNameOf(timer),
+      timerLockNameOf(timer),
     ]);
   }
 
@@ -183,7 +193,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return this.#withConnection("free", (connection) => freeLease(connection, lease, this.#owner));
   }
 
-  protected async remove({ published, refused }: Relayed): Promise<void> {
+  protected async remove({ published, refused }: BatchOutcome): Promise<void> {
     // Delete only a few rows with each statement, because MySQL searches the branches of a `CASE` one by one.
     const statements = Array.from(
       { length: Math.ceil(published.length / ROWS_PER_DELETE) },
@@ -193,7 +203,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
         return [`${deleteStatementOf(rows)} AND id = CASE position ${ids.join(" ")} END`];
       },
     );
-    for (const [entry, refusal] of refused) statements.push(refusalOf(entry, refusal));
+    for (const [entry, refusal] of refused) statements.push(refusalStatementOf(entry, refusal));
     if (statements.length > 0) await this.#write(...statements);
   }
 
@@ -205,7 +215,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     for (const table of ["muon_handled", "muon_outbox_locks"]) {
       const deletePage = async (connection: MysqlConnection): Promise<number> => {
         const expiredRows = await connection.query([
-          `SELECT name FROM ${table} WHERE time < $1 LIMIT ${PAGE}`,
+          `SELECT name FROM ${table} WHERE time < $1 LIMIT ${ROWS_PER_STATEMENT}`,
           Math.floor(before * 1_000),
         ]);
         const fromClauseOf = (rows: readonly Row[]): string =>
@@ -239,12 +249,14 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
 
   protected async repair(): Promise<void> {
     await this.#withConnection("repair", async (connection) => {
-      const reportMissing = this.losses.beforeQuery();
+      const reportMissing = this.lossDetector.beforeQuery();
       const missing = await this.missingTables(connection);
       reportMissing(missing);
-      for (const statement of outboxTables("mysql", missing)) {
+      for (const statement of createOutboxTablesSql("mysql", missing)) {
         await connection.change([statement]).catch((error) => {
-          throw error?.code === "ER_TABLEACCESS_DENIED_ERROR" ? mayNotCreate("mysql", missing) : error;
+          throw error?.code === "ER_TABLEACCESS_DENIED_ERROR"
+            ? cannotCreateTablesError("mysql", missing)
+            : error;
         });
       }
       const [{ name } = {}] = this.database === undefined
@@ -256,7 +268,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
       query: (statement) => this.read(statement),
       change: (statement) => this.#write(statement),
     });
-    this.hasChecked = true;
+    this.hasCheckedTables = true;
   }
 
   read(statement: Statement): Promise<readonly Row[]> {
@@ -270,17 +282,17 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   pause(): void {}
 
   /** Updates one page of rows with `UPDATE … LIMIT`, because MySQL has neither `RETURNING` nor `LIMIT` in a subquery. */
-  updatePage({ set, where, values }: Update): Promise<number> {
+  updatePage({ set, where, values }: RowUpdate): Promise<number> {
     const update = `UPDATE muon_outbox FORCE INDEX (marks) SET ${set} WHERE ${where}
-      ORDER BY refused, position LIMIT ${PAGE}`;
+      ORDER BY refused, position LIMIT ${ROWS_PER_STATEMENT}`;
     return this.#runTransaction("update", (connection) => countAffectedRows(connection, [update, ...values]));
   }
 
-  protected adopt(where: string): Promise<number> {
+  protected markUnmarkedRows(where: string): Promise<number> {
     return this.updatePage({
       set: `refused = IF(LOCATE($1, header), SUBSTRING_INDEX(SUBSTRING_INDEX(header, $1, -1), '"', 1), $2)`,
       where,
-      values: [`"${MARK_HEADER}":"`, markOf(ANY_BROKER)],
+      values: [`"${MARK_HEADER}":"`, waitingMarkOf(ANY_BROKER)],
     });
   }
 
@@ -288,16 +300,16 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
    * Moves a batch of due timers to the end of their lane. Locked rows are skipped, because they are being canceled, or
    * moved by another process.
    */
-  protected admit({ lane, after, due }: AdmittedMarks): Promise<number> {
+  protected enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {
     return this.#runTransaction("admit", async (connection) => {
       const rows = await connection.query([
         `SELECT position FROM muon_outbox FORCE INDEX (marks) WHERE refused > $1 AND refused <= $2
-          ORDER BY refused, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED`,
+          ORDER BY refused, position LIMIT ${OUTBOX_BATCH_SIZE} FOR UPDATE SKIP LOCKED`,
         ...[after, due],
       ]);
       if (rows.length === 0) return 0;
       await connection.change([
-        `INSERT INTO muon_outbox (${COLUMNS}, refused) SELECT ${COLUMNS}, $1 FROM ${BY_POSITION}
+        `INSERT INTO muon_outbox (${COLUMNS}, refused) SELECT ${COLUMNS}, $1 FROM ${OUTBOX_BY_PRIMARY_KEY}
           WHERE position IN (${positionsOf(rows)}) ORDER BY refused, position`,
         lane,
       ]);
@@ -311,10 +323,10 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
    */
   async #writeNothing(): Promise<void> {
     await this.prepare();
-    const statements = ["START TRANSACTION", INSERT_NOTHING, `ROLLBACK ${ONLY}`];
-    await this.needingTables(() => this.#write(...statements.map((sql): Statement => [sql]))).catch(
+    const statements = ["START TRANSACTION", INSERT_NOTHING, `ROLLBACK ${NO_CHAIN_NO_RELEASE}`];
+    await this.recheckTablesOnFailure(() => this.#write(...statements.map((sql): Statement => [sql]))).catch(
       (error) => {
-        throw notWritable(error);
+        throw notWritableError(error);
       },
     );
   }
@@ -334,7 +346,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
       await connection.change(["SET TRANSACTION ISOLATION LEVEL READ COMMITTED"]);
       await connection.change(["START TRANSACTION"]);
       const result = await work(connection);
-      await connection.change([`COMMIT ${ONLY}`]);
+      await connection.change([`COMMIT ${NO_CHAIN_NO_RELEASE}`]);
       return result;
     });
   }
@@ -342,7 +354,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   #withConnection<T>(kind: string, work: (connection: MysqlConnection) => Promise<T>): Promise<T> {
     return this.#pool.use(
       kind,
-      (connection) => withAutocommit(connection, () => work(inDatabase(connection, this.database))),
+      (connection) => withAutocommit(connection, () => work(withDatabasePrefix(connection, this.database))),
     );
   }
 }
@@ -358,11 +370,12 @@ async function restoreTimerLocks(
     change(statement: Statement): Promise<void>;
   },
 ): Promise<void> {
-  const selectTimers = `SELECT position, id, topic, refused FROM ${BY_POSITION} WHERE ${IS_SCHEDULED}`;
+  const selectTimers =
+    `SELECT position, id, topic, refused FROM ${OUTBOX_BY_PRIMARY_KEY} WHERE ${IS_SCHEDULED}`;
   const lockKeyOf = ({ topic, id }: Row): string =>
-    `SHA2(${literal(lockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
+    `SHA2(${literal(timerLockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
   const [oldest] = await connection.query([
-    `SELECT id, topic FROM (SELECT position, id, topic, refused FROM muon_outbox ORDER BY position LIMIT ${PAGE}) AS page
+    `SELECT id, topic FROM (SELECT position, id, topic, refused FROM muon_outbox ORDER BY position LIMIT ${ROWS_PER_STATEMENT}) AS page
       WHERE ${IS_SCHEDULED} ORDER BY position LIMIT 1`,
   ]);
   if (oldest === undefined) return;
@@ -371,7 +384,7 @@ async function restoreTimerLocks(
   ) return;
   for (let beforePosition = Number.MAX_SAFE_INTEGER;;) {
     const page = await connection.query([
-      `${selectTimers} AND position < $1 ORDER BY position DESC LIMIT ${PAGE}`,
+      `${selectTimers} AND position < $1 ORDER BY position DESC LIMIT ${ROWS_PER_STATEMENT}`,
       beforePosition,
     ]);
     if (page.length === 0) return;
@@ -381,7 +394,7 @@ async function restoreTimerLocks(
         `INSERT INTO muon_outbox_locks (name, time) VALUES (${
           lockKeyOf(timer)
         }, $1) ON DUPLICATE KEY UPDATE owner = NULL`,
-        Math.min(dueOf(timer.refused) * 1_000, Number.MAX_SAFE_INTEGER),
+        Math.min(dueTimeOfMark(timer.refused) * 1_000, Number.MAX_SAFE_INTEGER),
       ]);
     }
     beforePosition = Number(page.at(-1)!.position);
@@ -401,7 +414,7 @@ function positionsOf(rows: readonly { readonly position?: unknown }[]): string {
  * MariaDB scans a small table in full, and waits for the rows of open transactions.
  */
 function deleteStatementOf(rows: readonly { readonly position?: unknown }[]): string {
-  return `DELETE muon_outbox FROM ${BY_POSITION} WHERE position IN (${positionsOf(rows)})`;
+  return `DELETE muon_outbox FROM ${OUTBOX_BY_PRIMARY_KEY} WHERE position IN (${positionsOf(rows)})`;
 }
 
 async function countAffectedRows(connection: MysqlConnection, statement: Statement): Promise<number> {

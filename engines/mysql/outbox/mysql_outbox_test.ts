@@ -21,10 +21,10 @@ import { DAY, numbers, start } from "../../../tests/support/outbox/world.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
 import { outbox } from "../../../os/mod.ts";
-import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
-import { outboxTables } from "../../../os/outbox/sql/tables.ts";
+import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
+import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { freeLease, takeLease } from "./leases.ts";
-import { onClient } from "./query.ts";
+import { wrapMysqlClient } from "./query.ts";
 
 const inMysql: Transact = (caller, work) => {
   const outbox = caller.use(mysqlEvents);
@@ -56,11 +56,11 @@ async function storageIn(pool) {
 
 async function leasesIn(pool) {
   await pool.query("DROP TABLE IF EXISTS muon_outbox_locks");
-  await pool.query(outboxTables("mysql", ["muon_outbox_locks"])[0]);
-  const on = onClient(pool);
+  await pool.query(createOutboxTablesSql("mysql", ["muon_outbox_locks"])[0]);
+  const on = wrapMysqlClient(pool);
   return {
-    lasts: LONGEST_LEASE,
-    take: (owner, lease) => takeLease(on, lease, { owner, ms: LONGEST_LEASE }),
+    lasts: MAX_LEASE_DURATION,
+    take: (owner, lease) => takeLease(on, lease, { owner, ms: MAX_LEASE_DURATION }),
     free: (owner, lease) => freeLease(on, lease, owner),
     pass: (ms) => pool.query("UPDATE muon_outbox_locks SET time = time - ?", [ms * 1_000]),
   };

@@ -15,10 +15,10 @@ import type { Row, Statement } from "../../../os/outbox/sql/rows.ts";
  * The table `muon_outbox` with a hint to use its primary key. Without the hint, the server may scan a small table in
  * full, and then waits for the rows of open transactions.
  */
-export const BY_POSITION = "muon_outbox FORCE INDEX (PRIMARY)";
+export const OUTBOX_BY_PRIMARY_KEY = "muon_outbox FORCE INDEX (PRIMARY)";
 
 /** The result of a statement that returns no rows. */
-export interface Changed {
+export interface ChangeResult {
   /** Number of affected rows. */
   readonly affectedRows: number;
   /** Whether a transaction is open after the statement. */
@@ -30,7 +30,7 @@ export interface MysqlConnection {
   /** Runs a query. */
   query(statement: Statement): Promise<Row[]>;
   /** Runs a statement that returns no rows. */
-  change(statement: Statement): Promise<Changed>;
+  change(statement: Statement): Promise<ChangeResult>;
   /**
    * Asks the server whether a transaction is open. This method exists only on connections through an ORM, which does
    * not pass on the server's status.
@@ -61,7 +61,10 @@ const TABLE_NAME_PATTERN = /(?<!')\bmuon_(?:outbox|outbox_locks|handled)\b/g;
  * Wraps a connection so that its statements qualify each outbox table with `database`, whichever database the
  * connection currently uses.
  */
-export function inDatabase(connection: MysqlConnection, database: string | undefined): MysqlConnection {
+export function withDatabasePrefix(
+  connection: MysqlConnection,
+  database: string | undefined,
+): MysqlConnection {
   if (database === undefined) return connection;
   const prefix = `\`${database.replaceAll("`", "``")}\`.`;
   const qualify = ([sql, ...values]: Statement): Statement => [
@@ -76,7 +79,7 @@ export function inDatabase(connection: MysqlConnection, database: string | undef
 }
 
 /** Wraps a connection of `mysql2/promise` as a {@link MysqlConnection}. */
-export function onClient(client: MysqlQueries): MysqlConnection {
+export function wrapMysqlClient(client: MysqlQueries): MysqlConnection {
   const run = async <Result>(statement: Statement): Promise<Result> =>
     (await client.query({ sql: inlineValues(statement), ...PLAIN_QUERY_OPTIONS }) as [Result])[0];
   return {
@@ -94,10 +97,10 @@ export function onClient(client: MysqlQueries): MysqlConnection {
  * Wraps a transaction of `mysql2` or of an ORM as a {@link MysqlConnection}. Returns `undefined` if the value is not a
  * transaction.
  */
-export function onTransaction(transaction: unknown): MysqlConnection | undefined {
+export function wrapMysqlTransaction(transaction: unknown): MysqlConnection | undefined {
   // Accept only the promise API of `mysql2`. A connection of the callback API is recognized by its method `promise`.
   if (hasMethods(transaction, "beginTransaction") && !hasMethods(transaction, "promise")) {
-    return onClient(transaction as MysqlQueries);
+    return wrapMysqlClient(transaction as MysqlQueries);
   }
   const layer = layerOfTransaction(transaction);
   if (layer?.change === undefined) return undefined;

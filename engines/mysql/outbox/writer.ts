@@ -14,10 +14,26 @@
 
 import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
-import { type Claim, type HandledRow, type HandledRows, record } from "../../../os/outbox/sql/handled.ts";
-import { columnsOf, isTimerOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
-import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../../../os/outbox/sql/writer.ts";
-import { BY_POSITION, type Changed, errorNumberOf, inDatabase, type MysqlConnection } from "./query.ts";
+import {
+  type Claim,
+  type HandledRow,
+  type HandledRows,
+  recordClaim,
+} from "../../../os/outbox/sql/handled.ts";
+import { columnsOf, isTimerInNamespaceSql, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
+import {
+  keysToLock,
+  type NewEvent,
+  noOpenTransactionError,
+  type OutboxWriter,
+} from "../../../os/outbox/sql/writer.ts";
+import {
+  type ChangeResult,
+  errorNumberOf,
+  type MysqlConnection,
+  OUTBOX_BY_PRIMARY_KEY,
+  withDatabasePrefix,
+} from "./query.ts";
 
 const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;
 const DELETE_TOKEN = "DELETE FROM muon_outbox_locks WHERE name = SHA2($1, 256)";
@@ -60,7 +76,7 @@ export interface MysqlWriterHost {
   /** The namespace of the process. */
   readonly namespace: string | undefined;
   /** Whether the relay has checked the tables. */
-  readonly hasChecked: boolean;
+  readonly hasCheckedTables: boolean;
   /** The database that contains the tables; `undefined` until the relay has found them. */
   readonly database: string | undefined;
   /** Returns a new token: a string that no process has used before. */
@@ -70,18 +86,18 @@ export interface MysqlWriterHost {
   /** Runs a query on another connection, outside the program's transaction. */
   read(statement: Statement): Promise<readonly Row[]>;
   /** Creates the missing tables on another connection, because `CREATE TABLE` would commit the program's transaction. */
-  createTablesAside(): Promise<void>;
+  createTablesOnOtherConnection(): Promise<void>;
   /** Called after events were added. */
-  added(events: readonly NewEvent[]): void;
+  onEventsAdded(events: readonly NewEvent[]): void;
 }
 
 /** Returns the name of a timer's lock row in `muon_outbox_locks`. */
-export function lockNameOf({ topic, id }: EventName): string {
+export function timerLockNameOf({ topic, id }: EventName): string {
   return JSON.stringify(["event", topic, id]);
 }
 
 /** Performs one outbox call (`add`, `cancel` or `first`) within a transaction of the program. */
-export class MysqlWriter implements Writer {
+export class MysqlWriter implements OutboxWriter {
   /**
    * The transaction's connection. Its statements use the tables of the connection's current database until
    * {@link MysqlWriter.#useOutboxDatabase} is called.
@@ -105,11 +121,11 @@ export class MysqlWriter implements Writer {
       // All transactions take their locks in the same order, so they cannot deadlock here.
       for (const key of keysToLock(events)) await this.#lock(JSON.stringify(["key", key]));
       const timers = events.filter(({ at }) => at !== undefined).sort((a, b) =>
-        lockNameOf(a) < lockNameOf(b) ? -1 : 1
+        timerLockNameOf(a) < timerLockNameOf(b) ? -1 : 1
       );
       for (const timer of timers) await this.#deleteTimer(timer, timer.at);
       for (const event of events) await this.#insert(event);
-      this.#host.added(events);
+      this.#host.onEventsAdded(events);
     });
   }
 
@@ -122,7 +138,7 @@ export class MysqlWriter implements Writer {
           positionRecordPrefix("timer.time")
         }, 0)
           WHERE token.name = SHA2($1, 256) AND timer.name = SHA2($2, 256)`,
-        ...[this.#token, lockNameOf(timer), this.#host.namespace ?? ""],
+        ...[this.#token, timerLockNameOf(timer), this.#host.namespace ?? ""],
       ]);
       return existed;
     });
@@ -149,7 +165,7 @@ export class MysqlWriter implements Writer {
         return time === PLACEHOLDER_TIME ? undefined : time;
       },
     };
-    return this.#withToken(() => record(claim, rows));
+    return this.#withToken(() => recordClaim(claim, rows));
   }
 
   /**
@@ -157,14 +173,14 @@ export class MysqlWriter implements Writer {
    * without waiting, while the connection certainly still runs the caller's transaction.
    */
   #withToken<T>(work: () => Promise<T>): Promise<T> {
-    const runGuarded = async ([inserted]: [Changed, unknown]): Promise<T> => {
+    const runGuarded = async ([inserted]: [ChangeResult, unknown]): Promise<T> => {
       const inTransaction = inserted.inTransaction && await this.#hasTransaction();
       // The call is made for its side effect: it throws if the tables have an unknown format.
-      if (!this.#host.hasChecked) await this.#host.missingTables(this.#connection);
+      if (!this.#host.hasCheckedTables) await this.#host.missingTables(this.#connection);
       const result = inTransaction ? await work() : undefined;
       const { affectedRows } = await this.#change([DELETE_TOKEN, this.#token]);
       if (!inTransaction || affectedRows === 0) {
-        throw noOpenTransaction("await connection.beginTransaction()");
+        throw noOpenTransactionError("await connection.beginTransaction()");
       }
       return result as T;
     };
@@ -180,7 +196,7 @@ export class MysqlWriter implements Writer {
    */
   #useOutboxDatabase(): boolean {
     if (this.#usesOutboxDatabase || this.#host.database === undefined) return false;
-    this.#connection = inDatabase(this.#connection, this.#host.database);
+    this.#connection = withDatabasePrefix(this.#connection, this.#host.database);
     return this.#usesOutboxDatabase = true;
   }
 
@@ -216,11 +232,11 @@ export class MysqlWriter implements Writer {
     // Record the new row's position in the timer's lock row. The join checks that `LAST_INSERT_ID()` belongs to this
     // event, and not to a concurrent statement of the program.
     await this.#change([
-      `UPDATE muon_outbox_locks AS timer, ${BY_POSITION} SET timer.owner = CONCAT(${
+      `UPDATE muon_outbox_locks AS timer, ${OUTBOX_BY_PRIMARY_KEY} SET timer.owner = CONCAT(${
         positionRecordPrefix("timer.time")
       }, position)
         WHERE timer.name = SHA2($2, 256) AND position = LAST_INSERT_ID() AND header = $1`,
-      ...[header, lockNameOf(event), this.#host.namespace ?? ""],
+      ...[header, timerLockNameOf(event), this.#host.namespace ?? ""],
     ]);
   }
 
@@ -229,7 +245,7 @@ export class MysqlWriter implements Writer {
    * row yet, it cannot have a row in `muon_outbox` either.
    */
   async #deleteTimer(timer: EventName, keepLockUntil?: number): Promise<boolean> {
-    const name = lockNameOf(timer);
+    const name = timerLockNameOf(timer);
     if (!await this.#lock(name, keepLockUntil)) return false;
     const [lock] = await this.#connection.query([
       "SELECT owner FROM muon_outbox_locks WHERE name = SHA2($1, 256) FOR UPDATE",
@@ -242,7 +258,7 @@ export class MysqlWriter implements Writer {
         `DELETE muon_outbox FROM ${rows} AND id = $2 AND topic = $3 AND EXISTS (SELECT 1 FROM ${TOKEN_ROW})`;
       return (await this.#change([sql, ...values])).affectedRows > 0;
     };
-    const isTimer = isTimerOf(this.#host.namespace);
+    const isTimer = isTimerInNamespaceSql(this.#host.namespace);
     if (Number.isNaN(position)) return await remove(`muon_outbox FORCE INDEX (ids) WHERE ${isTimer}`);
     if (position === 0) return false;
     // Fill the position with a placeholder first. The timer may have fired already, and deleting a row that does not
@@ -252,8 +268,8 @@ export class MysqlWriter implements Writer {
         FROM ${TOKEN_ROW} ON DUPLICATE KEY UPDATE position = position`,
       ...values,
     ]);
-    if (await remove(`${BY_POSITION} WHERE position = $4 AND ${isTimer}`)) return true;
-    await remove(`${BY_POSITION} WHERE position = $4 AND refused = 'placeholder'`);
+    if (await remove(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND ${isTimer}`)) return true;
+    await remove(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND refused = 'placeholder'`);
     return false;
   }
 
@@ -279,13 +295,13 @@ export class MysqlWriter implements Writer {
    * Runs a statement, and repeats it if a table was missing, after switching to the outbox's database or creating the
    * table. That is safe, because a missing table fails only the statement, and not the transaction.
    */
-  async #change(statement: Statement): Promise<Changed> {
+  async #change(statement: Statement): Promise<ChangeResult> {
     try {
       return await this.#connection.change(statement);
     } catch (error) {
       if (!isMissingTable(error)) throw error;
       if (this.#useOutboxDatabase()) return await this.#change(statement);
-      await this.#host.createTablesAside();
+      await this.#host.createTablesOnOtherConnection();
       this.#useOutboxDatabase();
       return await this.#connection.change(statement);
     }

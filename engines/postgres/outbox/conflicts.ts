@@ -9,7 +9,7 @@
  * @module
  */
 
-import { hasState } from "./query.ts";
+import { hasSqlState } from "./query.ts";
 
 /** The SQLSTATE of "could not serialize access". */
 const SERIALIZATION_FAILURE = "40001";
@@ -23,12 +23,12 @@ const MAX_ATTEMPTS = 20;
  * Runs a statement, and retries it after a serialization failure. The statement must be its own transaction, so that
  * the failure has undone it completely.
  */
-export async function repeatConflicts<T>(run: () => PromiseLike<T>): Promise<T> {
+export async function retryOnSerializationFailure<T>(run: () => PromiseLike<T>): Promise<T> {
   for (let attempt = 1;; attempt++) {
     try {
       return await run();
     } catch (error) {
-      if (attempt === MAX_ATTEMPTS || !hasState(error, SERIALIZATION_FAILURE)) throw error;
+      if (attempt === MAX_ATTEMPTS || !hasSqlState(error, SERIALIZATION_FAILURE)) throw error;
     }
   }
 }

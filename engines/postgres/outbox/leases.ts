@@ -8,9 +8,9 @@
  * @module
  */
 
-import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
+import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
 import { LEASE_MARK, MARK_HEADER } from "../../../os/outbox/sql/rows.ts";
-import { ALL_LANES, type LaneLease } from "../../../os/outbox/sql/sql_outbox.ts";
+import { type LaneLease, SHARED_LEASE_OWNER } from "../../../os/outbox/sql/sql_outbox.ts";
 import type { PostgresConnection } from "./query.ts";
 
 const leasePositionOf = (name: string): string => `-1 - abs(hashtext(${name})::bigint)`;
@@ -24,7 +24,9 @@ const takeLeaseSql = (name: string, { owner, from }: Readonly<Record<"owner" | "
   SELECT ${leasePositionOf(name)}, ${owner}, ${name}, '{"${MARK_HEADER}":"${LEASE_MARK}"}', '',
     now() + $3::int * interval '1 ms', '${LEASE_MARK}' ${from}
   ON CONFLICT (position) DO UPDATE SET id = excluded.id, time = excluded.time
-  WHERE lease.id = excluded.id OR lease.time NOT BETWEEN now() AND now() + interval '${2 * LONGEST_LEASE} ms'
+  WHERE lease.id = excluded.id OR lease.time NOT BETWEEN now() AND now() + interval '${
+    2 * MAX_LEASE_DURATION
+  } ms'
   RETURNING position`;
 
 const IS_OWN_LEASE = `position = ${leasePositionOf("$1")} AND id = $2`;
@@ -39,7 +41,7 @@ const RELEASE_BOTH_LEASES = `DELETE FROM muon_outbox
   leasePositionOf("$3")
 } FOR UPDATE) AS shared) >= 0
     AND position IN (${leasePositionOf("$1")}, ${leasePositionOf("$3")})
-    AND (${IS_OWN_LEASE} OR id = '${ALL_LANES}' AND NOT EXISTS (SELECT FROM muon_outbox
+    AND (${IS_OWN_LEASE} OR id = '${SHARED_LEASE_OWNER}' AND NOT EXISTS (SELECT FROM muon_outbox
       WHERE position < 0 AND starts_with(topic, $3 || ' ') AND time > now() AND NOT (${IS_OWN_LEASE}) FOR SHARE))`;
 
 /**
@@ -59,7 +61,9 @@ export async function takeLease(
       ms,
       shared,
     ],
-    shared === undefined ? {} : { shared: takeLeaseSql("$4", { owner: `'${ALL_LANES}'`, from: "" }) },
+    shared === undefined
+      ? {}
+      : { shared: takeLeaseSql("$4", { owner: `'${SHARED_LEASE_OWNER}'`, from: "" }) },
   );
   return rows.length > 0;
 }

@@ -12,7 +12,7 @@ import { numbers } from "../../../tests/support/outbox/world.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
 import { event, outbox } from "../../../os/mod.ts";
-import { outboxTables } from "../../../os/outbox/sql/tables.ts";
+import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 
 describe("an outbox on the program's pool", { skip: without("postgres") }, () => {
   let server: Server;
@@ -130,7 +130,7 @@ describe("an outbox on the program's pool", { skip: without("postgres") }, () =>
     };
     const prepare = Object.entries(rows).flatMap(([schema, inserts]) => [
       `CREATE SCHEMA ${schema}; SET search_path = ${schema}`,
-      ...outboxTables("postgres"),
+      ...createOutboxTablesSql("postgres"),
       ...inserts,
     ]).join(";");
     await using shop = await startShop({ prepare });
@@ -139,7 +139,7 @@ describe("an outbox on the program's pool", { skip: without("postgres") }, () =>
   });
 
   test("the outbox is not ready on a read-only connection, or without the right to insert", async () => {
-    const prepare = `${outboxTables("postgres").join(";")}; CREATE ROLE clerk LOGIN;
+    const prepare = `${createOutboxTablesSql("postgres").join(";")}; CREATE ROLE clerk LOGIN;
       GRANT ALL ON muon_outbox, muon_handled TO clerk`;
     await using shop = await startShop({ prepare, max: 1, user: "clerk" });
     await shop.sql`SET default_transaction_read_only = on`;

@@ -8,33 +8,49 @@ import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresLayer, PostgresPool } from "../../../os/outbox/orm/layer_types.ts";
-import { clientOf, hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
+import { hasMethods, layerOfTransaction, underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
-import { type Backlog, BATCH, type Found, type Relayed } from "../../../os/outbox/outbox_store.ts";
-import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
-import { NOTE_TIME, notesInHandled } from "../../../os/outbox/sql/broker_notes.ts";
-import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
-import { timersOf } from "../../../os/outbox/sql/handled.ts";
-import { MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
 import {
-  type AdmittedMarks,
+  type Backlog,
+  type BatchOutcome,
+  OUTBOX_BATCH_SIZE,
+  type OutboxPollResult,
+} from "../../../os/outbox/outbox_store.ts";
+import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
+import { BROKER_ID_ROW_TIME, brokerIdStatementsOf } from "../../../os/outbox/sql/broker_ids.ts";
+import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
+import { timerHandlerNameOf } from "../../../os/outbox/sql/handled.ts";
+import {
+  MARK_HEADER,
+  refusalStatementOf,
+  type Row,
+  type Statement,
+  waitingMarkOf,
+} from "../../../os/outbox/sql/rows.ts";
+import {
+  type DueTimerMarks,
   type LaneLease,
   SqlOutbox,
   type SqlOutboxOptions,
 } from "../../../os/outbox/sql/sql_outbox.ts";
-import { type Expressions, PAGE, pageUpdateOf, type Update } from "../../../os/outbox/sql/sql_table.ts";
+import {
+  pageUpdateOf,
+  ROWS_PER_STATEMENT,
+  type RowUpdate,
+  type SqlExpressions,
+} from "../../../os/outbox/sql/sql_table.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
-import { notWritable, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
-import type { NewEvent, Writer } from "../../../os/outbox/sql/writer.ts";
+import { notWritableError, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
+import type { NewEvent, OutboxWriter } from "../../../os/outbox/sql/writer.ts";
 import { CallOrder } from "./call_order.ts";
-import { repeatConflicts } from "./conflicts.ts";
+import { retryOnSerializationFailure } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";
-import { lenderOf, type RunSql } from "./loans.ts";
+import { connectionBorrowerOf, type RunSql } from "./borrowed_connections.ts";
 import { isPostgres3, trackTransactions } from "../../../os/outbox/orm/postgres_3.ts";
-import { LOCKS, PostgresConnection } from "./query.ts";
-import { findStranded } from "./strays.ts";
-import { addIndexes, advanceSequence, ensureTables, locate, type Tables } from "./tables.ts";
-import { CHANNEL, HANDLED_TIME, PostgresWriter, type PostgresWriterHost } from "./writer.ts";
+import { ADVISORY_LOCK_KEYS, PostgresConnection } from "./query.ts";
+import { findStrandedEvents } from "./stranded_events.ts";
+import { addIndexes, advanceSequence, ensureTables, locateTables, type OutboxTables } from "./tables.ts";
+import { OUTBOX_CHANNEL, PostgresWriter, type PostgresWriterHost, SELECT_HANDLED_TIME } from "./writer.ts";
 
 /** The relay polls less often once no event has been written or found for this long, in ms. */
 const QUIET_AFTER = 10_000;
@@ -46,14 +62,14 @@ const BRIEF_WAIT_TIMEOUT = 1_000;
 /** How many leading characters of a statement identify its kind. The pool adapts its timeout for each kind. */
 const STATEMENT_KIND_LENGTH = 120;
 
-const EXPRESSIONS: Expressions = {
+const EXPRESSIONS: SqlExpressions = {
   mark: MARK,
   body: "replace(encode(body, 'base64'), chr(10), '')",
-  inserted: "floor(extract(epoch FROM time) * 1000)",
+  insertedAt: "floor(extract(epoch FROM time) * 1000)",
   handledKey: "event",
   indexOf: "strpos",
   handledTime: "to_timestamp($1::float8 / 1000)",
-  notes: notesInHandled(`to_timestamp(${NOTE_TIME / 1_000})`),
+  brokerIds: brokerIdStatementsOf(`to_timestamp(${BROKER_ID_ROW_TIME / 1_000})`),
   // Hide the limit from the planner in a subquery. The statistics of a queue table are always outdated, and if a
   // visible limit exceeded the estimated row count, the plan would sort the whole backlog.
   limit: (count) => `(SELECT ${count})`,
@@ -70,14 +86,14 @@ const EXPRESSIONS: Expressions = {
  */
 const markUnmarkedSql = (where: string): string =>
   `UPDATE muon_outbox SET refused = coalesce(substring(header FROM '"${MARK_HEADER}":"([^"]*)"'), $1)
-  WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${PAGE})
-    AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${LOCKS.relay}, hashtext($2)))
+  WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${ROWS_PER_STATEMENT})
+    AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${ADVISORY_LOCK_KEYS.relay}, hashtext($2)))
   RETURNING position`;
 
 /** Deletes and returns a batch of due timers. Locked rows are skipped, because they are being canceled. */
 const TAKE_DUE_TIMERS = `DELETE FROM muon_outbox WHERE position IN (
   SELECT position FROM muon_outbox WHERE ${MARK} > $1 AND ${MARK} <= $2
-  ORDER BY ${MARK}, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED) RETURNING *`;
+  ORDER BY ${MARK}, position LIMIT ${OUTBOX_BATCH_SIZE} FOR UPDATE SKIP LOCKED) RETURNING *`;
 const INSERT_DUE_TIMERS = `INSERT INTO muon_outbox (id, topic, key, header, body, refused)
   SELECT id, topic, key, header, body, $3 FROM due ORDER BY ${MARK}, position RETURNING position`;
 
@@ -95,12 +111,12 @@ export interface PostgresOutboxOptions extends SqlOutboxOptions {
   /** The database layer (client library or ORM) that runs statements on the pool. */
   readonly layer: PostgresLayer<never>;
   /** Whether the program supplied `layer` itself. A custom layer also runs the statements of all transactions. */
-  readonly isCustom: boolean;
+  readonly isCustomLayer: boolean;
 }
 
 /** Stores the events of an outbox in PostgreSQL. */
 export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
-  tables: Tables | undefined;
+  tables: OutboxTables | undefined;
   readonly listens: boolean;
   readonly order: CallOrder = new CallOrder();
   readonly #client: unknown;
@@ -122,14 +138,14 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     this.listens = hasMethods(pool, "unsafe", "listen");
     this.#client = pool;
     this.#options = options;
-    this.#borrowedPool = new BorrowedPool(clock, lenderOf(pool, layer));
+    this.#borrowedPool = new BorrowedPool(clock, connectionBorrowerOf(pool, layer));
     this.#pool = new PostgresConnection((sql, values) =>
       this.#borrowedPool.use(
         sql.slice(0, STATEMENT_KIND_LENGTH),
-        (run) => repeatConflicts(() => run(sql, values)),
+        (run) => retryOnSerializationFailure(() => run(sql, values)),
       )
     );
-    this.#commitPolls = new CommitPolls(clock, () => this.changed());
+    this.#commitPolls = new CommitPolls(clock, () => this.wakeRelays());
     this.#writeCheck = new WriteCheck(this.#borrowedPool, { clock, write: () => this.#writeNothing() });
     this.#lastEventAt = clock.now();
     if (isPostgres3(pool)) {
@@ -145,9 +161,9 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return this.#borrowedPool.wait;
   }
 
-  writerIn(transactionOrOrm: unknown): Writer {
-    const { isCustom: isCustomLayer } = this.#options;
-    const transaction = isCustomLayer ? transactionOrOrm : clientOf(transactionOrOrm);
+  writerIn(transactionOrOrm: unknown): OutboxWriter {
+    const { isCustomLayer } = this.#options;
+    const transaction = isCustomLayer ? transactionOrOrm : underlyingClientOf(transactionOrOrm);
     const layer = isCustomLayer ? this.#options.layer : layerOfTransaction(transaction);
     if (layer !== undefined) return new PostgresWriter(directConnectionOf(layer, transaction), this);
     throw new TypeError(
@@ -160,21 +176,21 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
    * Finds or creates the tables within a transaction of the program. The result is not cached in `tables`, because a
    * rollback would remove the tables that the transaction has created. Only the relay may record that all tables exist.
    */
-  async ensureTables(connection: PostgresConnection): Promise<Tables> {
-    const location = this.tables ?? await locate(connection, this.#options.log);
+  async ensureTables(connection: PostgresConnection): Promise<OutboxTables> {
+    const location = this.tables ?? await locateTables(connection, this.#options.log);
     // A search path that was set for this session may belong to one tenant, while the relay's connection may have the
     // default path.
     const mayDifferFromRelay = this.tables === undefined && location.isOfSession;
     // Wait only briefly for the relay to find the tables, because the pool may have no other connection. Do not wait on
     // a virtual clock, where the timeout would never fire.
     if (mayDifferFromRelay && !this.#options.clock.virtual) await this.#waitBriefly(this.prepare());
-    return await ensureTables(connection, this.tables ?? location, this.losses.beforeQuery());
+    return await ensureTables(connection, this.tables ?? location, this.lossDetector.beforeQuery());
   }
 
-  added(events: readonly NewEvent[]): void {
+  onEventsAdded(events: readonly NewEvent[]): void {
     this.#lastEventAt = this.#options.clock.now();
     this.#borrowedPool.answered();
-    this.expect(events);
+    this.expectEvents(events);
     this.#commitPolls.restart();
   }
 
@@ -182,7 +198,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return this.#writeCheck.run();
   }
 
-  override async look(broker: string): Promise<Found> {
+  override async look(broker: string): Promise<OutboxPollResult> {
     const found = await super.look(broker);
     const now = this.#options.clock.now();
     if (found.lanes.length > 0) this.#lastEventAt = now;
@@ -192,7 +208,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   override async backlog(): Promise<Backlog> {
     const backlog = await super.backlog();
     const { brokerName, clock } = this.#options;
-    const stranded = await findStranded(this.#pool, {
+    const stranded = await findStrandedEvents(this.#pool, {
       place: this.tables!,
       broker: brokerName(),
       now: clock.wall(),
@@ -205,31 +221,33 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     // so that any timer counts as possibly canceled.
     const [row] = await this.read(
       this.tables?.mayLockRows
-        ? [HANDLED_TIME, id, timersOf(topic, this.namespace)]
+        ? [SELECT_HANDLED_TIME, id, timerHandlerNameOf(topic, this.namespace)]
         : ["SELECT now() AS time"],
     );
     return row && String(row.time);
   }
 
   async noteId(broker: string, id: string): Promise<void> {
-    for (const statement of EXPRESSIONS.notes.replace(broker, id)) await this.#pool.change(statement);
+    for (const statement of EXPRESSIONS.brokerIds.replace(broker, id)) await this.#pool.change(statement);
   }
 
-  async noteChangeOf({ topic, id }: EventName): Promise<void> {
+  async recordTimerChange({ topic, id }: EventName): Promise<void> {
     if (!this.tables?.mayLockRows) return;
     await this.#pool.change([
       "INSERT INTO muon_handled (event, handler) VALUES ($1, $2) ON CONFLICT (event, handler) DO UPDATE SET time = clock_timestamp()",
-      ...[id, timersOf(topic, this.namespace)],
+      ...[id, timerHandlerNameOf(topic, this.namespace)],
     ]);
   }
 
   override watch(onChange: () => void): void {
     super.watch(onChange);
     if (!this.listens) return;
-    this.#listening = (this.#client as PostgresPool).listen(CHANNEL, () => this.changed()).catch((error) => {
-      this.#options.log.debug("no notifications of the outbox; it is polled", { error });
-      return undefined;
-    });
+    this.#listening = (this.#client as PostgresPool).listen(OUTBOX_CHANNEL, () => this.wakeRelays()).catch(
+      (error) => {
+        this.#options.log.debug("no notifications of the outbox; it is polled", { error });
+        return undefined;
+      },
+    );
   }
 
   /**
@@ -255,19 +273,19 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return rows.map((row) => typeof row.body === "string" ? { ...row, body: fromBase64(row.body) } : row);
   }
 
-  async updatePage(update: Update): Promise<number> {
+  async updatePage(update: RowUpdate): Promise<number> {
     return (await this.read(pageUpdateOf(update, EXPRESSIONS))).length;
   }
 
   /** Does nothing: each statement waits for the server, so other work already gets to run between pages. */
   pause(): void {}
 
-  protected async remove({ published, refused }: Relayed): Promise<void> {
+  protected async remove({ published, refused }: BatchOutcome): Promise<void> {
     if (published.length > 0) {
       const ids = Object.fromEntries(published.map(({ position, event }) => [position, event!.id]));
       await this.#pool.change([DELETE_PUBLISHED, `{${Object.keys(ids)}}`, JSON.stringify(ids)]);
     }
-    for (const [entry, refusal] of refused) await this.#pool.change(refusalOf(entry, refusal));
+    for (const [entry, refusal] of refused) await this.#pool.change(refusalStatementOf(entry, refusal));
   }
 
   protected take(lease: LaneLease, ms: number): Promise<boolean> {
@@ -294,15 +312,15 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   protected async repair(): Promise<void> {
     const { log, layer } = this.#options;
     const isFirstRepair = this.tables === undefined;
-    const location = this.tables ?? await locate(this.#pool, log);
-    const tables = await ensureTables(this.#pool, location, this.losses.beforeQuery());
-    this.#pool = this.#pool.in(tables);
+    const location = this.tables ?? await locateTables(this.#pool, log);
+    const tables = await ensureTables(this.#pool, location, this.lossDetector.beforeQuery());
+    this.#pool = this.#pool.withSchemas(tables);
     await advanceSequence(this.#pool, tables, log);
     this.tables = tables;
     if (isFirstRepair && !tables.indexed) {
       await addIndexes(this.#pool, {
         tables,
-        patient: directConnectionOf(layer, this.#client).in(tables),
+        patient: directConnectionOf(layer, this.#client).withSchemas(tables),
         log,
       });
     }
@@ -313,18 +331,19 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     }
   }
 
-  protected async adopt(where: string): Promise<number> {
-    return (await this.read([markUnmarkedSql(where), markOf(ANY_BROKER), this.tables!.lockName])).length;
+  protected async markUnmarkedRows(where: string): Promise<number> {
+    return (await this.read([markUnmarkedSql(where), waitingMarkOf(ANY_BROKER), this.tables!.lockName]))
+      .length;
   }
 
-  protected async admit({ lane, after, due }: AdmittedMarks): Promise<number> {
+  protected async enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {
     return (await this.#pool.query([INSERT_DUE_TIMERS, after, due, lane], { due: TAKE_DUE_TIMERS })).length;
   }
 
   async #writeNothing(): Promise<void> {
     await this.prepare();
-    await this.needingTables(() => this.#pool.alone(INSERT_NOTHING)).catch((error) => {
-      throw notWritable(error);
+    await this.recheckTablesOnFailure(() => this.#pool.runUnwrapped(INSERT_NOTHING)).catch((error) => {
+      throw notWritableError(error);
     });
   }
 

@@ -24,11 +24,11 @@ import { DAY, down, numbers, start } from "../../../tests/support/outbox/world.t
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
 import { event, outbox } from "../../../os/mod.ts";
-import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
-import { outboxTables } from "../../../os/outbox/sql/tables.ts";
+import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
+import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { PostgresConnection } from "./query.ts";
-import { ensureTables, locate } from "./tables.ts";
+import { ensureTables, locateTables } from "./tables.ts";
 
 const inPostgres: Transact = async (caller, work) => {
   const outbox = caller.use(postgresEvents);
@@ -58,11 +58,13 @@ async function storageIn(sql) {
 }
 
 async function leasesIn(sql) {
-  await sql.unsafe(["DROP TABLE IF EXISTS muon_outbox, muon_handled", ...outboxTables("postgres")].join(";"));
+  await sql.unsafe(
+    ["DROP TABLE IF EXISTS muon_outbox, muon_handled", ...createOutboxTablesSql("postgres")].join(";"),
+  );
   const on = new PostgresConnection((text, values) => sql.unsafe(text, values));
   return {
-    lasts: LONGEST_LEASE,
-    take: (owner, lease) => takeLease(on, lease, { owner, ms: LONGEST_LEASE }),
+    lasts: MAX_LEASE_DURATION,
+    take: (owner, lease) => takeLease(on, lease, { owner, ms: MAX_LEASE_DURATION }),
     free: (owner, lease) => freeLease(on, lease, owner),
     pass: (ms) => sql.unsafe(`UPDATE muon_outbox SET time = time - interval '${ms} ms'`),
   };
@@ -180,7 +182,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       const lease = { shared: "redis://a:6379", own: "redis://a:6379 another lane" };
       const shop = await pool.begin(async (open) => {
         const on = new PostgresConnection((text, values) => open.unsafe(text, values));
-        await takeLease(on, lease, { owner: "another process", ms: LONGEST_LEASE });
+        await takeLease(on, lease, { owner: "another process", ms: MAX_LEASE_DURATION });
         const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
         world.lines.length = 0;
         await world.until(async () => (await pool`SELECT 1 FROM pg_locks WHERE NOT granted`).length > 0);
@@ -217,7 +219,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       assert.deepEqual(await world.column("SELECT 1 FROM pg_tables WHERE schemaname = 'tenant'"), []);
 
       // Only the records of `first` go to tables that the tenant has.
-      await inTenant((open) => open.unsafe(outboxTables("postgres").join(";")));
+      await inTenant((open) => open.unsafe(createOutboxTablesSql("postgres").join(";")));
       await inTenant((open) => events.publish(open, "a", "2"));
       await inTenant((open) => events.publish(open, "a", "timer", { id: "1", delay: DAY }));
       assert.equal(await inTenant((open) => events.cancelEvent(open, "a", "1")), true);
@@ -252,7 +254,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
         shop.write("a", "x"),
         /lacks muon_outbox and muon_handled.*muon sql outbox --dialect postgres/,
       );
-      await pool.unsafe(`${outboxTables("postgres").join(";")};
+      await pool.unsafe(`${createOutboxTablesSql("postgres").join(";")};
         GRANT SELECT, INSERT, DELETE ON muon_outbox, muon_handled TO clerk; GRANT UPDATE ON muon_outbox TO clerk`);
       await shop.write("a", "kept", { delay: DAY });
       await Promise.all(numbers(6).map((word) => shop.write("a", word, { id: "trial", delay: DAY })));
@@ -272,7 +274,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
         onnotice() {},
       });
       await using world = await start(() => storageIn(guest));
-      await guest.unsafe(outboxTables("postgres", ["muon_handled"], '"Own".').join());
+      await guest.unsafe(createOutboxTablesSql("postgres", ["muon_handled"], '"Own".').join());
       const shop = await world.process("a");
       await shop.state();
       await guest`DROP TABLE muon_outbox, muon_handled`;
@@ -324,7 +326,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
           });
         },
       });
-      await pool.unsafe(outboxTables("postgres").join(";"));
+      await pool.unsafe(createOutboxTablesSql("postgres").join(";"));
       const shop = await world.process("a", undefined, { open() {} });
       await pool.begin((open) => Promise.all(calls(shop.mesh.use(events), open)));
       return shop;
@@ -451,12 +453,12 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
           await late`SET LOCAL lock_timeout = 50`;
           const on = new PostgresConnection(async (text, values) => {
             if (text.startsWith("DO ")) {
-              await pool.unsafe(outboxTables("postgres").join(";"));
+              await pool.unsafe(createOutboxTablesSql("postgres").join(";"));
               await writer`LOCK muon_outbox IN ROW EXCLUSIVE MODE`;
             }
             return late.unsafe(text, values);
           });
-          assert.ok((await ensureTables(on, await locate(on, SILENT), () => {})).indexed);
+          assert.ok((await ensureTables(on, await locateTables(on, SILENT), () => {})).indexed);
         })
       );
     });

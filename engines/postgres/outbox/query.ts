@@ -8,14 +8,14 @@
  * @module
  */
 
-import { oddRows, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
-import type { RunSql } from "./loans.ts";
+import { type Row, type Statement, unexpectedRowsError } from "../../../os/outbox/sql/rows.ts";
+import type { RunSql } from "./borrowed_connections.ts";
 
 /**
  * The first of the two keys of each advisory lock. The numbers are arbitrary; they only must not be used by other
  * software.
  */
-export const LOCKS = {
+export const ADVISORY_LOCK_KEYS = {
   tables: 1_836_412_001,
   relay: 1_836_412_002,
   key: 1_836_412_003,
@@ -23,7 +23,7 @@ export const LOCKS = {
 } as const;
 
 /** The quoted schema of each table. */
-export type Place = Readonly<Record<"muon_outbox" | "muon_handled", string>>;
+export type TableSchemas = Readonly<Record<"muon_outbox" | "muon_handled", string>>;
 
 /**
  * Matches the name of an outbox table in a statement. It cannot match inside a value, because all values are
@@ -32,23 +32,23 @@ export type Place = Readonly<Record<"muon_outbox" | "muon_handled", string>>;
 const TABLE_NAME_PATTERN = /(?<=\b(?:FROM|INTO|UPDATE|ON|TABLE) )muon_(?:outbox|handled)\b/g;
 
 /** Returns the name of a table with its schema. */
-export function qualified(schemas: Place, table: keyof Place): string {
+export function qualifiedTableName(schemas: TableSchemas, table: keyof TableSchemas): string {
   return `${schemas[table]}.${table}`;
 }
 
 /** Runs the outbox's statements on a pool or in a transaction. */
 export class PostgresConnection {
   readonly #run: RunSql;
-  readonly #schemas: Place | undefined;
+  readonly #schemas: TableSchemas | undefined;
 
   /** @param schemas The schema of each table. @default {the connection's search path finds the tables} */
-  constructor(run: RunSql, schemas?: Place) {
+  constructor(run: RunSql, schemas?: TableSchemas) {
     this.#run = run;
     this.#schemas = schemas;
   }
 
   /** Returns a copy of this connection whose statements qualify each table with its schema. */
-  in(schemas: Place): PostgresConnection {
+  withSchemas(schemas: TableSchemas): PostgresConnection {
     return new PostgresConnection(this.#run, schemas);
   }
 
@@ -74,7 +74,7 @@ export class PostgresConnection {
     try {
       return [...rows].map((row) => JSON.parse(Object.values(row)[0].slice(1)));
     } catch {
-      throw oddRows();
+      throw unexpectedRowsError();
     }
   }
 
@@ -84,7 +84,7 @@ export class PostgresConnection {
   }
 
   /** Runs a statement unchanged, without wrapping it in another statement or block. */
-  async alone(sql: string): Promise<void> {
+  async runUnwrapped(sql: string): Promise<void> {
     await this.#run(this.#withSchemas(sql), []);
   }
 
@@ -92,7 +92,7 @@ export class PostgresConnection {
    * Runs PL/pgSQL statements atomically in one `DO` block. The block uses single quotes instead of dollar quotes,
    * because some layers treat every `$` as a parameter.
    */
-  async block(statements: readonly string[]): Promise<void> {
+  async runBlock(statements: readonly string[]): Promise<void> {
     const body = this.#withSchemas(statements.join("; "));
     await this.#run(`DO 'BEGIN ${body.replaceAll("'", "''")}; END'`, []);
   }
@@ -102,7 +102,7 @@ export class PostgresConnection {
     if (schemas === undefined) return sql;
     return sql.replaceAll(
       TABLE_NAME_PATTERN,
-      (table) => `${escapePlaceholders(schemas[table as keyof Place])}.${table}`,
+      (table) => `${escapePlaceholders(schemas[table as keyof TableSchemas])}.${table}`,
     );
   }
 }
@@ -114,7 +114,7 @@ function escapePlaceholders(name: string): string {
 }
 
 /** Whether an error has the given SQLSTATE. Each database layer stores that code in a different property. */
-export function hasState(error: unknown, state: string): boolean {
+export function hasSqlState(error: unknown, state: string): boolean {
   const { code, sqlState, meta, cause } = Object(error);
   return [code, sqlState, meta?.code, meta?.driverAdapterError?.cause?.originalCode, cause?.code].includes(
     state,

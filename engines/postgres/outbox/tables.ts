@@ -7,15 +7,20 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { oddRows } from "../../../os/outbox/sql/rows.ts";
+import { unexpectedRowsError } from "../../../os/outbox/sql/rows.ts";
 import {
-  INDEXES,
-  mayNotCreate,
-  outboxTables,
+  cannotCreateTablesError,
+  createOutboxTablesSql,
+  OUTBOX_INDEXES,
   postgresIndexes,
   tableNames,
 } from "../../../os/outbox/sql/tables.ts";
-import { LOCKS, type Place, type PostgresConnection, qualified } from "./query.ts";
+import {
+  ADVISORY_LOCK_KEYS,
+  type PostgresConnection,
+  qualifiedTableName,
+  type TableSchemas,
+} from "./query.ts";
 
 const schemaOf = (table: string): string =>
   `(pg_identify_object('pg_class'::regclass, to_regclass('${table}'), 0)).schema`;
@@ -71,7 +76,7 @@ const ADVANCE_IF_BEHIND = `${ADVANCE_SEQUENCE} HAVING CASE
   THEN max(position) > coalesce(pg_sequence_last_value(${SEQUENCE}), 0) END`;
 
 /** Where a connection's search path finds the outbox tables, or would create them. */
-export interface Location extends Place {
+export interface OutboxLocation extends TableSchemas {
   /** The name of the database. */
   readonly database: string;
   /** The first schema of the search path. Earlier releases use it as the name of their advisory locks. */
@@ -81,7 +86,7 @@ export interface Location extends Place {
 }
 
 /** The location of the outbox tables, and what the database role may do with them. */
-export interface Tables extends Location {
+export interface OutboxTables extends OutboxLocation {
   /** Whether `muon_outbox` has its indexes. */
   readonly indexed: boolean;
   /**
@@ -96,11 +101,11 @@ export interface Tables extends Location {
  *
  * @throws {MuonError} If the search path has no schema.
  */
-export async function locate(connection: PostgresConnection, log: Logger): Promise<Location> {
+export async function locateTables(connection: PostgresConnection, log: Logger): Promise<OutboxLocation> {
   const [row] = await connection.query([SELECT_LOCATION]);
-  if (typeof row?.database !== "string") throw oddRows();
+  if (typeof row?.database !== "string") throw unexpectedRowsError();
   const { first, outbox, handled, shared } = row as Readonly<Record<string, string | null>>;
-  if (first === null) throw mayNotCreate("postgres", tableNames("postgres"));
+  if (first === null) throw cannotCreateTablesError("postgres", tableNames("postgres"));
   if (shared !== null) {
     log.warn("the first schema of the search path gets an outbox of its own", {
       unused: `${shared}.muon_outbox`,
@@ -124,16 +129,16 @@ export async function locate(connection: PostgresConnection, log: Logger): Promi
  */
 export async function ensureTables(
   connection: PostgresConnection,
-  location: Location,
+  location: OutboxLocation,
   onMissing: (missing: readonly string[]) => void,
-): Promise<Tables> {
+): Promise<OutboxTables> {
   const initialState = await readTableState(connection, location);
   const { missing, mayCreate } = initialState;
   if (missing.length === 0) return initialState.tables;
   onMissing(missing);
-  if (!mayCreate) throw mayNotCreate("postgres", missing, location.muon_outbox);
-  await connection.in(location).block([
-    `PERFORM pg_advisory_xact_lock(${LOCKS.tables}, ${initialState.lock})`,
+  if (!mayCreate) throw cannotCreateTablesError("postgres", missing, location.muon_outbox);
+  await connection.withSchemas(location).runBlock([
+    `PERFORM pg_advisory_xact_lock(${ADVISORY_LOCK_KEYS.tables}, ${initialState.lock})`,
     ...missing.map(createTableSql),
   ]);
   return (await readTableState(connection, location)).tables;
@@ -144,7 +149,10 @@ export async function ensureTables(
  * indexes are skipped too: even with `IF NOT EXISTS`, they would wait for running writers and block new writers.
  */
 function createTableSql(table: string): string {
-  const statements = outboxTables("postgres", [table]).join("; ").replace("TABLE IF NOT EXISTS", "TABLE");
+  const statements = createOutboxTablesSql("postgres", [table]).join("; ").replace(
+    "TABLE IF NOT EXISTS",
+    "TABLE",
+  );
   return `BEGIN ${statements}; EXCEPTION WHEN duplicate_table THEN NULL; END`;
 }
 
@@ -158,12 +166,12 @@ function createTableSql(table: string): string {
 export async function addIndexes(
   pool: PostgresConnection,
   { tables, patient, log }: {
-    readonly tables: Tables;
+    readonly tables: OutboxTables;
     readonly patient: PostgresConnection;
     readonly log: Logger;
   },
 ): Promise<void> {
-  const [state] = await pool.query([SELECT_INDEX_STATE, qualified(tables, "muon_outbox")]);
+  const [state] = await pool.query([SELECT_INDEX_STATE, qualifiedTableName(tables, "muon_outbox")]);
   if (state!.busy) return;
   const invalidIndexes = state!.invalid as readonly string[];
   const buildInBackground = (): void => {
@@ -172,28 +180,34 @@ export async function addIndexes(
     );
   };
   if (!state!.small || invalidIndexes.length > 0) return buildInBackground();
-  await pool.block(["SET LOCAL lock_timeout = 50", ...INDEXES.postgres]).catch(buildInBackground);
+  await pool.runBlock(["SET LOCAL lock_timeout = 50", ...OUTBOX_INDEXES.postgres]).catch(buildInBackground);
 }
 
 async function buildConcurrently(pool: PostgresConnection, invalidIndexes: readonly string[]): Promise<void> {
-  for (const name of invalidIndexes) await pool.alone(`DROP INDEX CONCURRENTLY IF EXISTS ${name}`);
-  for (const statement of postgresIndexes("CREATE INDEX CONCURRENTLY")) await pool.alone(statement);
+  for (const name of invalidIndexes) await pool.runUnwrapped(`DROP INDEX CONCURRENTLY IF EXISTS ${name}`);
+  for (const statement of postgresIndexes("CREATE INDEX CONCURRENTLY")) await pool.runUnwrapped(statement);
 }
 
 /**
  * Advances the sequence of `position` past the existing rows, if it is behind and the role may change it. The sequence
  * can be behind because logical replication copies rows, but not sequences.
  */
-export async function advanceSequence(pool: PostgresConnection, schemas: Place, log: Logger): Promise<void> {
-  if ((await pool.query([ADVANCE_IF_BEHIND, qualified(schemas, "muon_outbox")])).length === 0) return;
+export async function advanceSequence(
+  pool: PostgresConnection,
+  schemas: TableSchemas,
+  log: Logger,
+): Promise<void> {
+  if ((await pool.query([ADVANCE_IF_BEHIND, qualifiedTableName(schemas, "muon_outbox")])).length === 0) {
+    return;
+  }
   log.warn(
     "the sequence of muon_outbox was behind its rows, as after logical replication, and was moved past them",
   );
 }
 
 /** Returns the error for a new event that was given the position of an existing event, because the sequence is behind. */
-export function sequenceIsBehind(schemas: Place): MuonError {
-  const table = qualified(schemas, "muon_outbox");
+export function sequenceBehindError(schemas: TableSchemas): MuonError {
+  const table = qualifiedTableName(schemas, "muon_outbox");
   const statement = ADVANCE_SEQUENCE.replace("muon_outbox", () => table).replace("$1", () => `'${table}'`);
   return new MuonError(
     "failed_precondition",
@@ -204,20 +218,20 @@ export function sequenceIsBehind(schemas: Place): MuonError {
 
 /** The result of {@link SELECT_TABLE_STATE}. */
 interface TableState {
-  readonly tables: Tables;
+  readonly tables: OutboxTables;
   readonly missing: readonly string[];
   readonly mayCreate: boolean;
   /** The second key of the advisory lock that is held while tables are created. */
   readonly lock: number;
 }
 
-async function readTableState(connection: PostgresConnection, location: Location): Promise<TableState> {
+async function readTableState(connection: PostgresConnection, location: OutboxLocation): Promise<TableState> {
   const [row] = await connection.query([
     `${SELECT_TABLE_STATE}, hashtext($4) AS lock`,
-    ...[qualified(location, "muon_outbox"), qualified(location, "muon_handled")],
+    ...[qualifiedTableName(location, "muon_outbox"), qualifiedTableName(location, "muon_handled")],
     ...[location.muon_outbox, location.lockName],
   ]);
-  if (typeof row?.indexed !== "boolean") throw oddRows();
+  if (typeof row?.indexed !== "boolean") throw unexpectedRowsError();
   // The format version is stored in the table's comment, which every role may read.
   checkFormat("the table muon_outbox", markerIn(String(row.comment)));
   return {

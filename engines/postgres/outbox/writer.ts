@@ -11,15 +11,20 @@
 import { MuonError, withReason } from "../../../runtime/model/errors.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
-import { type Claim, record, timersOf } from "../../../os/outbox/sql/handled.ts";
-import { columnsOf, isTimerOf, type Statement } from "../../../os/outbox/sql/rows.ts";
-import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../../../os/outbox/sql/writer.ts";
+import { type Claim, recordClaim, timerHandlerNameOf } from "../../../os/outbox/sql/handled.ts";
+import { columnsOf, isTimerInNamespaceSql, type Statement } from "../../../os/outbox/sql/rows.ts";
+import {
+  keysToLock,
+  type NewEvent,
+  noOpenTransactionError,
+  type OutboxWriter,
+} from "../../../os/outbox/sql/writer.ts";
 import type { CallOrder } from "./call_order.ts";
-import { hasState, LOCKS, type PostgresConnection, qualified } from "./query.ts";
-import { sequenceIsBehind, type Tables } from "./tables.ts";
+import { ADVISORY_LOCK_KEYS, hasSqlState, type PostgresConnection, qualifiedTableName } from "./query.ts";
+import { type OutboxTables, sequenceBehindError } from "./tables.ts";
 
 /** The `NOTIFY` channel through which a commit wakes the relays. */
-export const CHANNEL = "muon_outbox";
+export const OUTBOX_CHANNEL = "muon_outbox";
 
 /** The SQLSTATE for an entry that does not fit into an index. */
 const LIMIT_EXCEEDED = "54000";
@@ -29,15 +34,15 @@ export interface PostgresWriterHost {
   /** The namespace of the process. */
   readonly namespace: string | undefined;
   /** The tables of the outbox; `undefined` until the relay has found them. */
-  readonly tables: Tables | undefined;
-  /** Whether the relay listens on {@link CHANNEL}. */
+  readonly tables: OutboxTables | undefined;
+  /** Whether the relay listens on {@link OUTBOX_CHANNEL}. */
   readonly listens: boolean;
   /** Keeps the writes of concurrent calls in call order. */
   readonly order: CallOrder;
   /** Checks the tables, and creates missing ones. */
-  ensureTables(connection: PostgresConnection): Promise<Tables>;
+  ensureTables(connection: PostgresConnection): Promise<OutboxTables>;
   /** Called after events were added. */
-  added(events: readonly NewEvent[]): void;
+  onEventsAdded(events: readonly NewEvent[]): void;
 }
 
 /**
@@ -46,7 +51,7 @@ export interface PostgresWriterHost {
  */
 const INSPECT_AND_LOCK = `SELECT txid_current()::text AS id, current_database() AS database,
   to_regclass($2) IS NOT NULL AND to_regclass($3) IS NOT NULL AS "hasTables",
-  (SELECT count(pg_advisory_xact_lock(${LOCKS.key}, hash))
+  (SELECT count(pg_advisory_xact_lock(${ADVISORY_LOCK_KEYS.key}, hash))
     FROM (SELECT hashtext(key) AS hash FROM json_array_elements_text($1::json) AS key ORDER BY 1) AS hashes) AS locks`;
 
 /** The SQL condition that the statement runs in the transaction with the id $1. */
@@ -72,13 +77,13 @@ const INSERT_EVENTS = `INSERT INTO muon_outbox (id, topic, key, header, body, re
  * transactions by polling.
  */
 const NOTIFY =
-  `(SELECT pg_notify('${CHANNEL}', '')::text WHERE pg_try_advisory_xact_lock(${LOCKS.notify}, 0))`;
+  `(SELECT pg_notify('${OUTBOX_CHANNEL}', '')::text WHERE pg_try_advisory_xact_lock(${ADVISORY_LOCK_KEYS.notify}, 0))`;
 
 const INSERT_HANDLED = `INSERT INTO muon_handled (event, handler, time)
   SELECT $2, $3, timestamptz 'epoch' + $4::bigint * interval '1 microsecond' WHERE ${IN_TRANSACTION} ON CONFLICT DO NOTHING`;
 
 /** Selects when a row of `muon_handled` was written, in µs since the epoch. */
-export const HANDLED_TIME =
+export const SELECT_HANDLED_TIME =
   "SELECT (extract(epoch FROM time) * 1000000)::bigint AS time FROM muon_handled WHERE event = $1 AND handler = $2";
 
 /** The result of {@link INSPECT_AND_LOCK}. */
@@ -87,14 +92,14 @@ interface TransactionInfo {
   readonly database: string;
   readonly hasTables: boolean;
   /** The tables whose existence the statement checked, or `undefined` if it checked the tables in the search path. */
-  readonly known: Tables | undefined;
+  readonly expectedTables: OutboxTables | undefined;
 }
 
 /** The id of a transaction, and the tables that it writes to. */
-type OpenTransaction = Pick<TransactionInfo, "id"> & { readonly tables: Tables };
+type OpenTransaction = Pick<TransactionInfo, "id"> & { readonly tables: OutboxTables };
 
 /** Performs one outbox call (`add`, `cancel` or `first`) within a transaction of the program. */
-export class PostgresWriter implements Writer {
+export class PostgresWriter implements OutboxWriter {
   /**
    * The transaction's connection. Once the call has found its tables, all statements qualify each table with its
    * schema.
@@ -123,8 +128,8 @@ export class PostgresWriter implements Writer {
       before: timers.length > 0 ? { replaced: this.#deleteTimersSql("$3") } : {},
       notify: this.#host.listens,
     });
-    if (addedCount < events.length) throw sequenceIsBehind(transaction.tables);
-    this.#host.added(events);
+    if (addedCount < events.length) throw sequenceBehindError(transaction.tables);
+    this.#host.onEventsAdded(events);
   }
 
   async cancel(timer: EventName): Promise<boolean> {
@@ -139,11 +144,11 @@ export class PostgresWriter implements Writer {
     const searchPathInfo = await this.#inspectAndLock([]);
     const canUseSearchPath = searchPathInfo.hasTables && this.#host.tables !== undefined;
     if (!canUseSearchPath) await this.#useOutboxTables(await this.#inspectAndLock([], this.#host.tables));
-    return await record(claim, {
+    return await recordClaim(claim, {
       insert: async ({ id, handler }, time) =>
         await this.#change([INSERT_HANDLED, searchPathInfo.id, id, handler, time]).catch(explainLongKey) > 0,
       timeOf: async ({ id, handler }) => {
-        const [storedRow] = await this.#connection.query([HANDLED_TIME, id, handler]);
+        const [storedRow] = await this.#connection.query([SELECT_HANDLED_TIME, id, handler]);
         return storedRow && Number(storedRow.time);
       },
     });
@@ -164,8 +169,8 @@ export class PostgresWriter implements Writer {
    * Makes all further statements use the outbox's tables, whatever the search path is. Missing tables are created
    * within the transaction, because the pool may have no other connection left.
    */
-  async #useOutboxTables(info: TransactionInfo): Promise<Tables> {
-    const { known: expectedTables } = info;
+  async #useOutboxTables(info: TransactionInfo): Promise<OutboxTables> {
+    const { expectedTables } = info;
     if (expectedTables !== undefined && info.database !== expectedTables.database) {
       throw new MuonError(
         "failed_precondition",
@@ -177,21 +182,24 @@ export class PostgresWriter implements Writer {
     const tables = expectedTables !== undefined && info.hasTables
       ? expectedTables
       : await this.#host.ensureTables(this.#connection);
-    this.#connection = this.#connection.in(tables);
+    this.#connection = this.#connection.withSchemas(tables);
     return tables;
   }
 
   /** @param expectedTables The tables whose existence is checked. @default {the tables in the search path} */
-  async #inspectAndLock(keys: readonly string[], expectedTables?: Tables): Promise<TransactionInfo> {
+  async #inspectAndLock(keys: readonly string[], expectedTables?: OutboxTables): Promise<TransactionInfo> {
     const names = (["muon_outbox", "muon_handled"] as const).map((name) =>
-      expectedTables ? qualified(expectedTables, name) : name
+      expectedTables ? qualifiedTableName(expectedTables, name) : name
     );
     const [row] = await this.#connection.query([INSPECT_AND_LOCK, toJson(keys), ...names]);
-    return { ...row, known: expectedTables } as TransactionInfo;
+    return { ...row, expectedTables } as TransactionInfo;
   }
 
   async #lockTimers({ id, tables }: OpenTransaction, timers: readonly EventName[]): Promise<void> {
-    const locks = timers.map(({ topic, id }) => ({ id, handler: timersOf(topic, this.#host.namespace) }));
+    const locks = timers.map(({ topic, id }) => ({
+      id,
+      handler: timerHandlerNameOf(topic, this.#host.namespace),
+    }));
     if (tables.mayLockRows) await this.#change([LOCK_TIMERS, id, toJson(locks)]);
     else await this.#inspectAndLock(locks.map(toJson));
   }
@@ -204,7 +212,7 @@ export class PostgresWriter implements Writer {
     const timers = `json_to_recordset(${parameter}::json) AS timer(id text, topic text)`;
     return `DELETE FROM muon_outbox WHERE id = ANY(ARRAY(SELECT id FROM ${timers}))
       AND (id, topic) IN (SELECT id, topic FROM ${timers}) AND ${
-      isTimerOf(this.#host.namespace)
+      isTimerInNamespaceSql(this.#host.namespace)
     } AND ${IN_TRANSACTION}`;
   }
 
@@ -218,7 +226,7 @@ export class PostgresWriter implements Writer {
       [`SELECT count(*), ${IN_TRANSACTION} AS open${notify ? `, ${NOTIFY}` : ""} FROM changed`, ...values],
       { ...before, changed: `${sql} RETURNING 1` },
     );
-    if (row?.open !== true) throw noOpenTransaction('await client.query("BEGIN")');
+    if (row?.open !== true) throw noOpenTransactionError('await client.query("BEGIN")');
     return Number(row.count);
   }
 }
@@ -233,7 +241,7 @@ function checkKey(key: unknown): void {
  * checked beforehand, because the server compresses index entries.
  */
 function explainLongKey(error: unknown): never {
-  if (!hasState(error, LIMIT_EXCEEDED)) throw error;
+  if (!hasSqlState(error, LIMIT_EXCEEDED)) throw error;
   const message =
     "The key of first is too long for an index of PostgreSQL: pass a hash of it, or at most 2,000 bytes";
   throw withReason(new TypeError(message, { cause: error }), "invalid_key");

@@ -9,7 +9,7 @@
  * @module
  */
 
-import { transactionHasEnded } from "../sql/writer.ts";
+import { transactionEndedError } from "../sql/writer.ts";
 
 /** A Drizzle session. On a pool, each transaction has its own session, which its savepoints share. */
 interface Session {
@@ -42,7 +42,7 @@ export function checkDrizzle(drizzle: object, { isSynchronous }: { readonly isSy
   const lastSession = lastSessionByConnection.get(connectionOf(session)) ?? session;
   if (lastSession !== session && !endedTransactions.has(lastSession)) endedTransactions.add(session);
   if (endedTransactions.has(drizzle as DrizzleHandle) || endedTransactions.has(session)) {
-    throw transactionHasEnded();
+    throw transactionEndedError();
   }
   const prototype: Session = Object.getPrototypeOf(session);
   if (trackedClasses.has(prototype)) return;

@@ -9,7 +9,7 @@
  * @module
  */
 
-import { transactionHasEnded } from "../sql/writer.ts";
+import { transactionEndedError } from "../sql/writer.ts";
 
 /** A Kysely transaction or database. Only the result of `db.startTransaction()` has `isCommitted` and `isRolledBack`. */
 interface Transaction {
@@ -51,7 +51,7 @@ export function checkKysely(kysely: object): void {
   if (!transaction.isTransaction) return;
   if (!states.has(copy!)) markEndedIfConnectionReused(transaction);
   const state = states.get(transaction) ?? states.get(copy!);
-  if (state?.hasEnded || transaction.isCommitted || transaction.isRolledBack) throw transactionHasEnded();
+  if (state?.hasEnded || transaction.isCommitted || transaction.isRolledBack) throw transactionEndedError();
 }
 
 /**

@@ -14,7 +14,7 @@ import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";
 type UnknownObject = Readonly<Record<string, unknown>>;
 
 /** How to recognize the objects of one database layer (client library or ORM), and how to run SQL on them. */
-export interface Layer<On = never> extends PostgresLayer<On> {
+export interface DatabaseLayer<On = never> extends PostgresLayer<On> {
   /** Whether an object is a PostgreSQL pool of this layer. */
   isPostgresPool(candidate: UnknownObject): boolean;
   /** Whether an object is a transaction of this layer, as far as that can be determined without asking the server. */
@@ -23,7 +23,7 @@ export interface Layer<On = never> extends PostgresLayer<On> {
   change?(target: On, sql: string): Promise<number>;
 }
 
-const POSTGRES: Layer<PostgresQueries> = {
+const POSTGRES: DatabaseLayer<PostgresQueries> = {
   isPostgresPool: (candidate) => hasMethods(candidate, "unsafe", "begin"),
   // Accept a reserved connection only from version 4 on, where it is disposable. In earlier versions, nothing shows
   // that the connection was lost.
@@ -36,7 +36,7 @@ const POSTGRES: Layer<PostgresQueries> = {
   },
 };
 
-const PG: Layer<{ query(sql: string, values: string[]): Promise<{ rows: object[] }> }> = {
+const PG: DatabaseLayer<{ query(sql: string, values: string[]): Promise<{ rows: object[] }> }> = {
   // Require a pool and not a single client. On a single client, the relay would see the events of a transaction that is
   // still open.
   isPostgresPool: (candidate) => hasMethods(candidate, "query") && typeof candidate.totalCount === "number",
@@ -57,7 +57,7 @@ interface Kysely {
   getExecutor(): { adapter: { supportsTransactionalDdl: boolean } };
 }
 
-const KYSELY: Layer<Kysely> = {
+const KYSELY: DatabaseLayer<Kysely> = {
   // Kysely does not expose its dialect. PostgreSQL is recognized by transactional DDL, which the adapters for MySQL and
   // SQLite lack.
   isPostgresPool: (candidate) =>
@@ -84,7 +84,7 @@ interface Prisma7 {
   $executeRawUnsafe(sql: string): Promise<number>;
 }
 
-const PRISMA_7: Layer<Prisma7> = {
+const PRISMA_7: DatabaseLayer<Prisma7> = {
   isPostgresPool: (candidate) =>
     hasMethods(candidate, "$queryRawUnsafe") &&
     !["mysql", "sqlite"].includes(String(candidate._activeProvider)),
@@ -99,7 +99,7 @@ interface Prisma8 {
   query(plan: object): PromiseLike<object[]>;
 }
 
-const PRISMA_8: Layer<Prisma8> = {
+const PRISMA_8: DatabaseLayer<Prisma8> = {
   isPostgresPool: (candidate) =>
     hasMethods(candidate.raw, "sql") && propertyAt(candidate, "contract", "target") === "postgres",
   isTransaction: (candidate) =>
@@ -111,7 +111,7 @@ const PRISMA_8: Layer<Prisma8> = {
   },
 };
 
-const TYPEORM: Layer<{ query<Result>(sql: string, values?: string[]): Promise<Result> }> = {
+const TYPEORM: DatabaseLayer<{ query<Result>(sql: string, values?: string[]): Promise<Result> }> = {
   isPostgresPool: (candidate) =>
     hasMethods(candidate, "createQueryRunner") && propertyAt(candidate, "options", "type") === "postgres",
   // In TypeORM, a transaction is an `EntityManager` or its `QueryRunner`.
@@ -121,10 +121,10 @@ const TYPEORM: Layer<{ query<Result>(sql: string, values?: string[]): Promise<Re
   change: async (target, sql) => (await target.query<{ affectedRows: number }>(sql)).affectedRows,
 };
 
-const LAYERS: readonly Layer[] = [POSTGRES, PG, KYSELY, PRISMA_7, PRISMA_8, TYPEORM, PGLITE];
+const LAYERS: readonly DatabaseLayer[] = [POSTGRES, PG, KYSELY, PRISMA_7, PRISMA_8, TYPEORM, PGLITE];
 
 /** Returns the layer that a PostgreSQL pool belongs to, or `undefined` if the object is not such a pool. */
-export function layerOfPool(candidate: unknown): Layer | undefined {
+export function layerOfPool(candidate: unknown): DatabaseLayer | undefined {
   return LAYERS.find((layer) => layer.isPostgresPool(Object(candidate)));
 }
 
@@ -138,7 +138,7 @@ export function isBunSqlWithoutPostgres(candidate: unknown): boolean {
 }
 
 /** Returns the layer that a transaction belongs to, or `undefined` if the object is not a transaction. */
-export function layerOfTransaction(candidate: unknown): Layer | undefined {
+export function layerOfTransaction(candidate: unknown): DatabaseLayer | undefined {
   return LAYERS.find((layer) => layer.isTransaction(Object(candidate)));
 }
 
@@ -150,7 +150,7 @@ export function layerOfTransaction(candidate: unknown): Layer | undefined {
  * @throws {TypeError} If the installed version of Drizzle or Kysely does not let the outbox detect when a transaction
  *   ends.
  */
-export function clientOf(candidate: unknown): unknown {
+export function underlyingClientOf(candidate: unknown): unknown {
   if (hasMethods(candidate, "executeQuery", "selectFrom")) checkKysely(candidate as object);
   if (hasMethods(candidate, "selectDistinct")) {
     const client = propertyAt(candidate, "session", "client");
@@ -165,7 +165,7 @@ export function clientOf(candidate: unknown): unknown {
 
 /**
  * Returns "Kysely" or "Drizzle" if the object belongs to that ORM and its transactions are not tracked yet. Tracking
- * starts when {@link clientOf} first sees an object of the ORM.
+ * starts when {@link underlyingClientOf} first sees an object of the ORM.
  */
 export function untrackedOrmOf(candidate: unknown): string | undefined {
   if (hasMethods(candidate, "executeQuery", "selectFrom") && !isKyselyTracked(candidate as object)) {

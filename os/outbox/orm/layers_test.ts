@@ -2,26 +2,32 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { clientOf, layerOfTransaction } from "./layers.ts";
+import { layerOfTransaction, underlyingClientOf } from "./layers.ts";
 
 const unused = () => assert.fail("no statement may run");
 
 test("a Drizzle whose transactions cannot be tracked is refused each time", () => {
   const transaction = { selectDistinct: unused, session: { client: { query: unused } } };
   for (const _ of [1, 2]) {
-    assert.throws(() => clientOf(transaction), { name: "TypeError", message: /this version of Drizzle/ });
+    assert.throws(() => underlyingClientOf(transaction), {
+      name: "TypeError",
+      message: /this version of Drizzle/,
+    });
   }
 });
 
 test("a Drizzle that hides its client has no transactions", () => {
-  assert.equal(layerOfTransaction(clientOf({ selectDistinct: unused, rollback: unused })), undefined);
+  assert.equal(
+    layerOfTransaction(underlyingClientOf({ selectDistinct: unused, rollback: unused })),
+    undefined,
+  );
 });
 
 test("a Kysely whose transactions cannot be tracked is refused each time", () => {
   const transaction = { isTransaction: true, executeQuery: unused, selectFrom: unused };
   const withoutBuilder = { ...transaction, withoutPlugins: () => transaction };
   for (const given of [transaction, withoutBuilder, withoutBuilder]) {
-    assert.throws(() => clientOf(given), { name: "TypeError", message: /this version of Kysely/ });
+    assert.throws(() => underlyingClientOf(given), { name: "TypeError", message: /this version of Kysely/ });
   }
 });
 

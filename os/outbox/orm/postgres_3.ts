@@ -9,7 +9,7 @@
  */
 
 import type { Platform } from "../../../runtime/system/platform.ts";
-import { transactionHasEnded } from "../sql/writer.ts";
+import { transactionEndedError } from "../sql/writer.ts";
 
 /** The type of `sql.begin`, and of a transaction's method `savepoint`. Both take the callback as their last argument. */
 type Begin = (...args: unknown[]) => Promise<unknown>;
@@ -24,7 +24,7 @@ interface TransactionState {
   /** Whether `sql.begin` has failed. If the callback is still running, this means that the connection was lost. */
   hasFailed: boolean;
   /** Resolves at the end of the current tick of the event loop, after the connection's pending events. */
-  nextTurn(): Promise<void>;
+  nextTick(): Promise<void>;
 }
 
 const states = new WeakMap<object, TransactionState>();
@@ -42,7 +42,7 @@ export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platfor
   const { begin } = pool;
   const nextTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
   pool.begin = (...args) => {
-    const state: TransactionState = { hasEnded: false, hasFailed: false, nextTurn: nextTick };
+    const state: TransactionState = { hasEnded: false, hasFailed: false, nextTick };
     return begin(...withTrackedWork(args, state, { isSavepoint: false })).catch((error) => {
       state.hasEnded = true;
       state.hasFailed = true;
@@ -53,7 +53,7 @@ export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platfor
 
 /** @throws {MuonError} `aborted`, if the object is a tracked transaction that has ended. */
 export function checkConnected(transaction: object): void {
-  if (states.get(transaction)?.hasEnded) throw transactionHasEnded();
+  if (states.get(transaction)?.hasEnded) throw transactionEndedError();
 }
 
 function withTrackedWork(
@@ -73,7 +73,7 @@ function withTrackedWork(
     } catch (error) {
       // Wait two ticks of the event loop to learn whether the connection was lost. The statement fails first, and
       // `sql.begin` fails only when the socket has closed, up to two ticks later.
-      await state.nextTurn().then(state.nextTurn);
+      await state.nextTick().then(state.nextTick);
       throw error;
     } finally {
       if (!isSavepoint) state.hasEnded = true;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { clientOf } from "./layers.ts";
+import { underlyingClientOf } from "./layers.ts";
 
 const NEEDS =
   "outbox needs a database of node:sqlite, bun:sqlite or better-sqlite3 from an open that is not async, " +
@@ -19,7 +19,8 @@ const NEEDS =
  * @param problem What is wrong with the client, as a clause: "it does not return bytes unchanged".
  */
 export function unsuitableClient(database: unknown, problem: string, options?: ErrorOptions): TypeError {
-  const classes = [...new Set([database, clientOf(database)])].map(classNameOf).filter(Boolean).join(" on ");
+  const classes = [...new Set([database, underlyingClientOf(database)])].map(classNameOf).filter(Boolean)
+    .join(" on ");
   const name = classes === "" ? "this client" : `the client ${classes}`;
   return new TypeError(`The outbox cannot use ${name}, because ${problem}. An ${NEEDS}`, options);
 }

@@ -13,11 +13,11 @@
 import type { Broker } from "../../../runtime/broker/broker.ts";
 import type { Routes } from "../../../runtime/broker/routes.ts";
 import { placeName } from "../../../runtime/events/broker_name.ts";
-import type { OutboxEntry, Overdue, Relayed, SkippedBrokers } from "../outbox_store.ts";
-import { GRACE, PAUSE } from "./failing_topics.ts";
-import { PagePublisher, type PageResult, type PublisherParts } from "./page_publisher.ts";
+import type { BatchOutcome, OutboxEntry, OverdueEntries, SkippedBrokers } from "../outbox_store.ts";
+import { FAILURE_GRACE_PERIOD, RELAY_RETRY_PAUSE } from "./failing_topics.ts";
+import { PagePublisher, type PagePublisherDependencies, type PageResult } from "./page_publisher.ts";
 import { PUBLISH_TIMEOUT } from "./publications.ts";
-import { TURN_TIMEOUT, Turns } from "./turns.ts";
+import { BROKER_ORDER_TIMEOUT, BrokerSequencer } from "./broker_sequencer.ts";
 
 /** The state that a relay tracks for one broker. */
 interface BrokerState {
@@ -25,13 +25,13 @@ interface BrokerState {
   readonly broker: Broker | undefined;
   readonly publisher: PagePublisher;
   /** The broker's part of a page, from the start of its publication until the relay has taken the result. */
-  part?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
+  pagePart?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
   /** The length of the broker's last retry pause, in ms; 0 while the broker accepts events. */
   pause: number;
   /** When the current series of failures began, on the steady clock. */
   failedAt: number;
   /**
-   * Whether the broker has timed out, or has been failing for {@link GRACE}. Events of other brokers then no longer
+   * Whether the broker has timed out, or has been failing for {@link FAILURE_GRACE_PERIOD}. Events of other brokers then no longer
    * wait for its events with the same key.
    */
   isAway: boolean;
@@ -47,12 +47,12 @@ interface BrokerState {
 /** The publishers of all brokers of a process. */
 export class BrokerPublishers {
   readonly #routes: Routes;
-  readonly #dependencies: PublisherParts;
+  readonly #dependencies: PagePublisherDependencies;
   readonly #states: ReadonlyMap<Broker | undefined, BrokerState>;
   readonly #wake: () => void;
 
   /** @param wake Called when a broker has finished its part of a page. */
-  constructor(routes: Routes, dependencies: PublisherParts, wake: () => void) {
+  constructor(routes: Routes, dependencies: PagePublisherDependencies, wake: () => void) {
     this.#routes = routes;
     this.#dependencies = dependencies;
     this.#wake = wake;
@@ -70,12 +70,14 @@ export class BrokerPublishers {
   }
 
   /** The failing topics whose events are left out, while their broker accepts other topics. */
-  get skip(): ReadonlySet<string> {
-    return new Set(this.#includedBrokers.flatMap(({ publisher }) => [...publisher.failing.skip]));
+  get skippedTopics(): ReadonlySet<string> {
+    return new Set(
+      this.#includedBrokers.flatMap(({ publisher }) => [...publisher.failingTopics.skippedTopics]),
+    );
   }
 
   /** The brokers whose events the next page must leave out, or `undefined` if no broker is left out. */
-  get skipped(): SkippedBrokers | undefined {
+  get skippedBrokers(): SkippedBrokers | undefined {
     const included = this.#includedBrokers;
     return included.length === this.#states.size ? undefined : this.#skipAllExcept(included);
   }
@@ -95,7 +97,7 @@ export class BrokerPublishers {
    * would publish that part again.
    */
   get isPublishing(): boolean {
-    return this.#states.values().some(({ part }) => part !== undefined);
+    return this.#states.values().some(({ pagePart: part }) => part !== undefined);
   }
 
   /**
@@ -105,7 +107,7 @@ export class BrokerPublishers {
   get longestSleep(): number {
     const next = Math.min(...this.#states.values().map(({ retryAt = Infinity }) => retryAt));
     const untilRetry = Math.max(0, Math.ceil(next - this.#dependencies.context.system.clock.now()));
-    return Math.min(untilRetry, this.isPublishing ? TURN_TIMEOUT : Infinity);
+    return Math.min(untilRetry, this.isPublishing ? BROKER_ORDER_TIMEOUT : Infinity);
   }
 
   get #readyBrokers(): readonly BrokerState[] {
@@ -143,7 +145,7 @@ export class BrokerPublishers {
    * later entries.
    */
   async publish(entries: readonly OutboxEntry[], mayContinue: () => boolean): Promise<PageResult> {
-    const results: Relayed[] = [];
+    const results: BatchOutcome[] = [];
     for (const section of this.#splitIntoSections(entries)) {
       const sectionResults = await this.#publishSection(section, mayContinue);
       results.push(...sectionResults);
@@ -183,12 +185,12 @@ export class BrokerPublishers {
   async #publishSection(
     entries: readonly OutboxEntry[],
     mayContinue: () => boolean,
-  ): Promise<readonly Relayed[]> {
+  ): Promise<readonly BatchOutcome[]> {
     const { clock } = this.#dependencies.context.system;
     const indexes = new Map(entries.map((entry, index) => [entry, index]));
     const byBroker = this.#byBroker(entries);
     const healthyBrokers = [...byBroker].filter(([{ pause }]) => pause === 0);
-    const sequencer = new Turns(
+    const sequencer = new BrokerSequencer(
       clock,
       healthyBrokers.map(([state, [first]]) => [state, indexes.get(first!)!]),
     );
@@ -199,14 +201,14 @@ export class BrokerPublishers {
         (entry) => sequencer.wait(state, indexes.get(entry)!),
       );
       const ended = publishing.then((result) => {
-        state.part!.result = result;
-        sequencer.leave(state);
+        state.pagePart!.result = result;
+        sequencer.finish(state);
         this.#wake();
       });
-      state.part = { ended };
+      state.pagePart = { ended };
       clock.track?.(ended);
     }
-    await sequencer.over;
+    await sequencer.finished;
     return [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
   }
 
@@ -215,7 +217,7 @@ export class BrokerPublishers {
    * lane, so only the elapsed time can show that their broker may be unreachable. All waiting entries of one broker are
    * released together, and so keep their order.
    */
-  findOverdue(lane: string, waiting: readonly OutboxEntry[]): readonly Overdue[] {
+  findOverdue(lane: string, waiting: readonly OutboxEntry[]): readonly OverdueEntries[] {
     const now = this.#dependencies.context.system.clock.now();
     return [...this.#byBroker(waiting)].flatMap(([state, entries]) => {
       const { position } = entries[0]!;
@@ -229,9 +231,9 @@ export class BrokerPublishers {
    * Settles the parts of pages that have finished in the background, and ends the retry pauses that have expired. Call
    * this before each read.
    */
-  async update(settle: (relayed: Relayed) => Promise<void>): Promise<void> {
+  async update(settle: (relayed: BatchOutcome) => Promise<void>): Promise<void> {
     for (const state of this.#states.values()) {
-      const { part, retryAt = Infinity, publisher: { failing } } = state;
+      const { pagePart: part, retryAt = Infinity, publisher: { failingTopics: failing } } = state;
       if (part?.result !== undefined) {
         await settle(part.result.relayed);
         this.#takeResult(state);
@@ -240,7 +242,7 @@ export class BrokerPublishers {
         failing.retry({ now: true });
       }
     }
-    for (const { publisher } of this.#readyBrokers) publisher.failing.retry();
+    for (const { publisher } of this.#readyBrokers) publisher.failingTopics.retry();
   }
 
   /**
@@ -249,8 +251,8 @@ export class BrokerPublishers {
    */
   prune(): void {
     for (const state of this.#readyBrokers) {
-      state.publisher.failing.prune();
-      if (state.publisher.failing.brokerIsAway) this.#pause(state);
+      state.publisher.failingTopics.prune();
+      if (state.publisher.failingTopics.isBrokerUnreachable) this.#pause(state);
       else this.#recordSuccess(state);
     }
   }
@@ -265,7 +267,7 @@ export class BrokerPublishers {
    * {@link BrokerPublishers.isPublishing} is true.
    */
   anyEnded(): Promise<void> {
-    return Promise.race([...this.#states.values()].flatMap(({ part }) => part?.ended ?? []));
+    return Promise.race([...this.#states.values()].flatMap(({ pagePart: part }) => part?.ended ?? []));
   }
 
   #byBroker(entries: readonly OutboxEntry[]): ReadonlyMap<BrokerState, readonly OutboxEntry[]> {
@@ -288,12 +290,12 @@ export class BrokerPublishers {
     };
   }
 
-  #takeResult(state: BrokerState): Relayed | undefined {
-    const result = state.part?.result;
+  #takeResult(state: BrokerState): BatchOutcome | undefined {
+    const result = state.pagePart?.result;
     if (result === undefined) return undefined;
-    state.part = undefined;
+    state.pagePart = undefined;
     if (result.mustWait) this.#pause(state);
-    else if (!state.publisher.failing.brokerIsAway) this.#recordSuccess(state);
+    else if (!state.publisher.failingTopics.isBrokerUnreachable) this.#recordSuccess(state);
     return result.relayed;
   }
 
@@ -303,18 +305,20 @@ export class BrokerPublishers {
       state.failedAt = clock.now();
       log.warn("events wait in the outbox until they can be published", {
         broker: this.#nameOf(state),
-        error: state.publisher.failure,
+        error: state.publisher.lastError,
       });
     }
-    state.isAway ||= state.publisher.failure?.status === "deadline_exceeded" ||
-      clock.now() - state.failedAt >= GRACE;
-    state.pause = Math.min(2 * state.pause || PAUSE.first, PAUSE.longest);
+    state.isAway ||= state.publisher.lastError?.status === "deadline_exceeded" ||
+      clock.now() - state.failedAt >= FAILURE_GRACE_PERIOD;
+    state.pause = Math.min(2 * state.pause || RELAY_RETRY_PAUSE.first, RELAY_RETRY_PAUSE.longest);
     state.retryAt = clock.now() + state.pause;
-    if (state.pause < PAUSE.longest) return;
+    if (state.pause < RELAY_RETRY_PAUSE.longest) return;
     // Retry all brokers that stay unreachable at the same time. If their retries alternated, this relay could hold the
     // leases all the time, and block a process that can reach those brokers.
     for (const other of this.#states.values()) {
-      if (other.pause === PAUSE.longest && other.retryAt !== undefined) other.retryAt = state.retryAt;
+      if (other.pause === RELAY_RETRY_PAUSE.longest && other.retryAt !== undefined) {
+        other.retryAt = state.retryAt;
+      }
     }
   }
 
@@ -333,6 +337,6 @@ export class BrokerPublishers {
   }
 }
 
-function isReady({ part, retryAt }: BrokerState): boolean {
+function isReady({ pagePart: part, retryAt }: BrokerState): boolean {
   return (part ?? retryAt) === undefined;
 }

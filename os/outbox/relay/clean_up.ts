@@ -17,8 +17,8 @@ const HANDLED_RETENTION = 30 * 86_400_000;
 /** How often old ids are deleted, in ms. */
 const CLEAN_UP_INTERVAL = 3_600_000;
 
-/** Options of {@link CleanUp}. */
-export interface CleanUpOptions {
+/** Options of {@link OutboxCleanUp}. */
+export interface OutboxCleanUpOptions {
   /** The clock of the process. */
   readonly clock: Clock;
   /** Logs failed clean-ups. */
@@ -28,14 +28,14 @@ export interface CleanUpOptions {
 }
 
 /** The hourly clean-up of one outbox. */
-export class CleanUp {
+export class OutboxCleanUp {
   readonly #store: Pick<RelaySource, "forget">;
-  readonly #options: CleanUpOptions;
+  readonly #options: OutboxCleanUpOptions;
   /** When the last clean-up began, on the steady clock. */
   #lastStartedAt: number;
   #running: Promise<void> | undefined;
 
-  constructor(store: Pick<RelaySource, "forget">, options: CleanUpOptions) {
+  constructor(store: Pick<RelaySource, "forget">, options: OutboxCleanUpOptions) {
     this.#store = store;
     this.#options = options;
     this.#lastStartedAt = options.clock.now();

@@ -11,9 +11,9 @@
 import type { Clock } from "../../../runtime/system/clock.ts";
 
 /** How long a failing topic blocks the other topics before it is skipped, in ms. */
-export const GRACE = 3_000;
+export const FAILURE_GRACE_PERIOD = 3_000;
 /** The pause after a failure that blocks all topics, in ms. It starts at `first`, and doubles up to `longest`. */
-export const PAUSE = { first: 100, longest: 5_000 } as const;
+export const RELAY_RETRY_PAUSE = { first: 100, longest: 5_000 } as const;
 /** How often a skipped topic is retried while other topics are published, in ms. */
 const SKIPPED_TOPIC_RETRY_INTERVAL = 5_000;
 
@@ -31,12 +31,12 @@ export class FailingTopics {
   }
 
   /** The topics whose events are currently left out of reads. */
-  get skip(): ReadonlySet<string> {
+  get skippedTopics(): ReadonlySet<string> {
     return this.#skippedTopics;
   }
 
   /** Whether the broker seems unreachable: it has accepted no event since a topic began to fail. */
-  get brokerIsAway(): boolean {
+  get isBrokerUnreachable(): boolean {
     return this.#failingSince.size > 0 && !this.#hasSuccessSinceFailure;
   }
 
@@ -49,20 +49,20 @@ export class FailingTopics {
    * Records that an event of a topic has failed. Returns `true` if the topic is skipped from here on, and `false` if
    * all events must wait.
    */
-  failed(topic: string): boolean {
+  recordFailure(topic: string): boolean {
     const now = this.#clock.now();
     if (!this.#failingSince.has(topic)) {
       this.#failingSince.set(topic, now);
       this.#hasSuccessSinceFailure = false;
     }
-    if (now - this.#failingSince.get(topic)! < GRACE) return false;
+    if (now - this.#failingSince.get(topic)! < FAILURE_GRACE_PERIOD) return false;
     if (this.#skippedTopics.size === 0) this.#retryAt = now + SKIPPED_TOPIC_RETRY_INTERVAL;
     this.#skippedTopics.add(topic);
     return true;
   }
 
   /** Records that an event of a topic was published. */
-  worked(topic: string): void {
+  recordSuccess(topic: string): void {
     this.#failingSince.delete(topic);
     this.#hasSuccessSinceFailure = true;
   }

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SteppedClock } from "../../../tests/support/stepped_time.ts";
-import { LEASE } from "../outbox_store.ts";
-import { Leases } from "./leases.ts";
+import { MIN_LEASE_DURATION } from "../outbox_store.ts";
+import { LaneLeases } from "./leases.ts";
 
 /** Returns leases that hold the lanes a and b. `answers` has the store's responses by lane; it gives all other leases. */
 async function holdingTwoLanes() {
   const clock = new SteppedClock();
   const [asked, answers] = [[], {}];
-  const leases = new Leases({
+  const leases = new LaneLeases({
     lease: async (lane) => (asked.push(`take ${lane}`), await answers[lane]?.() ?? true),
     release: (lane) => Promise.resolve(void asked.push(`release ${lane}`)),
   }, clock);
@@ -27,21 +27,21 @@ test("a lease that is still needed is kept without a gap, while others are relea
 test("a lane whose lease has ended is not held, although the lease of another lane lasts", async () => {
   const { clock, leases, answers } = await holdingTwoLanes();
   answers.b = () => Promise.reject(new Error("no connection"));
-  await clock.advance(LEASE);
+  await clock.advance(MIN_LEASE_DURATION);
   answers.b = () => false;
   assert.deepEqual(await leases.hold(["a", "b"]), ["a"]);
 });
 
 test("a lease that has ended is not renewed, as another process may have published meanwhile", async () => {
   const { clock, leases, asked } = await holdingTwoLanes();
-  clock.block(LEASE);
-  await clock.advance(LEASE);
+  clock.block(MIN_LEASE_DURATION);
+  await clock.advance(MIN_LEASE_DURATION);
   assert.deepEqual([leases.holds("a"), asked], [false, []]);
 });
 
 test("a lease counts from its request, however late the response comes", async () => {
   const { clock, leases, answers } = await holdingTwoLanes();
-  answers.c = () => clock.block(LEASE - 1);
+  answers.c = () => clock.block(MIN_LEASE_DURATION - 1);
   await leases.hold(["c"]);
   assert.equal(leases.holds("c"), true);
   clock.block(1);
@@ -52,7 +52,7 @@ test("a slow renewal does not delay the relay, and does not overtake a release",
   const { clock, leases, asked, answers } = await holdingTwoLanes();
   const response = Promise.withResolvers();
   answers.a = () => response.promise;
-  await clock.advance(LEASE / 4);
+  await clock.advance(MIN_LEASE_DURATION / 4);
   assert.deepEqual(await Promise.race([leases.hold(["a", "b"]), clock.advance(0)]), ["a", "b"]);
   const releasing = leases.hold([]);
   response.resolve(true);

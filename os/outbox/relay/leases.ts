@@ -5,10 +5,10 @@
  */
 
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
-import { LEASE, leaseFor, type RelaySource } from "../outbox_store.ts";
+import { leaseDurationFor, MIN_LEASE_DURATION, type RelaySource } from "../outbox_store.ts";
 
 /** Takes the leases of lanes, and renews them until they are released. */
-export class Leases {
+export class LaneLeases {
   readonly #store: Pick<RelaySource, "lease" | "release" | "wait">;
   readonly #clock: Clock;
   /** For each lane whose lease is held, the time at which the lease expires, on the steady clock. */
@@ -53,7 +53,7 @@ export class Leases {
 
   async #take(lane: string): Promise<void> {
     const requestedAt = this.#clock.now();
-    const ms = leaseFor(this.#store.wait);
+    const ms = leaseDurationFor(this.#store.wait);
     if (await this.#store.lease(lane, ms)) this.#expiryByLane.set(lane, requestedAt + ms);
     else this.#expiryByLane.delete(lane);
   }
@@ -64,7 +64,7 @@ export class Leases {
       this.#renewalTimer = undefined;
       return;
     }
-    this.#renewalTimer ??= this.#clock.after(LEASE / 4, () =>
+    this.#renewalTimer ??= this.#clock.after(MIN_LEASE_DURATION / 4, () =>
       void this.#enqueue(async () => {
         this.#renewalTimer = undefined;
         // Ignore a failed renewal, because there is time for another attempt. Do not take an expired lease again: its

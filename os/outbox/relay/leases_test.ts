@@ -8,8 +8,8 @@ import { leaseTests } from "../../../tests/support/outbox/lease_suite.ts";
 import { inKv, inSqlite } from "../../../tests/support/outbox/storages.ts";
 import { DAY, numbers, start } from "../../../tests/support/outbox/world.ts";
 import { SteppedClock } from "../../../tests/support/stepped_time.ts";
-import { LEASE } from "../outbox_store.ts";
-import { outboxTables } from "../sql/tables.ts";
+import { MIN_LEASE_DURATION } from "../outbox_store.ts";
+import { createOutboxTablesSql } from "../sql/tables.ts";
 import { SqliteOutbox } from "../sqlite_outbox.ts";
 
 const LEASES = "muon.outbox.relay";
@@ -108,10 +108,10 @@ for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite
 describe("the table of leases in SQLite", () =>
   leaseTests(() => {
     const [sql, clock] = [new DatabaseSync(":memory:"), new SteppedClock()];
-    sql.exec(outboxTables("sqlite").join(";"));
+    sql.exec(createOutboxTablesSql("sqlite").join(";"));
     const of = (owner) => new SqliteOutbox(sql, { clock, owner, log: SILENT, services: [] });
     return {
-      lasts: LEASE,
+      lasts: MIN_LEASE_DURATION,
       take: (owner, lease) => of(owner).take(lease),
       free: (owner, lease) => of(owner).free(lease),
       pass: (ms) => clock.jump(ms),

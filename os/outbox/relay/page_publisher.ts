@@ -8,11 +8,11 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/model/resource.ts";
 import { redact } from "../../../runtime/system/redact.ts";
-import type { OutboxEntry, Relayed } from "../outbox_store.ts";
-import { servicesOf, type WaitingEvent, WRITER_HEADER } from "../waiting_event.ts";
-import { FailingTopics, GRACE } from "./failing_topics.ts";
-import { type Failure, type Publication, Publications } from "./publications.ts";
-import type { Stall } from "./stall.ts";
+import type { BatchOutcome, OutboxEntry } from "../outbox_store.ts";
+import { serviceNamesOf, type WaitingEvent, WRITER_HEADER } from "../waiting_event.ts";
+import { FailingTopics, FAILURE_GRACE_PERIOD } from "./failing_topics.ts";
+import { type Publication, PublicationSequence, type PublishFailure } from "./publications.ts";
+import type { StallDetector } from "./stall.ts";
 
 /** The maximum length of the stored reason for a refusal, in characters. */
 const MAX_REASON_LENGTH = 500;
@@ -23,13 +23,13 @@ const ABSENCE_DURATION = 10_000;
 export type RelayContext = Pick<ResourceContext, "caller" | "brokerName" | "system" | "log">;
 
 /** The dependencies of a {@link PagePublisher}. */
-export interface PublisherParts {
+export interface PagePublisherDependencies {
   /** The codecs that decode the stored events. */
   readonly codecs: Codecs;
   /** The caller, broker name, system and log of the process. */
   readonly context: RelayContext;
   /** Records failed events, to detect that the relay is stalled. */
-  readonly stall: Stall;
+  readonly stall: StallDetector;
 }
 
 /** Waits until the publication of an entry may begin. */
@@ -38,8 +38,8 @@ type WaitToBegin = (entry: OutboxEntry) => Promise<void> | undefined;
 /** The outcome of publishing a page. */
 export interface PageResult {
   /** The entries to remove from their lanes, grouped by outcome. */
-  readonly relayed: Relayed;
-  /** Whether all further events must wait, because of {@link PagePublisher.failure}. */
+  readonly relayed: BatchOutcome;
+  /** Whether all further events must wait, because of {@link PagePublisher.lastError}. */
   readonly mustWait: boolean;
 }
 
@@ -52,12 +52,12 @@ interface StartedEntry {
 /** Publishes pages, and remembers the failures of earlier pages. */
 export class PagePublisher {
   /** The topics whose events must wait because of a failure. */
-  readonly failing: FailingTopics;
+  readonly failingTopics: FailingTopics;
   /** The last error that made an event wait for a retry. */
-  failure: MuonError | undefined;
+  lastError: MuonError | undefined;
   readonly #codecs: Codecs;
   readonly #context: RelayContext;
-  readonly #stall: Stall;
+  readonly #stall: StallDetector;
   /** The skipped topics for which a warning has been logged. */
   readonly #loggedSkippedTopics = new Set<string>();
   /** The topics whose move to another broker was logged. */
@@ -70,11 +70,11 @@ export class PagePublisher {
   /** Until when each service counts as absent, on the steady clock. */
   readonly #absentUntil = new Map<string, number>();
 
-  constructor(dependencies: PublisherParts) {
+  constructor(dependencies: PagePublisherDependencies) {
     this.#codecs = dependencies.codecs;
     this.#context = dependencies.context;
     this.#stall = dependencies.stall;
-    this.failing = new FailingTopics(dependencies.context.system.clock);
+    this.failingTopics = new FailingTopics(dependencies.context.system.clock);
   }
 
   /**
@@ -86,7 +86,7 @@ export class PagePublisher {
     mayContinue: () => boolean,
     waitToBegin?: WaitToBegin,
   ): Promise<PageResult> {
-    const outcome: Relayed = { published: [], refused: new Map(), postponed: [] };
+    const outcome: BatchOutcome = { published: [], refused: new Map(), postponed: [] };
     /**
      * The keys of the events that are left for the services that wrote them. Later events with these keys stay in the
      * lane.
@@ -108,7 +108,7 @@ export class PagePublisher {
         // event of its key, which was left for its service.
         else if (heldKeys.has(entry.event!.key)) continue;
         else if (failure === undefined) this.#recordPublished(entry, outcome);
-        else if (failure.elsewhere !== undefined) this.#moveToOtherBroker(entry, failure, outcome);
+        else if (failure.subscriberBroker !== undefined) this.#moveToOtherBroker(entry, failure, outcome);
         else if (failure.kind === "passing" || !this.#tryRefuse(entry, failure, outcome)) {
           // Keep the later events in the lane even if the broker already has them. They are published again, so that
           // they follow this failed event.
@@ -135,13 +135,13 @@ export class PagePublisher {
       readonly held: ReadonlySet<string | undefined>;
     },
   ): Promise<readonly StartedEntry[]> {
-    const publications = new Publications(this.#codecs, this.#context);
+    const publications = new PublicationSequence(this.#codecs, this.#context);
     const started: StartedEntry[] = [];
     do {
       const entry = entries[from + started.length]!;
       const { event } = entry;
       if (
-        event === undefined || event.at !== undefined || this.failing.skip.has(event.topic) ||
+        event === undefined || event.at !== undefined || this.failingTopics.skippedTopics.has(event.topic) ||
         heldKeys.has(event.key)
       ) {
         started.push({ entry });
@@ -149,14 +149,14 @@ export class PagePublisher {
       }
       if (waitToBegin !== undefined) await waitToBegin(entry);
       // Publish an event of a failing topic outside any batch, so that its probable failure does not fail other events.
-      const publication = await publications.begin(event, { alone: this.failing.has(event.topic) });
+      const publication = await publications.begin(event, { alone: this.failingTopics.has(event.topic) });
       started.push({ entry, publication });
       if (!publication.isQueued) break;
     } while (from + started.length < entries.length && mayContinue());
     return started;
   }
 
-  #recordUnpublishable(entry: OutboxEntry, outcome: Relayed): void {
+  #recordUnpublishable(entry: OutboxEntry, outcome: BatchOutcome): void {
     const { event, position } = entry;
     if (event?.at !== undefined) outcome.postponed.push(entry);
     if (event !== undefined) return;
@@ -164,11 +164,11 @@ export class PagePublisher {
     this.#context.log.error("an entry of the outbox is no event; it stays there", { position });
   }
 
-  #recordPublished(entry: OutboxEntry, outcome: Relayed): void {
+  #recordPublished(entry: OutboxEntry, outcome: BatchOutcome): void {
     const { topic } = entry.event!;
     outcome.published.push(entry);
-    this.failing.worked(topic);
-    this.#stall.topicWorked(topic);
+    this.failingTopics.recordSuccess(topic);
+    this.#stall.recordTopicSuccess(topic);
     if (this.#loggedSkippedTopics.delete(topic)) {
       this.#context.log.info("the events of a topic leave the outbox again", { topic });
     }
@@ -176,13 +176,13 @@ export class PagePublisher {
 
   #moveToOtherBroker(
     entry: OutboxEntry,
-    { error: { detail: reason }, elsewhere: subscriberBroker }: Failure,
-    outcome: Relayed,
+    { error: { detail: reason }, subscriberBroker }: PublishFailure,
+    outcome: BatchOutcome,
   ): void {
     const { topic } = entry.event!;
     outcome.refused.set(entry, { reason, movedTo: subscriberBroker });
-    this.failing.worked(topic);
-    this.#stall.topicWorked(topic);
+    this.failingTopics.recordSuccess(topic);
+    this.#stall.recordTopicSuccess(topic);
     if (this.#loggedMovedTopics.has(topic)) return;
     this.#loggedMovedTopics.add(topic);
     this.#context.log.warn(
@@ -195,11 +195,11 @@ export class PagePublisher {
    * Marks an event as refused, so that it leaves its lane. Returns `false` if the event must stay for now, because the
    * limits of the service that wrote it may allow it.
    */
-  #tryRefuse(entry: OutboxEntry, { error, kind }: Failure, outcome: Relayed): boolean {
+  #tryRefuse(entry: OutboxEntry, { error, kind }: PublishFailure, outcome: BatchOutcome): boolean {
     const { log, brokerName } = this.#context;
     const { id, topic, header: { [WRITER_HEADER]: service } } = entry.event!;
     const reason = redact(error.detail).slice(0, MAX_REASON_LENGTH).toWellFormed().replaceAll("\0", "");
-    if (kind === "damaged" || service === undefined || servicesOf(this.#context).includes(service)) {
+    if (kind === "damaged" || service === undefined || serviceNamesOf(this.#context).includes(service)) {
       outcome.refused.set(entry, { reason });
       log.error("the broker refuses an event of the outbox; it stays there", { id, topic, error });
       return true;
@@ -223,7 +223,7 @@ export class PagePublisher {
     const now = this.#context.system.clock.now();
     if (now < (this.#absentUntil.get(service) ?? -Infinity)) return true;
     if (this.#offeredEvent?.id !== id) this.#offeredEvent = { id, since: now };
-    if (now - this.#offeredEvent.since < GRACE) return false;
+    if (now - this.#offeredEvent.since < FAILURE_GRACE_PERIOD) return false;
     this.#absentUntil.set(service, now + ABSENCE_DURATION);
     return true;
   }
@@ -232,12 +232,12 @@ export class PagePublisher {
    * Records that an event must wait for a retry. Returns `true` if its topic is skipped, so that events of other topics
    * can continue.
    */
-  #recordRetryableFailure({ id, topic }: WaitingEvent, { error, kind }: Failure): boolean {
-    this.failure = error;
+  #recordRetryableFailure({ id, topic }: WaitingEvent, { error, kind }: PublishFailure): boolean {
+    this.lastError = error;
     if (kind !== "passing") return false;
-    this.#stall.eventFailed({ id, topic }, error);
-    if (!this.failing.failed(topic)) return false;
-    if (!this.failing.brokerIsAway && !this.#loggedSkippedTopics.has(topic)) {
+    this.#stall.recordEventFailure({ id, topic }, error);
+    if (!this.failingTopics.recordFailure(topic)) return false;
+    if (!this.failingTopics.isBrokerUnreachable && !this.#loggedSkippedTopics.has(topic)) {
       this.#loggedSkippedTopics.add(topic);
       this.#context.log.warn("the events of a topic wait in the outbox, while others go on", {
         topic,

@@ -21,7 +21,7 @@ import { MuonError, type Status } from "../../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/model/stored_format.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
-import { splitForm } from "../record_form.ts";
+import { splitRecordFormat } from "../record_format.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. For large events, the time to transmit them is added. */
@@ -39,7 +39,7 @@ const PERMANENT_STATUSES: ReadonlySet<Status> = new Set([
 ]);
 
 /** Why an event was not published. */
-export interface Failure {
+export interface PublishFailure {
   /** The error with which the publication failed. */
   readonly error: MuonError;
   /**
@@ -51,13 +51,13 @@ export interface Failure {
    * The broker that the event's subscribers use, if the event is refused because this process uses another broker.
    * @default {the failure has another reason}
    */
-  readonly elsewhere?: string;
+  readonly subscriberBroker?: string;
 }
 
 /** An event whose publication has begun. */
 export interface Publication {
   /** Resolves when the publication has ended: with the failure, or with `undefined` if the event was published. */
-  readonly failure: Promise<Failure | undefined>;
+  readonly failure: Promise<PublishFailure | undefined>;
   /**
    * Whether the broker has queued the event but not responded yet. The next event may then start, and the broker keeps
    * the two in order.
@@ -69,7 +69,7 @@ export interface Publication {
  * Publishes a sequence of events that the broker may store in one batch. After a failure, the later events need a new
  * instance.
  */
-export class Publications {
+export class PublicationSequence {
   readonly #codecs: Codecs;
   readonly #context: Pick<ResourceContext, "caller" | "system">;
   readonly #running = new Set<AbortController>();
@@ -98,12 +98,15 @@ export class Publications {
     });
   }
 
-  async #publish(event: WaitingEvent, inSequence: InSequence | undefined): Promise<Failure | undefined> {
+  async #publish(
+    event: WaitingEvent,
+    inSequence: InSequence | undefined,
+  ): Promise<PublishFailure | undefined> {
     const { id, topic, key, body } = event;
-    let stored: ReturnType<typeof splitForm>;
+    let stored: ReturnType<typeof splitRecordFormat>;
     let value: unknown;
     try {
-      const { form, header } = stored = splitForm(event.header);
+      const { form, header } = stored = splitRecordFormat(event.header);
       value = form.tombstone ? null : form.raw ? body : decodeEvent({ id, header, body }, this.#codecs);
     } catch (cause) {
       return decodeFailureOf(cause);
@@ -149,12 +152,12 @@ export class Publications {
    * Checks an event that no subscriber has accepted. The event counts as published, unless its durable subscribers use
    * another broker.
    */
-  async #findBrokerMismatch(topic: string): Promise<Failure | undefined> {
+  async #findBrokerMismatch(topic: string): Promise<PublishFailure | undefined> {
     const subscriber = await partsOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
     if (subscriber === undefined) return undefined;
     const detail = `The subscriber ${subscriber.service} uses the broker ${subscriber.broker}`;
     const error = new MuonError("failed_precondition", detail, { id: "muon.outbox" });
-    return { error, kind: "refused", elsewhere: subscriber.broker };
+    return { error, kind: "refused", subscriberBroker: subscriber.broker };
   }
 
   #recordProgress(bytes: number): void {
@@ -190,7 +193,7 @@ function missingRouteError(topic: string): MuonError {
   );
 }
 
-function decodeFailureOf(cause: unknown): Failure {
+function decodeFailureOf(cause: unknown): PublishFailure {
   const error = MuonError.from(cause);
   // An event in a newer format is not damaged: a process of a newer release can publish it.
   if (isNewerFormat(cause)) return { error, kind: "passing" };

@@ -8,7 +8,7 @@ import { sleep } from "../../../runtime/system/clock.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { SteppedClock } from "../../../tests/support/stepped_time.ts";
-import { BATCH, LEASE } from "../outbox_store.ts";
+import { MIN_LEASE_DURATION, OUTBOX_BATCH_SIZE } from "../outbox_store.ts";
 import { Relay } from "./relay.ts";
 
 const numbers = (length) => Array.from({ length }, (_, n) => `${n}`);
@@ -74,62 +74,68 @@ function publishElsewhere({ rows }, fits) {
 
 test("a page that was read ahead is not read again", async () => {
   const reads = [];
-  const onEvent = (n, world) => n % BATCH === 0 && reads.push(world.reads);
-  await using world = startRelay(3 * BATCH, { onEvent });
+  const onEvent = (n, world) => n % OUTBOX_BATCH_SIZE === 0 && reads.push(world.reads);
+  await using world = startRelay(3 * OUTBOX_BATCH_SIZE, { onEvent });
   await world.pass(0);
-  assert.deepEqual([world.heard, reads], [numbers(3 * BATCH), [2, 3, 4]]);
+  assert.deepEqual([world.heard, reads], [numbers(3 * OUTBOX_BATCH_SIZE), [2, 3, 4]]);
 });
 
 test("a page that was read ahead is dropped if the lease has ended, although the relay gets it again", async () => {
-  await using world = startRelay(2 * BATCH + 1, {
+  await using world = startRelay(2 * OUTBOX_BATCH_SIZE + 1, {
     onEvent(n, world) {
-      if (n !== BATCH - 1) return;
-      world.clock.block(LEASE);
-      publishElsewhere(world, (order) => order < 2 * BATCH);
+      if (n !== OUTBOX_BATCH_SIZE - 1) return;
+      world.clock.block(MIN_LEASE_DURATION);
+      publishElsewhere(world, (order) => order < 2 * OUTBOX_BATCH_SIZE);
     },
   });
   await world.pass(0);
-  assert.deepEqual(world.heard, [...numbers(BATCH), `${2 * BATCH}`]);
+  assert.deepEqual(world.heard, [...numbers(OUTBOX_BATCH_SIZE), `${2 * OUTBOX_BATCH_SIZE}`]);
 });
 
 test("a page that was read ahead is dropped if another process has taken one of its two lanes", async () => {
-  await using world = startRelay(2 * BATCH, {
+  await using world = startRelay(2 * OUTBOX_BATCH_SIZE, {
     laneOf: (order) => order % 2 === 0 ? "a" : "b",
     async onEvent(n, world) {
-      if (n !== BATCH - 1) return;
+      if (n !== OUTBOX_BATCH_SIZE - 1) return;
       world.lost.add("b");
-      await sleep(world.clock, LEASE / 2);
+      await sleep(world.clock, MIN_LEASE_DURATION / 2);
     },
   });
-  await world.pass(LEASE);
-  assert.deepEqual(world.heard, numbers(2 * BATCH).filter((n) => n < BATCH || n % 2 === 0));
+  await world.pass(MIN_LEASE_DURATION);
+  assert.deepEqual(
+    world.heard,
+    numbers(2 * OUTBOX_BATCH_SIZE).filter((n) => n < OUTBOX_BATCH_SIZE || n % 2 === 0),
+  );
 });
 
 test("a page that was read ahead is dropped if the events of one of its lanes have been moved away", async () => {
-  await using world = startRelay(2 * BATCH, {
+  await using world = startRelay(2 * OUTBOX_BATCH_SIZE, {
     laneOf: (order) => order % 2 === 0 ? "a" : "b",
-    onEvent: (n, world) => n === BATCH - 1 && publishElsewhere(world, (order) => order % 2 === 1),
+    onEvent: (n, world) => n === OUTBOX_BATCH_SIZE - 1 && publishElsewhere(world, (order) => order % 2 === 1),
   });
   await world.pass(0);
-  assert.deepEqual(world.heard, numbers(2 * BATCH).filter((n) => n < BATCH || n % 2 === 0));
+  assert.deepEqual(
+    world.heard,
+    numbers(2 * OUTBOX_BATCH_SIZE).filter((n) => n < OUTBOX_BATCH_SIZE || n % 2 === 0),
+  );
 });
 
 test("a page that was read ahead is dropped after a failure of the store, which ends the lease", async () => {
   let failures = 1;
-  await using world = startRelay(2 * BATCH + 1, {
+  await using world = startRelay(2 * OUTBOX_BATCH_SIZE + 1, {
     onLook(world) {
       if (world.heard.length === 0 || failures-- <= 0) return;
-      publishElsewhere(world, (order) => order < 2 * BATCH);
+      publishElsewhere(world, (order) => order < 2 * OUTBOX_BATCH_SIZE);
       throw new Error("no connection");
     },
   });
   await world.pass(1_000);
-  assert.deepEqual(world.heard, [...numbers(BATCH), `${2 * BATCH}`]);
+  assert.deepEqual(world.heard, [...numbers(OUTBOX_BATCH_SIZE), `${2 * OUTBOX_BATCH_SIZE}`]);
 });
 
 test("a page that was read ahead does not overtake an event whose topic was skipped", async () => {
-  const [first, second] = [0, BATCH];
-  await using world = startRelay(2 * BATCH, {
+  const [first, second] = [0, OUTBOX_BATCH_SIZE];
+  await using world = startRelay(2 * OUTBOX_BATCH_SIZE, {
     async onEvent(n, { clock, heard }) {
       if (n === first && heard.length === 0) throw new Error("the topic is away");
       // The rest of the page takes so long that the topic is tried again with the next page.
@@ -138,5 +144,5 @@ test("a page that was read ahead does not overtake an event whose topic was skip
   });
   for (const { order, event } of world.rows) if (order === first || order === second) event.topic = "b";
   await world.pass(20_000);
-  assert.deepEqual(world.heard.filter((n) => n % BATCH === 0), [`${first}`, `${second}`]);
+  assert.deepEqual(world.heard.filter((n) => n % OUTBOX_BATCH_SIZE === 0), [`${first}`, `${second}`]);
 });

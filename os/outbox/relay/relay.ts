@@ -9,13 +9,13 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { partsOf } from "../../../runtime/mesh/own_parts.ts";
 import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleepUntilPoll } from "../../../runtime/system/clock.ts";
-import { BATCH, type OutboxEntry, type Relayed, type RelaySource } from "../outbox_store.ts";
+import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { BrokerPublishers } from "./broker_publishers.ts";
-import { CleanUp } from "./clean_up.ts";
-import { PAUSE } from "./failing_topics.ts";
-import { Leases } from "./leases.ts";
+import { OutboxCleanUp } from "./clean_up.ts";
+import { RELAY_RETRY_PAUSE } from "./failing_topics.ts";
+import { LaneLeases } from "./leases.ts";
 import { PagePublisher, type RelayContext } from "./page_publisher.ts";
-import { Stall } from "./stall.ts";
+import { StallDetector } from "./stall.ts";
 
 /** How often the outbox is polled when no notification arrives, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -52,15 +52,15 @@ type RoundResult =
 export class Relay implements AsyncDisposable {
   readonly #store: RelaySource;
   readonly #context: RelayContext;
-  readonly #leases: Leases;
-  readonly #stall: Stall;
+  readonly #leases: LaneLeases;
+  readonly #stall: StallDetector;
   readonly #publisher: PagePublisher;
   /**
    * The publishers for each broker, if the process has external topics. They are used instead of `#publisher`, and a
    * round then fails only if the store fails.
    */
   readonly #brokers: BrokerPublishers | undefined;
-  readonly #cleanUp: CleanUp;
+  readonly #cleanUp: OutboxCleanUp;
   readonly #closing = new AbortController();
   readonly #caughtUp = Promise.withResolvers<void>();
   readonly #running: Promise<void>;
@@ -74,7 +74,7 @@ export class Relay implements AsyncDisposable {
    * The outcome of the last page, until the next round has written it to the store. This is used only for a store with
    * a connection pool.
    */
-  #unsettled: Relayed | undefined;
+  #unsettled: BatchOutcome | undefined;
   /** The page that was read ahead while the last page was being published, and the lanes that it came from. */
   #prefetchedPage:
     | { readonly lanes: readonly string[]; readonly entries: readonly OutboxEntry[] }
@@ -84,13 +84,13 @@ export class Relay implements AsyncDisposable {
     const { clock } = context.system;
     this.#store = store;
     this.#context = context;
-    this.#leases = new Leases(store, clock);
-    this.#stall = new Stall(clock);
+    this.#leases = new LaneLeases(store, clock);
+    this.#stall = new StallDetector(clock);
     const dependencies = { codecs, context, stall: this.#stall };
     const routes = routesOf(partsOf(context).broker);
     this.#publisher = new PagePublisher(dependencies);
     this.#brokers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
-    this.#cleanUp = new CleanUp(store, { clock, log: context.log, signal: this.#closing.signal });
+    this.#cleanUp = new OutboxCleanUp(store, { clock, log: context.log, signal: this.#closing.signal });
     store.watch(() => this.wake());
     this.#running = this.#run().finally(() => this.#release());
   }
@@ -130,8 +130,8 @@ export class Relay implements AsyncDisposable {
   async #run(): Promise<void> {
     const { system: { clock }, log } = this.#context;
     const { signal } = this.#closing;
-    const { failing: failingTopics } = this.#publisher;
-    let retryDelay: number = PAUSE.first;
+    const { failingTopics } = this.#publisher;
+    let retryDelay: number = RELAY_RETRY_PAUSE.first;
     let busyDelay = FIRST_BUSY_DELAY;
     while (clock.now() <= this.#closeDeadline) {
       const wasClosing = signal.aborted;
@@ -154,17 +154,17 @@ export class Relay implements AsyncDisposable {
         if (wasClosing) return;
       }
       if (round.state === "failed") {
-        if (retryDelay === PAUSE.first) {
+        if (retryDelay === RELAY_RETRY_PAUSE.first) {
           log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
         await this.#pause({ poll: Infinity, due: retryDelay }, { unlessWoken: false });
-        retryDelay = Math.min(2 * retryDelay, PAUSE.longest);
+        retryDelay = Math.min(2 * retryDelay, RELAY_RETRY_PAUSE.longest);
         failingTopics.retry({ now: true });
         continue;
       }
-      if (retryDelay > PAUSE.first && !failingTopics.brokerIsAway) {
+      if (retryDelay > RELAY_RETRY_PAUSE.first && !failingTopics.isBrokerUnreachable) {
         log.info("the events of the outbox are published again");
-        retryDelay = PAUSE.first;
+        retryDelay = RELAY_RETRY_PAUSE.first;
       }
       if (round.state !== "more") {
         const untilNext = Math.ceil(round.next - clock.wall());
@@ -205,10 +205,10 @@ export class Relay implements AsyncDisposable {
     clock.track?.(reading);
     try {
       const round = await reading;
-      this.#stall.storeWorked();
+      this.#stall.recordStoreSuccess();
       return round;
     } catch (error) {
-      this.#stall.storeFailed(error, began);
+      this.#stall.recordStoreFailure(error, began);
       return { state: "failed", error };
     }
   }
@@ -216,7 +216,7 @@ export class Relay implements AsyncDisposable {
   async #runRound(): Promise<RoundResult> {
     const store = this.#store;
     const { brokerName } = this.#context;
-    const { failing: failingTopics } = this.#publisher;
+    const { failingTopics } = this.#publisher;
     const prefetched = this.#prefetchedPage;
     this.#prefetchedPage = undefined;
     await store.prepare();
@@ -241,8 +241,8 @@ export class Relay implements AsyncDisposable {
     // Prune only if all leases are held. Otherwise some lanes were not read, and events of an unreachable broker may
     // still be waiting there.
     if (leasedLanes.length === lanes.length && page.length === 0) this.#brokers?.prune();
-    if (lanes.length === 0) this.#stall.emptied();
-    if (failingTopics.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
+    if (lanes.length === 0) this.#stall.recordEmptyOutbox();
+    if (failingTopics.isBrokerUnreachable) return { state: "failed", error: this.#publisher.lastError };
     if (hasMoreDue) return { state: "more" };
     // After a concurrent settle, the lanes that this relay holds do not count as busy. The poll may only have seen the
     // page that was being deleted.
@@ -255,7 +255,7 @@ export class Relay implements AsyncDisposable {
     const page = {
       limit: this.#pageSize(),
       except,
-      skippedBrokers: brokers?.skipped,
+      skippedBrokers: brokers?.skippedBrokers,
       holdsBack: brokers?.holdsBack,
     };
     const skip = this.#skippedTopics;
@@ -271,7 +271,7 @@ export class Relay implements AsyncDisposable {
   }
 
   get #skippedTopics(): ReadonlySet<string> {
-    return (this.#brokers ?? this.#publisher.failing).skip;
+    return (this.#brokers ?? this.#publisher.failingTopics).skippedTopics;
   }
 
   async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<RoundResult> {
@@ -284,7 +284,7 @@ export class Relay implements AsyncDisposable {
       clock.now() <= this.#closeDeadline && lanes.every((lane) => this.#leases.holds(lane));
     // During a backlog, read the next page while this page is published. If that read fails, the next round reads the
     // page again.
-    const readsAhead = store.wait !== undefined && entries.length >= BATCH &&
+    const readsAhead = store.wait !== undefined && entries.length >= OUTBOX_BATCH_SIZE &&
       this.#skippedTopics.size === 0 &&
       this.#brokers?.areReady !== false;
     const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
@@ -302,10 +302,10 @@ export class Relay implements AsyncDisposable {
     else this.#unsettled = outcome;
     if (mustWait) {
       await this.#settle();
-      return { state: "failed", error: this.#publisher.failure };
+      return { state: "failed", error: this.#publisher.lastError };
     }
     // Yield to the event loop after a full page, because the store and the broker may both work without any I/O.
-    if (entries.length >= BATCH || entries.at(-1)!.endsPage) {
+    if (entries.length >= OUTBOX_BATCH_SIZE || entries.at(-1)!.endsPage) {
       await new Promise<void>((resolve) => platform.endOfTurn(resolve));
     }
     return { state: "more" };
@@ -325,13 +325,13 @@ export class Relay implements AsyncDisposable {
    * wait for a connection.
    */
   #pageSize(): number {
-    const { wait = 0, largestPage = BATCH } = this.#store;
+    const { wait = 0, largestPage = OUTBOX_BATCH_SIZE } = this.#store;
     const { events, eventTime } = this.#lastPage;
     const growthLimit = Math.max(MAX_PAGE_GROWTH * events, wait / ASSUMED_EVENT_TIME);
     const size = Math.min((TARGET_PAGE_TIME + wait) / eventTime, growthLimit, largestPage);
     // Round down to the batch size times a power of two, so that a store has only a few different statements to
     // prepare.
-    return BATCH * 2 ** Math.max(0, Math.floor(Math.log2(size / BATCH)));
+    return OUTBOX_BATCH_SIZE * 2 ** Math.max(0, Math.floor(Math.log2(size / OUTBOX_BATCH_SIZE)));
   }
 
   /** Sleeps until the next poll or due time. Returns early when the outbox closes. */

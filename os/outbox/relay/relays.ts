@@ -16,7 +16,7 @@ import { Relay } from "./relay.ts";
 const MAX_CATCH_UP_TIME = 300_000;
 
 /** The dependencies of each relay. */
-export interface RelayParts {
+export interface RelayDependencies {
   /** The codecs that decode the stored events. */
   readonly codecs: Codecs;
   /** The outbox's context. */
@@ -25,7 +25,7 @@ export interface RelayParts {
 
 /** Starts relays, and stops them together. */
 export class Relays implements AsyncDisposable {
-  readonly #dependencies: RelayParts;
+  readonly #dependencies: RelayDependencies;
   readonly #relays: Relay[] = [];
   /**
    * Runs a function in the async context in which the outbox was opened. A relay may be started during a call, and must
@@ -34,7 +34,7 @@ export class Relays implements AsyncDisposable {
   readonly #runInOutboxContext: RunInContext;
   #isClosed = false;
 
-  constructor(dependencies: RelayParts) {
+  constructor(dependencies: RelayDependencies) {
     this.#dependencies = dependencies;
     this.#runInOutboxContext = captureContext(dependencies.context.system.platform);
   }

@@ -24,7 +24,7 @@ interface OngoingFailure {
 }
 
 /** Tracks the persistent failures of one relay. */
-export class Stall {
+export class StallDetector {
   readonly #clock: Clock;
   #storeFailure: OngoingFailure | undefined;
   /** For each failing topic, the failure of its oldest event. */
@@ -57,17 +57,17 @@ export class Stall {
   }
 
   /** Records that the store failed in a round that started at the time `began`. */
-  storeFailed(error: unknown, began: number): void {
+  recordStoreFailure(error: unknown, began: number): void {
     this.#storeFailure = { since: this.#storeFailure?.since ?? began, error };
   }
 
   /** Records that the store worked for a whole round. */
-  storeWorked(): void {
+  recordStoreSuccess(): void {
     this.#storeFailure = undefined;
   }
 
   /** Records that the broker did not accept an event. */
-  eventFailed({ id, topic }: EventName, error: unknown): void {
+  recordEventFailure({ id, topic }: EventName, error: unknown): void {
     const now = this.#clock.now();
     const previous = this.#failureByTopic.get(topic);
     this.#failureByTopic.set(topic, {
@@ -79,12 +79,12 @@ export class Stall {
   }
 
   /** Records that an event of a topic was published. */
-  topicWorked(topic: string): void {
+  recordTopicSuccess(topic: string): void {
     this.#failureByTopic.delete(topic);
   }
 
   /** Records that the outbox is empty, which clears the failures of all events. */
-  emptied(): void {
+  recordEmptyOutbox(): void {
     this.#failureByTopic.clear();
   }
 }

@@ -7,22 +7,22 @@
 import type { ScheduledMessage, ScheduledQuery } from "../../../runtime/broker/scheduled.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import type { EventName } from "../outbox_entries.ts";
-import { type Backlog, Tally } from "../outbox_store.ts";
+import { type Backlog, BacklogCounter } from "../outbox_store.ts";
 import { readEvents } from "./pages.ts";
 import {
-  dueOf,
-  eventOf,
+  dueTimeOfMark,
+  eventOfRow,
   IS_UNMARKED,
-  isTimerOf,
-  MARK,
+  isTimerInNamespaceSql,
   MARK_HEADER,
-  markOf,
-  oddRows,
   type Row,
   type Statement,
   TIME_HEADER,
+  unexpectedRowsError,
+  WAITING_MARK_PATTERN,
+  waitingMarkOf,
 } from "./rows.ts";
-import { PAGE, type SqlTable, updateAll } from "./sql_table.ts";
+import { ROWS_PER_STATEMENT, type SqlTable, updateAll } from "./sql_table.ts";
 
 /** The SQL for the due time of a delayed event, as text. The time is the end of the row's mark (the column `refused`). */
 const DUE_TEXT = "substr(refused, length(refused) - 23)";
@@ -43,7 +43,7 @@ interface RowCount {
 export async function countEvents(table: SqlTable): Promise<Backlog> {
   const { mark } = table.sql;
   const between = (from: string, to: string): Statement => [`${mark} >= $1 AND ${mark} <= $2`, from, to];
-  const groups = [{ lowest: markOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
+  const groups = [{ lowest: waitingMarkOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
   for (let after = WAITING_MARK_RANGE.from;;) {
     const [next] = await table.read([
       `SELECT refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} LIMIT 1`,
@@ -51,20 +51,24 @@ export async function countEvents(table: SqlTable): Promise<Backlog> {
     ]);
     if (next === undefined) break;
     const lowestMark = next.refused;
-    if (typeof lowestMark !== "string" || lowestMark <= after) throw oddRows();
-    const [, broker, until] = MARK.exec(lowestMark) ?? [];
-    after = until !== undefined && until < "~" ? `${markOf(broker!)} until ~` : lowestMark;
+    if (typeof lowestMark !== "string" || lowestMark <= after) throw unexpectedRowsError();
+    const [, broker, until] = WAITING_MARK_PATTERN.exec(lowestMark) ?? [];
+    after = until !== undefined && until < "~" ? `${waitingMarkOf(broker!)} until ~` : lowestMark;
     groups.push({ lowest: lowestMark, ...await countRows(table, between(lowestMark, after)) });
   }
-  const counter = new Tally();
+  const counter = new BacklogCounter();
   counter.refused = (await countRows(table, [`${mark} <= $1`, WAITING_MARK_RANGE.from])).count +
     (await countRows(table, [`${mark} >= $1`, WAITING_MARK_RANGE.to])).count;
   const nonEmptyGroups = groups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
   for (const { lowest: lowestMark, count, first } of nonEmptyGroups) {
-    const [, broker, until] = MARK.exec(lowestMark) ?? [];
+    const [, broker, until] = WAITING_MARK_PATTERN.exec(lowestMark) ?? [];
     if (broker === undefined) counter.refused += count;
-    else if (until !== undefined) counter.scheduled(broker, dueOf(lowestMark), count);
-    else counter.waiting(broker, counter.hasWaiting(broker) ? undefined : await timeOf(table, first), count);
+    else if (until !== undefined) counter.scheduled(broker, dueTimeOfMark(lowestMark), count);
+    else {counter.waiting(
+        broker,
+        counter.hasWaiting(broker) ? undefined : await dueSinceOf(table, first),
+        count,
+      );}
   }
   return counter.backlog;
 }
@@ -77,7 +81,7 @@ async function countRows(table: SqlTable, [where, ...values]: Statement): Promis
     ...values,
   ]);
   const count = Number(row!.events);
-  if (count >= PAGE) await table.pause();
+  if (count >= ROWS_PER_STATEMENT) await table.pause();
   return { count, first: Number(row!.oldest) };
 }
 
@@ -87,26 +91,26 @@ export async function findTimers(
   query: ScheduledQuery,
 ): Promise<readonly ScheduledMessage[]> {
   return (await readTimerRows(table, query)).flatMap((row): ScheduledMessage | [] => {
-    const event = eventOf(row);
-    return event === undefined ? [] : { topic: event.topic, at: dueOf(row.refused), message: event };
+    const event = eventOfRow(row);
+    return event === undefined ? [] : { topic: event.topic, at: dueTimeOfMark(row.refused), message: event };
   });
 }
 
 /** Makes a delayed event due at `now`, in ms since the epoch. Returns `false` if there is no such event. */
-export async function advanceTimer(table: SqlTable, timer: EventName, now: number): Promise<boolean> {
+export async function makeTimerDueNow(table: SqlTable, timer: EventName, now: number): Promise<boolean> {
   const [row] = await readTimerRows(table, { ...timer, limit: 1 });
   if (row === undefined) return false;
   const oldMark = String(row.refused);
-  if (dueOf(oldMark) <= now) return true;
-  await table.noteChangeOf(timer);
+  if (dueTimeOfMark(oldMark) <= now) return true;
+  await table.recordTimerChange(timer);
   const timeHeader = (time: number): string => `"${TIME_HEADER}":"${time}"`;
   const changedCount = await table.updatePage({
     set: "refused = $1, header = replace(replace(header, $2, $1), $3, $4)",
     where: `${table.sql.mark} = $2 AND position = CAST($5 AS bigint)`,
     values: [
-      markOf(MARK.exec(oldMark)![1]!, now),
+      waitingMarkOf(WAITING_MARK_PATTERN.exec(oldMark)![1]!, now),
       oldMark,
-      timeHeader(dueOf(oldMark)),
+      timeHeader(dueTimeOfMark(oldMark)),
       timeHeader(now),
       String(row.position),
     ],
@@ -122,16 +126,16 @@ export function moveEvents(
   table: SqlTable,
   { from, to }: { readonly from: string; readonly to: string },
 ): Promise<number> {
-  const [mark, oldMark] = [table.sql.mark, markOf(from)];
+  const [mark, oldMark] = [table.sql.mark, waitingMarkOf(from)];
   const inHeader = (lane: string): string => `"${MARK_HEADER}":"${lane}`;
   return updateAll(table, {
     set: "refused = replace(refused, $2, $1), header = replace(header, $3, $4)",
     where: `${mark} >= $2 AND ${mark} <= $5`,
     values: [
-      markOf(to),
+      waitingMarkOf(to),
       oldMark,
       inHeader(oldMark),
-      inHeader(markOf(to)),
+      inHeader(waitingMarkOf(to)),
       to === ANY_BROKER ? oldMark : `${oldMark} until ~`,
     ],
   });
@@ -143,7 +147,7 @@ async function readTimerRows(
 ): Promise<readonly Row[]> {
   const filters = Object.entries({ topic, id }).filter(([, value]) => value !== undefined);
   const conditions = [
-    isTimerOf(table.namespace),
+    isTimerInNamespaceSql(table.namespace),
     ...filters.map(([column], at) => `${column} = $${at + 1}`),
   ];
   const { rows } = await readEvents(table, [
@@ -157,11 +161,11 @@ async function readTimerRows(
  * Returns the time since which the row at a position has been due, in ms since the epoch, or `undefined` if that is
  * unknown.
  */
-export async function timeOf(table: SqlTable, position: unknown): Promise<number | undefined> {
+export async function dueSinceOf(table: SqlTable, position: unknown): Promise<number | undefined> {
   const [row] = await table.read([
-    `SELECT id, topic, header, ${table.sql.body} AS body, ${table.sql.inserted} AS time FROM muon_outbox
+    `SELECT id, topic, header, ${table.sql.body} AS body, ${table.sql.insertedAt} AS time FROM muon_outbox
       WHERE position = CAST($1 AS bigint)`,
     String(position),
   ]);
-  return row && (Number(eventOf(row)?.header[TIME_HEADER]) || Number(row.time) || undefined);
+  return row && (Number(eventOfRow(row)?.header[TIME_HEADER]) || Number(row.time) || undefined);
 }

@@ -32,7 +32,7 @@ const BUSY_WAIT_THRESHOLD = 200;
 const CONNECTION_REUSE = { pause: 10, share: 0.1 };
 
 /** A connection that was borrowed from a pool. */
-export interface Loan<On> {
+export interface BorrowedConnection<On> {
   /** The connection on which statements run. */
   readonly on: On;
   /** Whether `on` is the pool itself, so that each statement waits for a connection. @default {false} */
@@ -46,12 +46,12 @@ export interface Loan<On> {
 
 /** A borrowed connection, and the time until which further statements may reuse it, on the steady clock. */
 interface HeldConnection<On> {
-  readonly loan: Loan<On>;
-  readonly until: number;
+  readonly borrowed: BorrowedConnection<On>;
+  readonly reusableUntil: number;
 }
 
 /** Whether an error says that the pool or the database has not responded in time. */
-export function isLate(error: unknown): boolean {
+export function isTimeoutError(error: unknown): boolean {
   return error instanceof MuonError && error.status === "deadline_exceeded";
 }
 
@@ -61,7 +61,7 @@ export function isLate(error: unknown): boolean {
  */
 export class BorrowedPool<On> {
   readonly #clock: Clock;
-  readonly #borrowConnection: () => Promise<Loan<On>>;
+  readonly #borrowConnection: () => Promise<BorrowedConnection<On>>;
   /** The number of timeouts for each kind of statement. A quick response resets the count of its kind. */
   readonly #timeoutCounts = new Map<string, number>();
   #recentLatency = 0;
@@ -69,7 +69,7 @@ export class BorrowedPool<On> {
   /** The connection of the last statement, while it is held for the next statement. */
   #idleConnection: (HeldConnection<On> & { readonly timer: Timer }) | undefined;
 
-  constructor(clock: Clock, borrowConnection: () => Promise<Loan<On>>) {
+  constructor(clock: Clock, borrowConnection: () => Promise<BorrowedConnection<On>>) {
     this.#clock = clock;
     this.#borrowConnection = borrowConnection;
   }
@@ -108,7 +108,7 @@ export class BorrowedPool<On> {
     const held = reused ?? await this.#borrow(timeout);
     let outcome: "failed" | "silent" = "failed";
     try {
-      const working = work(held.loan.on);
+      const working = work(held.borrowed.on);
       working.then(() => reused === undefined ? this.#recordLatency(began) : this.answered(), () => {});
       const result = await this.#withTimeout(working, {
         timeout,
@@ -123,7 +123,7 @@ export class BorrowedPool<On> {
       this.#giveBack(held);
       return result;
     } catch (error) {
-      held.loan.end(outcome);
+      held.borrowed.end(outcome);
       throw error;
     }
   }
@@ -149,10 +149,10 @@ export class BorrowedPool<On> {
     });
     const now = this.#clock.now();
     const isBusy = now - began >= BUSY_WAIT_THRESHOLD && !this.#clock.virtual && !borrowed.isPool;
-    return { loan: borrowed, until: isBusy ? now + CONNECTION_REUSE.share * (now - began) : -Infinity };
+    return { borrowed, reusableUntil: isBusy ? now + CONNECTION_REUSE.share * (now - began) : -Infinity };
   }
 
-  #giveBack({ loan: borrowed, until: reusableUntil }: HeldConnection<On>): void {
+  #giveBack({ borrowed, reusableUntil }: HeldConnection<On>): void {
     if (this.#idleConnection !== undefined || this.#clock.now() >= reusableUntil) return borrowed.end("done");
     const release = (): void => {
       this.#idleConnection = undefined;
@@ -160,8 +160,8 @@ export class BorrowedPool<On> {
     };
     // The timer must keep the process alive, because a closing pool waits for this connection to be returned.
     this.#idleConnection = {
-      loan: borrowed,
-      until: reusableUntil,
+      borrowed,
+      reusableUntil,
       timer: this.#clock.after(CONNECTION_REUSE.pause, release, { background: false }),
     };
   }

@@ -11,7 +11,7 @@ import { neverConnected } from "../../../runtime/system/fetch.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import { unsuitableClient } from "../orm/unsuitable_client.ts";
-import { bytesOfBody, isOddRows, type Row } from "./rows.ts";
+import { bytesOfBody, isUnexpectedRowsError, type Row } from "./rows.ts";
 
 /** Has characters that a client could take for quotes or parameters, and characters that need several bytes. */
 const TEXT = `' " \\ $1 ? ü 😀`;
@@ -67,7 +67,8 @@ export class ClientTrial {
       this.throwIfRefused();
     }, (cause) => {
       // These errors fail the start anyway. Before the client has passed the trial, they show that it is of another kind.
-      const isUnsuitable = isOddRows(cause) || (cause instanceof TypeError && !neverConnected(cause));
+      const isUnsuitable = isUnexpectedRowsError(cause) ||
+        (cause instanceof TypeError && !neverConnected(cause));
       throw isUnsuitable
         ? unsuitableClient(subject.database, `it fails with "${cause.message}"`, { cause })
         : cause;

@@ -74,15 +74,15 @@ type AnyRows = HandledRows<unknown, unknown>;
 type Steps<T> = Generator<unknown, T, unknown>;
 
 /** Records a claim. Returns `false` if the event or key was handled before. */
-export async function record(claim: Claim, rows: HandledRows): Promise<boolean> {
+export async function recordClaim(claim: Claim, rows: HandledRows): Promise<boolean> {
   const steps = stepsOf(claim, rows);
   let step = steps.next();
   while (!step.done) step = steps.next(await step.value);
   return step.value;
 }
 
-/** The synchronous variant of {@link record}, for SQLite. */
-export function recordSync(claim: Claim, rows: HandledRows<boolean, number | undefined>): boolean {
+/** The synchronous variant of {@link recordClaim}, for SQLite. */
+export function recordClaimSync(claim: Claim, rows: HandledRows<boolean, number | undefined>): boolean {
   const steps = stepsOf(claim, rows);
   let step = steps.next();
   while (!step.done) step = steps.next(step.value);
@@ -90,7 +90,7 @@ export function recordSync(claim: Claim, rows: HandledRows<boolean, number | und
 }
 
 /** Returns the value of the column `handler` for the rows that record when a topic's timers were last moved or canceled. */
-export function timersOf(topic: string, namespace: string | undefined): string {
+export function timerHandlerNameOf(topic: string, namespace: string | undefined): string {
   return nameIn(namespace, `timer ${topic}`);
 }
 

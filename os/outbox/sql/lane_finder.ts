@@ -10,8 +10,8 @@
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
-import { leaseFor } from "../outbox_store.ts";
-import { COMMON_LANE, isInLane, LANE_OF_ROW, markOf } from "./rows.ts";
+import { leaseDurationFor } from "../outbox_store.ts";
+import { COMMON_LANE, isInLaneSql, LANE_OF_ROW, waitingMarkOf } from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
 /**
@@ -26,7 +26,7 @@ const SEARCH_DURATION = 5_000;
 const SCAN_PAUSE = { least: 1_000, times: 50 };
 
 /** The oldest event of a lane. */
-export interface Head {
+export interface LaneHead {
   /** The id of the event's lane. */
   readonly lane: string;
   /** The position of the event's row. */
@@ -66,23 +66,23 @@ export class LaneFinder {
   }
 
   /** Records that events are expected in a lane, so that the lane is searched for a while. */
-  expect(lane: string): void {
+  expectEvents(lane: string): void {
     const { clock, onInterest: onEventsExpected } = this.#options;
-    this.#searchUntil.set(lane, clock.now() + SEARCH_DURATION + leaseFor(this.#table.wait));
+    this.#searchUntil.set(lane, clock.now() + SEARCH_DURATION + leaseDurationFor(this.#table.wait));
     if (lane !== COMMON_LANE) onEventsExpected(lane);
   }
 
   /** Records that events of a lane were published. */
   published(lane: string): void {
     this.#recentlyPublishedLanes.add(lane);
-    this.expect(lane);
+    this.expectEvents(lane);
   }
 
   /**
    * Records the oldest event across all lanes of a broker. If a scan is due, also scans for the oldest event of each
    * other lane.
    */
-  async found(broker: string, head: Head | undefined): Promise<void> {
+  async found(broker: string, head: LaneHead | undefined): Promise<void> {
     if (head === undefined) return this.#heads.clear();
     const { clock, own: ownLanes } = this.#options;
     const isStuck = this.#recordHead(head);
@@ -93,7 +93,7 @@ export class LaneFinder {
     this.#nextScanAt = began + SCAN_PAUSE.least;
     const rows = await this.#table.read([
       `SELECT ${LANE_OF_ROW} AS lane, min(position) AS position FROM muon_outbox WHERE ${mark} = $1 GROUP BY 1`,
-      markOf(broker),
+      waitingMarkOf(broker),
     ]);
     this.#nextScanAt = Math.max(this.#nextScanAt, began + SCAN_PAUSE.times * (clock.now() - began - wait));
     for (const { lane, position } of rows) {
@@ -112,9 +112,9 @@ export class LaneFinder {
     const { mark } = this.#table.sql;
     const rows = await this.#table.read([
       `SELECT position FROM muon_outbox WHERE ${mark} = $1 AND ${
-        isInLane("$2")
+        isInLaneSql("$2")
       } ORDER BY ${mark}, position LIMIT 1`,
-      ...[markOf(broker), lane],
+      ...[waitingMarkOf(broker), lane],
     ]);
     // Keep searching only this process's own lanes. The lane of another service is left to that service as soon as the
     // service publishes from it again.
@@ -131,11 +131,11 @@ export class LaneFinder {
    * Records the oldest event of a lane. Returns whether the lane is stuck: its oldest event has not changed for as long
    * as the lease of a dead process would last.
    */
-  #recordHead({ lane, position }: Head): boolean {
+  #recordHead({ lane, position }: LaneHead): boolean {
     const now = this.#options.clock.now();
     if (this.#heads.get(lane)?.position !== position) this.#heads.set(lane, { position, since: now });
-    const isStuck = now - this.#heads.get(lane)!.since >= leaseFor(this.#table.wait);
-    if (isStuck || this.#isOwn(lane)) this.expect(lane);
+    const isStuck = now - this.#heads.get(lane)!.since >= leaseDurationFor(this.#table.wait);
+    if (isStuck || this.#isOwn(lane)) this.expectEvents(lane);
     return isStuck;
   }
 }

@@ -14,7 +14,7 @@ import type { EventName } from "../outbox_entries.ts";
 /** How far ahead another process's clock may be, in ms. That process may publish and delete a timer this much too early. */
 const CLOCK_SKEW = 5_000;
 /** Number of timers that are sampled. */
-export const TIMERS = 3;
+export const SAMPLED_TIMER_COUNT = 3;
 /** The maximum age of a row of `muon_handled` that is chosen as a sample, in ms. Rows are deleted after 30 days. */
 const MAX_SAMPLE_AGE = 28 * 86_400_000;
 /** How long a sampled row of `muon_handled` is certain not to be deleted by the clean-up, in ms. */
@@ -33,21 +33,21 @@ type SampledTimer = EventName & { readonly due: number; readonly lastChange: str
  * Selects the row of `muon_handled` that is expected to exist: either the row with `key`, or any row that was written
  * after the time `after`, in ms since the epoch.
  */
-export type Expected = { readonly key: string } | { readonly after: number };
+export type ExpectedHandledRow = { readonly key: string } | { readonly after: number };
 
 /** Just enough data from both tables to check that the sampled rows are unchanged. */
-export interface Summary {
-  /** The due times of the events that {@link Samples.lastTimers} returns, the latest first, in ms since the epoch. */
+export interface SampleSummary {
+  /** The due times of the events that {@link SampleQueries.lastTimers} returns, the latest first, in ms since the epoch. */
   readonly lastDue: readonly number[];
   /** Whether the expected row of `muon_handled` exists. */
   readonly hasHandled: boolean;
 }
 
 /** The queries with which a {@link LossDetector} samples the tables. */
-export interface Samples {
+export interface SampleQueries {
   /** Reads the summary of both tables with a single statement. */
-  summary(broker: string, expected: Expected): Promise<Summary>;
-  /** Returns a broker's {@link TIMERS} delayed events with the latest due times, the latest first. */
+  summary(broker: string, expected: ExpectedHandledRow): Promise<SampleSummary>;
+  /** Returns a broker's {@link SAMPLED_TIMER_COUNT} delayed events with the latest due times, the latest first. */
   lastTimers(broker: string): Promise<readonly EventName[]>;
   /** Returns when a delayed event is due, in ms since the epoch; `undefined` if the event is not in the table. */
   dueTimeOf(timer: EventName): Promise<number | undefined>;
@@ -62,21 +62,21 @@ export interface Samples {
 
 /** Detects lost rows, and logs each loss once. */
 export class LossDetector {
-  readonly #samples: Samples;
+  readonly #samples: SampleQueries;
   readonly #clock: Clock;
   readonly #log: Logger;
   #sampledTimers: SampledTimer[] = [];
   #sampledHandledRow: { readonly key: string; readonly staysUntil: number } | undefined;
   #hasTables = false;
 
-  constructor(samples: Samples, { clock, log }: { readonly clock: Clock; readonly log: Logger }) {
+  constructor(samples: SampleQueries, { clock, log }: { readonly clock: Clock; readonly log: Logger }) {
     this.#samples = samples;
     this.#clock = clock;
     this.#log = log;
   }
 
   /** Records which tables are missing. A missing table is logged as a loss only if all tables existed before. */
-  found(missing: readonly string[]): void {
+  recordMissingTables(missing: readonly string[]): void {
     if (this.#hasTables && missing.length > 0) {
       const lost = missing.flatMap((table) => LOSS_DESCRIPTIONS[table] ?? []).join("; ") || "nothing";
       this.#log.error("tables of the outbox were dropped; keep schema tools away from the tables muon_*", {
@@ -91,13 +91,13 @@ export class LossDetector {
 
   /**
    * Call this before a query for missing tables, and pass the query's result to the returned function, which calls
-   * {@link LossDetector.found}. This prevents a false alarm if another connection first creates the tables while the
+   * {@link LossDetector.recordMissingTables}. This prevents a false alarm if another connection first creates the tables while the
    * query is running.
    */
   beforeQuery(): (missing: readonly string[]) => void {
     const hadTables = this.#hasTables;
     return (missing) => {
-      if (hadTables || missing.length === 0) this.found(missing);
+      if (hadTables || missing.length === 0) this.recordMissingTables(missing);
     };
   }
 

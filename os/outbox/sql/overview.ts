@@ -5,11 +5,18 @@
  */
 
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
-import type { Head } from "./lane_finder.ts";
-import { COMMON_LANE, dueOf, LANE_OF_ROW, leftMarkOf, markOf, oddRows } from "./rows.ts";
+import type { LaneHead } from "./lane_finder.ts";
+import {
+  COMMON_LANE,
+  dueTimeOfMark,
+  LANE_OF_ROW,
+  leftForServiceMarkOf,
+  unexpectedRowsError,
+  waitingMarkOf,
+} from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
-/** Describes the process for which an {@link Overview} is read. */
+/** Describes the process for which an {@link OutboxOverview} is read. */
 export interface OverviewQuery {
   /** The name of the process's broker. */
   readonly broker: string;
@@ -20,27 +27,27 @@ export interface OverviewQuery {
 }
 
 /** A summary of the work that the outbox table holds for one process. */
-export interface Overview {
+export interface OutboxOverview {
   /** Whether there are rows without a mark that this process may take over. */
   readonly hasUnmarked: boolean;
   /** Whether there are events that are not tied to a broker (`ANY_BROKER`). */
-  readonly hasShared: boolean;
+  readonly hasAnyBrokerEvents: boolean;
   /** The oldest due event for the process's broker, or `undefined` if there is none. */
-  readonly head: Head | undefined;
+  readonly head: LaneHead | undefined;
   /** When the next delayed event is due, in ms since the epoch. */
   readonly next: number;
   /** The process's services for which another service has left events that it could not publish. */
-  readonly heirs: readonly string[];
+  readonly servicesWithLeftEvents: readonly string[];
 }
 
 /** Reads the overview. Each of its fields needs only one entry of the index on the mark (the column `refused`). */
 export async function readOverview(
   table: SqlTable,
   { broker, adoptable, services }: OverviewQuery,
-): Promise<Overview> {
+): Promise<OutboxOverview> {
   const { mark } = table.sql;
-  const lane = markOf(broker);
-  const leftMarks = services.map((service) => leftMarkOf({ service, broker }));
+  const lane = waitingMarkOf(broker);
+  const leftMarks = services.map((service) => leftForServiceMarkOf({ service, broker }));
   // Compare with `>=` and take the minimum. With `=`, PostgreSQL would scan the table if it expects the mark to be
   // common.
   const firstMarkFrom = (parameterNumber: number): string =>
@@ -55,22 +62,24 @@ export async function readOverview(
   ];
   const [row = {}] = await table.read([
     `SELECT ${columns.join(", ")}`,
-    ...[markOf(ANY_BROKER), lane, `${lane} until `, ...leftMarks],
+    ...[waitingMarkOf(ANY_BROKER), lane, `${lane} until `, ...leftMarks],
   ]);
   const { unmarked, shared: sharedMark, own: ownMark, next: nextTimerMark } = row;
   if (
     unmarked === undefined ||
     [sharedMark, ownMark, nextTimerMark].some((value) => value !== null && typeof value !== "string")
   ) {
-    throw oddRows();
+    throw unexpectedRowsError();
   }
   return {
     hasUnmarked: unmarked !== null,
-    hasShared: sharedMark === markOf(ANY_BROKER),
+    hasAnyBrokerEvents: sharedMark === waitingMarkOf(ANY_BROKER),
     head: ownMark === lane
       ? { position: String(row.head), lane: String(row.lane ?? COMMON_LANE) }
       : undefined,
-    next: String(nextTimerMark).startsWith(`${lane} until `) ? dueOf(nextTimerMark) : Infinity,
-    heirs: services.filter((_, index) => String(row[`left${index}`]).startsWith(`${leftMarks[index]} `)),
+    next: String(nextTimerMark).startsWith(`${lane} until `) ? dueTimeOfMark(nextTimerMark) : Infinity,
+    servicesWithLeftEvents: services.filter((_, index) =>
+      String(row[`left${index}`]).startsWith(`${leftMarks[index]} `)
+    ),
   };
 }

@@ -9,22 +9,22 @@ import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import type { OutboxEntry, PageOptions } from "../outbox_store.ts";
 import {
   COMMON_LANE,
-  eventOf,
+  eventOfRow,
   hasOwnLane,
-  isInLane,
-  isLeft,
+  isInLaneSql,
+  isLeftForServiceSql,
   LANE_OF_ROW,
-  leftMarkOf,
-  markOf,
-  oddRows,
+  leftForServiceMarkOf,
   type Row,
   type Statement,
+  unexpectedRowsError,
+  waitingMarkOf,
 } from "./rows.ts";
-import { withoutBrokers } from "./skipped_brokers.ts";
+import { skipBrokersConditions } from "./skipped_brokers.ts";
 import type { SqlTable } from "./sql_table.ts";
 
 /** The maximum number of events in a page. */
-export const LARGEST_PAGE = 6_400;
+export const MAX_PAGE_SIZE = 6_400;
 
 /** A query for the oldest events of a lane. */
 export interface PageQuery extends PageOptions {
@@ -52,7 +52,7 @@ export interface PageQuery extends PageOptions {
  * flagged with {@link OutboxEntry.waits}. An event is also left out if another event with its key has been left for the
  * service that wrote it.
  */
-export async function oldestIn(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
+export async function readOldestEntries(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
   const { broker, aliases, lane, limit } = query;
   const readsAllLanes = lane === ANY_BROKER || lane === broker;
   // Fast path: if no service has its own lane, the broker's oldest events all belong to the common lane, and no key can
@@ -79,9 +79,9 @@ export async function oldestIn(table: SqlTable, query: PageQuery): Promise<reado
     return entries.map((entry) => ({ ...entry, waits: isBlocked(entry) }));
   }
   const unblocked = entries.filter((entry) => !isBlocked(entry));
-  const mayFindMore = unblocked.length === 0 && page.length === limit && limit < LARGEST_PAGE;
+  const mayFindMore = unblocked.length === 0 && page.length === limit && limit < MAX_PAGE_SIZE;
   return mayFindMore
-    ? await oldestIn(table, { ...query, limit: Math.min(8 * limit, LARGEST_PAGE) })
+    ? await readOldestEntries(table, { ...query, limit: Math.min(8 * limit, MAX_PAGE_SIZE) })
     : unblocked;
 }
 
@@ -121,7 +121,7 @@ async function readPage(
 ): Promise<readonly OutboxEntry[]> {
   const { broker, lane, skip, limit, after, except } = query;
   const { mark, keyIn } = table.sql;
-  const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
+  const values: unknown[] = [waitingMarkOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
   // Leave out the keys that have an event which was left for its service. This must be part of the same statement,
   // because the service may move that event back into this lane at any time.
@@ -131,20 +131,20 @@ async function readPage(
     } FROM muon_outbox AS aside
     WHERE ${leftForServiceCondition(table, query, values)} AND aside.key IS NOT NULL))`,
   );
-  if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
+  if (!ofAllLanes) conditions.push(isInLaneSql(`$${values.push(lane)}`));
   if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
   if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
-  conditions.push(...withoutBrokers(query.skippedBrokers, table.sql, values));
+  conditions.push(...skipBrokersConditions(query.skippedBrokers, table.sql, values));
   const { rows, isCut } = await readEvents(
     table,
     [`WHERE ${conditions.join(" AND ")} ORDER BY ${mark}, position`, ...values],
     { limit, bytes: PAGE_BYTES },
   );
-  if (rows.some(({ position }) => !Number.isFinite(Number(position)))) throw oddRows();
+  if (rows.some(({ position }) => !Number.isFinite(Number(position)))) throw unexpectedRowsError();
   return rows.map((row) => ({
     position: String(row.position),
     order: Number(row.position),
-    event: eventOf(row),
+    event: eventOfRow(row),
     endsPage: isCut && row === rows.at(-1),
   }));
 }
@@ -158,8 +158,10 @@ function leftForServiceCondition(
   { broker, aliases }: PageQuery,
   values: unknown[],
 ): string {
-  const patterns = [broker, ...aliases].map((name) => `${leftMarkOf({ service: "%", broker: name })} %`);
-  return `${isLeft(mark)} AND (${
+  const patterns = [broker, ...aliases].map((name) =>
+    `${leftForServiceMarkOf({ service: "%", broker: name })} %`
+  );
+  return `${isLeftForServiceSql(mark)} AND (${
     patterns.map((pattern) => `refused LIKE $${values.push(pattern)}`).join(" OR ")
   })`;
 }
@@ -201,7 +203,7 @@ async function firstPositionsInOtherLanes(
   // Treat the lane for any broker and the common lane as one, because the relay merges these two lanes by position.
   const mergedLane = lane === ANY_BROKER ? COMMON_LANE : lane;
   const values: unknown[] = [String(after), keyed.at(-1)!.position];
-  const isForBroker = (name: string): string => `${mark} = $${values.push(markOf(name))}`;
+  const isForBroker = (name: string): string => `${mark} = $${values.push(waitingMarkOf(name))}`;
   const otherLaneConditions = aliases.map(isForBroker);
   if (lane !== broker) {
     otherLaneConditions.push(`${isForBroker(broker)} AND ${LANE_OF_ROW} <> $${values.push(mergedLane)}`);
@@ -215,7 +217,7 @@ async function firstPositionsInOtherLanes(
     "position > CAST($1 AS bigint) AND position < CAST($2 AS bigint)",
     hasKey,
     ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
-    ...withoutBrokers(query.skippedBrokers, table.sql, values),
+    ...skipBrokersConditions(query.skippedBrokers, table.sql, values),
     `(${otherLaneConditions.join(" OR ")})`,
   ];
   // Find the events that were left for a service with a separate `SELECT`. As another `OR` branch of the first

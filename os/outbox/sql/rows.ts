@@ -26,8 +26,8 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
-import type { Heir, OutboxEntry, Refusal } from "../outbox_store.ts";
-import { eventFrom, type WaitingEvent } from "../waiting_event.ts";
+import type { EntryRefusal, OutboxEntry, TargetService } from "../outbox_store.ts";
+import { parseWaitingEvent, type WaitingEvent } from "../waiting_event.ts";
 import { IS_SCHEDULED } from "./tables.ts";
 
 /** A row of a query result. */
@@ -64,18 +64,18 @@ export const LANE_OF_ROW: string =
  * Returns the SQL condition that a row is in the lane that `parameter` names. The `CASE` hides the comparison from the
  * planner. With a plain `=`, PostgreSQL would expect few matching rows, and sort the whole backlog for each page.
  */
-export function isInLane(parameter: string): string {
+export function isInLaneSql(parameter: string): string {
   return `CASE WHEN ${LANE_OF_ROW} = ${parameter} THEN 1 ELSE 0 END <> 0`;
 }
 
 /** Matches the mark of a waiting event. The groups are the broker and, for a delayed event, the due time. */
-export const MARK: RegExp = /^waits for (\S+)(?: until (\S+))?$/;
+export const WAITING_MARK_PATTERN: RegExp = /^waits for (\S+)(?: until (\S+))?$/;
 
 /**
  * Returns the mark (the value of the column `refused`) for an event that waits for `broker`, and is due now or at the
  * time `at`. The marks of one broker sort by due time.
  */
-export function markOf(broker: string, at?: number): string {
+export function waitingMarkOf(broker: string, at?: number): string {
   return `waits for ${broker}${at === undefined ? "" : ` until ${new Date(Math.ceil(at)).toISOString()}`}`;
 }
 
@@ -83,7 +83,7 @@ export function markOf(broker: string, at?: number): string {
  * Returns the prefix of the marks of rows that were left for the service that wrote them. In a mark, a space and the
  * reason follow the prefix.
  */
-export function leftMarkOf({ service, broker }: Heir): string {
+export function leftForServiceMarkOf({ service, broker }: TargetService): string {
   return `left to ${service} for ${broker}:`;
 }
 
@@ -93,12 +93,12 @@ export function leftMarkOf({ service, broker }: Heir): string {
  *
  * @param mark The SQL expression for the column `refused`, compared byte by byte.
  */
-export function isLeft(mark: string): string {
+export function isLeftForServiceSql(mark: string): string {
   return `${mark} > 'left to ' AND ${mark} < 'left to!'`;
 }
 
 /** Returns the id of a service's lane: 16 hexadecimal digits. */
-export function laneOf(service: string): string {
+export function laneIdOf(service: string): string {
   return fnv1a64(utf8(service));
 }
 
@@ -119,7 +119,7 @@ export interface EventColumns extends Readonly<Record<"id" | "topic" | "header" 
 export function columnsOf(
   { id, topic, key, header, body, broker = ANY_BROKER, time, at, lane }: WaitingEvent,
 ): EventColumns {
-  const mark = markOf(broker, at);
+  const mark = waitingMarkOf(broker, at);
   const headers = JSON.stringify({ ...header, [MARK_HEADER]: mark, [TIME_HEADER]: String(time) });
   const withLane = lane === undefined ? headers : `${LANE_PREFIX}${lane}",${headers.slice(1)}`;
   return { id, topic, key: key ?? null, header: withLane, body, mark };
@@ -129,7 +129,7 @@ export function columnsOf(
  * Returns the SQL condition for the delayed events of a namespace. The namespace is inserted unescaped, because a valid
  * namespace needs no quoting.
  */
-export function isTimerOf(namespace: string | undefined): string {
+export function isTimerInNamespaceSql(namespace: string | undefined): string {
   // The namespace is found in the mark, because the name of a broker ends with `#` and its namespace.
   return `${IS_SCHEDULED} AND refused ${
     namespace === undefined ? "NOT LIKE '%#%'" : `LIKE '%#${namespace} until %'`
@@ -137,15 +137,15 @@ export function isTimerOf(namespace: string | undefined): string {
 }
 
 /** Returns the due time in a row's mark, in ms since the epoch; `Infinity` if the mark has no time. */
-export function dueOf(mark: unknown): number {
-  return new Date(MARK.exec(String(mark))?.[2] ?? "").getTime() || Infinity;
+export function dueTimeOfMark(mark: unknown): number {
+  return new Date(WAITING_MARK_PATTERN.exec(String(mark))?.[2] ?? "").getTime() || Infinity;
 }
 
 /**
  * Returns the error for result rows that have an unexpected shape, because the program's database client has
  * transformed them.
  */
-export function oddRows(): MuonError {
+export function unexpectedRowsError(): MuonError {
   return new OddRowsError(
     "failed_precondition",
     "The database's client returns rows of another shape than the outbox has asked for: turn off its settings that transform rows or values",
@@ -153,8 +153,8 @@ export function oddRows(): MuonError {
   );
 }
 
-/** Whether an error comes from {@link oddRows}. */
-export function isOddRows(error: unknown): boolean {
+/** Whether an error comes from {@link unexpectedRowsError}. */
+export function isUnexpectedRowsError(error: unknown): boolean {
   return error instanceof OddRowsError;
 }
 
@@ -164,10 +164,13 @@ class OddRowsError extends MuonError {}
  * Returns the statement that marks a row as refused, with the reason. The statement also checks the event's id, except
  * for a damaged row, which has no id to check.
  */
-export function refusalOf({ position, event }: OutboxEntry, { reason, leftTo, movedTo }: Refusal): Statement {
+export function refusalStatementOf(
+  { position, event }: OutboxEntry,
+  { reason, leftTo, movedTo }: EntryRefusal,
+): Statement {
   if (movedTo !== undefined) return moveStatementOf(position, event!, movedTo);
   const update = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
-  const mark = leftTo === undefined ? reason : `${leftMarkOf(leftTo)} ${reason}`;
+  const mark = leftTo === undefined ? reason : `${leftForServiceMarkOf(leftTo)} ${reason}`;
   return event === undefined ? [update, mark, position] : [`${update} AND id = $3`, mark, position, event.id];
 }
 
@@ -176,11 +179,11 @@ export function refusalOf({ position, event }: OutboxEntry, { reason, leftTo, mo
  * header.
  */
 function moveStatementOf(position: string, { id, header }: WaitingEvent, broker: string): Statement {
-  const inHeader = (lane: string): string => `"${MARK_HEADER}":"${markOf(lane)}`;
+  const inHeader = (lane: string): string => `"${MARK_HEADER}":"${waitingMarkOf(lane)}`;
   return [
     "UPDATE muon_outbox SET refused = $1, header = replace(header, $2, $3) WHERE position = CAST($4 AS bigint) AND id = $5",
-    markOf(broker),
-    inHeader(MARK.exec(header[MARK_HEADER] ?? "")?.[1] ?? ANY_BROKER),
+    waitingMarkOf(broker),
+    inHeader(WAITING_MARK_PATTERN.exec(header[MARK_HEADER] ?? "")?.[1] ?? ANY_BROKER),
     inHeader(broker),
     position,
     id,
@@ -199,9 +202,9 @@ export function bytesOfBody(body: unknown): Uint8Array | undefined {
 }
 
 /** Returns the event of a row; `undefined` if the row is damaged. */
-export function eventOf({ id, topic, key, header, body }: Row): WaitingEvent | undefined {
+export function eventOfRow({ id, topic, key, header, body }: Row): WaitingEvent | undefined {
   try {
-    return eventFrom({
+    return parseWaitingEvent({
       id,
       topic,
       key,

@@ -5,23 +5,28 @@
  */
 
 import type { EventName } from "../outbox_entries.ts";
-import { type Expected, type Samples, type Summary, TIMERS } from "./loss_detector.ts";
-import { dueOf, isTimerOf, markOf } from "./rows.ts";
+import {
+  type ExpectedHandledRow,
+  SAMPLED_TIMER_COUNT,
+  type SampleQueries,
+  type SampleSummary,
+} from "./loss_detector.ts";
+import { dueTimeOfMark, isTimerInNamespaceSql, waitingMarkOf } from "./rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
 /** Implements the sampling queries for the tables of an SQL outbox. */
-export class SqlSamples implements Samples {
+export class SqlSamples implements SampleQueries {
   readonly #table: SqlTable;
 
   constructor(table: SqlTable) {
     this.#table = table;
   }
 
-  async summary(broker: string, expected: Expected): Promise<Summary> {
-    const { handledKey, handledTime, notes } = this.#table.sql;
+  async summary(broker: string, expected: ExpectedHandledRow): Promise<SampleSummary> {
+    const { handledKey, handledTime, brokerIds: notes } = this.#table.sql;
     const handledCondition = "key" in expected
       ? `${handledKey} = $1`
-      : `time > ${handledTime} AND ${notes.isNoNote}`;
+      : `time > ${handledTime} AND ${notes.isNotBrokerIdRow}`;
     const rows = await this.#table.read([
       `SELECT refused FROM (SELECT refused ${this.#lastTimersClause("$2", "$3")}) AS timers
         UNION ALL SELECT 'handled' FROM (SELECT 1 FROM muon_handled WHERE ${handledCondition} LIMIT 1) AS handled`,
@@ -30,7 +35,7 @@ export class SqlSamples implements Samples {
     ]);
     const marks = rows.map(({ refused }) => refused);
     return {
-      lastDue: marks.filter((mark) => mark !== "handled").map(dueOf).sort((a, b) => b - a),
+      lastDue: marks.filter((mark) => mark !== "handled").map(dueTimeOfMark).sort((a, b) => b - a),
       hasHandled: marks.includes("handled"),
     };
   }
@@ -44,10 +49,10 @@ export class SqlSamples implements Samples {
   }
 
   async dueTimeOf({ id, topic }: EventName): Promise<number | undefined> {
-    const isTimer = isTimerOf(this.#table.namespace);
+    const isTimer = isTimerInNamespaceSql(this.#table.namespace);
     const query = `SELECT refused FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${isTimer} LIMIT 1`;
     const [row] = await this.#table.read([query, id, topic]);
-    return row && dueOf(row.refused);
+    return row && dueTimeOfMark(row.refused);
   }
 
   lastChangeOf(timer: EventName): Promise<string | undefined> {
@@ -55,9 +60,9 @@ export class SqlSamples implements Samples {
   }
 
   async handledAfter(time: number): Promise<string | undefined> {
-    const { handledKey, handledTime, notes } = this.#table.sql;
+    const { handledKey, handledTime, brokerIds: notes } = this.#table.sql;
     const [row] = await this.#table.read([
-      `SELECT ${handledKey} AS sample FROM muon_handled WHERE time > ${handledTime} AND ${notes.isNoNote} LIMIT 1`,
+      `SELECT ${handledKey} AS sample FROM muon_handled WHERE time > ${handledTime} AND ${notes.isNotBrokerIdRow} LIMIT 1`,
       time,
     ]);
     return row && String(row.sample);
@@ -65,12 +70,12 @@ export class SqlSamples implements Samples {
 
   #lastTimersClause(lower: string, upper: string): string {
     const { mark } = this.#table.sql;
-    return `FROM muon_outbox WHERE ${mark} > ${lower} AND ${mark} < ${upper} ORDER BY ${mark} DESC LIMIT ${TIMERS}`;
+    return `FROM muon_outbox WHERE ${mark} > ${lower} AND ${mark} < ${upper} ORDER BY ${mark} DESC LIMIT ${SAMPLED_TIMER_COUNT}`;
   }
 }
 
 /** Returns the lower and upper bound between which the marks (the column `refused`) of a broker's timers sort. */
 function timerMarkBoundsOf(broker: string): readonly [lower: string, upper: string] {
-  const lower = `${markOf(broker)} until `;
+  const lower = `${waitingMarkOf(broker)} until `;
   return [lower, `${lower}~`];
 }

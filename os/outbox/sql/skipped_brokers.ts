@@ -7,15 +7,15 @@
 
 import { isPattern } from "../../../runtime/model/definition.ts";
 import type { SkippedBrokers } from "../outbox_store.ts";
-import type { Expressions } from "./sql_table.ts";
+import type { SqlExpressions } from "./sql_table.ts";
 
 /**
  * Returns the SQL conditions that a row's topic belongs to none of the skipped brokers. Appends their parameters to
  * `values`.
  */
-export function withoutBrokers(
+export function skipBrokersConditions(
   skipped: SkippedBrokers | undefined,
-  { isOneOf, indexOf }: Expressions,
+  { isOneOf, indexOf }: SqlExpressions,
   values: unknown[],
 ): readonly string[] {
   if (skipped === undefined) return [];

@@ -10,40 +10,46 @@ import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
-import { BrokerAliases, type BrokerNotes, OVERDUE, type OwnBroker } from "../broker_aliases.ts";
+import { ALIAS_OVERDUE_AFTER, BrokerAliases, type BrokerIdStore, type OwnBroker } from "../broker_aliases.ts";
 import type { EventName } from "../outbox_entries.ts";
 import {
   type Backlog,
-  BATCH,
-  type Found,
+  type BatchOutcome,
+  OUTBOX_BATCH_SIZE,
   type OutboxEntry,
+  type OutboxPollResult,
   type OutboxStore,
   type PageOptions,
-  type Relayed,
   type RelaySource,
 } from "../outbox_store.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
-import { advanceTimer, countEvents, findTimers, moveEvents, timeOf } from "./backlog.ts";
-import { isLate } from "./borrowed_pool.ts";
-import { notedIdsIn } from "./broker_notes.ts";
+import { countEvents, dueSinceOf, findTimers, makeTimerDueNow, moveEvents } from "./backlog.ts";
+import { isTimeoutError } from "./borrowed_pool.ts";
+import { readBrokerIds } from "./broker_ids.ts";
 import type { ClientTrial, TrialSubject } from "./client_trial.ts";
 import { LaneFinder } from "./lane_finder.ts";
 import { LossDetector } from "./loss_detector.ts";
 import { readOverview } from "./overview.ts";
-import { LARGEST_PAGE, oldestIn, type PageQuery } from "./pages.ts";
+import { MAX_PAGE_SIZE, type PageQuery, readOldestEntries } from "./pages.ts";
 import {
   COMMON_LANE,
   HAS_NAMESPACE,
   IS_UNMARKED,
-  laneOf,
-  leftMarkOf,
-  markOf,
+  laneIdOf,
+  leftForServiceMarkOf,
   type Row,
   type Statement,
+  waitingMarkOf,
 } from "./rows.ts";
 import { SqlSamples } from "./samples.ts";
-import { type Expressions, PAGE, type SqlTable, type Update, updateAll } from "./sql_table.ts";
-import type { Writer } from "./writer.ts";
+import {
+  ROWS_PER_STATEMENT,
+  type RowUpdate,
+  type SqlExpressions,
+  type SqlTable,
+  updateAll,
+} from "./sql_table.ts";
+import type { OutboxWriter } from "./writer.ts";
 
 /**
  * The interval between two checks of the tables and their rows: `least` ms, plus `times` times the current wait for a
@@ -55,7 +61,7 @@ const INSPECTION_INTERVAL = { least: 5_000, times: 20 };
  * The owner name in a broker's shared lease while relays publish the broker's lanes. No process of an earlier release
  * uses this name.
  */
-export const ALL_LANES = "lanes";
+export const SHARED_LEASE_OWNER = "lanes";
 
 /** What an SQL outbox needs from its process. */
 export interface SqlOutboxOptions {
@@ -76,7 +82,7 @@ export interface SqlOutboxOptions {
   /** The names of the process's services. */
   readonly services: readonly string[];
   /** The names of the services that write to their own lane. @default {none} */
-  readonly withLanes?: readonly string[];
+  readonly servicesWithOwnLane?: readonly string[];
   /** Tests the database client before the first statement. @default {the client is not tested} */
   readonly trial?: ClientTrial | undefined;
   /**
@@ -91,7 +97,7 @@ export interface SqlOutboxOptions {
 /**
  * The two leases that a relay needs to publish a lane. Earlier releases publish all events of a broker under one lease
  * for that broker. To exclude them, the relays of all the broker's lanes hold that lease together, under the owner name
- * {@link ALL_LANES}. Each relay also holds an exclusive lease for its own lane.
+ * {@link SHARED_LEASE_OWNER}. Each relay also holds an exclusive lease for its own lane.
  */
 export interface LaneLease {
   /**
@@ -106,19 +112,19 @@ export interface LaneLease {
   readonly shared?: string;
 }
 
-/** The marks for {@link SqlOutbox.admit}: timers with a mark above `after` and up to `due` get the mark `lane`. */
-export type AdmittedMarks = Readonly<Record<"lane" | "after" | "due", string>>;
+/** The marks for {@link SqlOutbox.enqueueDueTimers}: timers with a mark above `after` and up to `due` get the mark `lane`. */
+export type DueTimerMarks = Readonly<Record<"lane" | "after" | "due", string>>;
 
 /**
  * The base class of the outboxes in SQL databases. It is the relay source for the common lane, and starts further
  * relays for the lanes of services.
  */
-export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
+export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore {
   readonly namespace: string | undefined;
-  readonly sql: Expressions;
-  readonly largestPage: number = LARGEST_PAGE;
+  readonly sql: SqlExpressions;
+  readonly largestPage: number = MAX_PAGE_SIZE;
   /** Detects lost data. Subclasses must report missing tables to it. */
-  protected readonly losses: LossDetector;
+  protected readonly lossDetector: LossDetector;
   readonly #options: SqlOutboxOptions;
   readonly #ownLanes: readonly string[];
   readonly #laneFinder: LaneFinder;
@@ -131,13 +137,13 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   /** When the tables were last inspected, on the steady clock. */
   #inspectedAt: number;
 
-  constructor(expressions: Expressions, options: SqlOutboxOptions) {
+  constructor(expressions: SqlExpressions, options: SqlOutboxOptions) {
     const { clock } = options;
     this.namespace = options.namespace;
     this.sql = expressions;
-    this.losses = new LossDetector(new SqlSamples(this), options);
+    this.lossDetector = new LossDetector(new SqlSamples(this), options);
     this.#options = options;
-    this.#ownLanes = options.withLanes?.map(laneOf) ?? [];
+    this.#ownLanes = options.servicesWithOwnLane?.map(laneIdOf) ?? [];
     this.#laneFinder = new LaneFinder(this, {
       clock,
       own: this.#ownLanes,
@@ -153,21 +159,21 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
    *
    * @throws {TypeError} If the value is not a transaction.
    */
-  abstract writerIn(transaction: unknown): Writer;
+  abstract writerIn(transaction: unknown): OutboxWriter;
   /** Resolves if the tables exist, and a transaction could add an event. */
   abstract ready(): Promise<void>;
   abstract forget(before: number, signal: AbortSignal): Promise<void>;
   abstract read(statement: Statement): Promise<readonly Row[]>;
-  abstract updatePage(update: Update): Promise<number>;
+  abstract updatePage(update: RowUpdate): Promise<number>;
   abstract pause(): Promise<void> | void;
   abstract lastChangeOf(timer: EventName): Promise<string | undefined>;
-  abstract noteChangeOf(timer: EventName): Promise<void>;
+  abstract recordTimerChange(timer: EventName): Promise<void>;
   abstract noteId(broker: string, id: string): Promise<void>;
   /**
    * Deletes the published rows, and marks the refused rows. An implementation must match each row by both position and
    * id, because after the table was emptied or restored, a new event may have the same position.
    */
-  protected abstract remove(outcome: Relayed): Promise<void>;
+  protected abstract remove(outcome: BatchOutcome): Promise<void>;
   /**
    * Takes or renews both leases of a lane, the shared lease first. Returns `false` if another process holds either
    * lease.
@@ -194,25 +200,28 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
    *
    * @param where An SQL condition that only unmarked rows meet.
    */
-  protected abstract adopt(where: string): Promise<number>;
+  protected abstract markUnmarkedRows(where: string): Promise<number>;
   /**
    * Moves a batch of due timers to the end of `lane`, in order of their due times, and returns their number. The due
    * timers are the rows whose mark is above `after` and up to `due`.
    */
-  protected abstract admit(marks: AdmittedMarks): Promise<number>;
+  protected abstract enqueueDueTimers(marks: DueTimerMarks): Promise<number>;
 
   prepare(): Promise<void> {
-    return this.#prepared ??= this.#tryClientAndRepair().then(() => this.losses.found([]), (error) => {
-      this.#prepared = undefined;
-      throw error;
-    });
+    return this.#prepared ??= this.#tryClientAndRepair().then(
+      () => this.lossDetector.recordMissingTables([]),
+      (error) => {
+        this.#prepared = undefined;
+        throw error;
+      },
+    );
   }
 
-  async look(broker: string): Promise<Found> {
+  async look(broker: string): Promise<OutboxPollResult> {
     const { clock } = this.#options;
     const isInspectionDue = clock.now() - this.#inspectedAt >=
       INSPECTION_INTERVAL.least + INSPECTION_INTERVAL.times * (this.wait ?? 0);
-    return await this.needingTables(async () => {
+    return await this.recheckTablesOnFailure(async () => {
       if (isInspectionDue) {
         this.#inspectedAt = clock.now();
         this.#prepared = undefined;
@@ -220,7 +229,9 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
       }
       await this.#aliases.update({ publishes: true });
       let pollResult = await this.#findLanes(broker);
-      if (isInspectionDue || this.losses.isOutdated(pollResult.next)) await this.losses.check(broker);
+      if (isInspectionDue || this.lossDetector.isOutdated(pollResult.next)) {
+        await this.lossDetector.check(broker);
+      }
       for (const alias of this.#aliases.names) pollResult = await this.#addAliasLane(pollResult, alias);
       return pollResult;
     });
@@ -238,14 +249,14 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     const ownBroker = this.#options.brokerName();
     const broker = lane === ANY_BROKER ? ownBroker : lane;
     const aliases = [ownBroker, ...this.#aliases.names].filter((name) => name !== broker);
-    return this.page({ broker, aliases, lane: lane === ownBroker ? COMMON_LANE : lane, skip, ...page });
+    return this.readPage({ broker, aliases, lane: lane === ownBroker ? COMMON_LANE : lane, skip, ...page });
   }
 
-  notedIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
-    return notedIdsIn(this, ownBroker);
+  storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
+    return readBrokerIds(this, ownBroker);
   }
 
-  settle(outcome: Relayed): Promise<void> {
+  settle(outcome: BatchOutcome): Promise<void> {
     return this.remove(outcome);
   }
 
@@ -265,12 +276,14 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
 
   async deliverNow(topic: string, id: string): Promise<boolean> {
     await this.prepare();
-    return await advanceTimer(this, { topic, id }, Math.floor(this.#options.clock.wall()));
+    return await makeTimerDueNow(this, { topic, id }, Math.floor(this.#options.clock.wall()));
   }
 
   async reassign(from: string, to: string): Promise<number> {
     await this.prepare();
-    while (from === ANY_BROKER && await this.adopt(IS_UNMARKED) === PAGE) await this.pause();
+    while (from === ANY_BROKER && await this.markUnmarkedRows(IS_UNMARKED) === ROWS_PER_STATEMENT) {
+      await this.pause();
+    }
     const moved = await moveEvents(this, { from, to });
     if (to === ANY_BROKER) await this.#unmarkAnyBrokerRows();
     return moved;
@@ -286,20 +299,22 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   }
 
   /** Returns the oldest events of a lane. */
-  protected page(query: PageQuery): Promise<readonly OutboxEntry[]> {
-    return oldestIn(this, query);
+  protected readPage(query: PageQuery): Promise<readonly OutboxEntry[]> {
+    return readOldestEntries(this, query);
   }
 
   /**
    * Records that this process has added events to a transaction, so that their lanes are searched. Call
-   * {@link SqlOutbox.changed} when the transaction may have been committed.
+   * {@link SqlOutbox.wakeRelays} when the transaction may have been committed.
    */
-  protected expect(events: readonly WaitingEvent[]): void {
-    for (const lane of new Set(events.map(({ lane = COMMON_LANE }) => lane))) this.#laneFinder.expect(lane);
+  protected expectEvents(events: readonly WaitingEvent[]): void {
+    for (const lane of new Set(events.map(({ lane = COMMON_LANE }) => lane))) {
+      this.#laneFinder.expectEvents(lane);
+    }
   }
 
   /** Wakes the relays, because an event may have been committed. */
-  protected changed(): void {
+  protected wakeRelays(): void {
     for (const wake of this.#wakeByLane.values()) wake();
   }
 
@@ -307,11 +322,11 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
    * Runs statements that need the tables. If they fail other than by a timeout, the tables are checked again before
    * their next use, because they may have been dropped.
    */
-  protected async needingTables<T>(work: () => Promise<T>): Promise<T> {
+  protected async recheckTablesOnFailure<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work();
     } catch (error) {
-      if (!isLate(error)) this.#prepared = undefined;
+      if (!isTimeoutError(error)) this.#prepared = undefined;
       throw error;
     }
   }
@@ -328,30 +343,34 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     return trial?.repairAndTry(subject) ?? this.repair();
   }
 
-  async #findLanes(broker: string): Promise<Found> {
+  async #findLanes(broker: string): Promise<OutboxPollResult> {
     const { clock, services } = this.#options;
     // In a namespace, take over only unmarked rows that were written in a namespace. A mark would hide any other row
     // from earlier releases, and this process would not publish it instead.
     const adoptable = this.namespace === undefined ? IS_UNMARKED : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
     let overview = await readOverview(this, { broker, adoptable, services });
-    const { hasUnmarked, next: nextDueAt, heirs: servicesWithLeftEvents } = overview;
-    const [lane, now] = [markOf(broker), Math.floor(clock.wall())];
+    const { hasUnmarked, next: nextDueAt, servicesWithLeftEvents } = overview;
+    const [lane, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
     let enqueuedCount = 0;
     if (hasUnmarked || nextDueAt <= now || servicesWithLeftEvents.length > 0) {
       this.#hasMarkedOldRows ||= hasUnmarked;
-      if (hasUnmarked) await this.adopt(adoptable);
+      if (hasUnmarked) await this.markUnmarkedRows(adoptable);
       if (nextDueAt <= now) {
-        enqueuedCount = await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now) });
+        enqueuedCount = await this.enqueueDueTimers({
+          lane,
+          after: `${lane} until `,
+          due: waitingMarkOf(broker, now),
+        });
       }
       for (const service of servicesWithLeftEvents) {
-        await this.#reclaimLeftRows(leftMarkOf({ service, broker }), lane);
+        await this.#reclaimLeftRows(leftForServiceMarkOf({ service, broker }), lane);
       }
-      for (const ownLane of [COMMON_LANE, ...this.#ownLanes]) this.#laneFinder.expect(ownLane);
+      for (const ownLane of [COMMON_LANE, ...this.#ownLanes]) this.#laneFinder.expectEvents(ownLane);
       for (const ownLane of this.#ownLanes) this.#wakeByLane.get(ownLane)?.();
-      if (enqueuedCount === BATCH) await this.pause();
+      if (enqueuedCount === OUTBOX_BATCH_SIZE) await this.pause();
       overview = await readOverview(this, { broker, adoptable, services });
     }
-    const { head, hasShared: hasAnyBrokerEvents } = overview;
+    const { head, hasAnyBrokerEvents } = overview;
     await this.#laneFinder.found(broker, head);
     const hasCommon = head !== undefined &&
       (head.lane === COMMON_LANE || await this.#laneFinder.hasEvents(broker, COMMON_LANE));
@@ -369,26 +388,33 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
    * Adds the lane of one of the broker's aliases to a poll result, if its events are overdue. All events of the alias
    * count as one lane. They keep the alias in their mark, because other processes may use that name.
    */
-  async #addAliasLane(pollResult: Found, broker: string): Promise<Found> {
+  async #addAliasLane(pollResult: OutboxPollResult, broker: string): Promise<OutboxPollResult> {
     const { clock, services } = this.#options;
-    const { head, next: nextDueAt, heirs: servicesWithLeftEvents } = await readOverview(this, {
+    const { head, next: nextDueAt, servicesWithLeftEvents } = await readOverview(this, {
       broker,
       adoptable: "1 = 0",
       services,
     });
-    const [lane, now] = [markOf(broker), Math.floor(clock.wall())];
-    const enqueuedCount = nextDueAt <= now - OVERDUE
-      ? await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now - OVERDUE) })
+    const [lane, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
+    const enqueuedCount = nextDueAt <= now - ALIAS_OVERDUE_AFTER
+      ? await this.enqueueDueTimers({
+        lane,
+        after: `${lane} until `,
+        due: waitingMarkOf(broker, now - ALIAS_OVERDUE_AFTER),
+      })
       : 0;
     for (const service of servicesWithLeftEvents) {
-      await this.#reclaimLeftRows(leftMarkOf({ service, broker }), lane);
+      await this.#reclaimLeftRows(leftForServiceMarkOf({ service, broker }), lane);
     }
-    const since = head === undefined ? Infinity : await timeOf(this, head.position) ?? -Infinity;
-    const isOverdue = enqueuedCount > 0 || since <= now - OVERDUE;
+    const since = head === undefined ? Infinity : await dueSinceOf(this, head.position) ?? -Infinity;
+    const isOverdue = enqueuedCount > 0 || since <= now - ALIAS_OVERDUE_AFTER;
     return {
       ...pollResult,
       lanes: isOverdue ? [...pollResult.lanes, broker] : pollResult.lanes,
-      next: Math.min(pollResult.next, Math.min(nextDueAt, isOverdue ? Infinity : since) + OVERDUE),
+      next: Math.min(
+        pollResult.next,
+        Math.min(nextDueAt, isOverdue ? Infinity : since) + ALIAS_OVERDUE_AFTER,
+      ),
     };
   }
 
@@ -414,7 +440,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
       get wait(): number | undefined {
         return wait();
       },
-      largestPage: LARGEST_PAGE,
+      largestPage: MAX_PAGE_SIZE,
       prepare: () => this.prepare(),
       look: async (broker) => {
         await this.#aliases.update({ publishes: true });
@@ -423,7 +449,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
       lease: (_, ms) => this.take(this.#leaseOf(lane), ms),
       release: () => this.free(this.#leaseOf(lane)),
       oldest: (_, skip, page) =>
-        this.page({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
+        this.readPage({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
       settle: (outcome) => {
         if (outcome.published.length > 0) this.#laneFinder.published(lane);
         return this.remove(outcome);
@@ -450,7 +476,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
     return updateAll(this, {
       set: "refused = NULL",
       where: `${this.sql.mark} = $1`,
-      values: [markOf(ANY_BROKER)],
+      values: [waitingMarkOf(ANY_BROKER)],
     });
   }
 }

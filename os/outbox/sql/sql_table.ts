@@ -8,10 +8,10 @@ import type { EventName } from "../outbox_entries.ts";
 import type { Row, Statement } from "./rows.ts";
 
 /** The maximum number of rows that one statement changes or counts. */
-export const PAGE = 1_000;
+export const ROWS_PER_STATEMENT = 1_000;
 
 /** An `UPDATE` of the rows of `muon_outbox` that meet a condition. */
-export interface Update {
+export interface RowUpdate {
   /** The assignments of the `SET` clause. */
   readonly set: string;
   /** The `WHERE` condition. A row must no longer meet it after the update, because the update is repeated page by page. */
@@ -21,9 +21,9 @@ export interface Update {
 }
 
 /** The statements that store and read the ids of brokers. */
-export interface NoteStatements {
+export interface BrokerIdStatements {
   /** The SQL condition that a row of `muon_handled` does not store a broker's id. */
-  readonly isNoNote: string;
+  readonly isNotBrokerIdRow: string;
   /** Returns the query that selects a broker's stored id, as the column `id`. */
   select(broker: string): Statement;
   /** Returns the statements that store a broker's id, and replace any id that was stored before. */
@@ -31,7 +31,7 @@ export interface NoteStatements {
 }
 
 /** The SQL expressions that differ between databases. */
-export interface Expressions {
+export interface SqlExpressions {
   /** The expression for a row's mark: the column `refused`, compared byte by byte. */
   readonly mark: string;
   /** The expression for the column `body`, in the format that {@link SqlTable.read} converts to bytes. */
@@ -40,7 +40,7 @@ export interface Expressions {
    * The expression for the time at which a row of `muon_outbox` was inserted, in ms since the epoch. It is `NULL` if
    * the database does not store that time.
    */
-  readonly inserted: string;
+  readonly insertedAt: string;
   /** The first column of the primary key of `muon_handled`. */
   readonly handledKey: string;
   /**
@@ -54,7 +54,7 @@ export interface Expressions {
    */
   readonly indexOf: string;
   /** The statements that store and read the ids of brokers. */
-  readonly notes: NoteStatements;
+  readonly brokerIds: BrokerIdStatements;
   /**
    * Returns an expression for the column `key` of a table, chosen so that the database runs the subquery of an `IN` on
    * it only once.
@@ -74,11 +74,11 @@ export interface SqlTable {
   /** The namespace of the process. Other namespaces may use the same tables. */
   readonly namespace: string | undefined;
   /** The SQL expressions for this kind of database. */
-  readonly sql: Expressions;
+  readonly sql: SqlExpressions;
   /** Runs a query. */
   read(statement: Statement): Promise<readonly Row[]>;
   /** Applies an update to at most one page of rows. Returns the number of changed rows. */
-  updatePage(update: Update): Promise<number>;
+  updatePage(update: RowUpdate): Promise<number>;
   /** Lets other work run between two pages. */
   pause(): Promise<void> | void;
   /**
@@ -90,23 +90,23 @@ export interface SqlTable {
    * Records that muon has changed a timer. This changes the result of `lastChangeOf`, so that no relay mistakes the
    * timer for lost.
    */
-  noteChangeOf(timer: EventName): Promise<void>;
+  recordTimerChange(timer: EventName): Promise<void>;
 }
 
 /** Returns the statement for {@link SqlTable.updatePage} in PostgreSQL and SQLite. It returns the changed rows. */
-export function pageUpdateOf({ set, where, values }: Update, { mark }: Expressions): Statement {
+export function pageUpdateOf({ set, where, values }: RowUpdate, { mark }: SqlExpressions): Statement {
   return [
     `UPDATE muon_outbox SET ${set} WHERE position IN (SELECT position FROM muon_outbox WHERE ${where}
-      ORDER BY ${mark}, position LIMIT ${PAGE}) AND ${where} RETURNING position`,
+      ORDER BY ${mark}, position LIMIT ${ROWS_PER_STATEMENT}) AND ${where} RETURNING position`,
     ...values,
   ];
 }
 
 /** Repeats an update until it changes less than a full page. Returns the total number of changed rows. */
-export async function updateAll(table: SqlTable, update: Update): Promise<number> {
+export async function updateAll(table: SqlTable, update: RowUpdate): Promise<number> {
   for (let total = 0;; await table.pause()) {
     const changedCount = await table.updatePage(update);
     total += changedCount;
-    if (changedCount < PAGE) return total;
+    if (changedCount < ROWS_PER_STATEMENT) return total;
   }
 }

@@ -54,7 +54,7 @@ const TABLES: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
 };
 
 /** The statements for the indexes of `muon_outbox` that are not part of its `CREATE TABLE`. */
-export const INDEXES: Readonly<Record<Dialect, readonly string[]>> = {
+export const OUTBOX_INDEXES: Readonly<Record<Dialect, readonly string[]>> = {
   postgres: postgresIndexes("CREATE INDEX"),
   mysql: [],
   sqlite: [
@@ -82,20 +82,24 @@ export function tableNames(dialect: Dialect): readonly string[] {
  * @param names The tables to create. By default, all tables.
  * @param prefix The schema name followed by a dot, to put before each table name.
  */
-export function outboxTables(
+export function createOutboxTablesSql(
   dialect: Dialect,
   names: readonly string[] = tableNames(dialect),
   prefix = "",
 ): readonly string[] {
   const tables = names.map((name) => `CREATE TABLE IF NOT EXISTS ${prefix}${name} ${TABLES[dialect][name]}`);
-  return names.includes("muon_outbox") ? [...tables, ...INDEXES[dialect]] : tables;
+  return names.includes("muon_outbox") ? [...tables, ...OUTBOX_INDEXES[dialect]] : tables;
 }
 
 /**
  * Returns the error for missing tables that the database account may not create. Its status is `unavailable`, because a
  * migration may still create them.
  */
-export function mayNotCreate(dialect: Dialect, missing: readonly string[], schema = "public"): MuonError {
+export function cannotCreateTablesError(
+  dialect: Dialect,
+  missing: readonly string[],
+  schema = "public",
+): MuonError {
   const flag = schema === "public" ? "" : ` --schema ${schema}`;
   return new MuonError(
     "unavailable",

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, waitAtMost } from "../../../runtime/system/clock.ts";
-import { type BorrowedPool, isLate } from "./borrowed_pool.ts";
+import { type BorrowedPool, isTimeoutError } from "./borrowed_pool.ts";
 
 /** How long a check waits for its statement before it considers that the pool may just be busy, in ms. */
 const CHECK_WAIT_TIME = 300;
@@ -17,8 +17,8 @@ const CHECK_WAIT_TIME = 300;
 const MAX_RESPONSE_AGE = 2_500;
 
 /** Returns the error which says that the outbox is not writable. A timeout error is returned unchanged. */
-export function notWritable(cause: unknown): unknown {
-  if (isLate(cause)) return cause;
+export function notWritableError(cause: unknown): unknown {
+  if (isTimeoutError(cause)) return cause;
   const detail = `The outbox cannot be written: ${MuonError.from(cause).detail}`;
   return new MuonError("unavailable", detail, { id: "muon.outbox", cause });
 }
@@ -67,7 +67,7 @@ export class WriteCheck {
     } catch (error) {
       // Keep the last result after a timeout, which says nothing about the permission to write. If the database has
       // stopped responding, `run` detects that.
-      if (!isLate(error)) this.#hasPassed = false;
+      if (!isTimeoutError(error)) this.#hasPassed = false;
       throw error;
     }
   }

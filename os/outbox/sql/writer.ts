@@ -16,7 +16,7 @@ export interface NewEvent extends WaitingEvent {
 }
 
 /** Writes to the outbox within a transaction. In SQLite, the methods are synchronous. */
-export interface Writer {
+export interface OutboxWriter {
   /** Adds events in their order. Events with the same key are published in the order of their commits. */
   add(events: readonly NewEvent[]): Promise<void> | void;
   /** Deletes a delayed event that is not due yet. Returns whether there was such an event. */
@@ -37,7 +37,7 @@ export function keysToLock(events: readonly NewEvent[]): string[] {
 }
 
 /** Returns the events without the timers that a later event in the same list replaces. */
-export function withoutReplaced(events: readonly NewEvent[]): readonly NewEvent[] {
+export function withoutReplacedTimers(events: readonly NewEvent[]): readonly NewEvent[] {
   const nameOf = ({ topic, id }: EventName): string => `${topic} ${id}`;
   const timers = events.filter((event) => event.isNamedTimer);
   const lastByName = new Map(timers.map((timer) => [nameOf(timer), timer]));
@@ -48,14 +48,14 @@ export function withoutReplaced(events: readonly NewEvent[]): readonly NewEvent[
  * Returns the error for a connection that has no open transaction, or whose open transaction is not the transaction in
  * which the call began.
  */
-export function noOpenTransaction(howToBegin: string): TypeError {
+export function noOpenTransactionError(howToBegin: string): TypeError {
   return new TypeError(
     `The connection has no open transaction: write ${howToBegin} before, and await the outbox before the transaction ends`,
   );
 }
 
 /** Returns the error for a transaction object whose transaction has already ended. */
-export function transactionHasEnded(): MuonError {
+export function transactionEndedError(): MuonError {
   return new MuonError("aborted", "The transaction has ended, or has lost its connection", {
     id: "muon.outbox",
   });

@@ -17,6 +17,9 @@ import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
 export const MOVED: Moves = {
+  "engines/mysql/outbox/loans.ts": "engines/mysql/outbox/borrowed_connections.ts",
+  "engines/postgres/outbox/loans.ts": "engines/postgres/outbox/borrowed_connections.ts",
+  "engines/postgres/outbox/strays.ts": "engines/postgres/outbox/stranded_events.ts",
   "os/cloudflare/admin/repeating_link.ts": "os/cloudflare/admin/retrying_client.ts",
   "os/cloudflare/kept_events.ts": "os/cloudflare/stored_events.ts",
   "os/cloudflare/link.ts": "os/cloudflare/object_client.ts",
@@ -28,6 +31,9 @@ export const MOVED: Moves = {
   "os/limits/gate.ts": "os/limits/time_slots.ts",
   "os/limits/gate_store.ts": "os/limits/limiter_store.ts",
   "os/limits/turns.ts": "os/limits/event_slots.ts",
+  "os/outbox/record_form.ts": "os/outbox/record_format.ts",
+  "os/outbox/sql/broker_notes.ts": "os/outbox/sql/broker_ids.ts",
+  "os/outbox/written_event.ts": "os/outbox/single_event_outbox.ts",
   "os/responses/shelves.ts": "os/responses/cache_partitions.ts",
   "os/store/drivers/deno/absences.ts": "os/store/drivers/deno/empty_read_cache.ts",
   "os/workflow/parts.ts": "os/workflow/dependencies.ts",

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
 import { event, outbox } from "../../../os/mod.ts";
-import { oldestIn } from "../../../os/outbox/sql/pages.ts";
+import { readOldestEntries } from "../../../os/outbox/sql/pages.ts";
 import type { Statement } from "../../../os/outbox/sql/rows.ts";
 import type { SqlTable } from "../../../os/outbox/sql/sql_table.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
@@ -255,7 +255,7 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
       return rows;
     };
     const query = { broker, aliases: ["another"], lane: "", skip: new Set<string>(), limit: 100 };
-    const page = await oldestIn({ sql: table.sql, read } as unknown as SqlTable, query);
+    const page = await readOldestEntries({ sql: table.sql, read } as unknown as SqlTable, query);
     assert.equal(page.at(-1)?.waits, true);
   });
 

@@ -1,5 +1,5 @@
 /** `muon sql` */
-import { type Dialect, outboxTables } from "../../../os/outbox/sql/tables.ts";
+import { createOutboxTablesSql, type Dialect } from "../../../os/outbox/sql/tables.ts";
 import { CREATE_FILE_TABLES_SQL as SQLITE_STORE } from "../../../os/store/drivers/sqlite/table.ts";
 import { FILE_TABLES as SQLITE_BROKER } from "../../../runtime/broker/sqlite/schema.ts";
 import { defineCommand, wrongUse } from "../command.ts";
@@ -76,7 +76,7 @@ function checkTarget(parts: readonly string[], { dialect, schema }: SqlTarget): 
 async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): Promise<string> {
   if (part === "outbox") {
     // Ignore the namespace for the outbox: all namespaces share one outbox, which sits among the program's own tables.
-    const sql = outboxTables(dialect).map((statement) => `${statement};`).join("\n");
+    const sql = createOutboxTablesSql(dialect).map((statement) => `${statement};`).join("\n");
     return schema === undefined ? sql : inSchema(schema, () => sql);
   }
   switch (dialect) {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { outboxTables } from "../../../os/outbox/sql/tables.ts";
+import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { type Files, json } from "../project_sources.ts";
 
 const TAG = "0000_first";
@@ -61,7 +61,7 @@ const SNAPSHOT = {
 
 /** Returns the files of the folder `migrations`. */
 export function firstMigration(): Files {
-  const statements = [CUSTOMERS, ...outboxTables("postgres")].map((statement) => `${statement};\n`);
+  const statements = [CUSTOMERS, ...createOutboxTablesSql("postgres")].map((statement) => `${statement};\n`);
   const entry = { idx: 0, version: SNAPSHOT.version, when: CREATED, tag: TAG, breakpoints: true };
   return {
     [`migrations/${TAG}.sql`]: statements.join("--> statement-breakpoint\n"),

@@ -5,24 +5,24 @@
  * @module
  */
 
-import { MARK, markOf } from "./rows.ts";
-import type { NoteStatements, SqlTable } from "./sql_table.ts";
+import { WAITING_MARK_PATTERN, waitingMarkOf } from "./rows.ts";
+import type { BrokerIdStatements, SqlTable } from "./sql_table.ts";
 
 /**
  * The timestamp of a row that stores a broker's id, in ms since the epoch: the year 2200. No release deletes such a
  * row, because every release deletes only rows whose time is long past.
  */
-export const NOTE_TIME = 7_258_118_400_000;
+export const BROKER_ID_ROW_TIME = 7_258_118_400_000;
 
 /**
  * Returns the statements that store and read broker ids as rows of `muon_handled`.
  *
- * @param time {@link NOTE_TIME} as an SQL expression.
+ * @param time {@link BROKER_ID_ROW_TIME} as an SQL expression.
  */
-export function notesInHandled(time: string): NoteStatements {
+export function brokerIdStatementsOf(time: string): BrokerIdStatements {
   const fromIdRows = "FROM muon_handled WHERE event = $1 AND handler LIKE 'broker id %'";
   return {
-    isNoNote: "handler NOT LIKE 'broker id %'",
+    isNotBrokerIdRow: "handler NOT LIKE 'broker id %'",
     select: (broker) => [`SELECT substr(handler, 11) AS id ${fromIdRows}`, broker],
     replace: (broker, id) => [
       [`DELETE ${fromIdRows} AND handler <> $2`, broker, `broker id ${id}`],
@@ -35,10 +35,13 @@ export function notesInHandled(time: string): NoteStatements {
 }
 
 /** Returns the stored ids by broker name: that of `ownBroker`, and those of the other brokers that have events. */
-export async function notedIdsIn(table: SqlTable, ownBroker: string): Promise<ReadonlyMap<string, string>> {
+export async function readBrokerIds(
+  table: SqlTable,
+  ownBroker: string,
+): Promise<ReadonlyMap<string, string>> {
   const ids = new Map<string, string>();
   for (const broker of new Set([ownBroker, ...await brokersWithEvents(table)])) {
-    const [row] = await table.read(table.sql.notes.select(broker));
+    const [row] = await table.read(table.sql.brokerIds.select(broker));
     if (row !== undefined) ids.set(broker, String(row.id));
   }
   return ids;
@@ -58,11 +61,11 @@ async function brokersWithEvents(table: SqlTable): Promise<readonly string[]> {
     ]);
     const nextMark = String(row?.mark);
     const [leftMarkPrefix, leftMarkBroker] = /^left to \S+ for (\S+):(?= )/.exec(nextMark) ?? [];
-    const broker = leftMarkBroker ?? MARK.exec(nextMark)?.[1];
-    if (broker === undefined && from >= markOf("")) return brokers;
+    const broker = leftMarkBroker ?? WAITING_MARK_PATTERN.exec(nextMark)?.[1];
+    if (broker === undefined && from >= waitingMarkOf("")) return brokers;
     if (broker !== undefined) brokers.push(broker);
     // Continue after all marks of this broker. In a mark, a space follows the name, and a space sorts before `!` and
     // all characters of a name.
-    from = broker === undefined ? markOf("") : `${leftMarkPrefix ?? markOf(broker)}!`;
+    from = broker === undefined ? waitingMarkOf("") : `${leftMarkPrefix ?? waitingMarkOf(broker)}!`;
   }
 }

@@ -9,11 +9,11 @@
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Kv, KvEntry } from "../store/kv.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { brokerIn, eventOf } from "./outbox_entries.ts";
+import { brokerOfKey, decodeOutboxEntry } from "./outbox_entries.ts";
 import type { OutboxEntry } from "./outbox_store.ts";
 
 /** A relay source that returns a single entry, once: the event that a request has just committed. */
-export class WrittenEvent extends KvOutbox {
+export class SingleEventOutbox extends KvOutbox {
   readonly #unreadEntries: KvEntry[];
 
   constructor(kv: Kv, entry: KvEntry, clock: Clock) {
@@ -22,7 +22,7 @@ export class WrittenEvent extends KvOutbox {
   }
 
   override look(): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
-    return Promise.resolve({ lanes: this.#unreadEntries.map(({ key }) => brokerIn(key)), next: Infinity });
+    return Promise.resolve({ lanes: this.#unreadEntries.map(({ key }) => brokerOfKey(key)), next: Infinity });
   }
 
   override lease(): Promise<boolean> {
@@ -32,7 +32,7 @@ export class WrittenEvent extends KvOutbox {
   override oldest(): Promise<readonly OutboxEntry[]> {
     return Promise.resolve(
       this.#unreadEntries.splice(0).map(({ key, value, revision }) => (
-        { position: key, order: revision, event: eventOf(value), value }
+        { position: key, order: revision, event: decodeOutboxEntry(value), value }
       )),
     );
   }

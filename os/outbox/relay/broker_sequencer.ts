@@ -7,7 +7,7 @@
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 
 /** How long the events of other brokers wait for a broker's response, in ms. */
-export const TURN_TIMEOUT = 250;
+export const BROKER_ORDER_TIMEOUT = 250;
 
 /** How far one broker has got in the page. */
 interface BrokerProgress {
@@ -21,7 +21,7 @@ interface BrokerProgress {
  * Makes several brokers start the events of a page in page order. An event may start when no other broker is still at
  * an earlier event. A broker that does not respond in time is no longer waited for.
  */
-export class Turns<Broker> {
+export class BrokerSequencer<Broker> {
   readonly #clock: Clock;
   readonly #brokers: Map<Broker, BrokerProgress>;
   readonly #finished = Promise.withResolvers<void>();
@@ -37,7 +37,7 @@ export class Turns<Broker> {
   }
 
   /** Resolves when every broker has either finished its part of the page or timed out. */
-  get over(): Promise<void> {
+  get finished(): Promise<void> {
     return this.#finished.promise;
   }
 
@@ -51,7 +51,7 @@ export class Turns<Broker> {
   }
 
   /** Records that a broker has finished its part of the page. */
-  leave(broker: Broker): void {
+  finish(broker: Broker): void {
     if (this.#brokers.delete(broker)) this.#advance();
   }
 
@@ -64,11 +64,11 @@ export class Turns<Broker> {
     if (earliest.begin !== undefined || this.#timer === undefined) this.#lastProgressAt = this.#clock.now();
     earliest.begin?.();
     earliest.begin = undefined;
-    this.#timer ??= this.#clock.after(TURN_TIMEOUT, () => this.#dropSlowBrokers());
+    this.#timer ??= this.#clock.after(BROKER_ORDER_TIMEOUT, () => this.#dropSlowBrokers());
   }
 
   #dropSlowBrokers(): void {
-    const timeLeft = this.#lastProgressAt + TURN_TIMEOUT - this.#clock.now();
+    const timeLeft = this.#lastProgressAt + BROKER_ORDER_TIMEOUT - this.#clock.now();
     this.#timer = timeLeft > 0 ? this.#clock.after(timeLeft, () => this.#dropSlowBrokers()) : undefined;
     if (timeLeft > 0) return;
     for (const [broker, { begin }] of this.#brokers) if (begin === undefined) this.#brokers.delete(broker);

@@ -7,23 +7,23 @@
 import { BINLOG_ADVICE, needsRowLogging } from "../../../runtime/engine_support/mysql_errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
-import type { Loan } from "../../../os/outbox/sql/borrowed_pool.ts";
-import { type MysqlConnection, onClient } from "./query.ts";
+import type { BorrowedConnection } from "../../../os/outbox/sql/borrowed_pool.ts";
+import { type MysqlConnection, wrapMysqlClient } from "./query.ts";
 
 /**
  * The suffix for `COMMIT` and `ROLLBACK` that makes them only end the transaction, whatever the session's
  * `completion_type` is.
  */
-export const ONLY = "AND NO CHAIN NO RELEASE";
+export const NO_CHAIN_NO_RELEASE = "AND NO CHAIN NO RELEASE";
 
 /**
  * Borrows a connection from the pool. After any failure the connection is closed instead of returned, because its
  * settings may not have been restored.
  */
-export async function borrowFrom(pool: MysqlPool): Promise<Loan<MysqlConnection>> {
+export async function borrowFrom(pool: MysqlPool): Promise<BorrowedConnection<MysqlConnection>> {
   const connection = await pool.getConnection();
   return {
-    on: onClient(connection),
+    on: wrapMysqlClient(connection),
     end: (outcome) => outcome === "done" ? connection.release() : connection.destroy(),
   };
 }
@@ -36,7 +36,7 @@ export async function withAutocommit<T>(connection: MysqlConnection, work: () =>
   try {
     // Roll back first, because the connection's last user may have left a transaction open. That transaction has an old
     // snapshot, and the outbox must not commit it.
-    await connection.change([`ROLLBACK ${ONLY}`]);
+    await connection.change([`ROLLBACK ${NO_CHAIN_NO_RELEASE}`]);
     const wasAutocommitOff = !await isAutocommitOn(connection);
     if (wasAutocommitOff) await connection.change(["SET autocommit = 1"]);
     const result = await work();

@@ -7,7 +7,7 @@
 
 import type { PostgresLayer, PostgresQueries } from "../../../os/outbox/orm/layer_types.ts";
 import { hasMethods, layerOfPool } from "../../../os/outbox/orm/layers.ts";
-import type { Loan } from "../../../os/outbox/sql/borrowed_pool.ts";
+import type { BorrowedConnection } from "../../../os/outbox/sql/borrowed_pool.ts";
 
 /** Runs one statement, and returns its rows. */
 export type RunSql = (sql: string, values: string[]) => PromiseLike<Iterable<object>>;
@@ -26,7 +26,10 @@ interface Postgres4Pool {
 }
 
 /** Returns a function that borrows a connection from the pool. */
-export function lenderOf(pool: unknown, layer: PostgresLayer<never>): () => Promise<Loan<RunSql>> {
+export function connectionBorrowerOf(
+  pool: unknown,
+  layer: PostgresLayer<never>,
+): () => Promise<BorrowedConnection<RunSql>> {
   // Bypass the layer only if it is a built-in layer. A custom layer of the program must receive all statements.
   const isBuiltInLayer = layer === layerOfPool(pool);
   if (isBuiltInLayer && hasMethods(pool, "query", "connect") && "totalCount" in Object(pool)) {
@@ -39,7 +42,7 @@ export function lenderOf(pool: unknown, layer: PostgresLayer<never>): () => Prom
   }
   // Other layers hide their connections, so statements run on the pool itself. A connection that does not respond then
   // stays in use until the pool's own timeout.
-  const wholePool: Loan<RunSql> = {
+  const wholePool: BorrowedConnection<RunSql> = {
     on: (sql, values) => layer.run(pool as never, sql, values),
     isPool: true,
     end() {},
@@ -47,7 +50,7 @@ export function lenderOf(pool: unknown, layer: PostgresLayer<never>): () => Prom
   return () => Promise.resolve(wholePool);
 }
 
-async function borrowFromPg(pool: PgPool): Promise<Loan<RunSql>> {
+async function borrowFromPg(pool: PgPool): Promise<BorrowedConnection<RunSql>> {
   const client = await pool.connect();
   // Ignore the client's `error` event: the running statement fails with the same error. Without a listener, the event
   // would crash the process.
@@ -63,7 +66,7 @@ async function borrowFromPg(pool: PgPool): Promise<Loan<RunSql>> {
   };
 }
 
-async function borrowFromPostgres4(pool: Postgres4Pool): Promise<Loan<RunSql>> {
+async function borrowFromPostgres4(pool: Postgres4Pool): Promise<BorrowedConnection<RunSql>> {
   const reserved = await pool.reserve();
   let runningQuery: (PromiseLike<object[]> & { cancel(): Promise<unknown> }) | undefined;
   return {

@@ -9,12 +9,12 @@
 import { FORMAT_HEADER } from "../../runtime/events/event_codec.ts";
 import type { RecordForm } from "../../runtime/events/record_options.ts";
 
-/** The name of the header that holds a {@link StoredForm} as JSON. */
+/** The name of the header that holds a {@link StoredRecordFormat} as JSON. */
 const RECORD_FORMAT_HEADER = "Micro-Outbox-Record";
 const FORMAT_VERSION = "2";
 
 /** The extra settings that an event in format 2 stores: how its record is written, and whether its topic is external. */
-export interface StoredForm extends RecordForm {
+export interface StoredRecordFormat extends RecordForm {
   /** Whether only a process for which the topic is external may publish the event. @default {false} */
   readonly external?: true;
 }
@@ -25,7 +25,7 @@ type Header = Readonly<Record<string, string>>;
  * Returns the headers that store these settings. Without any settings, there are no headers, and the event stays in
  * format 1.
  */
-export function headersOfForm(recordFormat: StoredForm): Header {
+export function headersOfRecordFormat(recordFormat: StoredRecordFormat): Header {
   if (Object.keys(recordFormat).length === 0) return {};
   // Escape all characters outside ASCII, so that a database with any encoding can store the JSON.
   const json = JSON.stringify(recordFormat).replaceAll(
@@ -41,7 +41,9 @@ export function headersOfForm(recordFormat: StoredForm): Header {
  *
  * @throws {SyntaxError} If the JSON of the settings is damaged.
  */
-export function splitForm(stored: Header): { readonly form: StoredForm; readonly header: Header } {
+export function splitRecordFormat(
+  stored: Header,
+): { readonly form: StoredRecordFormat; readonly header: Header } {
   const { [FORMAT_HEADER]: format, [RECORD_FORMAT_HEADER]: json, ...header } = stored;
   return format === FORMAT_VERSION && json !== undefined
     ? { form: Object(JSON.parse(json)), header }

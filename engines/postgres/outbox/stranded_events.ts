@@ -6,9 +6,9 @@
  */
 
 import type { StrandedEvents } from "../../../runtime/model/event.ts";
-import { markOf } from "../../../os/outbox/sql/rows.ts";
+import { waitingMarkOf } from "../../../os/outbox/sql/rows.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
-import type { Place, PostgresConnection } from "./query.ts";
+import type { PostgresConnection, TableSchemas } from "./query.ts";
 
 /** Selects the schemas other than $1 that have an outbox table which this role may read. */
 const OTHER_SCHEMAS = `SELECT relnamespace::regnamespace::text AS schema FROM pg_class
@@ -27,18 +27,18 @@ const COUNT_DUE = `SELECT count(*) FROM muon_outbox
  * Returns the outbox tables in other schemas that hold events for `broker` which no relay publishes. `now` is in ms
  * since the epoch.
  */
-export async function findStranded(
+export async function findStrandedEvents(
   pool: PostgresConnection,
-  { place, broker, now }: { readonly place: Place; readonly broker: string; readonly now: number },
+  { place, broker, now }: { readonly place: TableSchemas; readonly broker: string; readonly now: number },
 ): Promise<readonly StrandedEvents[]> {
   const stranded: StrandedEvents[] = [];
   for (const row of await pool.query([OTHER_SCHEMAS, place.muon_outbox])) {
     const schema = String(row.schema);
-    const otherOutbox = pool.in({ muon_outbox: schema, muon_handled: schema });
+    const otherOutbox = pool.withSchemas({ muon_outbox: schema, muon_handled: schema });
     const [{ count } = {}] = await otherOutbox.query([
       COUNT_DUE,
-      markOf(broker),
-      markOf(broker, now - 5_000),
+      waitingMarkOf(broker),
+      waitingMarkOf(broker, now - 5_000),
     ]);
     if (Number(count) > 0) stranded.push({ table: `${schema}.muon_outbox`, events: Number(count) });
   }
