@@ -51,7 +51,7 @@ export function changeTopic(name: string): Topic<StandardSchemaV1<RecordedChange
 }
 
 /** Writes to a store, and records each write in the log and as an event. */
-export class Changes {
+export class ChangeRecorder {
   readonly #store: Store;
   readonly #topic: ReturnType<typeof changeTopic>;
   readonly #log: Logger;

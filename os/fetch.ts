@@ -19,7 +19,7 @@ const REQUEST_TIMEOUT = 4_000;
 const MAX_RESPONSE_BYTES = 1_048_576;
 
 /** Options of {@link secureUrl}. */
-export interface HttpException {
+export interface SecureUrlOptions {
   /**
    * One origin that may use `http:` although it is not loopback. If the text is not exactly an origin, it allows
    * nothing. @default {none}
@@ -39,7 +39,7 @@ export interface HttpException {
 export function secureUrl(
   value: unknown,
   source: string,
-  { httpOrigin = "", advice }: HttpException = {},
+  { httpOrigin = "", advice }: SecureUrlOptions = {},
 ): URL {
   if (typeof value !== "string" || !URL.canParse(value)) {
     throw new TypeError(`${source} must be an https URL`);
@@ -51,7 +51,9 @@ export function secureUrl(
   if (
     url.protocol === "https:" || url.protocol === "http:" && isLoopback(url.hostname.replace(/^\[|\]$/g, ""))
   ) return url;
-  const errorMessage = `${source} must be an https URL, or http on loopback: current value is ${nameOf(url)}`;
+  const errorMessage = `${source} must be an https URL, or http on loopback: current value is ${
+    urlWithoutQuery(url)
+  }`;
   if (url.protocol !== "http:") throw new TypeError(errorMessage);
   if (URL.canParse(httpOrigin) && new URL(httpOrigin).href === `${url.origin}/`) {
     return url;
@@ -60,7 +62,7 @@ export function secureUrl(
 }
 
 /** Returns a URL without its query, which may contain a secret. */
-export function nameOf(url: URL): string {
+export function urlWithoutQuery(url: URL): string {
   return `${url.protocol}//${url.host}${url.pathname}`;
 }
 
@@ -86,8 +88,10 @@ export function fetcher(
     } catch (cause) {
       const reason = signal.aborted
         ? `no response within ${REQUEST_TIMEOUT} ms`
-        : messageOf(cause).replaceAll(url.href, nameOf(url));
-      throw new MuonError("unavailable", `Cannot fetch ${nameOf(url)}: ${reason}`, { id: "muon.os" });
+        : messageOf(cause).replaceAll(url.href, urlWithoutQuery(url));
+      throw new MuonError("unavailable", `Cannot fetch ${urlWithoutQuery(url)}: ${reason}`, {
+        id: "muon.os",
+      });
     }
   };
 }

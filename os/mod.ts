@@ -125,7 +125,7 @@ export type {
   ServiceHealth,
 } from "./monitor/monitor.ts";
 export { monitor, nodeChanged } from "./monitor/service.ts";
-export type { NodeName } from "./nodes/places.ts";
+export type { NodeName } from "./nodes/registered_nodes.ts";
 export type { UnreadNode } from "./nodes/recordings.ts";
 export { cached, type CacheOptions } from "./responses/cached.ts";
 export { once, type OnceOptions } from "./responses/once.ts";

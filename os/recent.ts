@@ -8,10 +8,10 @@
 import type { ResourceContext } from "../runtime/model/resource.ts";
 
 /** How long the edge uses entries of a store without reading them again, in ms. */
-export const RECENT = 2_000;
+export const ISOLATE_CACHE_TTL = 2_000;
 
 /** A cache slot for one value, which later requests on the edge may use. */
-export interface Recent<T> {
+export interface IsolateCacheSlot<T> {
   /**
    * Returns the value, and for how many more ms it may be used. Returns `undefined` if there is no value, or it has
    * expired.
@@ -22,11 +22,11 @@ export interface Recent<T> {
 }
 
 /** Returns the isolate's cache slot for a key. Returns `undefined` in a long-running process, which has no such cache. */
-export function recent<T>(
+export function isolateCacheSlot<T>(
   { isolate, system: { clock } }: Pick<ResourceContext, "isolate" | "system">,
   key: string,
-  lifetime: number = RECENT,
-): Recent<T> | undefined {
+  lifetime: number = ISOLATE_CACHE_TTL,
+): IsolateCacheSlot<T> | undefined {
   return isolate && {
     get() {
       const entry = isolate.memory.get(key) as { readonly value: T; readonly until: number } | undefined;
@@ -39,7 +39,10 @@ export function recent<T>(
 }
 
 /** Returns the cached value, or else reads the value and caches it. */
-export async function recalled<T>(slot: Recent<T> | undefined, read: () => Promise<T>): Promise<T> {
+export async function cachedOrRead<T>(
+  slot: IsolateCacheSlot<T> | undefined,
+  read: () => Promise<T>,
+): Promise<T> {
   const cached = slot?.get();
   if (cached !== undefined) return cached.value;
   const value = await read();

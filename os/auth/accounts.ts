@@ -11,13 +11,13 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
-import { type AuthorOptions, Changes } from "../changes.ts";
+import { type AuthorOptions, ChangeRecorder } from "../changes.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { TOKEN_TTL } from "./auth.ts";
-import { ACCOUNTS, authChanged, BUCKET, REFRESH_TOKENS } from "./layout.ts";
-import { provider, unsupported } from "./provider.ts";
-import { ID } from "./rules.ts";
+import { ACCOUNTS_PREFIX, AUTH_BUCKET, authChanged, REFRESH_TOKENS_PREFIX } from "./layout.ts";
+import { provider, unsupportedByProvider } from "./provider.ts";
+import { AUTH_ID_PATTERN } from "./rules.ts";
 import { StoreAuth } from "./store.ts";
 
 /** An account that can log in. */
@@ -106,15 +106,15 @@ export class Accounts {
   readonly #entropy: Entropy;
   readonly #accounts: JsonDocuments<StoredAccount>;
   readonly #refreshGrants: JsonDocuments<Grant>;
-  readonly #changes: Changes;
+  readonly #changes: ChangeRecorder;
 
   constructor({ use, system, log }: ResourceContext, signer: StoreAuth) {
-    const store = use(stores).of(BUCKET);
+    const store = use(stores).of(AUTH_BUCKET);
     this.signer = signer;
     this.#entropy = system.entropy;
-    this.#accounts = new JsonDocuments(store, ACCOUNTS);
-    this.#refreshGrants = new JsonDocuments(store, REFRESH_TOKENS);
-    this.#changes = new Changes({ system, log }, { store, topic: authChanged });
+    this.#accounts = new JsonDocuments(store, ACCOUNTS_PREFIX);
+    this.#refreshGrants = new JsonDocuments(store, REFRESH_TOKENS_PREFIX);
+    this.#changes = new ChangeRecorder({ system, log }, { store, topic: authChanged });
   }
 
   async create(
@@ -183,7 +183,7 @@ export class Accounts {
   /** @throws {MuonError} `unauthenticated`, with the same message for a wrong id and a wrong secret. */
   async authenticate({ client_id: id = "", client_secret: secret = "" }: ClientRequest): Promise<Grant> {
     const hash = hashOf(secret);
-    const account = ID.test(id) ? (await this.#accounts.get(id))?.value : undefined;
+    const account = AUTH_ID_PATTERN.test(id) ? (await this.#accounts.get(id))?.value : undefined;
     // A constant-time comparison is not needed: the timing can reveal a part of the hash, but nothing about the secret.
     if (account?.hash !== hash) throw oauthError("invalid_client", "The account's id or secret is wrong");
     return { id, scopes: account.scopes, session: account.session };
@@ -300,6 +300,6 @@ export const accounts: Resource<Promise<Accounts>> = {
   async open(context) {
     const authProvider = await context.use(provider);
     if (authProvider instanceof StoreAuth) return new Accounts(context, authProvider);
-    throw unsupported("manage accounts, tokens and keys");
+    throw unsupportedByProvider("manage accounts, tokens and keys");
   },
 };

@@ -15,10 +15,10 @@ import { recheck } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
-import { authenticator, withOwner, withRules } from "./authenticator.ts";
+import { authenticator, authenticatorForOs, authenticatorWithRules } from "./authenticator.ts";
 import { OWNER, OWNER_PROOF } from "./owner.ts";
 import { resourcesOf } from "./rule_resources.ts";
-import { reasonOf, type Rule } from "./rules.ts";
+import { denialReasonOf, type Rule } from "./rules.ts";
 
 const OWNER_PROOF_PROBLEM = valueKey<string | undefined>("proof problem", undefined);
 /**
@@ -57,7 +57,9 @@ export function authorOf(context: Pick<Context, "values">): { readonly author: s
  */
 export function allow(...scopes: readonly string[]): Interceptor {
   checkScopes(scopes);
-  if (scopes.length === 0) return createGuard(withRules, RULE_GUARD_DESCRIPTION, authorizeByRules);
+  if (scopes.length === 0) {
+    return createGuard(authenticatorWithRules, RULE_GUARD_DESCRIPTION, authorizeByRules);
+  }
   const requiredScopes = scopes.filter((scope) => scope !== "*");
   return createGuard(
     authenticator,
@@ -90,7 +92,7 @@ export const allowAnyone: Interceptor = /* @__PURE__ */ createGuard(
  * read the user's key file.
  */
 export const allowInOs: Interceptor = /* @__PURE__ */ createGuard(
-  withOwner,
+  authenticatorForOs,
   RULE_GUARD_DESCRIPTION,
   authorizeByRulesInOs,
 );
@@ -100,7 +102,7 @@ export const allowInOs: Interceptor = /* @__PURE__ */ createGuard(
  * file.
  */
 export const allowAnyoneInOs: Interceptor = /* @__PURE__ */ createGuard(
-  withOwner,
+  authenticatorForOs,
   ANYONE_GUARD_DESCRIPTION,
   (_, call, next) => next(call),
 );
@@ -161,7 +163,9 @@ function addRecheck(admittedAccount: Account | undefined, call: Invocation, auth
 
 function authenticateByToken(call: Invocation): Account | Promise<Account> | undefined {
   const publisherAccount = call.kind === "event" ? call.values.get(CARRIED) : undefined;
-  if (publisherAccount !== undefined) return call.use(authenticator).carried(publisherAccount.account);
+  if (publisherAccount !== undefined) {
+    return call.use(authenticator).accountOfPublisher(publisherAccount.account);
+  }
   const authorization = call.metadata.get("authorization");
   return hasToken(authorization) ? call.use(authenticator).authenticate(authorization) : undefined;
 }
@@ -194,7 +198,7 @@ function authorizeByRulesInOs(account: Account | undefined, call: Invocation, ne
       throw accessDeniedError(
         account,
         call,
-        `${reasonOf(rule)}${resource && ` for ${resource.slice(0, 200)}`}`,
+        `${denialReasonOf(rule)}${resource && ` for ${resource.slice(0, 200)}`}`,
       );
     }
     return next(call);
@@ -203,7 +207,7 @@ function authorizeByRulesInOs(account: Account | undefined, call: Invocation, ne
 
 function applyRule(rule: Rule | undefined, call: Invocation, next: Handler): unknown {
   if (rule?.access === "granted") return next(call);
-  throw accessDeniedError(accountOf(call), call, reasonOf(rule));
+  throw accessDeniedError(accountOf(call), call, denialReasonOf(rule));
 }
 
 function accessDeniedError(

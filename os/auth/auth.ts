@@ -110,7 +110,7 @@ export const audience: Resource<string> = {
 };
 
 /** Matches a valid scope, as defined in {@link https://www.rfc-editor.org/rfc/rfc6749#section-3.3 | RFC 6749 §3.3}. */
-export const SCOPE = /^[!#-[\]-~]{1,256}$/;
+export const SCOPE_PATTERN = /^[!#-[\]-~]{1,256}$/;
 
 /** @throws {TypeError} If a scope is not valid. For example, a scope with a space would become two scopes in a token. */
 export function checkScopes(scopes: readonly unknown[]): void {
@@ -118,7 +118,7 @@ export function checkScopes(scopes: readonly unknown[]): void {
     throw new TypeError(`scopes must be an array: current value is ${valueText(scopes)}`);
   }
   for (const scope of scopes) {
-    if (typeof scope === "string" && SCOPE.test(scope)) continue;
+    if (typeof scope === "string" && SCOPE_PATTERN.test(scope)) continue;
     throw new TypeError(
       `A scope must be ASCII text without spaces, as "orders:write": current value is ${valueText(scope)}`,
     );
@@ -131,7 +131,7 @@ export function invalidToken(reason: string, cause?: unknown): MuonError {
 }
 
 /** The response header in which one of muon's own services adds a warning to a successful call. */
-export const WARNING = "muon-warning";
+export const WARNING_HEADER = "muon-warning";
 
 /** Whether a service is one of muon's own. */
 export function isOsService(name: string): boolean {

@@ -17,7 +17,7 @@ import { untilAborted } from "../../runtime/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
-import { recordsOf } from "../nodes/places.ts";
+import { recordsOf } from "../nodes/registered_nodes.ts";
 import { deepFreeze } from "../freeze.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
@@ -30,12 +30,12 @@ import {
   type NewAccount,
   type VerifiedToken,
 } from "./auth.ts";
-import { BUCKET, RULES } from "./layout.ts";
-import { DEFAULT_AUTH, provider, unsupported } from "./provider.ts";
+import { AUTH_BUCKET, RULES_PREFIX } from "./layout.ts";
+import { DEFAULT_AUTH, provider, unsupportedByProvider } from "./provider.ts";
 import { ruleProblem, scopeProblem } from "./rule_check.ts";
 import { parseStoredRule, RuleStore } from "./rule_store.ts";
 import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts";
-import { remember, TokenCache } from "./token_cache.ts";
+import { addToBoundedCache, TokenCache } from "./token_cache.ts";
 import { withWarmUp } from "../warm_ups.ts";
 
 /** Verifies, issues and revokes tokens, and manages the access rules. */
@@ -98,7 +98,7 @@ export class Authenticator implements Auth, Disposable {
   #hasWarnedOfPackage = false;
 
   constructor(context: ResourceContext) {
-    const store = context.use(stores).of(BUCKET);
+    const store = context.use(stores).of(AUTH_BUCKET);
     this.#context = context;
     this.endsExpiredStreams = endsExpiredStreams(context);
     this.#tokens = new TokenCache({
@@ -111,7 +111,7 @@ export class Authenticator implements Auth, Disposable {
     this.rules = new RuleStore(context);
     this.#rulesMirror = new Mirror(context, {
       store,
-      prefix: RULES,
+      prefix: RULES_PREFIX,
       parse: parseStoredRule,
       changed: () => this.#sortedRules = sortRules(this.#rulesMirror.entries.values()),
     });
@@ -119,7 +119,7 @@ export class Authenticator implements Auth, Disposable {
 
   async ready(): Promise<void> {
     await (await this.#context.use(provider)).ready?.();
-    this.#context.use(stores).of(BUCKET).throwIfEmptied();
+    this.#context.use(stores).of(AUTH_BUCKET).throwIfEmptied();
   }
 
   /** Like `ready`, but a missing package only causes a warning, because the owner of the key file needs no token. */
@@ -144,7 +144,7 @@ export class Authenticator implements Auth, Disposable {
     return [
       { name: "issuer", value: issuer },
       { name: "audience", value: use(audience) },
-      ...issuer === DEFAULT_AUTH ? [{ name: "store", value: use(stores).of(BUCKET).url }] : [],
+      ...issuer === DEFAULT_AUTH ? [{ name: "store", value: use(stores).of(AUTH_BUCKET).url }] : [],
     ];
   }
 
@@ -183,7 +183,7 @@ export class Authenticator implements Auth, Disposable {
     try {
       return await (await this.#context.use(provider)).verifyExpired?.(token);
     } catch (error) {
-      throw this.forCaller(error);
+      throw this.errorForCaller(error);
     }
   }
 
@@ -197,7 +197,7 @@ export class Authenticator implements Auth, Disposable {
       }
       return verified;
     } catch (error) {
-      throw this.forCaller(error);
+      throw this.errorForCaller(error);
     }
   }
 
@@ -205,7 +205,7 @@ export class Authenticator implements Auth, Disposable {
    * Returns the publisher's account from the header of an event. The publisher's token was valid when the event was
    * published.
    */
-  async carried(header: string): Promise<Account> {
+  async accountOfPublisher(header: string): Promise<Account> {
     const account = decodeAccount(header);
     if (account === undefined) throw invalidToken("the account of the event is damaged");
     const authProvider = await this.#context.use(provider);
@@ -216,7 +216,7 @@ export class Authenticator implements Auth, Disposable {
    * Converts a provider's error into the error that the caller may see. Any error except `unauthenticated` is logged
    * and becomes `unavailable`.
    */
-  forCaller(error: unknown): MuonError {
+  errorForCaller(error: unknown): MuonError {
     return error instanceof MuonError && error.status === "unauthenticated" ? error : this.unavailable(error);
   }
 
@@ -236,7 +236,9 @@ export class Authenticator implements Auth, Disposable {
     );
     const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, nodeAddress))
       .catch((error) => this.unavailable(error).detail);
-    if (problem === undefined) remember(this.#proofExpiries, key, system.clock.now() + PROOF_CACHE_TTL);
+    if (problem === undefined) {
+      addToBoundedCache(this.#proofExpiries, key, system.clock.now() + PROOF_CACHE_TTL);
+    }
     return problem;
   }
 
@@ -245,14 +247,14 @@ export class Authenticator implements Auth, Disposable {
     warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "auth.issue" });
     const authProvider = await this.#context.use(provider);
-    if (authProvider.issue === undefined) throw unsupported("issue tokens");
+    if (authProvider.issue === undefined) throw unsupportedByProvider("issue tokens");
     return await authProvider.issue(account, options);
   }
 
   async revoke(token: string, options?: AuthorOptions): Promise<void> {
     warnOfNames(options, { names: ["author"], of: "auth.revoke" });
     const authProvider = await this.#context.use(provider);
-    if (authProvider.revoke === undefined) throw unsupported("revoke tokens");
+    if (authProvider.revoke === undefined) throw unsupportedByProvider("revoke tokens");
     await authProvider.revoke(token, options);
   }
 
@@ -287,7 +289,9 @@ export class Authenticator implements Auth, Disposable {
     const records = rule.endpoint === "*" || rule.service.endsWith("*")
       ? []
       : await this.registered(rule.service);
-    if (records?.length || scopeProblem(rule) !== undefined) this.warnOf(rule, records ?? []);
+    if (records?.length || scopeProblem(rule) !== undefined) {
+      this.warnIfRuleMatchesNothing(rule, records ?? []);
+    }
   }
 
   async deleteRule(id: string, options?: AuthorOptions): Promise<void> {
@@ -309,7 +313,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   /** If a rule can match no call, logs a warning and returns the reason. */
-  warnOf(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
+  warnIfRuleMatchesNothing(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
     const problem = ruleProblem(rule, records);
     if (problem !== undefined) this.#context.log.warn("a rule matches nothing", { rule: rule.id, problem });
     return problem;
@@ -356,21 +360,24 @@ export const authenticator: Resource<Authenticator> = /* @__PURE__ */ withWarmUp
  * Like {@link authenticator}, but readiness also waits for the rules. Only guards that follow the rules use it, so a
  * service that only checks the scopes of an OpenID provider needs no store.
  */
-export const withRules: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(warmUpWithInvalidToken, {
-  name: "auth rules",
-  isBuiltIn: true,
-  open: ({ use }) => use(authenticator),
-  ready: (instance) => Promise.all([instance.ready(), instance.loadRules()]),
-  report: (instance) => instance.report(),
-  close() {},
-});
+export const authenticatorWithRules: Resource<Authenticator> = /* @__PURE__ */ withWarmUp(
+  warmUpWithInvalidToken,
+  {
+    name: "auth rules",
+    isBuiltIn: true,
+    open: ({ use }) => use(authenticator),
+    ready: (instance) => Promise.all([instance.ready(), instance.loadRules()]),
+    report: (instance) => instance.report(),
+    close() {},
+  },
+);
 
 /**
- * Like {@link withRules}, for the services of `muon os`. They can start without the package `jose`, because callers
+ * Like {@link authenticatorWithRules}, for the services of `muon os`. They can start without the package `jose`, because callers
  * with the key file need no token.
  */
-export const withOwner: Resource<Authenticator> = {
-  ...withRules,
+export const authenticatorForOs: Resource<Authenticator> = {
+  ...authenticatorWithRules,
   ready: (instance) => Promise.all([instance.readyForOwner(), instance.loadRules()]),
 };
 

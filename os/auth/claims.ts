@@ -24,7 +24,7 @@ export interface ClaimRules {
 }
 
 /** Splits a comma-separated setting into its items. Returns `undefined` if there are no items. */
-export function itemsOf(setting: string | undefined): readonly string[] | undefined {
+export function splitCommaList(setting: string | undefined): readonly string[] | undefined {
   const items = setting?.split(",").map((item) => item.trim()).filter((item) => item !== "");
   return items?.length ? items : undefined;
 }
@@ -39,9 +39,9 @@ export function claimRules(
   setting: (name: string) => string | undefined,
 ): ClaimRules {
   return {
-    audiences: audience === undefined ? undefined : itemsOf(audience) ?? [audience],
-    audienceClaims: itemsOf(setting("auth_audience_claims")),
-    scopeClaims: itemsOf(setting("auth_scope_claims")),
+    audiences: audience === undefined ? undefined : splitCommaList(audience) ?? [audience],
+    audienceClaims: splitCommaList(setting("auth_audience_claims")),
+    scopeClaims: splitCommaList(setting("auth_scope_claims")),
   };
 }
 
@@ -50,7 +50,7 @@ export function claimRules(
  *
  * @throws {MuonError} `unauthenticated` if the claims have another audience, or no subject.
  */
-export function accountIn(claims: Claims, rules: ClaimRules): Account {
+export function accountFromClaims(claims: Claims, rules: ClaimRules): Account {
   checkAudience(claims, rules);
   const { sub } = claims;
   if (typeof sub !== "string" || sub === "") throw invalidToken("it has no subject (sub)");

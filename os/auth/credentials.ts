@@ -13,7 +13,7 @@ import { OWNER_PROOF, ownerProofs } from "../../runtime/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/system/token_source.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
-import { provider, unsupported } from "./provider.ts";
+import { provider, unsupportedByProvider } from "./provider.ts";
 
 /**
  * The credentials with which this process calls the services of `muon os`: a proof that it can read the user's key
@@ -89,7 +89,7 @@ export function serviceToken(id: string, options: ServiceTokenOptions = {}): Int
         configuredToken(context, scopes, id) ?? (async () => {
           const authProvider = await context.use(provider);
           if (authProvider.issue === undefined) {
-            throw unsupported("sign a token", "Set MUON_AUTH_SECRET to the client's secret");
+            throw unsupportedByProvider("sign a token", "Set MUON_AUTH_SECRET to the client's secret");
           }
           return {
             token: await authProvider.issue({ id: context.setting("auth_id", id), scopes }, {
@@ -134,7 +134,7 @@ function configuredToken(
   return async () => {
     const authProvider = await use(provider);
     if (authProvider.login === undefined) {
-      throw unsupported("log in", "Set MUON_AUTH_TOKEN instead of MUON_AUTH_SECRET");
+      throw unsupportedByProvider("log in", "Set MUON_AUTH_TOKEN instead of MUON_AUTH_SECRET");
     }
     // Fall back to `--auth_login_scope`, because Microsoft Entra issues no token without a scope, and calls to `muon
     // os` request no scopes.

@@ -9,9 +9,9 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Isolate } from "../../runtime/model/resource.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import { fetcher, nameOf, secureUrl } from "../fetch.ts";
+import { fetcher, secureUrl, urlWithoutQuery } from "../fetch.ts";
 import { isPlainObject } from "../freeze.ts";
-import { type Recent, recent } from "../recent.ts";
+import { type IsolateCacheSlot, isolateCacheSlot } from "../recent.ts";
 import type { Jwk } from "./jwt.ts";
 
 /** Age at which the keys are fetched again in the background, in ms. */
@@ -25,7 +25,7 @@ const MIN_FETCH_INTERVAL = 5_000;
 export const ANY_TENANT = "{tenantid}";
 
 /** The metadata and the public keys that an identity provider publishes. */
-export interface Published {
+export interface PublishedKeys {
   /** The provider's OpenID metadata; empty if only the URL of its keys is known. */
   readonly metadata: Readonly<Record<string, unknown>>;
   /** The provider's public keys. The array keeps its identity as long as the keys do not change. */
@@ -59,11 +59,11 @@ export class Issuer {
   readonly #url: URL;
   readonly #options: IssuerOptions;
   readonly #fetch: ReturnType<typeof fetcher>;
-  readonly #isolateCache: Recent<Published> | undefined;
+  readonly #isolateCache: IsolateCacheSlot<PublishedKeys> | undefined;
   /** On the edge, marks for a short time that some request has begun to fetch the keys. */
-  readonly #recentFetchMark: Recent<true> | undefined;
-  #cached: Published | undefined;
-  #latestFetch: Promise<Published> | undefined;
+  readonly #recentFetchMark: IsolateCacheSlot<true> | undefined;
+  #cached: PublishedKeys | undefined;
+  #latestFetch: Promise<PublishedKeys> | undefined;
   #nextFetchAt = -Infinity;
   #isFailing = false;
 
@@ -74,11 +74,11 @@ export class Issuer {
       `in a private network, set --auth_http_origin ${origin}` +
       (httpOrigin ? "; its current value is not that origin" : "");
     this.#url = secureUrl(url, flags.url, { httpOrigin, advice });
-    this.name = withoutTrailingSlash(nameOf(this.#url));
+    this.name = withoutTrailingSlash(urlWithoutQuery(this.#url));
     this.#options = options;
     this.#fetch = fetcher(options.system);
-    this.#isolateCache = recent(options, `keys of ${this.#url}`, MAX_KEY_AGE);
-    this.#recentFetchMark = recent(options, `fetch of ${this.#url}`, MIN_FETCH_INTERVAL);
+    this.#isolateCache = isolateCacheSlot(options, `keys of ${this.#url}`, MAX_KEY_AGE);
+    this.#recentFetchMark = isolateCacheSlot(options, `fetch of ${this.#url}`, MIN_FETCH_INTERVAL);
     this.#cached = this.#isolateCache?.get()?.value;
   }
 
@@ -91,7 +91,7 @@ export class Issuer {
    * The cached metadata and keys, or `undefined` if they are missing or too old. Reading this starts a background
    * refresh when one is due.
    */
-  get known(): Published | undefined {
+  get known(): PublishedKeys | undefined {
     if (this.#cached === undefined) return undefined;
     const age = this.#options.system.clock.now() - this.#cached.fetched;
     if (age >= KEY_REFRESH_AGE) void this.refresh();
@@ -104,7 +104,7 @@ export class Issuer {
    * @throws {MuonError} `unavailable` if the provider does not respond; `failed_precondition` if the URL does not lead
    *   to a provider.
    */
-  refresh(): Promise<Published> {
+  refresh(): Promise<PublishedKeys> {
     const { log, system: { clock } } = this.#options;
     if (clock.now() < this.#nextFetchAt) return this.#latestFetch!;
     const cached = this.#recentFetchMark?.get() && this.#isolateCache?.get();
@@ -130,13 +130,13 @@ export class Issuer {
    *
    * @throws {TypeError} Unless the URL is `https:`, or `http:` on loopback or at the issuer's own origin.
    */
-  endpoint(metadata: Published["metadata"], name: "jwks_uri" | "token_endpoint"): URL {
+  endpoint(metadata: PublishedKeys["metadata"], name: "jwks_uri" | "token_endpoint"): URL {
     // Allow `http:` at this issuer's own origin, which the constructor has accepted. The option `httpOrigin` may belong
     // to another issuer.
     return secureUrl(metadata[name], `The ${name} of ${this.name}`, { httpOrigin: this.#url.origin });
   }
 
-  async #load(): Promise<Published> {
+  async #load(): Promise<PublishedKeys> {
     const { isKeySet, system: { clock } } = this.#options;
     const metadata = isKeySet ? {} : await this.#discover();
     const keySet = await this.#fetchJson(isKeySet ? this.#url : this.endpoint(metadata, "jwks_uri"));
@@ -163,10 +163,10 @@ export class Issuer {
 
   async #fetchJson(url: URL): Promise<Record<string, unknown>> {
     const { status, body } = await this.#fetch(url);
-    const json = status === 200 ? objectOf(body) : undefined;
+    const json = status === 200 ? parseJsonObject(body) : undefined;
     if (json !== undefined) return json;
     throw this.#misconfigurationError(
-      `${nameOf(url)} returns ${status === 200 ? "no JSON object" : `HTTP ${status}`}`,
+      `${urlWithoutQuery(url)} returns ${status === 200 ? "no JSON object" : `HTTP ${status}`}`,
     );
   }
 
@@ -188,7 +188,7 @@ function withoutTrailingSlash(url: string): string {
 }
 
 /** Parses the body of a response. Returns `undefined` if the body is not a JSON object. */
-export function objectOf(json: string): Record<string, unknown> | undefined {
+export function parseJsonObject(json: string): Record<string, unknown> | undefined {
   try {
     const value: unknown = JSON.parse(json);
     return isPlainObject(value) ? value : undefined;

@@ -5,10 +5,10 @@
  */
 
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { providerFor } from "./oidc.ts";
+import { createOidcProvider } from "./oidc.ts";
 
 export default definePlugin({
   kind: "auth",
   name: "jwks",
-  create: (context) => providerFor(context, { isKeySet: true }),
+  create: (context) => createOidcProvider(context, { isKeySet: true }),
 });

@@ -13,22 +13,22 @@ import { changeTopic } from "../changes.ts";
 export const authChanged: ReturnType<typeof changeTopic> = /* @__PURE__ */ changeTopic("muon.auth.changed");
 
 /** The name of auth's bucket in the store, as in `--kv muon.auth=URL`. */
-export const BUCKET = "muon.auth";
+export const AUTH_BUCKET = "muon.auth";
 
 /** The key prefix of the rules, which are stored by id. */
-export const RULES = `${BUCKET}/rules/`;
+export const RULES_PREFIX = `${AUTH_BUCKET}/rules/`;
 /** The key prefix of the public keys, which are stored by id. */
-export const PUBLIC_KEYS = `${BUCKET}/keys/`;
+export const PUBLIC_KEYS_PREFIX = `${AUTH_BUCKET}/keys/`;
 /** The key prefix of the revoked values of the claims `jti` and `sid`. */
-export const REVOKED = `${BUCKET}/revoked/`;
+export const REVOKED_PREFIX = `${AUTH_BUCKET}/revoked/`;
 /** The key prefix of the sessions, which are stored by the hash of their account's id and by their claim `sid`. */
-export const SESSIONS = `${BUCKET}/sessions/`;
+export const SESSIONS_PREFIX = `${AUTH_BUCKET}/sessions/`;
 
 /** The key prefix of the secrets. A process that only verifies tokens never reads them. */
-export const SECRETS = `${BUCKET}/secrets/`;
-/** The key of the private signing key, under {@link SECRETS}. */
+export const SECRETS_PREFIX = `${AUTH_BUCKET}/secrets/`;
+/** The key of the private signing key, under {@link SECRETS_PREFIX}. */
 export const SIGNING_KEY = "key";
 /** The key prefix of the accounts, which are stored by id. */
-export const ACCOUNTS = `${SECRETS}accounts/`;
+export const ACCOUNTS_PREFIX = `${SECRETS_PREFIX}accounts/`;
 /** The key prefix of the refresh tokens, which are stored by their hash. */
-export const REFRESH_TOKENS = `${SECRETS}refresh/`;
+export const REFRESH_TOKENS_PREFIX = `${SECRETS_PREFIX}refresh/`;

@@ -32,10 +32,11 @@ export function oauthRoutes(service: Pick<Caller, "use">): Routes {
   const route =
     (work: (serviceAccounts: Accounts, request: Request) => unknown) =>
     ({ req }: { readonly req: { readonly raw: Request } }) =>
-      forStrangers(service, async (serviceAccounts) => await work(serviceAccounts, req.raw)).then(
-        (body) => json(200, body ?? {}),
-        errorResponse,
-      );
+      withAccountsForAnonymousCaller(service, async (serviceAccounts) => await work(serviceAccounts, req.raw))
+        .then(
+          (body) => json(200, body ?? {}),
+          errorResponse,
+        );
   const metadata = route((serviceAccounts, request) => {
     const issuer = issuerOf(serviceAccounts, request);
     return {
@@ -80,7 +81,7 @@ export function oauthRoutes(service: Pick<Caller, "use">): Routes {
  * Runs `work` with the service accounts on behalf of a caller who is not yet authenticated. Errors of the store are
  * logged, and the caller gets only a generic error.
  */
-export async function forStrangers<T>(
+export async function withAccountsForAnonymousCaller<T>(
   caller: Pick<Caller, "use">,
   work: (serviceAccounts: Accounts) => Promise<T>,
 ): Promise<T> {

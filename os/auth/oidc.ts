@@ -20,10 +20,10 @@ import {
   type Login,
   type VerifiedToken,
 } from "./auth.ts";
-import { accountIn, type ClaimRules, claimRules, isIdToken, itemsOf } from "./claims.ts";
-import { ANY_TENANT, Issuer, type IssuerOptions, objectOf } from "./issuer.ts";
+import { accountFromClaims, type ClaimRules, claimRules, isIdToken, splitCommaList } from "./claims.ts";
+import { ANY_TENANT, Issuer, type IssuerOptions, parseJsonObject } from "./issuer.ts";
 import { checkJose, type Jwk, unverifiedClaims, verifyJwt } from "./jwt.ts";
-import { unsupported } from "./provider.ts";
+import { unsupportedByProvider } from "./provider.ts";
 import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
 
 /** Assumed lifetime of a token whose response has no `expires_in`, in s. */
@@ -131,7 +131,7 @@ export class OidcAuth implements AuthProvider {
     const isAccepted = issuers?.some((name) => matchesIssuer(name, claims)) ??
       (isKeySet || this.#issuers.some((issuer) => issuer.is(claims.iss)));
     if (!isAccepted) throw this.#wrongIssuerError(claims.iss);
-    return accountIn(claims, this.#options);
+    return accountFromClaims(claims, this.#options);
   }
 
   /** Returns the configured issuer that a token names. Each issuer's keys are valid only for its own tokens. */
@@ -165,7 +165,7 @@ export class OidcAuth implements AuthProvider {
    */
   async login({ id, secret, scopes }: Login): Promise<IssuedToken> {
     if (this.#options.isKeySet) {
-      throw unsupported(
+      throw unsupportedByProvider(
         "log in",
         "A key set has no token endpoint: set MUON_AUTH_TOKEN instead of MUON_AUTH_SECRET",
       );
@@ -202,7 +202,8 @@ export class OidcAuth implements AuthProvider {
         ),
       },
     );
-    const { access_token: token, expires_in: seconds, error = `HTTP ${status}` } = objectOf(body) ?? {};
+    const { access_token: token, expires_in: seconds, error = `HTTP ${status}` } = parseJsonObject(body) ??
+      {};
     if (status === 200 && typeof token === "string") {
       return { token, ttl: (Number(seconds) || DEFAULT_TOKEN_LIFETIME) * 1_000 };
     }
@@ -237,7 +238,7 @@ const oidcSettings: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "h
   name: "auth claims",
   open: ({ setting, use }) => ({
     ...claimRules(use(audience), (name) => setting(`--${name}`, "")),
-    issuers: itemsOf(setting("--auth_issuer", "")),
+    issuers: splitCommaList(setting("--auth_issuer", "")),
     httpOrigin: setting("--auth_http_origin", ""),
   }),
 };
@@ -248,7 +249,7 @@ const ownServices: Resource<readonly ServiceDefinition[]> = {
 };
 
 /** Creates the provider that `--auth` and its flags describe. */
-export function providerFor(
+export function createOidcProvider(
   { address, caller, system, log, resources }: PluginContext<Record<never, never>, "auth">,
   { isKeySet }: Pick<OidcOptions, "isKeySet">,
 ): AuthProvider {
@@ -264,16 +265,16 @@ export function providerFor(
     isolate,
   });
   // Warn only once per isolate, because the edge creates a provider for each request.
-  if (!isolate?.memory.has(providerFor)) {
+  if (!isolate?.memory.has(createOidcProvider)) {
     provider.warnOfAnyIssuer();
     provider.warnOfSharedRuns(caller.use(ownServices));
   }
-  isolate?.memory.set(providerFor, true);
+  isolate?.memory.set(createOidcProvider, true);
   return provider;
 }
 
 export default definePlugin({
   kind: "auth",
   name: "oidc",
-  create: (context) => providerFor(context, { isKeySet: false }),
+  create: (context) => createOidcProvider(context, { isKeySet: false }),
 });

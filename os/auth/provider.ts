@@ -10,7 +10,7 @@ import type { AuthProvider } from "./auth.ts";
 import { parseIssuerAddress } from "./issuer_address.ts";
 
 /** The built-in providers that `--auth` can name. */
-export const BUILT_IN = {
+export const BUILT_IN_AUTH_PROVIDERS = {
   store: () => import("./store.ts"),
   oidc: () => import("./oidc.ts"),
   jwks: () => import("./jwks.ts"),
@@ -27,14 +27,14 @@ export const provider: Resource<Promise<AuthProvider>> = {
     const issuer = parseIssuerAddress(url);
     return plugin("auth", {
       url: issuer === undefined ? url : `${issuer.plugin}:${issuer.address}`,
-      builtIn: BUILT_IN,
+      builtIn: BUILT_IN_AUTH_PROVIDERS,
       methods: ["verify"],
     });
   },
 };
 
 /** Returns the error for something that the chosen provider cannot do. */
-export function unsupported(action: string, advice = "Do that at the provider itself"): MuonError {
+export function unsupportedByProvider(action: string, advice = "Do that at the provider itself"): MuonError {
   return new MuonError(
     "unimplemented",
     `muon cannot ${action} with the provider that --auth names. ${advice}`,

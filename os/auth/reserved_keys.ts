@@ -13,7 +13,7 @@ import type { KvChange, KvStep } from "../store/kv.ts";
 import { encodeOutboxEntry, outboxEventOfStep } from "../outbox/outbox_entries.ts";
 import { accountOf } from "./allow.ts";
 import { isOsService } from "./auth.ts";
-import { SECRETS } from "./layout.ts";
+import { SECRETS_PREFIX } from "./layout.ts";
 import { OWNER } from "./owner.ts";
 
 /**
@@ -32,7 +32,7 @@ type Call = Pick<Context, "values">;
 
 /** Whether the caller may read a key. */
 export function mayRead(call: Call, key: string): boolean {
-  return !key.startsWith(SECRETS) || accountOf(call) === OWNER;
+  return !key.startsWith(SECRETS_PREFIX) || accountOf(call) === OWNER;
 }
 
 /** @throws {MuonError} `permission_denied` if the caller may not read or write the key. */

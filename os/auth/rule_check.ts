@@ -7,7 +7,7 @@
 
 import type { EndpointRecord, ServiceRecord } from "../../runtime/model/record/record.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
-import { matches, namesMethod, type Rule } from "./rules.ts";
+import { matches, matchesMethod, type Rule } from "./rules.ts";
 
 /** Returns why a rule applies to nothing that is registered; `undefined` if it applies to something. */
 export function ruleProblem(rule: Rule, records: readonly ServiceRecord[]): string | undefined {
@@ -74,7 +74,7 @@ function appliesToEndpoint(
   rule: Rule,
   { name, metadata: { member = name, topic } }: EndpointRecord,
 ): boolean {
-  if (topic === undefined) return namesMethod(rule, { endpoint: name, definition: { member } });
+  if (topic === undefined) return matchesMethod(rule, { endpoint: name, definition: { member } });
   // A subscription with a wildcard gets the events of many topics, so accept any topic that begins like its pattern.
   const wildcard = topic.search(/[*>]/);
   return matches(rule.endpoint, topic) || wildcard >= 0 && rule.endpoint.startsWith(topic.slice(0, wildcard));

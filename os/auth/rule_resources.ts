@@ -5,7 +5,7 @@
  */
 
 import type { Invocation } from "../../runtime/model/interceptor.ts";
-import { EVERYTHING, NOTHING } from "./rules.ts";
+import { ALL_RESOURCES, NO_RESOURCE } from "./rules.ts";
 
 /** The input of a call. Its fields may have any type, because a guard runs before the input is validated. */
 type Input = Readonly<Record<string, unknown>>;
@@ -16,11 +16,11 @@ type ResourceFinder = (input: Input) => readonly string[];
  * cannot pass as a harmless name.
  */
 function resourceNameOf(value: unknown): string {
-  return typeof value === "string" && value !== "" ? value : EVERYTHING;
+  return typeof value === "string" && value !== "" ? value : ALL_RESOURCES;
 }
 
 function prefixResource(prefix: unknown): string {
-  return typeof prefix === "string" ? `${prefix}*` : EVERYTHING;
+  return typeof prefix === "string" ? `${prefix}*` : ALL_RESOURCES;
 }
 
 const resourceInField = (key: string): ResourceFinder => (input) => [resourceNameOf(input[key])];
@@ -30,7 +30,7 @@ const registeredServiceResource: ResourceFinder = ({ service }) => [resourceName
 const topicResources: ResourceFinder = ({ topic, topics }) =>
   topic == null && Array.isArray(topics) && topics.length > 0
     ? topics.map(resourceNameOf)
-    : [topics == null ? resourceNameOf(topic) : EVERYTHING];
+    : [topics == null ? resourceNameOf(topic) : ALL_RESOURCES];
 const keyPrefixResource: ResourceFinder = ({ prefix }) => [prefixResource(prefix)];
 
 /** Matches the keys that every client of a store reads, whichever buckets it uses. */
@@ -40,15 +40,17 @@ function resourceOfStep({ key, value, ttl }: Input): string {
   // A step that only checks a lock's fence needs no grant, because it changes nothing. The lock may belong to another
   // service.
   return value === undefined && ttl === undefined && resourceNameOf(key).startsWith("muon.locks/")
-    ? NOTHING
+    ? NO_RESOURCE
     : resourceNameOf(key);
 }
 
 const STORE_METHOD_RESOURCES: Readonly<Record<string, ResourceFinder>> = {
-  abilities: () => [NOTHING],
-  get: ({ key }) => [SHARED_KEY.test(resourceNameOf(key)) ? NOTHING : resourceNameOf(key)],
+  abilities: () => [NO_RESOURCE],
+  get: ({ key }) => [SHARED_KEY.test(resourceNameOf(key)) ? NO_RESOURCE : resourceNameOf(key)],
   commit: ({ steps }) =>
-    Array.isArray(steps) && steps.length > 0 ? steps.map((step) => resourceOfStep(Object(step))) : [NOTHING],
+    Array.isArray(steps) && steps.length > 0
+      ? steps.map((step) => resourceOfStep(Object(step)))
+      : [NO_RESOURCE],
   list: keyPrefixResource,
   watch: keyPrefixResource,
 };
@@ -86,12 +88,12 @@ const RESOURCE_FINDERS: Readonly<Record<string, Readonly<Record<string, Resource
     ...forMethods("register renew deregister", registeredServiceResource),
     ...forMethods("getService watch", resourceInField("service")),
     snapshot: ({ services }) =>
-      Array.isArray(services) ? [NOTHING, ...services.map(resourceNameOf)] : [EVERYTHING],
+      Array.isArray(services) ? [NO_RESOURCE, ...services.map(resourceNameOf)] : [ALL_RESOURCES],
   },
   "muon.event": {
     ...forMethods("create read publish cancel", resourceInField("topic")),
     ...forMethods("search stream", topicResources),
-    ...forMethods("abilities joined", () => [NOTHING]),
+    ...forMethods("abilities joined", () => [NO_RESOURCE]),
   },
   "muon.kv": { ...STORE_METHOD_RESOURCES, ...forMethods("put del", resourceInField("key")) },
   "muon.log": forMethods("read", resourceInField("service")),
@@ -111,5 +113,5 @@ export function resourcesOf(
 ): readonly string[] | undefined {
   const kind = service.startsWith("muon.ring.") ? "muon.ring" : service;
   if (!Object.hasOwn(RESOURCE_FINDERS, kind)) return undefined;
-  return RESOURCE_FINDERS[kind]![definition?.member ?? ""]?.(Object(input)) ?? [EVERYTHING];
+  return RESOURCE_FINDERS[kind]![definition?.member ?? ""]?.(Object(input)) ?? [ALL_RESOURCES];
 }

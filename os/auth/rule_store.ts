@@ -6,10 +6,10 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { type AuthorOptions, Changes } from "../changes.ts";
+import { type AuthorOptions, ChangeRecorder } from "../changes.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
-import { authChanged, BUCKET, RULES } from "./layout.ts";
+import { AUTH_BUCKET, authChanged, RULES_PREFIX } from "./layout.ts";
 import { parseRule, type Rule } from "./rules.ts";
 
 /**
@@ -41,17 +41,17 @@ function fromStoredFormat(stored: Rule): Rule {
 /** Reads and changes the access rules in the store. Each change is recorded. */
 export class RuleStore {
   readonly #rules: JsonDocuments<Rule>;
-  readonly #changes: Changes;
+  readonly #changes: ChangeRecorder;
 
   constructor(context: ResourceContext) {
-    const store = context.use(stores).of(BUCKET);
-    this.#rules = new JsonDocuments(store, RULES);
-    this.#changes = new Changes(context, { store, topic: authChanged });
+    const store = context.use(stores).of(AUTH_BUCKET);
+    this.#rules = new JsonDocuments(store, RULES_PREFIX);
+    this.#changes = new ChangeRecorder(context, { store, topic: authChanged });
   }
 
   /** @throws {MuonError} `not_found` if there is no such rule. */
   async read(id: string): Promise<Rule> {
-    return existing(id, await this.#rules.get(id).then((entry) => entry && fromStoredFormat(entry.value)));
+    return requireRule(id, await this.#rules.get(id).then((entry) => entry && fromStoredFormat(entry.value)));
   }
 
   /** Returns the rules in the order of their ids. */
@@ -92,7 +92,7 @@ export class RuleStore {
 }
 
 /** @throws {MuonError} `not_found` if there is no rule. */
-export function existing(id: string, rule: Rule | undefined): Rule {
+export function requireRule(id: string, rule: Rule | undefined): Rule {
   if (rule === undefined) throw new MuonError("not_found", `There is no rule "${id}"`, { id: "muon.auth" });
   return rule;
 }

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type Account, isOsService, SCOPE } from "./auth.ts";
+import { type Account, isOsService, SCOPE_PATTERN } from "./auth.ts";
 
 /** An access rule, which grants or denies calls. */
 export interface Rule {
@@ -51,15 +51,15 @@ export interface Called {
 }
 
 /** The resource name for a call that may use all resources of its service. */
-export const EVERYTHING = "*";
+export const ALL_RESOURCES = "*";
 /**
  * The resource name for a call that every user of the service must be able to make. A grant for any resource covers
  * such a call.
  */
-export const NOTHING = "";
+export const NO_RESOURCE = "";
 
 /** Matches a valid id of a rule or an account. */
-export const ID = /^[\w.@-]{1,128}$/;
+export const AUTH_ID_PATTERN = /^[\w.@-]{1,128}$/;
 const VALID_RESOURCE = /^[^\s*%]{1,200}\*?$/;
 const VALID_NAME_PATTERN = /^(?:[^\s*]{1,256}\*?|\*)$/;
 
@@ -69,14 +69,14 @@ const VALID_NAME_PATTERN = /^(?:[^\s*]{1,256}\*?|\*)$/;
  * @throws {MuonError} `invalid_argument`, with the field that is wrong.
  */
 export function parseRule(value: unknown): Rule {
-  const { id, scope, service, endpoint, resource = EVERYTHING, access, priority } = Object(value) as Rule;
+  const { id, scope, service, endpoint, resource = ALL_RESOURCES, access, priority } = Object(value) as Rule;
   const check = (valid: boolean, problem: string) => {
     if (!valid) throw new MuonError("invalid_argument", `The rule's ${problem}`, { id: "muon.auth" });
   };
   const isValid = (text: unknown, format: RegExp) => typeof text === "string" && format.test(text);
-  check(isValid(id, ID), "id must be 1 to 128 letters, digits or ._@-");
+  check(isValid(id, AUTH_ID_PATTERN), "id must be 1 to 128 letters, digits or ._@-");
   check(
-    scope === "" || isValid(scope, SCOPE),
+    scope === "" || isValid(scope, SCOPE_PATTERN),
     `scope must be one scope, "*" for any account, or "" for everybody`,
   );
   check(isValid(service, VALID_NAME_PATTERN), "service must be a name; it may end in *");
@@ -84,7 +84,7 @@ export function parseRule(value: unknown): Rule {
   check(access === "granted" || access === "denied", `access must be "granted" or "denied"`);
   check(Number.isFinite(priority), "priority must be a number");
   const rule = { id, scope, service, endpoint, access, priority };
-  if (resource === EVERYTHING) return Object.freeze(rule);
+  if (resource === ALL_RESOURCES) return Object.freeze(rule);
   check(
     isValid(resource, VALID_RESOURCE),
     "resource must be a name of up to 200 characters, without spaces and %; it may end in *",
@@ -112,7 +112,7 @@ export function decide(
 ): Rule | undefined {
   const { service } = called;
   return rules.find((rule) =>
-    matches(rule.service, service) && namesMethod(rule, called) && matchesResource(rule, called.resource) &&
+    matches(rule.service, service) && matchesMethod(rule, called) && matchesResource(rule, called.resource) &&
     hasScope(account, rule.scope) &&
     // Only a rule that names `muon.` can grant access to muon's own services. A rule for "*" is meant for the
     // application, and must not open the store and the rules themselves.
@@ -121,7 +121,7 @@ export function decide(
 }
 
 /** Returns the reason why a call is denied, given the result of {@link decide}. */
-export function reasonOf(rule: Rule | undefined): string {
+export function denialReasonOf(rule: Rule | undefined): string {
   return rule === undefined ? "no rule grants it" : `the rule "${rule.id}" denies it`;
 }
 
@@ -129,7 +129,7 @@ export function reasonOf(rule: Rule | undefined): string {
  * Whether a rule's `endpoint` matches the called method. The method's name in the code counts only for denying rules: a
  * stored grant with such a name has never had an effect, and upgrading muon must not admit new callers.
  */
-export function namesMethod(rule: Rule, { endpoint, definition }: Omit<Called, "service">): boolean {
+export function matchesMethod(rule: Rule, { endpoint, definition }: Omit<Called, "service">): boolean {
   return matches(rule.endpoint, endpoint) ||
     rule.access === "denied" && definition !== undefined && matches(rule.endpoint, definition.member);
 }
@@ -141,7 +141,7 @@ export function namesMethod(rule: Rule, { endpoint, definition }: Omit<Called, "
 function matchesResource({ resource: pattern, access }: Rule, resource: string | undefined): boolean {
   if (pattern === undefined) return true;
   if (resource === undefined) return false;
-  if (resource === NOTHING) return access === "granted";
+  if (resource === NO_RESOURCE) return access === "granted";
   if (access === "granted") return covers(pattern, resource);
   // Compare denials without case, because some registries ignore case.
   const [denied, used] = [pattern.toLowerCase(), resource.toLowerCase()];

@@ -29,13 +29,13 @@ import {
   type TokenResponse,
 } from "./accounts.ts";
 import { accountOf, allowAnyoneInOs, allowInOs, authorOf } from "./allow.ts";
-import { type IssueOptions, type NewAccount, SCOPE, TOKEN_TTL, WARNING } from "./auth.ts";
+import { type IssueOptions, type NewAccount, SCOPE_PATTERN, TOKEN_TTL, WARNING_HEADER } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
-import { forStrangers } from "./oauth_routes.ts";
+import { withAccountsForAnonymousCaller } from "./oauth_routes.ts";
 import { OWNER } from "./owner.ts";
 import { withEndpointName } from "./rule_check.ts";
-import { existing } from "./rule_store.ts";
-import { ID, parseRule, type Rule } from "./rules.ts";
+import { requireRule } from "./rule_store.ts";
+import { AUTH_ID_PATTERN, parseRule, type Rule } from "./rules.ts";
 
 /** The scope that allows a caller to have tokens signed, as if the caller could read the signing key. */
 const SIGNER_SCOPE = "muon:signer";
@@ -87,8 +87,8 @@ export interface AuthMethods {
   rotateKey(input: { readonly grace?: number }, ctx: Context): Promise<void>;
 }
 
-const id = matching(ID, "1 to 128 letters, digits or ._@-");
-const scopes = optional(listOf(matching(SCOPE, "a scope without spaces"), 32));
+const id = matching(AUTH_ID_PATTERN, "1 to 128 letters, digits or ._@-");
+const scopes = optional(listOf(matching(SCOPE_PATTERN, "a scope without spaces"), 32));
 const token = textUpTo(16_384);
 const shortText = textUpTo(257);
 const page = fields({ after: optional(id), limit: optional(integer(1, 1_000)) });
@@ -158,7 +158,8 @@ export const authDefinition: ServiceDefinition<AuthMethods> = {
 
 /** Implements the service `muon.auth`. */
 export const authService: AuthMethods = {
-  token: (request, ctx) => forStrangers(ctx, (serviceAccounts) => serviceAccounts.token(request)),
+  token: (request, ctx) =>
+    withAccountsForAnonymousCaller(ctx, (serviceAccounts) => serviceAccounts.token(request)),
   async introspect({ token }, ctx) {
     try {
       return { ...(await ctx.use(authenticator).verify(token)).claims, active: true };
@@ -194,12 +195,12 @@ export const authService: AuthMethods = {
       throw new MuonError("already_exists", `The rule "${input.id}" exists`, { id: "muon.auth" });
     }),
   readRule: ({ id }, ctx) => ctx.use(authenticator).rules.read(id),
-  updateRule: (change, ctx) => writeRule(change, ctx, (before) => existing(change.id, before)),
+  updateRule: (change, ctx) => writeRule(change, ctx, (before) => requireRule(change.id, before)),
   async deleteRule({ id }, ctx) {
     // Fail if the rule does not exist, so that a misspelled id does not look as if access had been withdrawn.
     await ctx.use(authenticator).rules.change(
       id,
-      (before): undefined => void existing(id, before),
+      (before): undefined => void requireRule(id, before),
       authorOf(ctx),
     );
   },
@@ -226,7 +227,7 @@ async function writeRule(
   }, authorOf(ctx));
   const warning = records === undefined
     ? "it was not checked, as the registry does not respond"
-    : auth.warnOf(rule, records);
-  if (warning !== undefined) ctx.setHeader({ [WARNING]: `The rule may have no effect: ${warning}` });
+    : auth.warnIfRuleMatchesNothing(rule, records);
+  if (warning !== undefined) ctx.setHeader({ [WARNING_HEADER]: `The rule may have no effect: ${warning}` });
   return rule;
 }

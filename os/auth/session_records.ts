@@ -12,7 +12,7 @@ import { JsonDocuments } from "../kv/documents.ts";
 import type { Store } from "../kv/stores.ts";
 import type { Account } from "./auth.ts";
 import { EXPIRY_MARGIN } from "./jwt.ts";
-import { SESSIONS } from "./layout.ts";
+import { SESSIONS_PREFIX } from "./layout.ts";
 
 /** Identifies a session. */
 export interface Session {
@@ -54,7 +54,7 @@ export class SessionRecords {
   readonly #clock: Clock;
 
   constructor(store: Store, clock: Clock) {
-    this.#records = new JsonDocuments(store, SESSIONS);
+    this.#records = new JsonDocuments(store, SESSIONS_PREFIX);
     this.#clock = clock;
   }
 

@@ -13,7 +13,7 @@ import type { AuthorOptions } from "../changes.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
 import { unverifiedClaims } from "./jwt.ts";
-import { provider, unsupported } from "./provider.ts";
+import { provider, unsupportedByProvider } from "./provider.ts";
 import { newSid, sessionOf } from "./session_records.ts";
 import { StoreAuth } from "./store.ts";
 
@@ -119,7 +119,7 @@ class StoreSessions implements Sessions {
   async #signer(): Promise<StoreAuth> {
     const authProvider = await this.#context.use(provider);
     if (authProvider instanceof StoreAuth) return authProvider;
-    throw unsupported("keep sessions");
+    throw unsupportedByProvider("keep sessions");
   }
 }
 

@@ -6,7 +6,7 @@ import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_wor
 import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { stores } from "../kv/stores.ts";
 import { allow, auth, sessions } from "../mod.ts";
-import { BUCKET, REVOKED, SESSIONS } from "./layout.ts";
+import { AUTH_BUCKET, REVOKED_PREFIX, SESSIONS_PREFIX } from "./layout.ts";
 
 const MINUTE = 60_000;
 const ADA = { id: "ada" };
@@ -24,7 +24,7 @@ async function start() {
     })
   );
   const mesh = await world.mesh();
-  const kv = await mesh.use(stores).of(BUCKET).open();
+  const kv = await mesh.use(stores).of(AUTH_BUCKET).open();
   return Object.assign(world, {
     kv,
     logins: mesh.use(sessions),
@@ -81,7 +81,7 @@ test("a logout with an expired token lasts as long as the longest token, and the
   await w.clock.advance(12 * MINUTE);
   assert.deepEqual(await w.statuses(long), [REFUSED]);
   await w.clock.advance(7 * MINUTE);
-  assert.deepEqual([...await w.keys(SESSIONS), ...await w.keys(REVOKED)], []);
+  assert.deepEqual([...await w.keys(SESSIONS_PREFIX), ...await w.keys(REVOKED_PREFIX)], []);
 });
 
 test("revoke ends only one token of a session, which can still log the session out", async () => {
@@ -153,7 +153,7 @@ test("a stream outlasts its token, but not its session", async () => {
 test("an extension that a logout overtakes returns no token", async () => {
   await using w = await start();
   const token = await w.logins.start(ADA);
-  w.beforeWrite(SESSIONS, () => w.logins.end(token));
+  w.beforeWrite(SESSIONS_PREFIX, () => w.logins.end(token));
   await assert.rejects(w.logins.extend(token), /its session has ended/);
 });
 
@@ -161,7 +161,7 @@ test("a logout that an extension overtakes also ends the new token", async () =>
   await using w = await start();
   const token = await w.logins.start(ADA, { ttl: MINUTE });
   let long;
-  w.beforeWrite(SESSIONS, async () => long = await w.logins.extend(token, { ttl: 15 * MINUTE }));
+  w.beforeWrite(SESSIONS_PREFIX, async () => long = await w.logins.extend(token, { ttl: 15 * MINUTE }));
   await w.logins.end(token);
   await w.clock.advance(10 * MINUTE);
   await assert.rejects(w.tokens.verify(long), /revoked/);
@@ -170,7 +170,7 @@ test("a logout that an extension overtakes also ends the new token", async () =>
 test("a logout that fails halfway can be repeated", async () => {
   await using w = await start();
   const token = await w.logins.start(ADA);
-  w.beforeWrite(REVOKED, () => Promise.reject(new TypeError("broken")));
+  w.beforeWrite(REVOKED_PREFIX, () => Promise.reject(new TypeError("broken")));
   await assert.rejects(w.logins.endAll("ada"), /broken/);
   await w.logins.endAll("ada");
   assert.deepEqual(await w.statuses(token), [REFUSED]);
@@ -179,7 +179,7 @@ test("a logout that fails halfway can be repeated", async () => {
 test("a session that a restored store lacks cannot be extended, but can be ended", async () => {
   await using w = await start();
   const token = await w.logins.start(ADA);
-  await w.kv.commit((await w.keys(SESSIONS)).map((key) => ({ key, value: null })));
+  await w.kv.commit((await w.keys(SESSIONS_PREFIX)).map((key) => ({ key, value: null })));
   await assert.rejects(w.logins.extend(token), /its session has ended/);
   await w.logins.end(token);
   await w.clock.advance(10 * MINUTE);

@@ -8,7 +8,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
-import { type AuthorOptions, Changes } from "../changes.ts";
+import { type AuthorOptions, ChangeRecorder } from "../changes.ts";
 import { secureUrl } from "../fetch.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import type { KvStep } from "../store/kv.ts";
@@ -27,7 +27,7 @@ import {
   TOKEN_TTL,
   type VerifiedToken,
 } from "./auth.ts";
-import { accountIn } from "./claims.ts";
+import { accountFromClaims } from "./claims.ts";
 import { osCredentials } from "./credentials.ts";
 import {
   checkJose,
@@ -38,9 +38,16 @@ import {
   signJwt,
   verifyJwt,
 } from "./jwt.ts";
-import { authChanged, BUCKET, PUBLIC_KEYS, REVOKED, SECRETS, SIGNING_KEY } from "./layout.ts";
+import {
+  AUTH_BUCKET,
+  authChanged,
+  PUBLIC_KEYS_PREFIX,
+  REVOKED_PREFIX,
+  SECRETS_PREFIX,
+  SIGNING_KEY,
+} from "./layout.ts";
 import { type Session, sessionOf, SessionRecords } from "./session_records.ts";
-import { remember } from "./token_cache.ts";
+import { addToBoundedCache } from "./token_cache.ts";
 
 const IGNORED_AUDIENCE_WARNING = {
   message:
@@ -72,7 +79,7 @@ export class StoreAuth implements AuthProvider {
   readonly #secrets: JsonDocuments<Jwk>;
   readonly #publicKeys: JsonDocuments<Jwk>;
   readonly #revocations: JsonDocuments<true>;
-  readonly #changeRecorder: Changes;
+  readonly #changeRecorder: ChangeRecorder;
   readonly #publicKeyMirror: Mirror<Jwk>;
   readonly #revocationMirror: Mirror<true>;
   /** On the edge, caches the tokens whose signature and time claims earlier requests have verified. */
@@ -84,25 +91,30 @@ export class StoreAuth implements AuthProvider {
   constructor(context: Context) {
     const { address, caller } = context;
     this.issuer = address && secureUrl(address, "The URL in --auth store:URL").href.replace(/\/$/, "");
-    const store = caller.use(stores).of(BUCKET);
+    const store = caller.use(stores).of(AUTH_BUCKET);
     const changed = () => void this.#changeCount++;
     this.#context = context;
     this.#audience = caller.use(audience);
-    this.#secrets = new JsonDocuments(store, SECRETS);
-    this.#publicKeys = new JsonDocuments(store, PUBLIC_KEYS);
-    this.#revocations = new JsonDocuments(store, REVOKED);
+    this.#secrets = new JsonDocuments(store, SECRETS_PREFIX);
+    this.#publicKeys = new JsonDocuments(store, PUBLIC_KEYS_PREFIX);
+    this.#revocations = new JsonDocuments(store, REVOKED_PREFIX);
     this.sessions = new SessionRecords(store, context.system.clock);
     const isolateCache = store.recent<Map<string, SignedToken>>("signed tokens", Infinity);
     if (isolateCache?.get() === undefined) isolateCache?.set(new Map());
     this.#verifiedSignatures = isolateCache?.get()?.value;
-    this.#changeRecorder = new Changes(context, { store, topic: authChanged });
+    this.#changeRecorder = new ChangeRecorder(context, { store, topic: authChanged });
     this.#publicKeyMirror = new Mirror(context, {
       store,
-      prefix: PUBLIC_KEYS,
+      prefix: PUBLIC_KEYS_PREFIX,
       parse: (key) => key as Jwk,
       changed,
     });
-    this.#revocationMirror = new Mirror(context, { store, prefix: REVOKED, parse: () => true, changed });
+    this.#revocationMirror = new Mirror(context, {
+      store,
+      prefix: REVOKED_PREFIX,
+      parse: () => true,
+      changed,
+    });
   }
 
   async ready(): Promise<void> {
@@ -179,13 +191,13 @@ export class StoreAuth implements AuthProvider {
       return key === undefined ? [] : [key];
     }, { clock, atAnyTime });
     if (this.#verifiedSignatures !== undefined && !atAnyTime) {
-      remember(this.#verifiedSignatures, token, { keyId, claims });
+      addToBoundedCache(this.#verifiedSignatures, token, { keyId, claims });
     }
     return { keyId, claims };
   }
 
   accountOf(claims: Account["claims"]): Account {
-    return accountIn(claims, { audiences: [this.#audience] });
+    return accountFromClaims(claims, { audiences: [this.#audience] });
   }
 
   async issue(
@@ -205,7 +217,7 @@ export class StoreAuth implements AuthProvider {
     const { caller, system: { clock, entropy, platform } } = this.#context;
     // On the edge with the store `muon.kv`, let `muon.auth` sign the token. `muon.kv` gives the signing key only to the
     // user who runs it, and the edge has no key file to prove that.
-    if (platform.runtime === "workers" && (await caller.use(stores).of(BUCKET).open()).name === "muon") {
+    if (platform.runtime === "workers" && (await caller.use(stores).of(AUTH_BUCKET).open()).name === "muon") {
       const input = { id, scopes, ttl, ...claims && { claims } };
       const options = { credentials: caller.use(osCredentials) };
       return (await caller.call<{ token: string }>("muon.auth", "Token.Issue", input, options)).token;

@@ -25,7 +25,7 @@ const MAX_TOKEN_BYTES = 33_554_432;
 const MIN_BYTES_PER_TOKEN = 1_024;
 
 /** Adds an entry to a cache. A full cache drops its oldest entry. */
-export function remember<T>(cache: Map<string, T>, key: string, value: T): void {
+export function addToBoundedCache<T>(cache: Map<string, T>, key: string, value: T): void {
   if (cache.size >= MAX_CACHE_ENTRIES) cache.delete(cache.keys().next().value!);
   cache.set(key, value);
 }

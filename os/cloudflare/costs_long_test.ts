@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { RECENT } from "../recent.ts";
+import { ISOLATE_CACHE_TTL } from "../recent.ts";
 
 const SHOP = { name: "shop", main: "tests/fixtures/cloudflare/metered.ts", ...OBJECTS, ...queues("events") };
 
@@ -61,7 +61,7 @@ test("each operation costs what the reference says", async () => {
   costs["`allow` in a new isolate"] = (await measure(shop, "/guarded?new", token)).beforeResponse;
   await costOf("config");
   for (let count = 0; count < 20; count++) await costOf("set");
-  await sleep(RECENT + 100);
+  await sleep(ISOLATE_CACHE_TTL + 100);
   costs["`allow`, once in 2 seconds in each isolate"] = (await measure(shop, "/guarded", token)).total;
   costs["`config`, once in 2 seconds in each isolate"] = await costOf("config");
   await costOf("login");

@@ -14,10 +14,10 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isPlainObject } from "../freeze.ts";
 import { stores } from "../kv/stores.ts";
 import { isUnavailable } from "../store/kv.ts";
-import { resolve, type Resolved } from "./resolve.ts";
+import { type ResolvedSettings, resolveSettings } from "./resolve.ts";
 import { salvage, withChange } from "./salvage.ts";
 import { type Layer, type Source, sourcesOf } from "./sources.ts";
-import { BUCKET } from "./store.ts";
+import { CONFIG_BUCKET } from "./store.ts";
 import { isEqual, isWithin, leaves } from "./tree.ts";
 
 /**
@@ -71,7 +71,7 @@ export class LiveConfig implements Disposable {
   readonly #closing = new AbortController();
   readonly #watchers = new Set<() => void>();
   #sourceStates: readonly SourceState[] = [];
-  #current: Resolved | undefined;
+  #current: ResolvedSettings | undefined;
   #settingsPromise: Promise<unknown> | undefined;
   /** The tail of the queue of changes, which are applied one after the other. */
   #applying: Promise<void> = Promise.resolve();
@@ -90,8 +90,8 @@ export class LiveConfig implements Disposable {
 
   /** Resolves if the settings can be read, and fit the schema. */
   async ready(): Promise<void> {
-    const store = this.#context.use(stores).of(BUCKET);
-    await (store.defersChecks ? store.ready(BUCKET) : this.get());
+    const store = this.#context.use(stores).of(CONFIG_BUCKET);
+    await (store.defersChecks ? store.ready(CONFIG_BUCKET) : this.get());
   }
 
   get(): Promise<unknown> {
@@ -141,7 +141,7 @@ export class LiveConfig implements Disposable {
     const { value, sources } = this.#current!;
     const settings = [...leaves(value)].map(([path, setting]) => ({
       name: path,
-      value: shown(path, setting, this.#options.secrets),
+      value: formatSetting(path, setting, this.#options.secrets),
       note: sources[path]!,
     }));
     const versions = this.#sourceStates.flatMap(({ source, version = 0 }) =>
@@ -149,7 +149,7 @@ export class LiveConfig implements Disposable {
     );
     const store = {
       name: STORE_FACT,
-      value: this.#context.use(stores).of(BUCKET).url,
+      value: this.#context.use(stores).of(CONFIG_BUCKET).url,
       note: versions.join(", "),
     };
     return [...this.ignoredChanges, ...settings, store];
@@ -172,7 +172,7 @@ export class LiveConfig implements Disposable {
    * Finds settings that fit the schema by leaving out the store's changes that do not fit. Tries each stored layer
    * alone first, and then all of them together. Throws `error` if nothing fits.
    */
-  async #fallBack(states: readonly SourceState[], error: unknown): Promise<Resolved> {
+  async #fallBack(states: readonly SourceState[], error: unknown): Promise<ResolvedSettings> {
     if (error instanceof SchemaTimeout) throw error;
     const histories = new Map<SourceState, readonly Layer[]>();
     // Treat an unreadable history as empty, because the account may lack the right to read the audit log.
@@ -270,21 +270,22 @@ export class LiveConfig implements Disposable {
     for (const state of states) Object.assign(state, { accepted: state.latest, refused: undefined });
   }
 
-  async #resolve(layers: readonly Layer[]): Promise<Resolved> {
+  async #resolve(layers: readonly Layer[]): Promise<ResolvedSettings> {
     const { system: { clock }, variables } = this.#context;
     using deadline = deadlineIn(clock, SCHEMA_TIMEOUT);
-    return await untilAborted(resolve(layers, { ...this.#options, variables }), deadline.signal).catch(
-      (error) => {
-        throw deadline.signal.aborted
-          ? new SchemaTimeout(
-            `The schema of the config ${this.#options.name} took longer than ${SCHEMA_TIMEOUT} ms`,
-          )
-          : error;
-      },
-    );
+    return await untilAborted(resolveSettings(layers, { ...this.#options, variables }), deadline.signal)
+      .catch(
+        (error) => {
+          throw deadline.signal.aborted
+            ? new SchemaTimeout(
+              `The schema of the config ${this.#options.name} took longer than ${SCHEMA_TIMEOUT} ms`,
+            )
+            : error;
+        },
+      );
   }
 
-  #setCurrent(next: Resolved): void {
+  #setCurrent(next: ResolvedSettings): void {
     const { log } = this.#context;
     const { name: config } = this.#options;
     const old = this.#current;
@@ -322,17 +323,18 @@ export class LiveConfig implements Disposable {
 const SECRET_SETTING = /(?:keys?|salt|dsn)$|webhook/i;
 
 /** Formats a setting for display, with secrets hidden. The items of an array are treated as having the array's path. */
-export function shown(path: string, value: unknown, secrets: readonly string[] = []): string {
+export function formatSetting(path: string, value: unknown, secrets: readonly string[] = []): string {
   const isHidden = secrets.some((secret) => isWithin(path, secret)) ||
     path.split(".").some((key) => isSecret(key) || SECRET_SETTING.test(key));
   if (isHidden) return REDACTED;
-  if (Array.isArray(value)) return `[${value.map((item) => shown(path, item, secrets)).join(", ")}]`;
+  if (Array.isArray(value)) return `[${value.map((item) => formatSetting(path, item, secrets)).join(", ")}]`;
   if (!isPlainObject(value)) {
     return typeof value === "string" ? JSON.stringify(redact(value)) : redact(textOf(value));
   }
   return `{ ${
-    Object.entries(value).map(([key, inner]) => `${key}: ${shown(`${path}.${key}`, inner, secrets)}`).join(
-      ", ",
-    )
+    Object.entries(value).map(([key, inner]) => `${key}: ${formatSetting(`${path}.${key}`, inner, secrets)}`)
+      .join(
+        ", ",
+      )
   } }`;
 }

@@ -14,12 +14,12 @@ import {
   type StandardSchemaV1,
 } from "../../runtime/model/schema/schema.ts";
 import { deepFreeze, isPlainObject } from "../freeze.ts";
-import { read, type Reading, READINGS } from "./readings.ts";
+import { convertSettings, SETTING_CONVERSIONS, type SettingConversion } from "./conversions.ts";
 import type { Layer } from "./sources.ts";
 import { isEqual, isWithin, jsonOrText, leaves, merge, type Tree, treeOf } from "./tree.ts";
 
 /** Settings that have passed the schema. */
-export interface Resolved {
+export interface ResolvedSettings {
   /** What the schema returned, frozen. */
   readonly value: unknown;
   /** What the schema was given. */
@@ -31,7 +31,7 @@ export interface Resolved {
 }
 
 /** What a config is resolved with, besides its layers. */
-export interface Declaration {
+export interface ConfigDeclaration {
   /** The config's name. */
   readonly name: string;
   /** The config's schema. */
@@ -45,13 +45,16 @@ export interface Declaration {
  *
  * @throws {Error} If the merged settings do not fit the schema. The message names the source of each wrong setting.
  */
-export async function resolve(layers: readonly Layer[], declaration: Declaration): Promise<Resolved> {
+export async function resolveSettings(
+  layers: readonly Layer[],
+  declaration: ConfigDeclaration,
+): Promise<ResolvedSettings> {
   const { name, schema } = declaration;
   const inputJsonSchema = jsonSchema(schema, "input").schema;
   const variables = variablesOf(declaration, merge(namesIn(inputJsonSchema), mergeAll(layers)));
   const shape = Shape.of(inputJsonSchema);
   const isMessage = typeOf(schema) !== undefined;
-  const conversions = new Map<string, Reading>();
+  const conversions = new Map<string, SettingConversion>();
   let lastValidation: { readonly input: Tree; readonly result: StandardResult<unknown> } | undefined;
   const attempt = async (pathsAsText: readonly string[]) => {
     const rawLayers: Layer[] = [
@@ -64,7 +67,12 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
     ];
     const convertedLayers = rawLayers.map((layer) => ({
       ...layer,
-      values: read(layer.values, { texts: layer.texts, shape, chosen: conversions, isMessage }) as Tree,
+      values: convertSettings(layer.values, {
+        texts: layer.texts,
+        shape,
+        chosen: conversions,
+        isMessage,
+      }) as Tree,
     }));
     const input = mergeAll(convertedLayers);
     if (lastValidation === undefined || !isEqual(input, lastValidation.input)) {
@@ -75,7 +83,7 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
   };
   let { all: convertedLayers, result } = await attempt([]);
   const firstIssues = result.issues ?? [];
-  for (const conversion of READINGS) {
+  for (const conversion of SETTING_CONVERSIONS) {
     if (result.issues === undefined) break;
     for (const issue of result.issues) conversions.set(pathOf(issue), conversion);
     ({ all: convertedLayers, result } = await attempt([]));
@@ -177,7 +185,7 @@ const KUBERNETES_SERVICE_VARIABLE = /^(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT
  * Returns a config's environment variables, each with the path that it sets. `SHOP_DISCOUNT__MAX_RATE` sets
  * `discount.maxRate` of `shop`, or `discount.max_rate` if `knownNames` has that name.
  */
-function variablesOf({ name, variables }: Declaration, knownNames: Tree) {
+function variablesOf({ name, variables }: ConfigDeclaration, knownNames: Tree) {
   const prefix = variableOf(name, "");
   const environment = variables(prefix);
   const hasKubernetesVariables = /^(?:tcp|udp):\/\//.test(environment[`${prefix}PORT`] ?? "");

@@ -15,7 +15,7 @@ import {
   type ChangeOptions,
   type ConfigStore,
   configStore,
-  isLayer,
+  isLayerName,
   type StoredConfig,
 } from "./store.ts";
 import type { Tree } from "./tree.ts";
@@ -55,7 +55,7 @@ export interface ConfigMethods {
 const name: Field = {
   expected: "1 to 128 letters, digits or ._-, with or without @ENVIRONMENT",
   json: { type: "string" },
-  accepts: isLayer,
+  accepts: isLayerName,
 };
 const limit = optional(integer(1, 100));
 const change = {

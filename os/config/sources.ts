@@ -9,12 +9,12 @@ import { FLAGS } from "../../runtime/config/flag_table.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { hasAt, utf8 } from "../../runtime/util/bytes.ts";
-import { fetcher, nameOf, secureUrl } from "../fetch.ts";
+import { fetcher, secureUrl, urlWithoutQuery } from "../fetch.ts";
 import { isPlainObject } from "../freeze.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
-import { recalled, recent } from "../recent.ts";
-import { BUCKET, configStore, parseStored } from "./store.ts";
+import { cachedOrRead, isolateCacheSlot } from "../recent.ts";
+import { CONFIG_BUCKET, configStore, parseStoredConfig } from "./store.ts";
 import type { Tree } from "./tree.ts";
 
 /** The settings that one source provides. */
@@ -77,7 +77,7 @@ export function sourcesOf(context: ResourceContext, options: SourceOptions): rea
 function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }: SourceOptions): Source {
   const { system } = context;
   const url = file.kind === "url" ? secureUrl(file.path, "A URL in --config_file") : undefined;
-  const path = url === undefined ? file.path : nameOf(url);
+  const path = url === undefined ? file.path : urlWithoutQuery(url);
   const source = url === undefined ? `file ${path}` : path;
   const read = url === undefined ? () => system.platform.files?.read(path) : downloader(url, context);
   let cached: { readonly bytes: Uint8Array; readonly layer: Layer } | undefined;
@@ -119,11 +119,11 @@ function isFlag(name: string): boolean {
 
 function downloader(url: URL, context: ResourceContext): () => Promise<Uint8Array> {
   const fetch = fetcher(context.system);
-  const cached = recent<Uint8Array>(context, `config ${url}`, POLL_INTERVALS.url);
+  const cached = isolateCacheSlot<Uint8Array>(context, `config ${url}`, POLL_INTERVALS.url);
   return () =>
-    recalled(cached, async () => {
+    cachedOrRead(cached, async () => {
       const { status, body } = await fetch(url);
-      if (status !== 200) throw new Error(`Cannot read ${nameOf(url)}: HTTP ${status}`);
+      if (status !== 200) throw new Error(`Cannot read ${urlWithoutQuery(url)}: HTTP ${status}`);
       return utf8(body);
     });
 }
@@ -139,16 +139,16 @@ function storeSources(
 ): Source[] {
   const checks: (() => unknown)[] = [];
   const mirror = new Mirror(context, {
-    store: context.use(stores).of(BUCKET),
-    prefix: `${BUCKET}/${name}`,
-    parse: parseStored,
+    store: context.use(stores).of(CONFIG_BUCKET),
+    prefix: `${CONFIG_BUCKET}/${name}`,
+    parse: parseStoredConfig,
     changed: () => checks.forEach((check) => check()),
     failed,
   });
   signal.addEventListener("abort", () => mirror[Symbol.dispose]());
   return (environment === "" ? [""] : ["", `@${environment}`]).map((suffix) => {
     const layer = name + suffix;
-    const source = `kv ${BUCKET}/${layer}`;
+    const source = `kv ${CONFIG_BUCKET}/${layer}`;
     const commandArguments = suffix === "" && environment !== "" ? `${name} --shared` : layer;
     const advice =
       `To repair the store, run muon config set ${commandArguments} PATH=VALUE, or muon config rollback ${commandArguments} VERSION`;

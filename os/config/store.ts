@@ -20,7 +20,7 @@ import { fields, integer, listOf, matching, textUpTo } from "../service/fields.t
 import { isEqual, leaves, merge, type Tree } from "./tree.ts";
 
 /** The name of the config bucket in the store, as in `--kv muon.config=URL`. */
-export const BUCKET = "muon.config";
+export const CONFIG_BUCKET = "muon.config";
 
 /** The stored settings of one config. */
 export interface StoredConfig {
@@ -126,7 +126,7 @@ export const configChanged: Topic<StandardSchemaV1<ConfigChange>> = {
 };
 
 /** @throws {TypeError} If an entry of the store was not written by {@link ConfigStore}. */
-export function parseStored(value: unknown): StoredConfig {
+export function parseStoredConfig(value: unknown): StoredConfig {
   const stored = Object(value) as StoredConfig;
   if (Number.isSafeInteger(stored.version) && isPlainObject(stored.values) && isPlainObject(stored.authors)) {
     return stored;
@@ -137,13 +137,13 @@ export function parseStored(value: unknown): StoredConfig {
 }
 
 /** Whether a value is the name of a config, with or without `@ENVIRONMENT`. */
-export function isLayer(name: unknown): name is string {
+export function isLayerName(name: unknown): name is string {
   return typeof name === "string" && name.length <= 128 &&
     name.split("@", 3).every((part, at) => at < 2 && isName(part));
 }
 
 function checkLayerName(name: string): void {
-  if (isLayer(name)) return;
+  if (isLayerName(name)) return;
   if (!String(name).includes("@")) checkName("config", name);
   throw new TypeError(
     `NAME@ENVIRONMENT must be at most 128 letters, digits, ".", "-" or "_": current value is ${
@@ -160,26 +160,28 @@ class KvConfigStore implements ConfigStore {
 
   constructor(context: ResourceContext) {
     this.#context = context;
-    this.#store = context.use(stores).of(BUCKET);
-    this.#configs = new JsonDocuments(this.#store, `${BUCKET}/`);
-    this.#auditLog = new JsonDocuments(this.#store, `${BUCKET}.log/`);
+    this.#store = context.use(stores).of(CONFIG_BUCKET);
+    this.#configs = new JsonDocuments(this.#store, `${CONFIG_BUCKET}/`);
+    this.#auditLog = new JsonDocuments(this.#store, `${CONFIG_BUCKET}.log/`);
   }
 
   /** Resolves if the settings can be read. */
   async ready(): Promise<void> {
-    await (this.#store.defersChecks ? this.#store.ready(BUCKET) : this.read("ready"));
+    await (this.#store.defersChecks ? this.#store.ready(CONFIG_BUCKET) : this.read("ready"));
   }
 
   async read(name: string): Promise<StoredConfig> {
     checkLayerName(name);
-    return parseStored((await this.#configs.get(name))?.value ?? emptyConfig(name));
+    return parseStoredConfig((await this.#configs.get(name))?.value ?? emptyConfig(name));
   }
 
   async create(name: string, input: Tree, options: ChangeOptions): Promise<StoredConfig> {
     const values = validatedCopyOf(input);
     return await this.#change(name, options, (old) => {
       if (isEqual(old, {})) return values;
-      throw new MuonError("already_exists", `The config ${name} exists: update it instead`, { id: BUCKET });
+      throw new MuonError("already_exists", `The config ${name} exists: update it instead`, {
+        id: CONFIG_BUCKET,
+      });
     });
   }
 
@@ -196,7 +198,9 @@ class KvConfigStore implements ConfigStore {
     checkLayerName(name);
     const values = to === 0 ? {} : (await this.#auditLog.get(logKey(name, to)))?.value.values;
     if (values === undefined) {
-      throw new MuonError("not_found", `The audit log of ${name} has no version ${to}`, { id: BUCKET });
+      throw new MuonError("not_found", `The audit log of ${name} has no version ${to}`, {
+        id: CONFIG_BUCKET,
+      });
     }
     return await this.#change(
       name,
@@ -231,12 +235,12 @@ class KvConfigStore implements ConfigStore {
   ): AsyncGenerator<StoredConfig, void> {
     warnOfNames(others, { names: ["signal"], of: "configStore.watch" });
     checkLayerName(name);
-    const key = `${BUCKET}/${name}`;
+    const key = `${CONFIG_BUCKET}/${name}`;
     const kv = await this.#store.use((kv) => Promise.resolve(kv));
     for await (const change of kv.watch(key, { signal })) {
       const entries = change.type === "sync" ? change.entries : change.type === "set" ? [change.entry] : [];
       const entry = entries.find((candidate) => candidate.key === key);
-      if (entry !== undefined) yield parseStored(JSON.parse(text(entry.value)));
+      if (entry !== undefined) yield parseStoredConfig(JSON.parse(text(entry.value)));
       else if (change.type === "sync" || change.type === "delete" && change.key === key) {
         yield emptyConfig(name);
       }
@@ -251,15 +255,15 @@ class KvConfigStore implements ConfigStore {
     warnOfNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
     const { author, comment = "", version: expectedVersion } = options;
     checkLayerName(name);
-    return await this.#store.keyMutexes.run(`${BUCKET}/${name}`, async () => {
+    return await this.#store.keyMutexes.run(`${CONFIG_BUCKET}/${name}`, async () => {
       const entry = await this.#configs.get(name);
-      const old = parseStored(entry?.value ?? emptyConfig(name));
+      const old = parseStoredConfig(entry?.value ?? emptyConfig(name));
       if (expectedVersion !== undefined && expectedVersion !== old.version) {
         throw new MuonError(
           "aborted",
           `The config ${name} has version ${old.version}, not ${expectedVersion}`,
           {
-            id: BUCKET,
+            id: CONFIG_BUCKET,
           },
         );
       }
@@ -318,7 +322,7 @@ function checkValues(values: unknown): void {
   throw new MuonError(
     "invalid_argument",
     `Settings must be an object of JSON values, at most ${CONFIG_LIMITS.depth} levels deep, with names of at most 256 characters other than "__proto__"`,
-    { id: BUCKET },
+    { id: CONFIG_BUCKET },
   );
 }
 
@@ -328,7 +332,7 @@ function checkSize(value: unknown): void {
   throw new MuonError(
     "invalid_argument",
     `The settings take ${length} bytes, and the limit is ${CONFIG_LIMITS.bytes}: keep large data in a bucket`,
-    { id: BUCKET },
+    { id: CONFIG_BUCKET },
   );
 }
 

@@ -19,7 +19,7 @@ import { COMPOUND_INDEXES, compoundFieldsOf } from "../store/compound_index.ts";
 import { LOCKS_BUCKET } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { isKey, isName, listFieldOf } from "../store/names.ts";
-import { recalled, recent } from "../recent.ts";
+import { cachedOrRead, isolateCacheSlot } from "../recent.ts";
 import {
   ABILITIES_CACHE_TTL,
   callOptionsOf,
@@ -294,8 +294,8 @@ export default definePlugin({
   takesAddress: false,
   async create({ caller, system, limits, resources }) {
     const client = caller.client(dbDefinition, { credentials: caller.use(osCredentials) });
-    const can = await recalled(
-      recent<Db["can"]>({ ...resources, system }, "abilities of muon.db", ABILITIES_CACHE_TTL),
+    const can = await cachedOrRead(
+      isolateCacheSlot<Db["can"]>({ ...resources, system }, "abilities of muon.db", ABILITIES_CACHE_TTL),
       () => client.abilities().catch(rethrowAsStoreError),
     );
     return new ServiceDb(client, { can, limits, clock: system.clock });

@@ -7,7 +7,7 @@
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { waitAtMost } from "../../runtime/system/clock.ts";
-import type { Recent } from "../recent.ts";
+import type { IsolateCacheSlot } from "../recent.ts";
 import { storedIndexesOf } from "../store/compound_index.ts";
 import { longTextsField } from "../store/long_texts.ts";
 import type { StoreCall } from "../kv/stores.ts";
@@ -191,7 +191,7 @@ export class TableIndexes {
   }
 
   /** The isolate's cached flag that the fields are unique. On the edge, it saves later requests the check. */
-  get #isolateUniqueFlag(): Recent<true> | undefined {
+  get #isolateUniqueFlag(): IsolateCacheSlot<true> | undefined {
     const { name, unique, store } = this.#shared;
     return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK_INTERVAL);
   }
@@ -218,7 +218,7 @@ export class TableIndexes {
   }
 
   /** The isolate's cached flag that the indexes exist. On the edge, it saves later requests the check. */
-  get #isolateIndexedFlag(): Recent<true> | undefined {
+  get #isolateIndexedFlag(): IsolateCacheSlot<true> | undefined {
     const { name, store } = this.#shared;
     return store.recent(`indexes ${name} ${this.#storedIndexes.join(" ")}`, Infinity);
   }

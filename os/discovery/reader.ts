@@ -12,7 +12,7 @@ import { DISCOVERY } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import type { Service } from "../../runtime/service/service.ts";
 import { sleep } from "../../runtime/system/clock.ts";
-import { background } from "../service/service.ts";
+import { backgroundResource } from "../service/service.ts";
 import { discoveryDefinition, type DiscoveryMethods, readMethods } from "./service.ts";
 
 /** The delay before the first read of the source registry is retried, in ms. */
@@ -45,7 +45,7 @@ export function serveDiscoveryReader(service: Service, source: Registry): Servic
       }),
   };
   // Read the source right at the start, because it may be unreachable when the first client calls.
-  const firstRead = background("discovery reader", async ({ use, log, system }, signal) => {
+  const firstRead = backgroundResource("discovery reader", async ({ use, log, system }, signal) => {
     for (let hasFailed = false; !signal.aborted; hasFailed = true) {
       try {
         return void await use(registryCopy).listServices({ signal });

@@ -11,7 +11,7 @@ import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { allRecords } from "../nodes/places.ts";
+import { allRecords } from "../nodes/registered_nodes.ts";
 
 /** How long the result of a registry read is reused for other clients, in ms. */
 const CACHE_TTL = 250;

@@ -21,7 +21,7 @@ import {
   matching,
   numberIn,
   optional,
-  PAIRS,
+  STRING_MAP,
   TEXT,
   textFor,
   TRACE_ID,
@@ -36,7 +36,7 @@ import type {
   EventSetQuery,
   NewEvent,
 } from "./event.ts";
-import { readSet } from "./topic_set.ts";
+import { readTopicSet } from "./topic_set.ts";
 
 const topic = textFor((name) => {
   checkTopicName(name);
@@ -58,7 +58,7 @@ export const NEW_EVENT: StandardSchemaV1<NewEvent> = fields<NewEvent>({
   event: { expected: "set", json: {}, accepts: (event) => event !== undefined },
   id: optional(TEXT),
   key: optional(TEXT),
-  metadata: optional(PAIRS),
+  metadata: optional(STRING_MAP),
 });
 /** Schema of an {@link EventKey}. */
 export const EVENT_KEY: StandardSchemaV1<EventKey> = fields<EventKey>({ topic, id: TEXT, since: time });
@@ -135,7 +135,7 @@ export class BrokerHistory implements EventHistory {
         id: "muon.event",
       });
     }
-    return readSet(query, {
+    return readTopicSet(query, {
       ...options,
       now: this.#clock.wall(),
       read: (topicQuery, readOptions) => this.#scan(topicQuery, readOptions),

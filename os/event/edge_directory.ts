@@ -12,13 +12,13 @@ import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { type EdgeKey, PROOF_AGE } from "../../runtime/system/edge_key.ts";
 import { kv } from "../kv/bucket.ts";
-import { fields, PAIRS } from "../service/fields.ts";
+import { fields, STRING_MAP } from "../service/fields.ts";
 
 const DAY = 86_400_000;
 /** How long a service is remembered after its record has expired, in ms. */
 const RETENTION_AFTER_EXPIRY = 30 * DAY;
 /** How long a service remains a consumer of its queues after its record has left the registry, in ms. */
-export const LINGER = 60_000;
+export const QUEUE_GRACE_PERIOD = 60_000;
 /** The delay between two requests that a service register again, in ms. It doubles from `first` up to `longest`. */
 const REREGISTER_BACKOFF = { first: 1_000, longest: 60_000 };
 
@@ -26,7 +26,7 @@ type SignedAnnouncement = Readonly<Record<string, string>>;
 
 const savedAnnouncements = kv(
   "muon.event.edge",
-  fields<{ readonly metadata: SignedAnnouncement }>({ metadata: PAIRS }),
+  fields<{ readonly metadata: SignedAnnouncement }>({ metadata: STRING_MAP }),
 );
 
 /** A service on the edge, at one address. */
@@ -34,13 +34,13 @@ export interface EdgeEntry {
   /** The service's latest announcement of its subscriptions. */
   readonly announcement: Announcement;
   /** When the service's record was last seen in the registry, on the monotonic clock. */
-  readonly listed: number;
+  readonly lastListedAt: number;
 }
 
 interface Entry extends EdgeEntry {
   announcement: Announcement;
   signed: SignedAnnouncement;
-  listed: number;
+  lastListedAt: number;
   /** The announcement that is saved in the store. */
   stored?: Announcement;
   wake?: { readonly at: number; readonly pause: number } | undefined;
@@ -90,7 +90,7 @@ export class EdgeDirectory {
    * Returns the known services, the latest announcement first. `missing` lists the services that should now be asked to
    * register again.
    */
-  async look(): Promise<
+  async poll(): Promise<
     { readonly entries: readonly EdgeEntry[]; readonly missing: readonly Announcement[] }
   > {
     const { clock } = this.#context.system;
@@ -98,14 +98,14 @@ export class EdgeDirectory {
     const now = clock.now();
     for (const result of results) {
       if (result !== undefined && clock.wall() < result.announcement.until + PROOF_AGE) {
-        this.#add(result.announcement, result.signed).listed = now;
+        this.#add(result.announcement, result.signed).lastListedAt = now;
       }
     }
     const missing: Announcement[] = [];
     for (const [name, entry] of this.#entries) {
       const { announcement, wake = { at: now, pause: REREGISTER_BACKOFF.first } } = entry;
       if (clock.wall() > announcement.until + RETENTION_AFTER_EXPIRY) this.#entries.delete(name);
-      else if (entry.listed === now || announcement.subscriptions.length === 0) entry.wake = undefined;
+      else if (entry.lastListedAt === now || announcement.subscriptions.length === 0) entry.wake = undefined;
       else if (now >= wake.at) {
         entry.wake = { at: now + wake.pause, pause: Math.min(2 * wake.pause, REREGISTER_BACKOFF.longest) };
         missing.push(announcement);
@@ -121,7 +121,7 @@ export class EdgeDirectory {
    * Saves changed announcements in the store. The first call also loads the saved announcements. A failure is logged,
    * and the next call tries again.
    */
-  async remember(): Promise<void> {
+  async syncWithStore(): Promise<void> {
     const { use, log, system: { clock } } = this.#context;
     try {
       const bucket = use(savedAnnouncements);
@@ -151,7 +151,7 @@ export class EdgeDirectory {
 
   #add(announcement: Announcement, signed: SignedAnnouncement): Entry {
     const name = `${announcement.service}/${announcement.address}`;
-    const entry = this.#entries.get(name) ?? { announcement, signed, listed: -Infinity };
+    const entry = this.#entries.get(name) ?? { announcement, signed, lastListedAt: -Infinity };
     if (announcement.time >= entry.announcement.time) Object.assign(entry, { announcement, signed });
     this.#entries.set(name, entry);
     return entry;

@@ -29,8 +29,8 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { toBase64 } from "../../runtime/util/bytes.ts";
-import { announcementsOf, EdgeDirectory, LINGER } from "./edge_directory.ts";
-import { EdgeSite, type SiteContext } from "./edge_site.ts";
+import { announcementsOf, EdgeDirectory, QUEUE_GRACE_PERIOD } from "./edge_directory.ts";
+import { EdgeSite, type EdgeSiteDependencies } from "./edge_site.ts";
 
 /** The interval at which the age of records is checked and failed operations are retried, in ms. */
 const RECONCILE_INTERVAL = 1_000;
@@ -62,7 +62,7 @@ interface ActiveSubscription {
 }
 
 /** Pushes events to services on the edge. */
-export interface Pushes extends AsyncDisposable {
+export interface EdgePusher extends AsyncDisposable {
   /**
    * Waits until the queues of a service's subscriptions are being consumed. Returns `undefined` on success, and
    * otherwise the reason.
@@ -71,7 +71,7 @@ export interface Pushes extends AsyncDisposable {
 }
 
 /** The resource that pushes events to the edge while `muon.event` runs. */
-export const edgePushes: Resource<Pushes> = {
+export const edgePushes: Resource<EdgePusher> = {
   name: "pushes to the edge",
   open(context) {
     const { registry, log, setting, system: { clock, random } } = context;
@@ -101,11 +101,11 @@ export const edgePushes: Resource<Pushes> = {
   },
 };
 
-class Pusher implements Pushes {
+class Pusher implements EdgePusher {
   readonly #context: ResourceContext;
   readonly #broker: Broker;
   readonly #directory: EdgeDirectory;
-  readonly #siteContext: SiteContext;
+  readonly #siteContext: EdgeSiteDependencies;
   readonly #watch: RecordWatch;
   readonly #closing = new AbortController();
   readonly #running: Promise<void>;
@@ -167,7 +167,7 @@ class Pusher implements Pushes {
       );
       // Do not await the store, because a slow store must not delay events.
       if (!this.#closing.signal.aborted) {
-        this.#storeSync ??= this.#directory.remember().finally(() => this.#storeSync = undefined);
+        this.#storeSync ??= this.#directory.syncWithStore().finally(() => this.#storeSync = undefined);
       }
       await sleep(clock, RECONCILE_INTERVAL, { signal, background: true }).catch(() => {});
     }
@@ -176,7 +176,7 @@ class Pusher implements Pushes {
   async #reconcile(): Promise<void> {
     // Wait until the port is open if the broker delivers events to that port. The port opens only after the resources.
     if (this.#broker.protocol !== undefined && this.#context.address() === undefined) return;
-    const { entries, missing } = await this.#directory.look();
+    const { entries, missing } = await this.#directory.poll();
     const now = this.#context.system.clock.now();
     const [before, sites] = [this.#sites, this.#sites = new Map<string, EdgeSite>()];
     const siteOf = (announcement: Announcement): EdgeSite => {
@@ -186,12 +186,14 @@ class Pusher implements Pushes {
     };
     const desired = new Map<string, DesiredSubscription>();
     const announced = new Set<string>();
-    for (const { announcement, listed } of entries) {
+    for (const { announcement, lastListedAt: listed } of entries) {
       const { service, subscriptions } = announcement;
       const site = siteOf(announcement);
       // With a broker that stores nothing, stay subscribed even without a record, because that broker drops the events
       // of a queue without consumers.
-      const staysSubscribed = this.#broker.can.durable ? now - listed < LINGER : listed > -Infinity;
+      const staysSubscribed = this.#broker.can.durable
+        ? now - listed < QUEUE_GRACE_PERIOD
+        : listed > -Infinity;
       for (const subscription of subscriptions) {
         const name = `${service} ${subscriptionName(subscription)}`;
         announced.add(name);

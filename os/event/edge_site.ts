@@ -28,7 +28,7 @@ const RESPONSE_READ_OPTIONS = { limit: 1_048_576, what: "answer", id: "muon.even
 const VALID_RESULTS: readonly unknown[] = ["up", "handled", "unknown", "retry", "dead_letter", "failed"];
 
 /** The dependencies that all {@link EdgeSite} objects share. */
-export interface SiteContext {
+export interface EdgeSiteDependencies {
   /** Makes the requests. */
   readonly fetch: typeof globalThis.fetch;
   /** The key that signs the requests. */
@@ -49,14 +49,14 @@ interface SendOptions {
 
 /** A client that pushes events to one address on the edge. */
 export class EdgeSite {
-  readonly #context: SiteContext;
+  readonly #context: EdgeSiteDependencies;
   readonly #address: string;
   readonly #url: string;
   /** Set while the address counts as down: the current backoff, and when it ends. */
   #down: { readonly pause: number; readonly until: number } | undefined;
   #pendingProbe: Promise<boolean> | undefined;
 
-  constructor({ address, secure }: Pick<Announcement, "address" | "secure">, context: SiteContext) {
+  constructor({ address, secure }: Pick<Announcement, "address" | "secure">, context: EdgeSiteDependencies) {
     this.#context = context;
     this.#address = address;
     this.#url = `${secure ? "https" : "http"}://${address}${PUSH.path}`;

@@ -16,7 +16,7 @@ import type { Resource } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { checkedHeader } from "../auth/reserved_keys.ts";
-import { ANY_TEXT, type Field, fields, numberIn, optional, PAIRS, textFor } from "../service/fields.ts";
+import { ANY_TEXT, type Field, fields, numberIn, optional, STRING_MAP, textFor } from "../service/fields.ts";
 
 /** Identifies a message by its topic and id. */
 export interface MessageName {
@@ -57,7 +57,7 @@ export const MESSAGE_NAME: StandardSchemaV1<MessageName> = fields<MessageName>(M
 /** Schema of a {@link RawMessage}. */
 export const RAW_MESSAGE: StandardSchemaV1<RawMessage> = fields<RawMessage>({
   ...MESSAGE_NAME_FIELDS,
-  header: PAIRS,
+  header: STRING_MAP,
   body: BYTES_FIELD,
   key: optional(ANY_TEXT),
   at: optional(numberIn(-8.64e15, 8.64e15)),

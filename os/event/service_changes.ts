@@ -14,7 +14,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
-import { nameOf, type NodeName, placesOf } from "../nodes/places.ts";
+import { type NodeName, nodeNameOf, registeredNodesOf } from "../nodes/registered_nodes.ts";
 import { ANY_TEXT, fields, integer, oneOf } from "../service/fields.ts";
 
 /** The event for a node that has started or stopped. It omits the node's metadata, which may hold secrets. */
@@ -156,9 +156,9 @@ function watchNodes(
 
 function instancesOf(records: readonly ServiceRecord[]): ReadonlyMap<string, Instance> {
   return new Map(
-    placesOf(records).map((registeredNode) => {
+    registeredNodesOf(records).map((registeredNode) => {
       const instance = {
-        ...nameOf(registeredNode),
+        ...nodeNameOf(registeredNode),
         version: registeredNode.record.version,
         address: registeredNode.node.address,
       };

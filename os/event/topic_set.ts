@@ -36,7 +36,7 @@ type NextEvent = TopicSource & { readonly record: EventRecord };
  * @throws {MuonError} `invalid_argument`, if `after` is not a position in a set of topics. An error in one topic ends
  *   the reading of all topics.
  */
-export async function* readSet(
+export async function* readTopicSet(
   { topics: topicList, after, ...query }: Omit<EventSetQuery, "limit">,
   { read, follow, now, signal: callerSignal }: {
     readonly read: TopicReader;

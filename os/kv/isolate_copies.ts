@@ -7,7 +7,7 @@
 
 import type { Isolate } from "../../runtime/model/context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { RECENT } from "../recent.ts";
+import { ISOLATE_CACHE_TTL } from "../recent.ts";
 import {
   type ChangeQuery,
   type ChangeReport,
@@ -83,7 +83,9 @@ export class IsolateCopies {
     const { reading } = copy;
     // Wait for another request's read, but share only its success: it may fail because of a limit that applies only to
     // that request.
-    if (this.#reading === undefined && reading !== undefined && clock.now() - reading.began < RECENT) {
+    if (
+      this.#reading === undefined && reading !== undefined && clock.now() - reading.began < ISOLATE_CACHE_TTL
+    ) {
       await use(() => reading.ended);
     }
     // Loop, because this request's running read may have begun before the copy was added.
@@ -117,7 +119,7 @@ export class IsolateCopies {
       for (const change of changes[index]!) this.#appliers.get(copy)!(change);
       copy.version += changes[index]!.length;
       copy.revision = revision;
-      copy.freshUntil = clock.now() + RECENT;
+      copy.freshUntil = clock.now() + ISOLATE_CACHE_TTL;
     }
   }
 }

@@ -11,7 +11,7 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { recalled, recent } from "../recent.ts";
+import { cachedOrRead, isolateCacheSlot } from "../recent.ts";
 import type { KvAbilities, KvStep } from "../store/kv.ts";
 import { ABILITIES_CACHE_TTL, rethrowAsStoreError, ServiceKv } from "./service_client.ts";
 import {
@@ -78,8 +78,8 @@ export default definePlugin({
   takesAddress: false,
   async create({ caller, system, limits, resources }) {
     const client = caller.client(kvDefinition, { credentials: caller.use(osCredentials) });
-    const can = await recalled(
-      recent<KvAbilities>({ ...resources, system }, "abilities of muon.kv", ABILITIES_CACHE_TTL),
+    const can = await cachedOrRead(
+      isolateCacheSlot<KvAbilities>({ ...resources, system }, "abilities of muon.kv", ABILITIES_CACHE_TTL),
       () => client.abilities().catch(rethrowAsStoreError),
     );
     return new ServiceKv(client, { can, limits, clock: system.clock });

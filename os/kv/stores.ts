@@ -18,7 +18,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import type { CapturedEvent, EventToPublish } from "../outbox/waiting_event.ts";
-import { type Recent, recent } from "../recent.ts";
+import { type IsolateCacheSlot, isolateCacheSlot } from "../recent.ts";
 import { checkStoreCanHold, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
 import {
@@ -194,8 +194,8 @@ export class Store {
    * Returns the isolate's cache slot with this name, for a value that was read from this store. Returns `undefined`
    * outside the edge.
    */
-  recent<T>(name: string, lifetime?: number): Recent<T> | undefined {
-    return recent(this.#context, `${this.#kind.kind} ${this.#urlWithPassword} ${name}`, lifetime);
+  recent<T>(name: string, lifetime?: number): IsolateCacheSlot<T> | undefined {
+    return isolateCacheSlot(this.#context, `${this.#kind.kind} ${this.#urlWithPassword} ${name}`, lifetime);
   }
 
   /** The isolate's cache for the entries of mirrors. It exists only if each call to the store is billed. */

@@ -5,7 +5,7 @@
  */
 
 import type { RecordedLine } from "../../runtime/model/span.ts";
-import type { NodeName } from "../nodes/places.ts";
+import type { NodeName } from "../nodes/registered_nodes.ts";
 import type { UnreadNode } from "../nodes/recordings.ts";
 
 /** Which lines to read. */

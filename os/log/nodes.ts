@@ -11,13 +11,13 @@ import { LOG_LEVELS } from "../../runtime/system/logger.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { followLines } from "../nodes/follow_lines.ts";
-import { nameOf, recordsOf } from "../nodes/places.ts";
+import { nodeNameOf, recordsOf } from "../nodes/registered_nodes.ts";
 import {
   linesOf,
   type NodeLine,
+  type NodeReadFailure,
   readRecordings,
   type Recording,
-  type Unread,
   unreadNodes,
 } from "../nodes/recordings.ts";
 import { BOOLEAN, checked, fields, numberIn, oneOf, optional, TEXT, TRACE_ID } from "../service/fields.ts";
@@ -36,7 +36,7 @@ export const LOG_QUERY: StandardSchemaV1<LogQuery> = fields<LogQuery>({
 });
 
 /** Whether a line has the level and the time that a query asks for. */
-export function matches(line: RecordedLine, { level = "debug", since }: LogQuery): boolean {
+export function matchesLogQuery(line: RecordedLine, { level = "debug", since }: LogQuery): boolean {
   return LOG_LEVELS.indexOf(line.level) >= LOG_LEVELS.indexOf(level) &&
     (since === undefined || line.time >= isoTime(Math.floor(since)));
 }
@@ -59,7 +59,7 @@ export class NodeLogs implements Logs {
     const records = () => recordsOf(this.#context.registry, { service, signal });
     if (query.follow) {
       for await (const { lines, unread } of followLines(this.#context, { records, trace, signal })) {
-        yield* batchesOf(lines.filter(({ line }) => matches(line, query)), unread);
+        yield* batchesOf(lines.filter(({ line }) => matchesLogQuery(line, query)), unread);
       }
       return;
     }
@@ -69,7 +69,10 @@ export class NodeLogs implements Logs {
         request: { what: ["lines"], trace },
         signal,
         take: (recording) =>
-          recordings.push({ ...recording, lines: recording.lines.filter((line) => matches(line, query)) }),
+          recordings.push({
+            ...recording,
+            lines: recording.lines.filter((line) => matchesLogQuery(line, query)),
+          }),
       });
       yield* batchesOf(linesOf(recordings), unread);
     } catch (error) {
@@ -78,12 +81,15 @@ export class NodeLogs implements Logs {
   }
 }
 
-function* batchesOf(lines: readonly NodeLine[], unread: readonly Unread[]): Generator<LogBatch, void> {
+function* batchesOf(
+  lines: readonly NodeLine[],
+  unread: readonly NodeReadFailure[],
+): Generator<LogBatch, void> {
   for (let offset = 0; offset === 0 || offset < lines.length; offset += BATCH_SIZE) {
     yield {
       lines: lines.slice(offset, offset + BATCH_SIZE).map((nodeLine) => ({
         ...nodeLine.line,
-        recordedBy: nameOf(nodeLine),
+        recordedBy: nodeNameOf(nodeLine),
       })),
       unread: offset === 0 ? unreadNodes(unread) : [],
     };

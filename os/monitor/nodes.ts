@@ -13,7 +13,12 @@ import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { askEach, nameOf, type Place, placesOf } from "../nodes/places.ts";
+import {
+  nodeNameOf,
+  queryEachNode,
+  type RegisteredNode,
+  registeredNodesOf,
+} from "../nodes/registered_nodes.ts";
 import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "./monitor.ts";
 import { checkNode, type Finding, statsOf } from "./probe.ts";
 import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
@@ -33,7 +38,7 @@ const FIRST_RESULT_TIMEOUT = 5_000;
 const MAX_CONCURRENT_CHECKS = 64;
 
 interface TrackedNode {
-  place: Place;
+  place: RegisteredNode;
   health: NodeHealth;
   /** The timer for the node's next check, or for removing a node that is gone. */
   timer?: Timer;
@@ -79,14 +84,14 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   }
 
   async stats(service: string): Promise<readonly NodeStats[]> {
-    return await askEach(
+    return await queryEachNode(
       await this.places(service),
       (registeredNode) => statsOf(this.#context.caller, registeredNode, this.#closing.signal),
     );
   }
 
   /** Returns the registered nodes of a service, or of all services. */
-  async places(service?: string): Promise<readonly Place[]> {
+  async places(service?: string): Promise<readonly RegisteredNode[]> {
     await this.#startWatching();
     return this.#registeredNodes(service).map(({ place: registeredNode }) => registeredNode);
   }
@@ -187,7 +192,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
     const { clock } = this.#context.system;
     const nodes = this.#services.get(service) ?? new Map<string, TrackedNode>();
     const registeredNodes = new Map(
-      placesOf(records).map((
+      registeredNodesOf(records).map((
         registeredNode,
       ) => [`${registeredNode.record.version} ${registeredNode.node.id}`, registeredNode]),
     );
@@ -212,7 +217,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
         this.#updateHealth(old, { state: "gone", failing: {} });
       }
       const health: NodeHealth = {
-        ...nameOf(registeredNode),
+        ...nodeNameOf(registeredNode),
         version,
         address,
         state: "unknown",

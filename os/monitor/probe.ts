@@ -7,7 +7,13 @@
 import type { Caller } from "../../runtime/model/context.ts";
 import { isMisdirected, MuonError, textOf } from "../../runtime/model/errors.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import { callTo, isOnEdge, lacksEndpoint, nameOf, type Place } from "../nodes/places.ts";
+import {
+  directCallOptions,
+  isOnEdge,
+  lacksEndpoint,
+  nodeNameOf,
+  type RegisteredNode,
+} from "../nodes/registered_nodes.ts";
 import type { NodeHealth, NodeStats } from "./monitor.ts";
 
 /** How long a node has to respond, in ms. This allows one second for the node's own checks, and one more for the call. */
@@ -24,7 +30,7 @@ export type Finding = Pick<NodeHealth, "state" | "failing">;
  */
 export async function checkNode(
   caller: Caller,
-  registeredNode: Place,
+  registeredNode: RegisteredNode,
   signal: AbortSignal,
 ): Promise<Finding> {
   const checkOnce = async (): Promise<Finding> => {
@@ -58,7 +64,7 @@ export async function checkNode(
 /** Reads the counters of a node. Never rejects. */
 export async function statsOf(
   caller: Caller,
-  registeredNode: Place,
+  registeredNode: RegisteredNode,
   signal: AbortSignal,
 ): Promise<NodeStats> {
   try {
@@ -72,21 +78,21 @@ export async function statsOf(
       inflight: count("inflight"),
     };
     return {
-      ...nameOf(registeredNode),
+      ...nodeNameOf(registeredNode),
       stats: response.cpu === undefined ? stats : { ...stats, cpu: count("cpu") },
     };
   } catch (error) {
-    return { ...nameOf(registeredNode), error: truncate(MuonError.from(error).detail) };
+    return { ...nodeNameOf(registeredNode), error: truncate(MuonError.from(error).detail) };
   }
 }
 
 async function callDebugEndpoint(
   caller: Caller,
-  { record, node }: Place,
+  { record, node }: RegisteredNode,
   { endpoint, signal }: { readonly endpoint: string; readonly signal: AbortSignal },
 ): Promise<Readonly<Record<string, unknown>>> {
   const response = await caller.call(record.name, endpoint, undefined, {
-    ...callTo(node),
+    ...directCallOptions(node),
     timeout: PROBE_TIMEOUT,
     signal,
   });

@@ -11,10 +11,10 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Routes } from "../../runtime/service/routes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { isHostPort } from "../../runtime/system/host_port.ts";
-import { type Place, processOf } from "../nodes/places.ts";
-import { ANY_TEXT, fields, numberIn, oneOf, optional, PAIRS, TEXT } from "../service/fields.ts";
+import { processOf, type RegisteredNode } from "../nodes/registered_nodes.ts";
+import { ANY_TEXT, fields, numberIn, oneOf, optional, STRING_MAP, TEXT } from "../service/fields.ts";
 import {
-  background,
+  backgroundResource,
   clientOf,
   defineService,
   untilCanceled,
@@ -66,7 +66,7 @@ export const nodeChanged: Topic<StandardSchemaV1<NodeChange>> = {
     state: STATE_FIELD,
     previous: STATE_FIELD,
     since: numberIn(0),
-    failing: PAIRS,
+    failing: STRING_MAP,
   }),
 };
 
@@ -99,7 +99,7 @@ const perServiceEndpoint = { input: fields({ service: TEXT }), timeout: 30_000 }
 export const monitorDefinition: ServiceDefinition<MonitorMethods> = defineService<MonitorMethods>(
   "muon.monitor",
   {
-    uses: [background("monitor", publishChanges)],
+    uses: [backgroundResource("monitor", publishChanges)],
     endpoints: {
       services: { timeout: 30_000 },
       status: perServiceEndpoint,
@@ -133,7 +133,7 @@ export const monitorRoutes: Routes = (app) =>
  * Returns one scrape target for each process. `/metrics` covers all services of a process, so a second target would
  * count each call twice.
  */
-function targetsOf(registeredNodes: readonly Place[]): readonly ScrapeTarget[] {
+function targetsOf(registeredNodes: readonly RegisteredNode[]): readonly ScrapeTarget[] {
   const scraped = registeredNodes.filter(({ node }) =>
     node.metadata.server === "muon" && isHostPort(node.address)
   );

@@ -9,8 +9,8 @@ import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { lacksEndpoint, type Place, processesOf, processKey } from "./places.ts";
-import { linesOf, type NodeLine, type Recording, recordingOf, type Unread } from "./recordings.ts";
+import { lacksEndpoint, processesOf, processKey, type RegisteredNode } from "./registered_nodes.ts";
+import { linesOf, type NodeLine, type NodeReadFailure, type Recording, recordingOf } from "./recordings.ts";
 import type { NodeAccess } from "./owner_call.ts";
 
 /**
@@ -33,7 +33,7 @@ export interface LineBatch {
   /** The lines, sorted by time. */
   readonly lines: readonly NodeLine[];
   /** The nodes that cannot be read. Each node is reported only once, until it works again. */
-  readonly unread: readonly Unread[];
+  readonly unread: readonly NodeReadFailure[];
 }
 
 /** Options of {@link followLines}. */
@@ -94,7 +94,7 @@ class LogStreams {
   readonly #signal: AbortSignal;
   readonly #processes = new Map<string, StreamState>();
   readonly #recordings: Recording[] = [];
-  readonly #unread: Unread[] = [];
+  readonly #unread: NodeReadFailure[] = [];
   #bufferedLines = 0;
   #nextTake = Promise.withResolvers<void>();
 
@@ -131,7 +131,11 @@ class LogStreams {
     return { lines: linesOf(this.#recordings.splice(0)), unread: this.#unread.splice(0) };
   }
 
-  async #read(registeredNode: Place, streamState: StreamState, onStarted: () => void): Promise<void> {
+  async #read(
+    registeredNode: RegisteredNode,
+    streamState: StreamState,
+    onStarted: () => void,
+  ): Promise<void> {
     const signal = this.#signal;
     const request = { what: ["lines"], follow: true, trace: this.#trace } as const;
     const isNew = createNewLineFilter(streamState);

@@ -11,7 +11,7 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
-import { callTo, isOnEdge, type Place } from "./places.ts";
+import { directCallOptions, isOnEdge, type RegisteredNode } from "./registered_nodes.ts";
 
 /** How long a node has to begin its response, in ms. */
 export const NODE_TIMEOUT = 2_000;
@@ -39,13 +39,13 @@ interface OwnerCall {
  */
 export async function* streamAsOwner<T>(
   { caller, system, timeout = NODE_TIMEOUT }: NodeAccess,
-  { record, node }: Place,
+  { record, node }: RegisteredNode,
   { endpoint, input, signal }: OwnerCall,
 ): AsyncGenerator<T, void> {
   if (isOnEdge(node)) {
     throw ownError("unimplemented", "A service on the edge keeps no records", { answered: true });
   }
-  const options = { ...callTo(node), timeout, signal };
+  const options = { ...directCallOptions(node), timeout, signal };
   // Request the node's real id if the registry does not list it. DNS and Kubernetes Services name a node by its address
   // or its pod, but the proof must be for the node's own id.
   const description = record.metadata[UNLISTED] === "true"
@@ -75,7 +75,11 @@ export async function* streamAsOwner<T>(
 }
 
 /** As {@link streamAsOwner}, for an endpoint that returns one value. */
-export async function callAsOwner<T>(access: NodeAccess, registeredNode: Place, call: OwnerCall): Promise<T> {
+export async function callAsOwner<T>(
+  access: NodeAccess,
+  registeredNode: RegisteredNode,
+  call: OwnerCall,
+): Promise<T> {
   for await (const value of streamAsOwner<T>(access, registeredNode, call)) return value;
   throw new MuonError("internal", `${call.endpoint} of ${registeredNode.node.id} returned an empty stream`);
 }

@@ -10,28 +10,35 @@ import { isObject, type ServiceRecord } from "../../runtime/model/record/record.
 import { compare } from "../../runtime/model/record/record_set.ts";
 import type { Recent, RecentRequest, RecordedLine, Span } from "../../runtime/model/span.ts";
 import { NODE_TIMEOUT, type NodeAccess, streamAsOwner } from "./owner_call.ts";
-import { askEach, lacksEndpoint, nameOf, type NodeName, type Place, processesOf } from "./places.ts";
+import {
+  lacksEndpoint,
+  type NodeName,
+  nodeNameOf,
+  processesOf,
+  queryEachNode,
+  type RegisteredNode,
+} from "./registered_nodes.ts";
 
 /** The maximum number of stream items that are accepted from one node. A node with a full recorder sends 50. */
 const MAX_RESPONSE_ITEMS = 100;
 
 /** What a node has recorded. */
-export interface Recording extends Place, Recent {}
+export interface Recording extends RegisteredNode, Recent {}
 
 /** A span, and the node that recorded it. */
-export interface NodeSpan extends Place {
+export interface NodeSpan extends RegisteredNode {
   /** The span. */
   readonly span: Span;
 }
 
 /** A log line, and the node that wrote it. */
-export interface NodeLine extends Place {
+export interface NodeLine extends RegisteredNode {
   /** The line. */
   readonly line: RecordedLine;
 }
 
 /** A node that could not be read. */
-export interface Unread extends Place {
+export interface NodeReadFailure extends RegisteredNode {
   /** Why the node could not be read. */
   readonly error: MuonError;
 }
@@ -45,7 +52,7 @@ export interface UnreadNode extends NodeName {
 /** Streams what one node has recorded. With `follow` in the request, the stream continues until the signal is aborted. */
 export async function* recordingOf(
   access: NodeAccess,
-  registeredNode: Place,
+  registeredNode: RegisteredNode,
   { request, signal }: { readonly request: RecentRequest; readonly signal: AbortSignal },
 ): AsyncGenerator<Recording, void> {
   const call = { endpoint: "Debug.Recent", input: request, signal };
@@ -75,10 +82,10 @@ export async function readRecordings(
     readonly signal?: AbortSignal | undefined;
     readonly take: (recording: Recording) => void;
   },
-): Promise<readonly Unread[]> {
+): Promise<readonly NodeReadFailure[]> {
   const { system: { clock }, timeout = NODE_TIMEOUT } = access;
   const endlessResponseError = () => new MuonError("deadline_exceeded", "its response does not end");
-  const unread = await askEach(processesOf(records), async (registeredNode) => {
+  const unread = await queryEachNode(processesOf(records), async (registeredNode) => {
     const timeoutController = new AbortController();
     const timer = clock.after(3 * timeout, () => timeoutController.abort(endlessResponseError()));
     const options = {
@@ -105,9 +112,9 @@ export async function readRecordings(
 }
 
 /** Converts unread nodes into their format for a response. Leaves out nodes that record nothing, such as Go Micro's. */
-export function unreadNodes(unread: readonly Unread[]): readonly UnreadNode[] {
+export function unreadNodes(unread: readonly NodeReadFailure[]): readonly UnreadNode[] {
   return unread.filter(({ error }) => !lacksEndpoint(error)).map((unreadNode) => ({
-    ...nameOf(unreadNode),
+    ...nodeNameOf(unreadNode),
     error: unreadNode.error.detail,
   }));
 }

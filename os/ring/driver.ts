@@ -14,8 +14,8 @@ import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { callTo } from "../nodes/places.ts";
-import { Members } from "./members.ts";
+import { directCallOptions } from "../nodes/registered_nodes.ts";
+import { RingMembers } from "./members.ts";
 import { missingAbilityError, unsupportedIterable } from "../store/abilities.ts";
 import {
   type Kv,
@@ -35,7 +35,7 @@ export type RingMethods = Pick<StoreMethods, "get" | "commit">;
  * The name and the abilities of the store `ring`. It cannot check revisions, because two members may own the same key
  * while the membership changes.
  */
-export const RING: Pick<Kv, "name" | "can"> = {
+export const RING_STORE_INFO: Pick<Kv, "name" | "can"> = {
   name: "ring",
   can: {
     steps: 1,
@@ -52,7 +52,7 @@ export const RING: Pick<Kv, "name" | "can"> = {
 };
 
 /** The id of the error with which a member refuses a key that it does not own. */
-export const MOVED = "muon.ring";
+export const KEY_MOVED_ERROR_ID = "muon.ring";
 
 /** The service names of the rings of which this process is a member. */
 export const ownRings: Resource<Set<string>> = { name: "own rings", open: () => new Set() };
@@ -95,25 +95,28 @@ function serviceNameOf(name: string | undefined): string {
 }
 
 class RingKv implements Kv {
-  readonly name = RING.name;
+  readonly name = RING_STORE_INFO.name;
   readonly can: KvAbilities;
   readonly #definition: ServiceDefinition<RingMethods>;
   readonly #caller: Caller;
   readonly #credentials: Credentials;
   readonly #clock: Clock;
-  readonly #members: Members;
+  readonly #members: RingMembers;
   readonly #ownRings: ReadonlySet<string>;
   readonly #clients = new WeakMap<Node, Client<RingMethods>>();
 
   constructor(context: PluginContext<Record<never, never>, "kv">) {
     const { address, caller, limits, system } = context;
-    this.can = { ...RING.can, maxValue: Math.min(RING.can.maxValue, limits.maxMessage - MESSAGE_OVERHEAD) };
+    this.can = {
+      ...RING_STORE_INFO.can,
+      maxValue: Math.min(RING_STORE_INFO.can.maxValue, limits.maxMessage - MESSAGE_OVERHEAD),
+    };
     this.#definition = ringDefinition(address);
     this.#caller = caller;
     this.#credentials = caller.use(osCredentials);
     this.#clock = system.clock;
     this.#ownRings = caller.use(ownRings);
-    this.#members = new Members(this.#definition.name, context);
+    this.#members = new RingMembers(this.#definition.name, context);
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -175,7 +178,7 @@ class RingKv implements Kv {
         if (error.status !== "unavailable" && error.status !== "not_found") throw error;
         failure = error;
       }
-      const hasMoved = failure?.id === MOVED;
+      const hasMoved = failure?.id === KEY_MOVED_ERROR_ID;
       const isSafeToRetry = isRead || hasMoved || failure === undefined || failure.notProcessed;
       const failureCount = (failures.get(owner?.address) ?? 0) + (hasMoved ? 0 : 1);
       failures.set(owner?.address, failureCount);
@@ -192,7 +195,7 @@ class RingKv implements Kv {
     let client = this.#clients.get(node);
     if (client === undefined) {
       client = this.#caller.client(this.#definition, {
-        ...callTo(node),
+        ...directCallOptions(node),
         credentials: this.#credentials,
       });
       this.#clients.set(node, client);

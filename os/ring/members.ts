@@ -19,7 +19,7 @@ export interface MemberEvents {
 }
 
 /** Tracks the members of a ring. It watches the registry from its first use on. */
-export class Members implements AsyncDisposable {
+export class RingMembers implements AsyncDisposable {
   readonly #service: string;
   readonly #context: Pick<ResourceContext, "registry" | "system" | "log">;
   readonly #events: MemberEvents | undefined;
@@ -42,7 +42,7 @@ export class Members implements AsyncDisposable {
     this.#events = events;
   }
 
-  /** Whether the registry has responded once. If not, wait for {@link Members.load}. */
+  /** Whether the registry has responded once. If not, wait for {@link RingMembers.load}. */
   get known(): boolean {
     return this.#watch?.known === true;
   }

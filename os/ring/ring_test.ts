@@ -10,9 +10,9 @@ import { testKv } from "../../testing/conformance/kv.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { harnessOf, withStore } from "../../tests/support/stores.ts";
-import { MOVED, ringDefinition } from "./driver.ts";
+import { KEY_MOVED_ERROR_ID, ringDefinition } from "./driver.ts";
 import { auth, kv, lock, osCredentials } from "../mod.ts";
-import { callTo } from "../nodes/places.ts";
+import { directCallOptions } from "../nodes/registered_nodes.ts";
 import { serveOs, serveRing } from "../services.ts";
 import { Shard } from "./shard.ts";
 
@@ -132,7 +132,7 @@ test("a dead member's keys are unavailable until the registry drops it, and a me
     ownerOf(`pages/${key}`, [member.address!, "127.0.0.1:1"]) !== member.address
   )!;
   await assert.rejects(whileTimePasses(world, member.use(pages).set(key, "one")), { status: "unavailable" });
-  const direct = { ...callTo(record!.nodes[0]!), credentials: member.use(osCredentials) };
+  const direct = { ...directCallOptions(record!.nodes[0]!), credentials: member.use(osCredentials) };
   await assert.rejects(
     member.call("muon.ring.shop", "Ring.Get", { key: `pages/${key}` }, direct),
     /does not own/,
@@ -153,7 +153,7 @@ async function readThrough(failures: ("moved" | "fails" | "leaves")[]) {
         async get() {
           const failure = failures[calls++];
           if (failure === undefined) return null;
-          if (failure === "moved") throw new MuonError("not_found", "not mine", { id: MOVED });
+          if (failure === "moved") throw new MuonError("not_found", "not mine", { id: KEY_MOVED_ERROR_ID });
           if (failure === "leaves") {
             const [record] = await member.registry.getService("muon.ring.shop");
             const nodes = record.nodes.filter(({ address }) => address === member.address);
@@ -318,7 +318,7 @@ test("a redirect is no warning", async () => {
   const [record] = await member.registry.getService("muon.ring.shop");
   const addresses = [member.address!, (await join(world)).address!];
   const key = KEYS.map((key) => `pages/${key}`).find((key) => ownerOf(key, addresses) !== member.address);
-  const direct = { ...callTo(record!.nodes[0]!), credentials: member.use(osCredentials) };
+  const direct = { ...directCallOptions(record!.nodes[0]!), credentials: member.use(osCredentials) };
   await assert.rejects(member.call("muon.ring.shop", "Ring.Get", { key }, direct), /does not own/);
   assert.match(world.logged(/call failed/)[0]!, /"level":"info"/);
 });

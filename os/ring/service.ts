@@ -13,10 +13,10 @@ import type { Service } from "../../runtime/service/service.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { checkStoreCanHold, missingAbilityError } from "../store/abilities.ts";
-import { MOVED, ownRings, RING, ringDefinition, type RingMethods } from "./driver.ts";
+import { KEY_MOVED_ERROR_ID, ownRings, RING_STORE_INFO, ringDefinition, type RingMethods } from "./driver.ts";
 import { fencesOf } from "../store/fence.ts";
 import { checkedKeyText, checkedStep, invalidInputError } from "../kv/service_methods.ts";
-import { Members } from "./members.ts";
+import { RingMembers } from "./members.ts";
 import { Shard } from "./shard.ts";
 
 /** The default memory limit of a member, in bytes. */
@@ -64,17 +64,19 @@ export function serveRing(service: Service, options: RingOptions = {}): Service 
       if (!Array.isArray(input?.steps) || input.steps.length === 0) {
         throw invalidInputError("steps must have one step");
       }
-      if (input.steps.length > 1 || fencesOf(ctx).length > 0) throw missingAbilityError(RING.name, "steps");
+      if (input.steps.length > 1 || fencesOf(ctx).length > 0) {
+        throw missingAbilityError(RING_STORE_INFO.name, "steps");
+      }
       const step = checkedStep(input.steps[0], ctx);
-      if (step.revision !== undefined) throw missingAbilityError(RING.name, "conditional");
-      if ((step.value?.length ?? 0) > RING.can.maxValue) {
-        throw invalidInputError(`A value may have up to ${RING.can.maxValue} bytes`);
+      if (step.revision !== undefined) throw missingAbilityError(RING_STORE_INFO.name, "conditional");
+      if ((step.value?.length ?? 0) > RING_STORE_INFO.can.maxValue) {
+        throw invalidInputError(`A value may have up to ${RING_STORE_INFO.can.maxValue} bytes`);
       }
       return { revision: (await memberFor(step.key, ctx)).shardOf(step.key).write(step) };
     },
   };
   function memberFor(key: string, ctx: Context): Member | Promise<Member> {
-    checkStoreCanHold(RING, key);
+    checkStoreCanHold(RING_STORE_INFO, key);
     return ctx.use(member).loaded();
   }
   return service.handle({ ...definition, uses: [member], interceptors: [allowInOs] }, methods);
@@ -98,7 +100,7 @@ class Member implements AsyncDisposable {
   readonly #ring: string;
   readonly #context: ResourceContext;
   readonly #shard: Shard;
-  readonly #members: Members;
+  readonly #members: RingMembers;
   #lastHeartbeat: { readonly timer: Timer; readonly at: number } | undefined;
 
   constructor(ring: string, context: ResourceContext, limit: number) {
@@ -106,7 +108,7 @@ class Member implements AsyncDisposable {
     this.#context = context;
     context.use(ownRings).add(ring);
     const shard = this.#shard = new Shard(limit, context.system.clock);
-    this.#members = new Members(ring, context, {
+    this.#members = new RingMembers(ring, context, {
       missed: () => shard.drop(),
       changed: (joined) => {
         const ownAddress = context.address() ?? "";
@@ -140,7 +142,7 @@ class Member implements AsyncDisposable {
       `The member ${address()} of ${this.#ring} does not own the key; its registry names ${
         owner ?? "no member"
       }`,
-      { id: MOVED, notProcessed: true },
+      { id: KEY_MOVED_ERROR_ID, notProcessed: true },
     );
   }
 

@@ -14,8 +14,8 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { fileIn } from "../../runtime/system/namespace.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
-import { cannotKeepRoutes, routedBy, Routing, type Start } from "./routed.ts";
-import { ROUTES, RouteTable } from "./table.ts";
+import { cannotKeepRoutes, type MirrorStarter, routedBy, Routing } from "./routed.ts";
+import { ROUTES_BUCKET, RouteTable } from "./table.ts";
 
 /** How long a single call waits for its routes, in ms. It includes loading the store's client. */
 const ROUTE_READ_TIMEOUT = 2_000;
@@ -41,12 +41,12 @@ export const routeOfCall: Resource<
 > = {
   name: "route of a call",
   open: (context) => async (service, metadata) => {
-    if (await isStoreFileMissing(context, ROUTES)) return [];
-    const store = context.use(stores).of(ROUTES);
+    if (await isStoreFileMissing(context, ROUTES_BUCKET)) return [];
+    const store = context.use(stores).of(ROUTES_BUCKET);
     store.leaveEvents();
     using deadline = deadlineIn(context.system.clock, ROUTE_READ_TIMEOUT);
     try {
-      const entry = await until(deadline.signal, new JsonDocuments(store, `${ROUTES}/`).get(service));
+      const entry = await until(deadline.signal, new JsonDocuments(store, `${ROUTES_BUCKET}/`).get(service));
       if (entry === undefined) return [];
       const pairs = new Map(Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]));
       return new RouteTable(entry.value).choose(pairs, context.system.random).weights;
@@ -59,7 +59,7 @@ export const routeOfCall: Resource<
   },
 };
 
-function startOnceStoreExists(context: ResourceContext): Start {
+function startOnceStoreExists(context: ResourceContext): MirrorStarter {
   return async (mirror, { bucket, signal }) => {
     context.use(stores).of(bucket).leaveEvents();
     const load = () =>

@@ -13,10 +13,10 @@ import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import type { NodeStats } from "../monitor/monitor.ts";
 import { statsOf } from "../monitor/probe.ts";
-import { askEach, placesOf, recordsOf } from "../nodes/places.ts";
-import { background } from "../service/service.ts";
+import { queryEachNode, recordsOf, registeredNodesOf } from "../nodes/registered_nodes.ts";
+import { backgroundResource } from "../service/service.ts";
 import type { Load } from "./router.ts";
-import { LOAD_TTL, LOADS } from "./table.ts";
+import { LOAD_TTL, LOADS_BUCKET } from "./table.ts";
 
 /** Time between two measurements, in ms. */
 const MEASURE_INTERVAL = 5_000;
@@ -31,12 +31,12 @@ const MIN_CALLS_PER_SAMPLE = 10;
 const MAX_WEIGHT_EXPONENT = 6;
 
 /** The counters of a node, and when they were read, in ms on the monotonic clock. */
-export type Sample = NodeStats & { readonly at: number };
+export type LoadSample = NodeStats & { readonly at: number };
 
 /** The measurements of one node. */
 interface NodeMeasurements {
   /** The node's latest sample that has counters. */
-  readonly sample: Sample | undefined;
+  readonly sample: LoadSample | undefined;
   /** The estimated number of calls per second that the node could handle with a whole core. */
   capacity: number | undefined;
   /**
@@ -54,7 +54,7 @@ export class LoadMeter {
    * Adds one sample for each node, and returns the new weights. Returns `undefined` if all nodes respond, but there is
    * too little load to compare them.
    */
-  add(samples: readonly Sample[]): Load | undefined {
+  add(samples: readonly LoadSample[]): Load | undefined {
     let isAnyNodeBusy = false;
     this.#nodes = new Map(samples.map((sample): [string, NodeMeasurements] => {
       const { sample: before, capacity: previousCapacity, ceiling = 1 } = this.#nodes.get(sample.node) ?? {};
@@ -84,7 +84,7 @@ export class LoadMeter {
   }
 }
 
-function measure(before: Sample | undefined, { stats, at }: Sample) {
+function measure(before: LoadSample | undefined, { stats, at }: LoadSample) {
   if (before?.stats?.cpu === undefined || stats?.cpu === undefined) return undefined;
   const seconds = (at - before.at) / 1_000;
   const calls = stats.requests - stats.inflight - (before.stats.requests - before.stats.inflight);
@@ -110,22 +110,22 @@ function roundWeight(weight: number): number {
 }
 
 /** A resource that measures the load of each service with several nodes, for as long as the resource is open. */
-export const loadReporter: Resource<AbortController> = background("load weights", reportLoads);
+export const loadReporter: Resource<AbortController> = backgroundResource("load weights", reportLoads);
 
 async function reportLoads(
   { caller, registry, log, use, system: { clock } }: ResourceContext,
   signal: AbortSignal,
 ): Promise<void> {
-  const loads = new JsonDocuments<Load>(use(stores).of(LOADS), `${LOADS}/`);
+  const loads = new JsonDocuments<Load>(use(stores).of(LOADS_BUCKET), `${LOADS_BUCKET}/`);
   const meters = new Map<string, LoadMeter>();
   const measureAll = async () => {
-    const muonNodes = placesOf(await recordsOf(registry, { signal })).filter(({ node }) =>
+    const muonNodes = registeredNodesOf(await recordsOf(registry, { signal })).filter(({ node }) =>
       node.metadata.server === "muon"
     );
     const servicesToCompare = [...Map.groupBy(muonNodes, ({ record }) => record.name).values()].filter((
       { length },
     ) => length > 1);
-    const samples = await askEach(
+    const samples = await queryEachNode(
       servicesToCompare.flat(),
       async (registeredNode) => ({ ...await statsOf(caller, registeredNode, signal), at: clock.now() }),
     );

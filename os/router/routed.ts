@@ -10,13 +10,13 @@ import type { Weight } from "../../runtime/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
-import { LOAD_TTL, LOADS, ROUTES, RouteTable, WEIGHT, weightsOf } from "./table.ts";
+import { LOAD_TTL, LOADS_BUCKET, ROUTES_BUCKET, RouteTable, WEIGHT_NAME_PREFIX, weightsOf } from "./table.ts";
 
 /** How long the first calls of a process wait for the routes, in ms. */
 const INITIAL_LOAD_TIMEOUT = 1_000;
 
 /** Starts loading the mirror of a bucket. The signal is aborted when the routes are no longer needed. */
-export type Start = (
+export type MirrorStarter = (
   mirror: Pick<Mirror<unknown>, "load" | typeof Symbol.dispose>,
   options: { readonly bucket: string; readonly signal: AbortSignal },
 ) => Promise<void>;
@@ -38,15 +38,15 @@ export class Routing implements Disposable {
   readonly #tables: Mirror<RouteTable>;
   readonly #loads: Mirror<{ readonly weights: readonly Weight[]; readonly expires: number }>;
 
-  constructor(context: ResourceContext, start: Start = (mirror) => mirror.load()) {
+  constructor(context: ResourceContext, start: MirrorStarter = (mirror) => mirror.load()) {
     this.#context = context;
     const mirror = <T>(bucket: string, parse: (value: unknown) => T) =>
       new Mirror(context, { store: context.use(stores).of(bucket), prefix: `${bucket}/`, parse });
-    this.#tables = mirror(ROUTES, (value) => new RouteTable(value));
-    this.#loads = mirror(LOADS, (value) => {
+    this.#tables = mirror(ROUTES_BUCKET, (value) => new RouteTable(value));
+    this.#loads = mirror(LOADS_BUCKET, (value) => {
       const byNode = weightsOf(value);
       const weight: Weight = {
-        name: `${WEIGHT}load`,
+        name: `${WEIGHT_NAME_PREFIX}load`,
         cacheable: true,
         of: ({ node }) => byNode.get(node.id) ?? 1,
       };
@@ -56,12 +56,12 @@ export class Routing implements Disposable {
     (this.loading = this.#load(start)).catch(() => {});
   }
 
-  async #load(start: Start): Promise<void> {
+  async #load(start: MirrorStarter): Promise<void> {
     using deadline = deadlineIn(this.#context.system.clock, INITIAL_LOAD_TIMEOUT);
     const { signal } = this.#closing;
     const started = [
-      start(this.#tables, { bucket: ROUTES, signal }),
-      start(this.#loads, { bucket: LOADS, signal }),
+      start(this.#tables, { bucket: ROUTES_BUCKET, signal }),
+      start(this.#loads, { bucket: LOADS_BUCKET, signal }),
     ];
     await until(deadline.signal, Promise.all(started)).catch((error) => {
       if (cannotKeepRoutes(error)) throw error;
@@ -76,7 +76,7 @@ export class Routing implements Disposable {
     const { clock, random } = this.#context.system;
     // Remove the router's earlier weights: if an outer interceptor repeats the call, it still has the weights of its
     // first run.
-    call.weights &&= call.weights.filter(({ name }) => !name.startsWith(WEIGHT));
+    call.weights &&= call.weights.filter(({ name }) => !name.startsWith(WEIGHT_NAME_PREFIX));
     const table = this.#tables.entries.get(call.service);
     if (table !== undefined) addWeights(call, table.choose(call.metadata, random).weights);
     const load = this.#loads.entries.get(call.service);

@@ -6,7 +6,7 @@ import { eventually, serving } from "../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { limit, routed, router } from "../mod.ts";
 import { serveOs } from "../services.ts";
-import { LoadMeter, type Sample } from "./load.ts";
+import { LoadMeter, type LoadSample } from "./load.ts";
 
 const callMany = (mesh: Mesh, calls: number) =>
   Promise.all(Array.from({ length: calls }, () => mesh.call<string>("shop", "Test.Run")));
@@ -81,7 +81,7 @@ function weightsAfter(...rounds: readonly Record<string, readonly number[] | und
   const meter = new LoadMeter();
   return [{ a: [], b: [] }, ...rounds].map((nodes, round) =>
     meter.add(
-      Object.entries(nodes).map(([node, counters]): Sample => {
+      Object.entries(nodes).map(([node, counters]): LoadSample => {
         const [requests = 0, cpu = 0, errors = 0] = counters ?? [];
         return {
           service: "shop",

@@ -11,8 +11,8 @@ import { authorOf } from "../auth/allow.ts";
 import { clientOf, defineService, usesService } from "../service/service.ts";
 import { loadReporter } from "./load.ts";
 import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
-import { keyOf, SEARCH, SELECT, STATS, StoreRouter } from "./store.ts";
-import { NEW_ROUTE, ROUTE, ROUTE_KEY } from "./table.ts";
+import { routeKeyOf, SEARCH_SCHEMA, SELECT_SCHEMA, STATS_SCHEMA, StoreRouter } from "./store.ts";
+import { NEW_ROUTE_SCHEMA, ROUTE_KEY_SCHEMA, ROUTE_SCHEMA } from "./table.ts";
 
 /** The methods of the service `muon.router`. */
 export interface RouterMethods {
@@ -46,13 +46,13 @@ export const routerDefinition: ServiceDefinition<RouterMethods> = defineService<
   {
     uses: [localRouter, loadReporter],
     endpoints: {
-      create: { name: "Rule.Create", input: NEW_ROUTE, readOnly: false },
-      read: { name: "Rule.Read", input: ROUTE_KEY },
-      update: { name: "Rule.Update", input: ROUTE, readOnly: false, idempotent: true },
-      delete: { name: "Rule.Delete", input: ROUTE_KEY, readOnly: false },
-      search: { name: "Rule.Search", input: SEARCH },
-      select: { input: SELECT },
-      stats: { input: STATS },
+      create: { name: "Rule.Create", input: NEW_ROUTE_SCHEMA, readOnly: false },
+      read: { name: "Rule.Read", input: ROUTE_KEY_SCHEMA },
+      update: { name: "Rule.Update", input: ROUTE_SCHEMA, readOnly: false, idempotent: true },
+      delete: { name: "Rule.Delete", input: ROUTE_KEY_SCHEMA, readOnly: false },
+      search: { name: "Rule.Search", input: SEARCH_SCHEMA },
+      select: { input: SELECT_SCHEMA },
+      stats: { input: STATS_SCHEMA },
     },
   },
 );
@@ -88,9 +88,9 @@ export const router: Resource<Router> = {
     const client = clientOf(context, routerDefinition);
     return {
       create: (route) => client.create(route),
-      read: async (key) => (await client.read(keyOf(key))).route ?? undefined,
+      read: async (key) => (await client.read(routeKeyOf(key))).route ?? undefined,
       update: (route) => client.update(route),
-      delete: (key) => client.delete(keyOf(key)),
+      delete: (key) => client.delete(routeKeyOf(key)),
       search: async (query = {}) => (await client.search(query)).routes,
       select: (call) => client.select(call),
       stats: (service) => client.stats({ service }),

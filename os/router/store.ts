@@ -7,29 +7,38 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { type AuthorOptions, Changes, changeTopic } from "../changes.ts";
+import { type AuthorOptions, ChangeRecorder, changeTopic } from "../changes.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
-import { placesOf } from "../nodes/places.ts";
-import { checked, fields, optional, PAIRS } from "../service/fields.ts";
+import { registeredNodesOf } from "../nodes/registered_nodes.ts";
+import { checked, fields, optional, STRING_MAP } from "../service/fields.ts";
 import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
-import { LOADS, NEW_ROUTE, ROUTE, ROUTE_KEY, ROUTES, RouteTable, SERVICE, weightsOf } from "./table.ts";
+import {
+  LOADS_BUCKET,
+  NEW_ROUTE_SCHEMA,
+  ROUTE_KEY_SCHEMA,
+  ROUTE_SCHEMA,
+  ROUTES_BUCKET,
+  RouteTable,
+  SERVICE_NAME_FIELD,
+  weightsOf,
+} from "./table.ts";
 
 /** The maximum number of routes of one service. It is limited because each call is compared with all routes. */
 const MAX_ROUTES_PER_SERVICE = 100;
 
 /** Schema of a {@link SelectRequest}. */
-export const SELECT: StandardSchemaV1<SelectRequest> = fields<SelectRequest>({
-  service: SERVICE,
-  metadata: optional(PAIRS),
+export const SELECT_SCHEMA: StandardSchemaV1<SelectRequest> = fields<SelectRequest>({
+  service: SERVICE_NAME_FIELD,
+  metadata: optional(STRING_MAP),
 });
 /** Schema of the input of `Rule.Search`. */
-export const SEARCH: StandardSchemaV1<{ readonly service?: string }> = fields<{ service?: string }>({
-  service: optional(SERVICE),
+export const SEARCH_SCHEMA: StandardSchemaV1<{ readonly service?: string }> = fields<{ service?: string }>({
+  service: optional(SERVICE_NAME_FIELD),
 });
 /** Schema of the input of `Router.Stats`. */
-export const STATS: StandardSchemaV1<{ readonly service: string }> = fields<{ service: string }>({
-  service: SERVICE,
+export const STATS_SCHEMA: StandardSchemaV1<{ readonly service: string }> = fields<{ service: string }>({
+  service: SERVICE_NAME_FIELD,
 });
 
 /** The topic that gets an event for each change of a route. */
@@ -42,22 +51,25 @@ export class StoreRouter implements Router {
   readonly #context: ResourceContext;
   readonly #routes: JsonDocuments<readonly Route[]>;
   readonly #loads: JsonDocuments<Load>;
-  readonly #changes: Changes;
+  readonly #changes: ChangeRecorder;
 
   constructor(context: ResourceContext) {
     this.#context = context;
-    this.#routes = new JsonDocuments(context.use(stores).of(ROUTES), `${ROUTES}/`);
-    this.#loads = new JsonDocuments(context.use(stores).of(LOADS), `${LOADS}/`);
-    this.#changes = new Changes(context, { store: context.use(stores).of(ROUTES), topic: routeChanged });
+    this.#routes = new JsonDocuments(context.use(stores).of(ROUTES_BUCKET), `${ROUTES_BUCKET}/`);
+    this.#loads = new JsonDocuments(context.use(stores).of(LOADS_BUCKET), `${LOADS_BUCKET}/`);
+    this.#changes = new ChangeRecorder(context, {
+      store: context.use(stores).of(ROUTES_BUCKET),
+      topic: routeChanged,
+    });
   }
 
   async create(input: NewRoute, authorOptions?: AuthorOptions): Promise<void> {
-    const { before, ...route } = checked(NEW_ROUTE, input, "route");
+    const { before, ...route } = checked(NEW_ROUTE_SCHEMA, input, "route");
     const { service } = route;
     await this.#change({ ...route, ...authorOptions }, (routes) => {
       if (routes.some(({ id }) => id === route.id)) {
         throw new MuonError("already_exists", `${service} already has a route "${route.id}": update it`, {
-          id: ROUTES,
+          id: ROUTES_BUCKET,
         });
       }
       if (routes.length >= MAX_ROUTES_PER_SERVICE) {
@@ -65,7 +77,7 @@ export class StoreRouter implements Router {
           "resource_exhausted",
           `${service} has ${MAX_ROUTES_PER_SERVICE} routes: delete one`,
           {
-            id: ROUTES,
+            id: ROUTES_BUCKET,
           },
         );
       }
@@ -78,12 +90,12 @@ export class StoreRouter implements Router {
   }
 
   async read(key: RouteKey): Promise<Route | undefined> {
-    const { service, id } = checked(ROUTE_KEY, keyOf(key), "key");
+    const { service, id } = checked(ROUTE_KEY_SCHEMA, routeKeyOf(key), "key");
     return (await this.search({ service })).find((route) => route.id === id);
   }
 
   async update(input: Route, authorOptions?: AuthorOptions): Promise<void> {
-    const route = checked(ROUTE, input, "route");
+    const route = checked(ROUTE_SCHEMA, input, "route");
     await this.#change(
       { ...route, ...authorOptions },
       (routes) => routes.with(indexOf(routes, route), route),
@@ -91,19 +103,19 @@ export class StoreRouter implements Router {
   }
 
   async delete(input: RouteKey, authorOptions?: AuthorOptions): Promise<void> {
-    const key = checked(ROUTE_KEY, keyOf(input), "key");
+    const key = checked(ROUTE_KEY_SCHEMA, routeKeyOf(input), "key");
     await this.#change({ ...key, ...authorOptions }, (routes) => routes.toSpliced(indexOf(routes, key), 1));
   }
 
   async search(query?: { readonly service?: string }): Promise<readonly Route[]> {
-    const { service } = checked(SEARCH, query, "query");
+    const { service } = checked(SEARCH_SCHEMA, query, "query");
     return service === undefined
       ? (await this.#routes.list()).flat()
       : (await this.#routes.get(service))?.value ?? [];
   }
 
   async select(call: SelectRequest): Promise<Selection> {
-    const { service, metadata = {} } = checked(SELECT, call, "call");
+    const { service, metadata = {} } = checked(SELECT_SCHEMA, call, "call");
     const { registry, system: { random } } = this.#context;
     const [routes, load, records] = await Promise.all([
       this.search({ service }),
@@ -118,7 +130,7 @@ export class StoreRouter implements Router {
     const weights = weightsOf(load);
     return {
       ...(route === undefined ? {} : { route: route.id }),
-      nodes: placesOf(matchingRecords.length > 0 ? matchingRecords : records)
+      nodes: registeredNodesOf(matchingRecords.length > 0 ? matchingRecords : records)
         .map(({ record: { version }, node: { id, address } }) => ({
           id,
           address,
@@ -129,7 +141,7 @@ export class StoreRouter implements Router {
   }
 
   async stats(service: string): Promise<Load> {
-    checked(STATS, { service }, "query");
+    checked(STATS_SCHEMA, { service }, "query");
     return (await this.#loads.get(service))?.value ?? { weights: {} };
   }
 
@@ -154,7 +166,7 @@ export class StoreRouter implements Router {
 }
 
 /** Returns only the `service` and `id` of its argument, so that callers can pass a whole route as a key. */
-export function keyOf(key: RouteKey): RouteKey {
+export function routeKeyOf(key: RouteKey): RouteKey {
   return { service: key?.service, id: key?.id };
 }
 
@@ -162,6 +174,6 @@ function indexOf(routes: readonly Route[], { service, id }: RouteKey): number {
   const ids = routes.map((route) => route.id);
   if (ids.includes(id)) return ids.indexOf(id);
   throw new MuonError("not_found", `${service} has no route "${id}"; it has ${ids.join(", ") || "none"}`, {
-    id: ROUTES,
+    id: ROUTES_BUCKET,
   });
 }

@@ -11,35 +11,50 @@ import { parseVersionRange } from "../../runtime/model/record/version.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Weight } from "../../runtime/model/selection.ts";
 import type { Random } from "../../runtime/system/random.ts";
-import { checked, type Field, fields, numberIn, optional, PAIRS, TEXT, textFor } from "../service/fields.ts";
+import {
+  checked,
+  type Field,
+  fields,
+  numberIn,
+  optional,
+  STRING_MAP,
+  TEXT,
+  textFor,
+} from "../service/fields.ts";
 import type { Load, NewRoute, Route, RouteKey } from "./router.ts";
 
 /** The name of the bucket that holds each service's list of routes. */
-export const ROUTES = "muon.router";
+export const ROUTES_BUCKET = "muon.router";
 /** The name of the bucket that holds each service's {@link Load}. */
-export const LOADS = "muon.load";
+export const LOADS_BUCKET = "muon.load";
 /** How long a measured load is valid, in ms. */
 export const LOAD_TTL = 30_000;
 
 /** The prefix in the name of each weight that the router adds to a call. */
-export const WEIGHT = "router: ";
+export const WEIGHT_NAME_PREFIX = "router: ";
 
 /** An input field that holds the name of a service. */
-export const SERVICE: Field = textFor(checkServiceName, "the name of a service");
+export const SERVICE_NAME_FIELD: Field = textFor(checkServiceName, "the name of a service");
 const route = {
-  service: SERVICE,
+  service: SERVICE_NAME_FIELD,
   id: TEXT,
   version: textFor(parseVersionRange, "a version or a range, such as ^2"),
-  when: optional(PAIRS),
+  when: optional(STRING_MAP),
   share: optional(numberIn(0, 1)),
 };
 
 /** Schema of a {@link RouteKey}. */
-export const ROUTE_KEY: StandardSchemaV1<RouteKey> = fields<RouteKey>({ service: SERVICE, id: TEXT });
+export const ROUTE_KEY_SCHEMA: StandardSchemaV1<RouteKey> = fields<RouteKey>({
+  service: SERVICE_NAME_FIELD,
+  id: TEXT,
+});
 /** Schema of a {@link Route}. */
-export const ROUTE: StandardSchemaV1<Route> = fields<Route>(route);
+export const ROUTE_SCHEMA: StandardSchemaV1<Route> = fields<Route>(route);
 /** Schema of a {@link NewRoute}. */
-export const NEW_ROUTE: StandardSchemaV1<NewRoute> = fields<NewRoute>({ ...route, before: optional(TEXT) });
+export const NEW_ROUTE_SCHEMA: StandardSchemaV1<NewRoute> = fields<NewRoute>({
+  ...route,
+  before: optional(TEXT),
+});
 
 /** The versions to which a call is routed. */
 export interface Destination {
@@ -67,7 +82,7 @@ export class RouteTable {
   /** @throws {TypeError | MuonError} If the value is not a list of routes. */
   constructor(value: unknown) {
     if (!Array.isArray(value)) throw new TypeError("The routes of a service must be a list");
-    this.routes = value.map((route) => checked(ROUTE, route, "route"));
+    this.routes = value.map((route) => checked(ROUTE_SCHEMA, route, "route"));
     this.#compiledRoutes = this.routes.map((route) => ({
       when: Object.entries(route.when ?? {}).map(([key, value]) => [key.toLowerCase(), value]),
       share: route.share ?? 1,
@@ -90,7 +105,9 @@ export class RouteTable {
 }
 
 function createDestination(route: Route | undefined, includes: (version: string) => boolean): Destination {
-  const name = route === undefined ? `${WEIGHT}no route` : `${WEIGHT}route ${route.id}`;
+  const name = route === undefined
+    ? `${WEIGHT_NAME_PREFIX}no route`
+    : `${WEIGHT_NAME_PREFIX}route ${route.id}`;
   return {
     route,
     includes,

@@ -41,7 +41,7 @@ export const BOOLEAN: Field = {
 };
 
 /** A field that holds an object whose values are strings, such as metadata. */
-export const PAIRS: Field = {
+export const STRING_MAP: Field = {
   expected: "an object whose values are texts",
   json: { type: "object", additionalProperties: { type: "string" } },
   accepts: (value) => isObject(value) && Object.values(value).every((item) => typeof item === "string"),

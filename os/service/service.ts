@@ -85,7 +85,7 @@ export async function* untilCanceled<T>(
 }
 
 /** Returns a resource for `uses` that runs `work` in the background until the service stops. */
-export function background(
+export function backgroundResource(
   name: string,
   work: (context: ResourceContext, signal: AbortSignal) => Promise<void>,
 ): Resource<AbortController> {

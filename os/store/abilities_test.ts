@@ -9,7 +9,7 @@ import { type KvSuite, testKv } from "../../testing/conformance/kv.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { harnessOf, manualWall, withStore } from "../../tests/support/stores.ts";
 import { storeSource, transfer } from "../../toolkit/store/transfer.ts";
-import { withRules } from "../auth/authenticator.ts";
+import { authenticatorWithRules } from "../auth/authenticator.ts";
 import { checkStoreSupportsQuery } from "./query_abilities.ts";
 import { databases } from "../db/databases.ts";
 import type { Db, DbAbilities, DbQuery } from "./db.ts";
@@ -116,7 +116,7 @@ for (const [lacks, why] of [[{ evicts: true }, "is a cache"], [{ watch: false },
     const parts: [Resource<unknown>, string][] = [
       [lock("report"), "locks"],
       [job, "locks and jobs"],
-      [withRules, "accounts"],
+      [authenticatorWithRules, "accounts"],
       [config("shop", z.object({})), "settings"],
     ];
     for (const [resource, what] of parts) {

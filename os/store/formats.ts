@@ -15,7 +15,7 @@ import { untilBeat } from "../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
-import type { Recent } from "../recent.ts";
+import type { IsolateCacheSlot } from "../recent.ts";
 import {
   type ChangeQuery,
   type ChangeReport,
@@ -81,7 +81,7 @@ export interface FormatCheckOptions {
   /** Its signal stops the background reads when the store closes. */
   readonly closing: { readonly signal: AbortSignal };
   /** On the edge, returns the isolate's cache slot for a marker that earlier requests have read. */
-  readonly recent?: <T>(name: string, lifetime: number) => Recent<T> | undefined;
+  readonly recent?: <T>(name: string, lifetime: number) => IsolateCacheSlot<T> | undefined;
   /**
    * Whether each call to the store is billed. A commit then checks its markers as conditions, instead of reading them
    * first. @default {false}
@@ -309,7 +309,7 @@ class Marker {
     return !this.#hasBeenRead && this.#isolateCache?.get() === undefined;
   }
 
-  get #isolateCache(): Recent<KvEntry | undefined> | undefined {
+  get #isolateCache(): IsolateCacheSlot<KvEntry | undefined> | undefined {
     return this.#options.recent?.(this.key, MARKER_READ_INTERVAL);
   }
 

@@ -8,7 +8,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecentRequest, Span } from "../../runtime/model/span.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { nameOf, recordsOf } from "../nodes/places.ts";
+import { nodeNameOf, recordsOf } from "../nodes/registered_nodes.ts";
 import {
   linesOf,
   type NodeSpan,
@@ -55,7 +55,7 @@ export class NodeTraces implements Traces {
     const omitted = spans.splice(RESULT_LIMITS.spans).length + lines.splice(RESULT_LIMITS.lines).length;
     return {
       spans: spans.map(toTraceSpan),
-      lines: lines.map((item) => ({ ...item.line, recordedBy: nameOf(item) })),
+      lines: lines.map((item) => ({ ...item.line, recordedBy: nodeNameOf(item) })),
       omitted,
       unread,
     };
@@ -86,7 +86,7 @@ export class NodeTraces implements Traces {
 }
 
 function toTraceSpan(item: NodeSpan): TraceSpan {
-  return { ...item.span, recordedBy: nameOf(item) };
+  return { ...item.span, recordedBy: nodeNameOf(item) };
 }
 
 function matches(span: Span, { service, endpoint, failed, minDuration = 0, since = 0 }: TraceQuery): boolean {

@@ -6,7 +6,7 @@
 
 import type { Span } from "../../runtime/model/span.ts";
 import type { LogEntry } from "../log/log.ts";
-import type { NodeName } from "../nodes/places.ts";
+import type { NodeName } from "../nodes/registered_nodes.ts";
 import type { UnreadNode } from "../nodes/recordings.ts";
 
 /** A span of some node. */

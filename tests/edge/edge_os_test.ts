@@ -8,7 +8,7 @@ import { edge, Method, Service, system as edgeSystem } from "../../edge.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { accountOf, allow, auth, config, configStore, kv, serviceToken } from "../../os/mod.ts";
 import memory from "../../os/store/drivers/memory.ts";
-import { RECENT } from "../../os/recent.ts";
+import { ISOLATE_CACHE_TTL } from "../../os/recent.ts";
 import { definePlugin } from "../../plugin.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
@@ -133,7 +133,7 @@ describe("the OS on the edge", () => {
     ]);
     assert.equal(store.opened, 1);
     await mesh.use(auth).revoke(token);
-    await clock.advance(RECENT);
+    await clock.advance(ISOLATE_CACHE_TTL);
     assert.equal(await call("Who", token), 401);
   });
 
@@ -142,7 +142,7 @@ describe("the OS on the edge", () => {
     await using mesh = await operator();
     assert.deepEqual([await call("Discount"), await call("Discount"), store.opened], [0, 0, 1]);
     await mesh.use(configStore).update("prices", { discount: 5 }, { author: "ada" });
-    await clock.advance(RECENT);
+    await clock.advance(ISOLATE_CACHE_TTL);
     assert.equal(await call("Discount"), 5);
   });
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { processKey } from "../../os/nodes/places.ts";
+import { processKey } from "../../os/nodes/registered_nodes.ts";
 import { type RecentTotals, SLOW_CALL, sumOfTotals } from "../../runtime/model/recent_counts.ts";
 import { type Counted, recentOf } from "../dashboard/stats.ts";
 import type { Finding, Survey } from "./findings.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { withRules } from "../../os/auth/authenticator.ts";
-import { BUCKET } from "../../os/auth/layout.ts";
+import { authenticatorWithRules } from "../../os/auth/authenticator.ts";
+import { AUTH_BUCKET } from "../../os/auth/layout.ts";
 import { ruleProblem, scopeProblem } from "../../os/auth/rule_check.ts";
 import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import { stores } from "../../os/kv/stores.ts";
@@ -26,7 +26,7 @@ export async function checkRules(
   try {
     const mesh = await line.mesh();
     // Stop if the default store does not exist yet, because reading the rules would create it.
-    if (mesh.use(stores).urlOf(BUCKET) === "sqlite:" && await defaultFile(line, "kv.db") === undefined) {
+    if (mesh.use(stores).urlOf(AUTH_BUCKET) === "sqlite:" && await defaultFile(line, "kv.db") === undefined) {
       return [];
     }
     rules = await openAuthenticator(mesh).rules.list();
@@ -56,12 +56,14 @@ export async function checkRules(
     [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]): Promise<Finding[]> => {
       const rule = denials.find(({ service }) => service !== "*" && matches(service, name));
       if (rule === undefined) return [];
-      const { node, resources } = await readUsage(line, record!, signal, [withRules.name]);
-      return node === undefined || resources.some((resource) => resource.name === withRules.name) ? [] : [{
-        ok: "warn",
-        what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
-        next: "add allow() to the service; without it, only muon api --api_rules applies the rule",
-      }];
+      const { node, resources } = await readUsage(line, record!, signal, [authenticatorWithRules.name]);
+      return node === undefined || resources.some((resource) => resource.name === authenticatorWithRules.name)
+        ? []
+        : [{
+          ok: "warn",
+          what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
+          next: "add allow() to the service; without it, only muon api --api_rules applies the rule",
+        }];
     }),
   );
   return [...findings, ...unguarded.flat()];

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { authenticator, withRules } from "../../os/auth/authenticator.ts";
-import { BUCKET } from "../../os/auth/layout.ts";
+import { authenticator, authenticatorWithRules } from "../../os/auth/authenticator.ts";
+import { AUTH_BUCKET } from "../../os/auth/layout.ts";
 import { parseStoreUrls } from "../../os/kv/urls.ts";
-import { askEach, placesOf } from "../../os/nodes/places.ts";
+import { queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
 import type { Node, ResourceReport } from "../../plugin.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { readUsage } from "../inspect/resources.ts";
@@ -32,10 +32,10 @@ interface KeyUser {
  * Two stores that were chosen with `--kv` are not compared, because different URLs may lead to the same server.
  */
 export async function checkSigningKeys({ line, records, signal }: Survey): Promise<readonly Finding[]> {
-  const nodes = await askEach(placesOf(records), async ({ record, node }) => {
+  const nodes = await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
     const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [
       authenticator.name,
-      withRules.name,
+      authenticatorWithRules.name,
     ]);
     // Fall back to the node's metadata if its resources cannot be read, as may happen on another host. It is then
     // unknown whether the node uses tokens.
@@ -71,7 +71,9 @@ function hasOtherKeys(user: KeyUser, node: Node): boolean {
 }
 
 function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser["store"] {
-  const auth = resources.find(({ name }) => name === authenticator.name || name === withRules.name);
+  const auth = resources.find(({ name }) =>
+    name === authenticator.name || name === authenticatorWithRules.name
+  );
   const factValue = (wanted: string): string | undefined =>
     auth?.facts.find(({ name }) => name === wanted)?.value;
   if (splitUrl(factValue("issuer") ?? "").name !== "store") return undefined;
@@ -89,7 +91,7 @@ function storeOfCommand(line: CommandLine): KeyUser["store"] {
   if (line.setting("kv") === undefined) return undefined;
   try {
     const urls = parseStoreUrls({ setting: (name: string) => line.setting(name)! }, "kv");
-    const url = urls.get(BUCKET) ?? urls.get("");
+    const url = urls.get(AUTH_BUCKET) ?? urls.get("");
     return url === undefined ? undefined : storeKindOf(url);
   } catch {
     // Ignore an invalid `--kv` here, because `checkRules` reports it.

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isOnEdge } from "../../os/nodes/places.ts";
+import { isOnEdge } from "../../os/nodes/registered_nodes.ts";
 import type { FailureGroup, RunPage } from "../../os/workflow/inspect/messages.ts";
 import { taskLabelOf } from "../../os/workflow/replay/tasks.ts";
 import { MuonError } from "../../runtime/model/errors.ts";

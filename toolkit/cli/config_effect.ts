@@ -6,9 +6,9 @@
  */
 
 import { IGNORED_FACT, STORE_FACT, versionNote } from "../../os/config/live.ts";
-import { BUCKET } from "../../os/config/store.ts";
+import { CONFIG_BUCKET } from "../../os/config/store.ts";
 import { isWithin } from "../../os/config/tree.ts";
-import { askEach, placesOf } from "../../os/nodes/places.ts";
+import { queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
 import { type ResourceReport, type ServiceRecord, sleep } from "../../plugin.ts";
 import { until } from "../../runtime/mesh/phases.ts";
 import { abortAfter } from "../../runtime/system/clock.ts";
@@ -117,7 +117,7 @@ async function queryEffects(
     return [{ what: `could not be asked: ${error}`, next: "muon doctor", service: record.name, node: "" }];
   }
   if (!(described?.uses ?? resources.map(({ name }) => name)).includes(resource)) return [];
-  const effects = await askEach(placesOf([record]), async ({ node }) => {
+  const effects = await queryEachNode(registeredNodesOf([record]), async ({ node }) => {
     for (;; await sleep(clock, READ_WAIT.pause, { signal })) {
       const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [resource]);
       const reports = resources.filter(({ name }) => name === resource);
@@ -142,7 +142,7 @@ function effectsOf(
   facts: Facts,
   { change, waited, service }: { readonly change: Change; readonly waited: number; readonly service: string },
 ): readonly Effect[] | undefined {
-  const source = `kv ${BUCKET}/${change.layer}`;
+  const source = `kv ${CONFIG_BUCKET}/${change.layer}`;
   const versions = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
   const prefix = versionNote(change.layer, "");
   const version = versions?.find((entry) => entry.startsWith(prefix))?.slice(prefix.length);

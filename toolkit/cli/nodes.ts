@@ -6,12 +6,18 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
+import {
+  isWebServer,
+  lacksEndpoint,
+  pinToNodeOptions,
+  queryEachNode,
+  registeredNodesOf,
+} from "../../os/nodes/registered_nodes.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { type Described, describeRecord } from "../inspect/describe_record.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
-export { type Described, describeRecord, toNode };
+export { type Described, describeRecord, pinToNodeOptions };
 
 /** The default timeout for a node's response, in ms. */
 const NODE_TIMEOUT = 2_000;
@@ -46,8 +52,9 @@ export async function eachNode<T>(
   const mesh = await line.caller();
   const { clock } = line.system;
   const timeout = line.flags.timeout ?? patience;
-  return await askEach(placesOf(records), async ({ record, node }) => {
-    const call = () => mesh.call<T>(record.name, endpoint, undefined, { ...toNode(node), timeout, signal });
+  return await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
+    const call = () =>
+      mesh.call<T>(record.name, endpoint, undefined, { ...pinToNodeOptions(node), timeout, signal });
     let startedAt = clock.now();
     try {
       let value = await call();

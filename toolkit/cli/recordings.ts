@@ -6,11 +6,11 @@
 
 import type { RecentRequest } from "../../runtime/model/span.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { processesOf } from "../../os/nodes/places.ts";
+import { processesOf } from "../../os/nodes/registered_nodes.ts";
 import {
+  type NodeReadFailure,
   readRecordings as read,
   type Recording,
-  type Unread,
   unreadNodes,
 } from "../../os/nodes/recordings.ts";
 import type { NodeAccess } from "../../os/nodes/owner_call.ts";
@@ -50,7 +50,11 @@ export async function readRecordings(
  *
  * @throws {CommandError} If `all` is true, which means that no node could be read.
  */
-export function reportUnread(io: Io, failures: readonly Unread[], { all }: { readonly all: boolean }): void {
+export function reportUnread(
+  io: Io,
+  failures: readonly NodeReadFailure[],
+  { all }: { readonly all: boolean },
+): void {
   const [first] = failures;
   if (all && first !== undefined) {
     const { record: { name }, node: { id }, error: { status, detail } } = first;

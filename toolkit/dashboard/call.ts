@@ -10,7 +10,7 @@ import { type CallOptions, type Decision, type Mesh, MuonError } from "../../mod
 import { isOsService } from "../../os/auth/auth.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { toNode } from "../cli/nodes.ts";
+import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
@@ -51,7 +51,7 @@ export async function tryCall(line: CommandLine, request: unknown, signal: Abort
   const bearer = token.trim().replace(/^Bearer +/i, "");
   const mesh = await line.mesh();
   const nodeOptions = typeof node === "string" && node !== ""
-    ? toNode(findNode(await findService(mesh.registry, service, signal), node))
+    ? pinToNodeOptions(findNode(await findService(mesh.registry, service, signal), node))
     : {};
   const trace = toHex(randomBytes(16));
   // Mark the trace as sampled, so that all services record their spans and the page can show the trace.

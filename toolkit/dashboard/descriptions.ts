@@ -13,7 +13,7 @@ import { describeNodes } from "../../web/gateway/describe_nodes.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { fields } from "./stats.ts";
-import { callTo } from "./targets.ts";
+import { directCallOptions } from "./targets.ts";
 import { withDescribedMethods } from "../../web/gateway/unlisted_methods.ts";
 
 /** How long a node has to respond, in ms. */
@@ -89,7 +89,7 @@ export class Descriptions {
     const mesh = await this.#line.mesh();
     let isFinal = true;
     const { description } = await describeNodes(record, async ([node]) => {
-      const options = { ...callTo(node!), timeout: DESCRIBE_TIMEOUT };
+      const options = { ...directCallOptions(node!), timeout: DESCRIBE_TIMEOUT };
       // Tolerate a failure, because Go Micro's nodes have no `Debug.Describe` endpoint.
       const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options).catch(
         (thrown) => {

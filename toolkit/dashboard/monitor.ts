@@ -26,7 +26,7 @@ import { KEPT, Series } from "./rates.ts";
 import { Recordings } from "./recordings.ts";
 import { KeptRequests } from "./requests.ts";
 import { type Counted, type Counts, readStats } from "./stats.ts";
-import { callTo, type Place, processOf, sample } from "./targets.ts";
+import { directCallOptions, processOf, type RegisteredNode, sample } from "./targets.ts";
 import { Traces } from "./traces.ts";
 import { sumOf, Traffic } from "./traffic.ts";
 import { nodesOf, servicesOf } from "./views.ts";
@@ -223,7 +223,7 @@ export class Monitor implements AsyncDisposable {
     const records = (await Promise.all([...names].sort().map((name) => registry.getService(name)))).flat()
       .filter((record) => !isDatabase(record));
     const registeredNodes = records.flatMap((record) =>
-      record.nodes.map((node): Place => ({ record, node }))
+      record.nodes.map((node): RegisteredNode => ({ record, node }))
     );
     const polledNodes = sample(registeredNodes);
     const mesh = await this.#line.mesh();
@@ -293,7 +293,7 @@ export class Monitor implements AsyncDisposable {
    * if the broker fails.
    */
   async #readDeadLetters(
-    polledNodes: readonly Place[],
+    polledNodes: readonly RegisteredNode[],
     { always: isForced, signal }: { readonly always: boolean; readonly signal: AbortSignal },
   ): Promise<void> {
     try {
@@ -318,7 +318,7 @@ export class Monitor implements AsyncDisposable {
     }
   }
 
-  async #readBacklog(polledNodes: readonly Place[], signal: AbortSignal): Promise<void> {
+  async #readBacklog(polledNodes: readonly RegisteredNode[], signal: AbortSignal): Promise<void> {
     const { clock } = this.#line.system;
     const startedAt = clock.now();
     this.#backlog = { ...this.#backlog, stale: Infinity };
@@ -342,10 +342,14 @@ export class Monitor implements AsyncDisposable {
     this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG_READ_LIMITS.every, pause) };
   }
 
-  async #fetchNodeStats(mesh: Mesh, target: Place, signal: AbortSignal): Promise<NodeAnswer<Counted>> {
+  async #fetchNodeStats(
+    mesh: Mesh,
+    target: RegisteredNode,
+    signal: AbortSignal,
+  ): Promise<NodeAnswer<Counted>> {
     const { record, node } = target;
     try {
-      const options = { ...callTo(node), timeout: NODE_TIMEOUT, signal };
+      const options = { ...directCallOptions(node), timeout: NODE_TIMEOUT, signal };
       // Report the timeout as the call's duration. A poll waits for its slowest node, so a response may be that old
       // when it is used.
       return {
@@ -358,7 +362,10 @@ export class Monitor implements AsyncDisposable {
     }
   }
 
-  #recordCounters(responses: readonly NodeAnswer<Counted>[], registeredNodes: readonly Place[]): void {
+  #recordCounters(
+    responses: readonly NodeAnswer<Counted>[],
+    registeredNodes: readonly RegisteredNode[],
+  ): void {
     const now = this.#line.system.clock.now();
     const seconds = Math.max(0.1, (now - this.#lastPolledAt) / 1_000);
     this.#lastPolledAt = now;

@@ -11,7 +11,7 @@ import { isCallersMistake } from "../../runtime/model/call_stats.ts";
 import type { Span } from "../../runtime/model/span.ts";
 import { fieldsText } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
-import { type Place, processOf } from "./targets.ts";
+import { processOf, type RegisteredNode } from "./targets.ts";
 
 /** How often a node sends its new records, in ms. It is just under the second between two updates of the pages. */
 const SEND_INTERVAL = 900;
@@ -55,7 +55,7 @@ export class Recordings {
   }
 
   /** Opens streams to the processes of these nodes, and closes the streams to all other processes. */
-  look(targets: readonly Place[], names: ReadonlyMap<Place["node"], string>): void {
+  look(targets: readonly RegisteredNode[], names: ReadonlyMap<RegisteredNode["node"], string>): void {
     const processes = new Map(targets.map((target) => [processOf(target), target]));
     for (const [process, stop] of this.#openStreams) if (!processes.has(process)) stop.abort();
     for (const [process, target] of processes) {
@@ -75,7 +75,7 @@ export class Recordings {
   }
 
   async #follow(
-    { record, node }: Place,
+    { record, node }: RegisteredNode,
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<void> {
     const access = { caller: await this.#line.mesh(), system: this.#line.system };

@@ -8,13 +8,13 @@ import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
 import { readJson } from "../../runtime/util/json.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
-import { recordsOf } from "../../os/nodes/places.ts";
+import { recordsOf } from "../../os/nodes/registered_nodes.ts";
 import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
 import { recordedValuesOf } from "../../os/workflow/inspect/values.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
 import { CommandError } from "../cli/command.ts";
-import { toNode } from "../cli/nodes.ts";
+import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../inspect/dead_letters.ts";
@@ -236,7 +236,7 @@ async function handleRpc(line: CommandLine, body: unknown, signal: AbortSignal):
   const mesh = await line.mesh();
   const input = typeof request === "string" ? readJson(request) : request;
   const node = typeof address === "string" && address !== ""
-    ? toNode(findNode(await findService(mesh.registry, service, signal), address))
+    ? pinToNodeOptions(findNode(await findService(mesh.registry, service, signal), address))
     : {};
   return jsonResponse(
     await mesh.call(service, method, input, { ...node, ...tokenFor(mesh, service), signal }),

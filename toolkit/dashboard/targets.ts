@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Place } from "../../os/nodes/places.ts";
+import type { RegisteredNode } from "../../os/nodes/registered_nodes.ts";
 
-export { callTo, type Place, processOf } from "../../os/nodes/places.ts";
+export { directCallOptions, processOf, type RegisteredNode } from "../../os/nodes/registered_nodes.ts";
 
 /** With more nodes than this, only a sample of each service's nodes is polled. */
 const MAX_POLLED_NODES = 50;
@@ -15,7 +15,7 @@ const MAX_POLLED_NODES = 50;
  * Returns the nodes to poll. If there are too many to poll them all, returns an equal number from each service: at
  * least one, and always the same nodes.
  */
-export function sample(allNodes: readonly Place[]): readonly Place[] {
+export function sample(allNodes: readonly RegisteredNode[]): readonly RegisteredNode[] {
   if (allNodes.length <= MAX_POLLED_NODES) return allNodes;
   const services = Map.groupBy(allNodes, ({ record }) => record.name);
   const nodesPerService = Math.max(1, Math.floor(MAX_POLLED_NODES / services.size));

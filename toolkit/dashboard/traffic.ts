@@ -9,7 +9,7 @@ import type { Descriptions } from "./descriptions.ts";
 import type { Edge, SpanView, TopicView } from "./model.ts";
 import { Rates, rounded } from "./rates.ts";
 import type { Counted } from "./stats.ts";
-import type { Place } from "./targets.ts";
+import type { RegisteredNode } from "./targets.ts";
 
 /**
  * Calls that no known service made are shown as coming from outside only if they reach both this share of a service's
@@ -49,7 +49,7 @@ export class Traffic {
    *   already counted.
    */
   add(
-    { record: { name: service }, node: { id: node } }: Place,
+    { record: { name: service }, node: { id: node } }: RegisteredNode,
     { endpoints, calls, published, handled, site }: Counted,
     { shared, ...options }: { readonly time: number; readonly share: number; readonly shared: boolean },
   ): void {

@@ -13,7 +13,7 @@ import { reads } from "./descriptions.ts";
 import { rounded } from "./rates.ts";
 import type { NodeView, ServiceView } from "./model.ts";
 import { type Counted, recentOf } from "./stats.ts";
-import type { Place } from "./targets.ts";
+import type { RegisteredNode } from "./targets.ts";
 
 /** The keys of node metadata that muon and Go Micro write. All other keys are shown as labels. */
 const BUILT_IN_METADATA_KEYS = new Set([
@@ -59,7 +59,7 @@ export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceV
  * @param earlier The statistics of each node as they were up to a minute ago, by node ID.
  */
 export function nodesOf(
-  registeredNodes: readonly Place[],
+  registeredNodes: readonly RegisteredNode[],
   responses: readonly NodeAnswer<Counted>[],
   earlier: ReadonlyMap<string, Counted>,
 ): readonly NodeView[] {

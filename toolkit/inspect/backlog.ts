@@ -7,8 +7,8 @@
 
 import { KV_STORE_KIND } from "../../os/kv/kinds.ts";
 import { stores } from "../../os/kv/stores.ts";
-import { lacksEndpoint } from "../../os/nodes/places.ts";
-import type { Unread } from "../../os/nodes/recordings.ts";
+import { lacksEndpoint } from "../../os/nodes/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import { brokerOf, brokersFor, brokersIn, routesOf } from "../../runtime/broker/routes.ts";
 import {
@@ -60,7 +60,7 @@ export interface Backlog {
    */
   readonly stranded?: Pick<Backlog, "queues" | "scheduled">;
   /** The nodes that could not be queried. Their events are missing from the counts. */
-  readonly unread: readonly Unread[];
+  readonly unread: readonly NodeReadFailure[];
   /** The brokers that could not be queried. Their events are missing from the counts. @default {none} */
   readonly unreadBrokers?: readonly UnreadBroker[];
 }
@@ -152,7 +152,7 @@ export async function readBacklog(
 export async function reassignEvents(
   line: CommandDependencies,
   { from, to, ...options }: Asking & { readonly from: string; readonly to: string },
-): Promise<{ readonly moved: number; readonly unread: readonly Unread[] }> {
+): Promise<{ readonly moved: number; readonly unread: readonly NodeReadFailure[] }> {
   const movedInKv = await withOwnStore(line, (open) => open.reassign(from, to)) ?? 0;
   const { results, unread } = await askNodes(line, {
     ...options,

@@ -18,8 +18,8 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
-import { askEach, isOnEdge, processesOf } from "../../os/nodes/places.ts";
-import type { Unread } from "../../os/nodes/recordings.ts";
+import { isOnEdge, processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { askBrokers, type UnreadBroker } from "./brokers.ts";
 import { ownQueuesOn } from "./own_queues.ts";
@@ -48,7 +48,7 @@ type DeadLetterSelection = Asking & LetterQuery & {
 /** The nodes and brokers whose dead letters are missing from a result. */
 export interface Missing {
   /** The nodes that could not be queried. */
-  readonly unread: readonly Unread[];
+  readonly unread: readonly NodeReadFailure[];
   /** The brokers that could not be queried. */
   readonly unreadBrokers: readonly UnreadBroker[];
 }
@@ -127,7 +127,7 @@ export async function discardDeadLetters(
 /** The queues that a change has skipped, and the nodes that did not respond and might be consumers of those queues. */
 interface SkippedQueues {
   readonly queues: Set<string>;
-  readonly unread: Set<Unread>;
+  readonly unread: Set<NodeReadFailure>;
 }
 
 function unchangedOf({ unread, unreadBrokers }: Missing, leftOut: SkippedQueues): Unchanged {
@@ -204,7 +204,7 @@ async function applyToDeadLetterStores<R, T>(
   const { results, unread } = await askNodes(line, { ...options, ...call });
   // A node whose brokers are all durable responds with `failed_precondition`. That does not mean that dead letters are
   // missing.
-  const isMissing = ({ error }: Unread): boolean =>
+  const isMissing = ({ error }: NodeReadFailure): boolean =>
     !broker.can.durable || error.status !== "failed_precondition";
   return { results: [...brokerResults, ...results], unread: unread.filter(isMissing), unreadBrokers };
 }
@@ -229,13 +229,13 @@ export async function askNodes<R, T>(
     readonly input?: unknown;
     readonly read: (response: R, service: string) => T;
   },
-): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
+): Promise<{ readonly results: readonly T[]; readonly unread: readonly NodeReadFailure[] }> {
   const access = { caller: await line.mesh(), system: line.system, timeout };
-  const unread: Unread[] = [];
+  const unread: NodeReadFailure[] = [];
   const targets = processesOf(records).filter(({ node }) =>
     node.metadata.server === "muon" && !isOnEdge(node)
   );
-  const results = await askEach(targets, async ({ record, node }) => {
+  const results = await queryEachNode(targets, async ({ record, node }) => {
     try {
       return [read(await callAsOwner<R>(access, { record, node }, { endpoint, input, signal }), record.name)];
     } catch (error) {

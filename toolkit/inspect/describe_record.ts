@@ -4,7 +4,7 @@
  * @module
  */
 
-import { toNode } from "../../os/nodes/places.ts";
+import { pinToNodeOptions } from "../../os/nodes/registered_nodes.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { CallOptions } from "../../runtime/model/call.ts";
 import type { Caller } from "../../runtime/model/context.ts";
@@ -39,7 +39,7 @@ export async function describeRecord(
   const { description = null } = await describeNodes(record, async (nodes) => {
     for (const node of nodes.slice(0, 3)) {
       try {
-        const options = { ...toNode(node), timeout, signal };
+        const options = { ...pinToNodeOptions(node), timeout, signal };
         const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options);
         if (Array.isArray(found?.endpoints) && Array.isArray(found.subscriptions)) return found;
       } catch {

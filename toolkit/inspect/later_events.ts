@@ -5,8 +5,8 @@
  * @module
  */
 
-import { askEach, lacksEndpoint, processesOf } from "../../os/nodes/places.ts";
-import type { Unread } from "../../os/nodes/recordings.ts";
+import { lacksEndpoint, processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import {
   deliverNow,
   type Keeper,
@@ -87,7 +87,7 @@ async function search(
     ...await listLater([eventStore], query),
     deliver: (name) => deliverNow([eventStore], name),
   }));
-  const nodes = await askEach(
+  const nodes = await queryEachNode(
     processesOf(records),
     ({ record, node }) =>
       searchNode(line, query, { records: [{ ...record, nodes: [node] }], signal, timeout }),
@@ -140,7 +140,7 @@ async function directlyReadableStores(line: CommandDependencies): Promise<readon
   }];
 }
 
-function problemOf({ record, error }: Unread): string {
+function problemOf({ record, error }: NodeReadFailure): string {
   const reason = lacksEndpoint(error) ? "it runs an earlier release" : redact(error.detail);
   return `A node of ${record.name} does not show its outboxes: ${reason}`;
 }

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { askEach, placesOf, toNode } from "../../os/nodes/places.ts";
-import type { Unread } from "../../os/nodes/recordings.ts";
+import { pinToNodeOptions, queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
+import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { Broker, DeadLetter } from "../../runtime/broker/broker.ts";
 import { overlap } from "../../runtime/broker/patterns.ts";
@@ -30,17 +30,17 @@ export async function ownQueuesOn(
     readonly signal: AbortSignal;
     readonly timeout?: number | undefined;
   },
-): Promise<{ readonly isOwn: (letter: DeadLetter) => boolean; readonly unread: readonly Unread[] }> {
+): Promise<{ readonly isOwn: (letter: DeadLetter) => boolean; readonly unread: readonly NodeReadFailure[] }> {
   const [broker, mesh] = [await line.broker(), await line.caller()];
   const isOnExternalBroker = (topic: string | undefined): boolean =>
     externalBrokerOf(broker, String(topic)) === external;
   const subscribers = records.filter(({ endpoints }) =>
     endpoints.some(({ metadata }) => metadata.subscriber === "true" && isOnExternalBroker(metadata.topic))
   );
-  const unread: Unread[] = [];
-  const handled = await askEach(placesOf(subscribers), async ({ record, node }) => {
+  const unread: NodeReadFailure[] = [];
+  const handled = await queryEachNode(registeredNodesOf(subscribers), async ({ record, node }) => {
     try {
-      const options = { ...toNode(node), timeout, signal };
+      const options = { ...pinToNodeOptions(node), timeout, signal };
       const { traffic } = await mesh.call<Stats>(record.name, "Debug.Stats", undefined, options);
       return traffic.handled.filter(({ topic }) => isOnExternalBroker(topic));
     } catch (error) {

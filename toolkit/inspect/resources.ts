@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isOnEdge } from "../../os/nodes/places.ts";
+import { isOnEdge } from "../../os/nodes/registered_nodes.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";

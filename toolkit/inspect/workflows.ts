@@ -6,7 +6,7 @@
  */
 
 import { streamAsOwner } from "../../os/nodes/owner_call.ts";
-import { isOnEdge, type Place, placesOf } from "../../os/nodes/places.ts";
+import { isOnEdge, type RegisteredNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
 import { countFailures } from "../../os/workflow/inspect/failure_groups.ts";
 import {
   type FailureCount,
@@ -131,8 +131,8 @@ export class WorkflowNodes {
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
     const fields = Object.entries({ ...request, workflow }).filter(([, value]) => value !== undefined);
     const call = { endpoint: "Debug.Workflows", input: Object.fromEntries(fields), signal: this.#signal };
-    const candidateNodes = placesOf(records).filter(({ node }) => !isOnEdge(node));
-    const rankOf = ({ node }: Place): number => this.#lastFailureByNode.get(node.id) ?? 0;
+    const candidateNodes = registeredNodesOf(records).filter(({ node }) => !isOnEdge(node));
+    const rankOf = ({ node }: RegisteredNode): number => this.#lastFailureByNode.get(node.id) ?? 0;
     const failures: MuonError[] = [];
     let hasOldNode = false;
     for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { BUCKET, SECRETS, SIGNING_KEY } from "../../os/auth/layout.ts";
+import { AUTH_BUCKET, SECRETS_PREFIX, SIGNING_KEY } from "../../os/auth/layout.ts";
 import { brokerOfKey, OUTBOX_PREFIXES } from "../../os/outbox/outbox_entries.ts";
 import type { Source } from "./transfer_types.ts";
 
@@ -31,7 +31,7 @@ export function withWarnings(source: Source, destination: Destination): Source &
     async *entries() {
       for await (const entry of source.entries()) {
         const { key } = entry;
-        hasSigningKey ||= key === SECRETS + SIGNING_KEY;
+        hasSigningKey ||= key === SECRETS_PREFIX + SIGNING_KEY;
         if (key.startsWith(OUTBOX_PREFIXES.lanes) || key.startsWith(OUTBOX_PREFIXES.later)) {
           brokers.add(brokerOfKey(key));
         }
@@ -52,7 +52,7 @@ export function withWarnings(source: Source, destination: Destination): Source &
 function keyWarning(namespace: string): string {
   const from = namespace === "" ? "a store without a namespace" : `the namespace ${namespace}`;
   return `The entries include the signing key of ${from}, so the services there accept the tokens that are issued here. ` +
-    `Unless the application moves, write to an empty store with --except ${BUCKET}`;
+    `Unless the application moves, write to an empty store with --except ${AUTH_BUCKET}`;
 }
 
 function eventWarning(otherBroker: string, { broker, isWorker }: Destination): string {

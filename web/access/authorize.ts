@@ -9,7 +9,7 @@ import { statSync } from "node:fs";
 import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";
 import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
-import { reasonOf } from "../../os/auth/rules.ts";
+import { denialReasonOf } from "../../os/auth/rules.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { editionIn } from "../../runtime/model/edition.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
@@ -335,11 +335,11 @@ async function loadRuleRestriction(
       const ruleTarget = { service, endpoint, definition: { member } };
       const keyRule = decideForKey?.({ id: key!.name, scopes: key!.scopes, claims: {} }, ruleTarget);
       if (keyRule?.access === "denied") {
-        return permissionDeniedError(key!.name, called, `: ${reasonOf(keyRule)}`);
+        return permissionDeniedError(key!.name, called, `: ${denialReasonOf(keyRule)}`);
       }
       const rule = decide(ruleAccount, ruleTarget);
       if (rule?.access === "granted") return undefined;
-      const reasonSuffix = `: ${reasonOf(rule)}`;
+      const reasonSuffix = `: ${denialReasonOf(rule)}`;
       return ruleAccount
         ? permissionDeniedError(id, called, reasonSuffix)
         : unauthenticatedError(`cannot call ${nameOf(called)} without an account${reasonSuffix}`);

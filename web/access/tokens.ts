@@ -5,10 +5,10 @@
  */
 
 import { authenticator } from "../../os/auth/authenticator.ts";
-import { claimRules, itemsOf } from "../../os/auth/claims.ts";
+import { claimRules, splitCommaList } from "../../os/auth/claims.ts";
 import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { checkJose } from "../../os/auth/jwt.ts";
-import { BUCKET } from "../../os/auth/layout.ts";
+import { AUTH_BUCKET } from "../../os/auth/layout.ts";
 import { OidcAuth } from "../../os/auth/oidc.ts";
 import { TokenCache } from "../../os/auth/token_cache.ts";
 import { stores } from "../../os/kv/stores.ts";
@@ -46,7 +46,7 @@ export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck" | "refus
  * outbox of their store: it leaves them to the services.
  */
 export function openAuthenticator(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator.open> {
-  mesh.use(stores).of(BUCKET).leaveEvents();
+  mesh.use(stores).of(AUTH_BUCKET).leaveEvents();
   return mesh.use(authenticator);
 }
 
@@ -82,7 +82,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
     return auth;
   }
   const isKeySet = issuerAddress.plugin === "jwks";
-  const issuers = itemsOf(options.issuer ?? setting("auth_issuer"));
+  const issuers = splitCommaList(options.issuer ?? setting("auth_issuer"));
   const createProvider = () =>
     new OidcAuth({
       ...claimRules(audience === "any" ? undefined : audience, setting),
@@ -113,7 +113,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
     );
   }
   const rethrowForCaller = (error: unknown): never => {
-    throw auth.forCaller(error);
+    throw auth.errorForCaller(error);
   };
   return new TokenCache({
     verify: (token) => provider.verify(token).catch(rethrowForCaller),

@@ -5,7 +5,7 @@
  */
 
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
-import { toNode } from "../../os/nodes/places.ts";
+import { pinToNodeOptions } from "../../os/nodes/registered_nodes.ts";
 import type { Clock } from "../../plugin.ts";
 import { endOfEndless, isEndOfEndless, leftEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
 import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
@@ -83,7 +83,7 @@ export function createForwarder(options: ForwardOptions): Forward {
       ...(timeout > 0
         ? { timeout: Math.min(timeout, maxTimeout) }
         : defaultTimeout !== undefined && timeoutOptionFor(target, defaultTimeout)),
-      ...(target.node && toNode(target.node)),
+      ...(target.node && pinToNodeOptions(target.node)),
       ...(target.weights && { weights: target.weights }),
       // Request ready-made JSON only without `resumeBy`, because the mesh must read the id of each item in case it
       // reopens the stream.

@@ -6,7 +6,7 @@
  */
 
 import { type Logger, MuonError } from "../../mod.ts";
-import { isWebServer } from "../../os/nodes/places.ts";
+import { isWebServer } from "../../os/nodes/registered_nodes.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { refuseBodyOfGet } from "../../runtime/rest/body.ts";

@@ -10,7 +10,7 @@ import type { Caller, Resource, ResourceContext } from "../../../runtime/model/c
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
 import { callAsOwner } from "../../nodes/owner_call.ts";
-import { placesOf, recordsOf } from "../../nodes/places.ts";
+import { recordsOf, registeredNodesOf } from "../../nodes/registered_nodes.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { WORKFLOW_ERROR_ID } from "../replay/journal_entries.ts";
 import { RUN_ID } from "../schemas.ts";
@@ -49,7 +49,7 @@ export async function changeAsOperator(
     signal,
   };
   let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: WORKFLOW_ERROR_ID });
-  for (const nodeLocation of placesOf(await recordsOf(registry, { service, signal }))) {
+  for (const nodeLocation of registeredNodesOf(await recordsOf(registry, { service, signal }))) {
     try {
       return void await callAsOwner({ caller, system, timeout }, nodeLocation, call);
     } catch (error) {

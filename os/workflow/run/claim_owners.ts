@@ -8,7 +8,7 @@
 import type { ResourceContext } from "../../../runtime/model/context.ts";
 import { REREAD } from "../../../runtime/model/workflow.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
-import { callTo, placesOf, recordsOf } from "../../nodes/places.ts";
+import { directCallOptions, recordsOf, registeredNodesOf } from "../../nodes/registered_nodes.ts";
 import type { NamedWorkflow } from "../replay/replay.ts";
 import type { StoredRunRecord } from "../store/run_record.ts";
 
@@ -45,14 +45,14 @@ export class ClaimOwners {
     if (address === "" || address === this.#context.address()) return;
     try {
       // Call only a registered node of the service, whatever address the store holds.
-      const ownerLocation = placesOf(await recordsOf(registry, { service })).find(({ node }) =>
+      const ownerLocation = registeredNodesOf(await recordsOf(registry, { service })).find(({ node }) =>
         node.address === address
       );
       if (ownerLocation === undefined) return;
       const request = { workflow: member, action: REREAD, id };
       await Array.fromAsync(
         caller.call(service, "Debug.Workflows", request, {
-          ...callTo(ownerLocation.node),
+          ...directCallOptions(ownerLocation.node),
           timeout: NOTIFY_TIMEOUT,
         }),
       );

@@ -15,7 +15,7 @@ import {
   system as realSystem,
   topic,
 } from "../../../mod.ts";
-import { BUILT_IN as AUTH } from "../../../os/auth/provider.ts";
+import { BUILT_IN_AUTH_PROVIDERS as AUTH } from "../../../os/auth/provider.ts";
 import { DB_STORE_KIND as DB } from "../../../os/db/databases.ts";
 import { KV_STORE_KIND } from "../../../os/kv/kinds.ts";
 import { config, event, Every, kv } from "../../../os/mod.ts";

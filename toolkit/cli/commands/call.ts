@@ -5,7 +5,7 @@ import { redact } from "../../../runtime/system/redact.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { nearest } from "../../../runtime/util/suggest.ts";
 import type { Mesh } from "../../../mod.ts";
-import { isOsService, WARNING } from "../../../os/auth/auth.ts";
+import { isOsService, WARNING_HEADER } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision, EndpointDescription, ValueRecord, Weight } from "../../../plugin.ts";
 import { withNativeTypes } from "../../../runtime/model/schema/json_input.ts";
@@ -13,7 +13,7 @@ import { Shape } from "../../../runtime/model/schema/json_shape.ts";
 import { describeAt } from "../../inspect/describe_record.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
-import { describeRecord, toNode, withAllMethods } from "../nodes.ts";
+import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
@@ -107,7 +107,7 @@ export default defineCommand({
           ? { address, retries: 0 }
           : node === undefined
           ? {}
-          : toNode(findNode(records, node))),
+          : pinToNodeOptions(findNode(records, node))),
         ...(timeout === undefined ? {} : { timeout }),
         metadata: sent,
         ...(weights.length === 0 ? {} : { weights }),
@@ -140,7 +140,7 @@ export default defineCommand({
       }
     }
     // Read the warning header only from muon's own services, because only they set it.
-    const warning = isOsService(service) ? (await call.header).get(WARNING) : undefined;
+    const warning = isOsService(service) ? (await call.header).get(WARNING_HEADER) : undefined;
     if (warning !== undefined) warn(io, warning);
     return 0;
   },

@@ -1,5 +1,5 @@
 /** `muon check` */
-import { placesOf, processKey } from "../../../os/nodes/places.ts";
+import { processKey, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
 import type { Description, Stats } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
@@ -188,14 +188,16 @@ async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly stri
   const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
     !services.some((service) => service.name === name)
   );
-  const sharedProcesses = new Set(placesOf(otherServices.flatMap(({ records }) => records)).map(processKey));
+  const sharedProcesses = new Set(
+    registeredNodesOf(otherServices.flatMap(({ records }) => records)).map(processKey),
+  );
   const pairs: VersionPair[] = [];
   const alone: ServiceDescription[] = [];
   for (const after of services) {
     const records = await registry.getService(after.name, { signal: io.signal });
     if (records.length === 0) alone.push(after);
     for (const [index, before] of (await describeAll(io, line, records)).entries()) {
-      const isShared = placesOf([records[index]!]).some((location) =>
+      const isShared = registeredNodesOf([records[index]!]).some((location) =>
         sharedProcesses.has(processKey(location))
       );
       pairs.push({ before: isShared ? withOwnBuckets({ before, after }) : before, after });

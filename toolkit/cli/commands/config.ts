@@ -1,10 +1,10 @@
 /** `muon config` */
-import { shown } from "../../../os/config/live.ts";
+import { formatSetting } from "../../../os/config/live.ts";
 import { remoteConfigStore } from "../../../os/config/service.ts";
 import {
   type AuditEntry,
-  BUCKET,
   type ChangeOptions,
+  CONFIG_BUCKET,
   type ConfigStore,
   configStore,
   type StoredConfig,
@@ -60,7 +60,7 @@ export default defineCommand({
     const { comment, author = platform.env("USER") || platform.env("USERNAME") || platform.hostname } =
       line.flags;
     const mesh = await line.mesh();
-    const kv = mesh.use(stores).of(BUCKET);
+    const kv = mesh.use(stores).of(CONFIG_BUCKET);
     kv.leaveEvents();
     const store = mesh.use(
       /^muon:?$/.test(kv.url) ? remoteConfigStore : configStore,
@@ -197,7 +197,7 @@ function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
   const rows = configs.flatMap(({ name, version, values, authors }) =>
     [...leaves(values)].map((
       [path, value],
-    ) => [name, String(version), path, shown(path, value), authors[path] ?? ""])
+    ) => [name, String(version), path, formatSetting(path, value), authors[path] ?? ""])
   );
   const columns = ["CONFIG", "VERSION", "SETTING", "VALUE", "SET BY"].map((title) => ({
     title,
@@ -214,7 +214,7 @@ async function printLog(io: Io, store: ConfigStore, name: string): Promise<void>
   const rows = changes.map(({ version, time, author, comment, paths, values }) => {
     const currentValues = leaves(values);
     const changed = paths.map((path) =>
-      currentValues.has(path) ? `${path}=${shown(path, currentValues.get(path))}` : `${path} removed`
+      currentValues.has(path) ? `${path}=${formatSetting(path, currentValues.get(path))}` : `${path} removed`
     );
     return [
       String(version),

@@ -2,7 +2,7 @@
 import { brokerOf } from "../../../runtime/broker/routes.ts";
 import type { LetterList } from "../../../runtime/model/event.ts";
 import type { Stats } from "../../../runtime/server/debug.ts";
-import { processesOf } from "../../../os/nodes/places.ts";
+import { processesOf } from "../../../os/nodes/registered_nodes.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
 import { eachOnce } from "../../inspect/brokers.ts";

@@ -1,7 +1,7 @@
 /** `muon job` */
 import { MuonError } from "../../../mod.ts";
 import { callAsOwner } from "../../../os/nodes/owner_call.ts";
-import { lacksEndpoint, placesOf } from "../../../os/nodes/places.ts";
+import { lacksEndpoint, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
 import type { JobResult } from "../../../runtime/model/job.ts";
 import { isReady } from "../../../runtime/model/record/readiness.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
@@ -24,7 +24,7 @@ export default defineCommand({
     }
     // Accept `SERVICE/JOB` too, because `muon get` prints the names of jobs in that format.
     const job = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
-    const locations = placesOf(await findService(await line.registry(), service, io.signal));
+    const locations = registeredNodesOf(await findService(await line.registry(), service, io.signal));
     const access = {
       caller: await line.mesh(),
       system: line.system,

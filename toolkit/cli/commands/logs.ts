@@ -1,7 +1,7 @@
 /** `muon logs` */
-import { matches } from "../../../os/log/nodes.ts";
+import { matchesLogQuery } from "../../../os/log/nodes.ts";
 import { followLines } from "../../../os/nodes/follow_lines.ts";
-import { placesOf, processKey } from "../../../os/nodes/places.ts";
+import { processKey, registeredNodesOf } from "../../../os/nodes/registered_nodes.ts";
 import { linesOf, type NodeLine } from "../../../os/nodes/recordings.ts";
 import type { Node, Registry, ServiceRecord } from "../../../plugin.ts";
 import { LOG_LEVELS } from "../../../runtime/system/logger.ts";
@@ -46,7 +46,7 @@ export default defineCommand({
       // may not be in `records`.
       const byId = new Map(Array.from(shortIds(records), ([{ id }, short]) => [id, short]));
       const ids = new Map(lines.map(({ node }) => [node, byId.get(node.id) ?? node.id]));
-      const wanted = lines.filter((entry) => matches(entry.line, query) && !isOfNeighbour(entry));
+      const wanted = lines.filter((entry) => matchesLogQuery(entry.line, query) && !isOfNeighbour(entry));
       for (const entry of wanted) io.out(textOf(entry, { io, ids }));
       return wanted.length;
     };
@@ -78,11 +78,13 @@ async function neighboursOf(
   registry: Registry,
   signal: AbortSignal,
 ): Promise<ReadonlySet<string>> {
-  const processes = new Set(placesOf(records).map(processKey));
+  const processes = new Set(registeredNodesOf(records).map(processKey));
   // Ignore a failure here, because a registry may allow looking up a service, but not listing all services.
   const all = await allServices(registry, signal).catch(() => []);
   const names = new Set(
-    all.filter((other) => placesOf(other.records).some((location) => processes.has(processKey(location))))
+    all.filter((other) =>
+      registeredNodesOf(other.records).some((location) => processes.has(processKey(location)))
+    )
       .map(({ name }) => name),
   );
   for (const { name } of records) names.delete(name);

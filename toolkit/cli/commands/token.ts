@@ -1,6 +1,6 @@
 /** `muon token` */
 import { auth } from "../../../os/auth/authenticator.ts";
-import { BUCKET } from "../../../os/auth/layout.ts";
+import { AUTH_BUCKET } from "../../../os/auth/layout.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { checked, defineCommand, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
@@ -21,7 +21,7 @@ export default defineCommand({
       throw wrongUse("For which account? Write it after token", "muon token ada orders:write");
     }
     const mesh = await line.mesh();
-    mesh.use(stores).of(BUCKET).leaveEvents();
+    mesh.use(stores).of(AUTH_BUCKET).leaveEvents();
     const token = await checked(
       () => mesh.use(auth).issue({ id, scopes }, { ttl: line.flags.ttl }),
       "muon help token",

@@ -1,6 +1,6 @@
 /** `muon trace` */
 import type { RecordedLine, Span } from "../../../runtime/model/span.ts";
-import type { Place } from "../../../os/nodes/places.ts";
+import type { RegisteredNode } from "../../../os/nodes/registered_nodes.ts";
 import { linesOf, type NodeSpan, spansOf } from "../../../os/nodes/recordings.ts";
 import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
@@ -45,7 +45,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       });
     }
     if (io.json) {
-      const recorderOf = ({ record, node }: Place) => ({
+      const recorderOf = ({ record, node }: RegisteredNode) => ({
         recordedBy: { service: record.name, node: node.id },
       });
       io.out(`${

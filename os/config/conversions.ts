@@ -16,12 +16,12 @@ interface Setting {
 }
 
 /** A conversion: returns another value that a setting may mean, or `undefined` if the conversion does not apply. */
-export type Reading = (setting: Setting) => unknown;
+export type SettingConversion = (setting: Setting) => unknown;
 
-const asText: Reading = ({ text }) => text;
+const asText: SettingConversion = ({ text }) => text;
 
 /** The conversions that are tried, in this order, for a setting that the schema refuses. */
-export const READINGS: readonly Reading[] = [
+export const SETTING_CONVERSIONS: readonly SettingConversion[] = [
   asText,
   // Convert to a boolean, accepting the same texts as flags do.
   ({ text = "" }) => /^(?:true|1)$/i.test(text) ? true : /^(?:false|0)$/i.test(text) ? false : undefined,
@@ -35,7 +35,7 @@ export const READINGS: readonly Reading[] = [
 ];
 
 /** The position of a value within the settings, and how to convert it. */
-export interface Place {
+export interface ConversionContext {
   /**
    * Whether the value is in a protobuf message. Each field of a message has two names, and layers must use the same
    * name to be merged.
@@ -46,7 +46,7 @@ export interface Place {
   /** What the schema allows at this position, if that is known. */
   readonly shape: Shape | undefined;
   /** The conversions that were chosen, by path. */
-  readonly chosen: ReadonlyMap<string, Reading>;
+  readonly chosen: ReadonlyMap<string, SettingConversion>;
   /** The value's path. @default {""} */
   readonly path?: string;
 }
@@ -55,10 +55,13 @@ export interface Place {
  * Applies the chosen conversions to a value and everything in it. Where the schema accepts only strings, the result is
  * the original text.
  */
-export function read(value: unknown, { texts, shape, chosen, isMessage, path = "" }: Place): unknown {
+export function convertSettings(
+  value: unknown,
+  { texts, shape, chosen, isMessage, path = "" }: ConversionContext,
+): unknown {
   const nameOf = (key: string): string => isMessage && shape !== undefined ? shape.nameOf(key) : key;
   const convertChild = (key: string | number, child: unknown, shape: Shape | undefined) =>
-    read(child, {
+    convertSettings(child, {
       texts: typeof texts === "object" && texts !== null ? Reflect.get(texts, key) : undefined,
       shape,
       chosen,

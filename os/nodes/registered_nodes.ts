@@ -15,7 +15,7 @@ import { EDGE_NODE } from "../../runtime/system/edge_key.ts";
 const MAX_CONCURRENT_QUERIES = 32;
 
 /** A node, together with the registry record that lists it. */
-export interface Place {
+export interface RegisteredNode {
   /** The registry record of the node's service. */
   readonly record: ServiceRecord;
   /** The node. */
@@ -31,7 +31,7 @@ export interface NodeName {
 }
 
 /** Returns the service name and the id of a node. */
-export function nameOf({ record, node }: Place): NodeName {
+export function nodeNameOf({ record, node }: RegisteredNode): NodeName {
   return { service: record.name, node: node.id };
 }
 
@@ -68,7 +68,7 @@ export async function allRecords(
 }
 
 /** Returns all nodes of the given records, except the nodes of databases. */
-export function placesOf(records: readonly ServiceRecord[]): readonly Place[] {
+export function registeredNodesOf(records: readonly ServiceRecord[]): readonly RegisteredNode[] {
   return records.filter((record) => !isDatabase(record)).flatMap((record) =>
     record.nodes.map((node) => ({ record, node }))
   );
@@ -78,33 +78,35 @@ export function placesOf(records: readonly ServiceRecord[]): readonly Place[] {
  * Returns the id of a node's process. The node ids of all services in one process consist of the service's name and
  * this id.
  */
-export function processOf({ record, node }: Place): string {
+export function processOf({ record, node }: RegisteredNode): string {
   return node.id.startsWith(`${record.name}-`) ? node.id.slice(record.name.length + 1) : node.id;
 }
 
 /** Returns a key that differs for each process, even if two processes have the same id. */
-export function processKey(registeredNode: Place): string {
+export function processKey(registeredNode: RegisteredNode): string {
   return `${processOf(registeredNode)} ${registeredNode.node.address}`;
 }
 
 /** Returns one node for each process: a process can serve several services. */
-export function processesOf(records: readonly ServiceRecord[]): readonly Place[] {
+export function processesOf(records: readonly ServiceRecord[]): readonly RegisteredNode[] {
   return [
-    ...new Map(placesOf(records).map((registeredNode) => [processKey(registeredNode), registeredNode]))
+    ...new Map(
+      registeredNodesOf(records).map((registeredNode) => [processKey(registeredNode), registeredNode]),
+    )
       .values(),
   ];
 }
 
 /** Returns the options of a call that only this node may serve. */
-export function toNode(node: Node): Pick<CallOptions, "filters" | "retries" | "ejection"> {
+export function pinToNodeOptions(node: Node): Pick<CallOptions, "filters" | "retries" | "ejection"> {
   const keep = (candidate: { readonly node: Node }) => candidate.node.id === node.id;
   return { filters: [{ name: `node=${node.id}`, keep }], retries: 0, ejection: false };
 }
 
-/** Like {@link toNode}, but if the node speaks muon.v1, the call goes straight to its address without a registry lookup. */
-export function callTo(node: Node): CallOptions {
+/** Like {@link pinToNodeOptions}, but if the node speaks muon.v1, the call goes straight to its address without a registry lookup. */
+export function directCallOptions(node: Node): CallOptions {
   const { address, metadata: { muon = "", secure } } = node;
-  if (!muon.split(",").includes("muon.v1")) return toNode(node);
+  if (!muon.split(",").includes("muon.v1")) return pinToNodeOptions(node);
   return { address: secure === "true" ? `wss://${address}` : address, retries: 0 };
 }
 
@@ -127,9 +129,9 @@ export function isWebServer(node: Node): boolean {
 }
 
 /** Runs `query` for each node, 32 at a time, and returns the results in the order of the nodes. */
-export async function askEach<T>(
-  registeredNodes: readonly Place[],
-  query: (registeredNode: Place) => Promise<T>,
+export async function queryEachNode<T>(
+  registeredNodes: readonly RegisteredNode[],
+  query: (registeredNode: RegisteredNode) => Promise<T>,
 ): Promise<T[]> {
   const results: T[] = [];
   const remaining = registeredNodes.entries();
