@@ -14,7 +14,7 @@ import { sharedServers, testStore, withStore } from "../../tests/support/stores.
 import { without } from "../../tools/programs.ts";
 import { searchSql } from "./sql_search.ts";
 import { table } from "../mod.ts";
-import { ALIVE, DIALECT } from "../../engines/postgres/store/sql.ts";
+import { DIALECT, IS_ALIVE_SQL } from "../../engines/postgres/store/sql.ts";
 
 const { serverOf, suiteOf } = sharedServers();
 
@@ -56,7 +56,7 @@ test("postgres: a refused write does not fail its batch, and a sorted range uses
       limit: 1,
     });
     const plan = await sql.unsafe(
-      `EXPLAIN SELECT * FROM muon_kv WHERE ${ALIVE} AND ${search.sql}`,
+      `EXPLAIN SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${search.sql}`,
       search.parameters,
     );
     assert.match(JSON.stringify(plan), /Index Scan Backward.*Index Cond: \(ROW\(muon_kv_rank/);

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
-import { messageOf as fromPubSub } from "../../engines/googlepubsub/broker/letters.ts";
-import { messageFrom } from "../../engines/kafka/broker/records.ts";
-import { copyOf, decodeEvent, NOTES } from "../../engines/rabbitmq/broker/message.ts";
+import { messageOfDelivery as fromPubSub } from "../../engines/googlepubsub/broker/dead_letters.ts";
+import { messageOfRecord } from "../../engines/kafka/broker/records.ts";
+import { COPY_HEADERS, copyOf, decodeEvent } from "../../engines/rabbitmq/broker/message.ts";
 import { utf8 } from "../util/bytes.ts";
 import { notBeforeOf, occurrenceOf, uniqueIdOf, withOccurrence } from "./event_identity.ts";
 import { writeNative } from "./native.ts";
@@ -30,7 +30,12 @@ test("an occurrence without a valid time has no time", () => {
 
 test("Kafka's records differ in a topic that is created again, but not when they are sent again", () => {
   const read = (id: string, headers = []) =>
-    messageFrom("t", { topic: { name: "t", id }, index: 0 }, { offset: 0, time: 5, value: body, headers });
+    messageOfRecord("t", { topic: { name: "t", id }, index: 0 }, {
+      offset: 0,
+      time: 5,
+      value: body,
+      headers,
+    });
   const original = read("first");
   assert.deepEqual([original.id, notBeforeOf(original)], ["0-0", 5]);
   assert.equal(countEvents([original, read("second")]), 2);
@@ -60,7 +65,7 @@ test("RabbitMQ's messages with the same body differ by their properties, unless 
 
   const original = { timestamp: 1, headers: { b: 1, a: 2 } };
   const redelivered = { timestamp: 1, headers: { a: 2, b: 1, "x-delivery-count": 1 } };
-  const retry = copyOf({ content: body, properties: original }, { [NOTES.attempt]: 2 }).properties;
+  const retry = copyOf({ content: body, properties: original }, { [COPY_HEADERS.attempt]: 2 }).properties;
   const letter = copyOf({ content: body, properties: { ...retry, timestamp: 2 } }, {}).properties;
   assert.equal(countEvents([original, redelivered, retry, letter].map(read)), 1);
 });

@@ -4,7 +4,7 @@
 // test: very heavy
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { RedisLink } from "../../engines/redis/client/redis.ts";
+import { RedisConnection } from "../../engines/redis/client/redis.ts";
 import { connect, SILENT, system } from "../../mod.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
@@ -26,7 +26,7 @@ test("redis: writes follow a failover in which the old primary becomes a replica
   await using mesh = await connect(withStore({ kv: store.url }));
   const { revision } = await mesh.use(numbers).set("a", 1);
   const reports = await watching(mesh, "a");
-  await using old = await RedisLink.load({
+  await using old = await RedisConnection.load({
     address: store.server!.url,
     clock: (await system()).clock,
     log: SILENT,

@@ -8,13 +8,13 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { system } from "../../mod.ts";
 import { ElasticClient, parseElasticAddress } from "../../engines/elasticsearch/store/client.ts";
-import { kafkaAddress } from "../../engines/kafka/broker/address.ts";
-import { Connections, loadKafka } from "../../engines/kafka/broker/connections.ts";
-import { PubSubLink } from "../../engines/googlepubsub/broker/link.ts";
+import { parseKafkaAddress } from "../../engines/kafka/broker/address.ts";
+import { KafkaConnections, loadKafka } from "../../engines/kafka/broker/connections.ts";
+import { PubSubApi } from "../../engines/googlepubsub/broker/api.ts";
 import { ConsulClient } from "../../engines/consul/client/consul.ts";
 import { KubernetesClient } from "../../engines/kubernetes/client/kubernetes.ts";
 import { connectNats } from "../../engines/nats/client/nats.ts";
-import { loadPostgres, PostgresLink } from "../../engines/postgres/client/postgres.ts";
+import { loadPostgres, PostgresClient } from "../../engines/postgres/client/postgres.ts";
 import { readPostgresAddress } from "../../engines/postgres/client/address.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { providePackages } from "../../runtime/system/packages.ts";
@@ -64,7 +64,13 @@ test("PostgreSQL: the password file and the certificates", { skip: without("post
   const url = `app@${server.address}/postgres?sslmode=verify-full`;
   const address = await readPostgresAddress(url, { platform });
   const postgres = await loadPostgres();
-  await using link = new PostgresLink({ postgres, address, clock, connections: 1, prepare: async () => {} });
+  await using link = new PostgresClient({
+    postgres,
+    address,
+    clock,
+    connections: 1,
+    prepare: async () => {},
+  });
   const user = () =>
     link.run(async (session) => (await session.query("SELECT current_user AS name"))[0].name);
   assert.equal(await user(), "app");
@@ -104,8 +110,14 @@ test("Kafka: the renewed certificates of the process", async () => {
   using server = await jsonServer();
   using front = await tlsFront(server.port);
   const tls = { ...NEXT };
-  const address = kafkaAddress(`kafkas://127.0.0.1:${front.port}`);
-  const connections = new Connections({ kafka: await loadKafka(), address, tls, clock, clientId: "test" });
+  const address = parseKafkaAddress(`kafkas://127.0.0.1:${front.port}`);
+  const connections = new KafkaConnections({
+    kafka: await loadKafka(),
+    address,
+    tls,
+    clock,
+    clientId: "test",
+  });
   using _connections = { [Symbol.dispose]: () => connections.close() };
   const connect = () => connections.send(address.servers[0], () => Promise.resolve("connected"));
   await assert.rejects(connect(), /certificate|issuer/i);
@@ -133,7 +145,7 @@ test("Pub/Sub: the key of the account", async () => {
   using files = filesWith({ key: '{ "client_email": "first" }' });
   const clock = new VirtualClock();
   const platform = platformWith({ GOOGLE_APPLICATION_CREDENTIALS: files.path("key") });
-  const link = await PubSubLink.open({ project: "shop" }, { clock, platform });
+  const link = await PubSubApi.open({ project: "shop" }, { clock, platform });
   const accounts = [];
   for (const key of [undefined, '{ "client_em', '{ "client_email": "second" }']) {
     files.write({ key });

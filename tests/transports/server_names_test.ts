@@ -7,7 +7,7 @@ import { createServer } from "node:https";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ConsulClient } from "../../engines/consul/client/consul.ts";
-import { RedisLink } from "../../engines/redis/client/redis.ts";
+import { RedisConnection } from "../../engines/redis/client/redis.ts";
 import { connect, createService, Method, Service, SILENT, system as machine } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
@@ -111,7 +111,7 @@ test("a node of Redis Cluster may have the written, the announced or the chosen 
     },
   });
   async function ask(address, command, options = { slot: "a" }) {
-    await using link = await RedisLink.load({
+    await using link = await RedisConnection.load({
       address,
       clock: system.clock,
       log: SILENT,

@@ -27,9 +27,9 @@ import { LIST_PAGE_ENTRIES, PageSizeEstimator, takeUpToBytes } from "../../../os
 import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { matchesCondition, parseRow, toDbValue } from "../../../os/store/memory_search.ts";
-import { CassandraClient, isOutdated, parseCassandraAddress, type Statement } from "./client.ts";
-import { columnsOf, indexCells, type Restriction, searchesOf, selection } from "./format.ts";
-import { CassandraSchema, hasIndex, type Layout, SPREADING } from "./schema.ts";
+import { CassandraClient, isOutdatedSchemaError, parseCassandraAddress, type Statement } from "./client.ts";
+import { indexAssignments, indexColumnsOf, type Restriction, searchesOf, selectStatement } from "./format.ts";
+import { CassandraSchema, hasIndex, SCHEMA_PROPAGATION_RETRY, type TableLayout } from "./schema.ts";
 import {
   DeclaredIndexFields,
   forEachInGroups,
@@ -225,7 +225,7 @@ class CassandraDb implements Db {
   }
 
   async #read({ table, id }: RowLocation, serial: boolean): Promise<KvEntry | undefined> {
-    const statement = selection(this.#schema.nameOf(table), [["key = ?", id]]);
+    const statement = selectStatement(this.#schema.nameOf(table), [["key = ?", id]]);
     const [row] = (await this.#client.read<Row>(statement, { serial })).rows;
     return row !== undefined && rowExists(row) ? entryOf(table, row) : undefined;
   }
@@ -288,10 +288,13 @@ class CassandraDb implements Db {
     // Add a second, because Cassandra counts a TTL from the start of the current second.
     const seconds = ttl === undefined ? 0 : Math.ceil(ttl / 1_000) + 1;
     const bytes = bufferOf(value);
-    for (let tries = 0; tries < SPREADING.tries; tries++) {
-      if (tries > 1) await sleep(this.#system.clock, SPREADING.pause);
+    for (let tries = 0; tries < SCHEMA_PROPAGATION_RETRY.tries; tries++) {
+      if (tries > 1) await sleep(this.#system.clock, SCHEMA_PROPAGATION_RETRY.pause);
       const cachedLayout = tries === 0 ? this.#schema.recent(table) : undefined;
-      const [cells, values] = indexCells(value, (cachedLayout ?? await this.#schema.prepare(table)).fields);
+      const [cells, values] = indexAssignments(
+        value,
+        (cachedLayout ?? await this.#schema.prepare(table)).fields,
+      );
       throwIfAborted(options);
       const outcome = await this.#client.write<TransactionResult>([
         `UPDATE ${this.#schema.nameOf(table)} USING TTL ? SET value = ?, revision = ?, ${cells} ` +
@@ -314,7 +317,7 @@ class CassandraDb implements Db {
     const { table, where } = query;
     checkStoreSupportsQuery(this, query);
     if (where.length === 0) return await run([]);
-    const attempt = async (cachedLayout: Layout | undefined) => {
+    const attempt = async (cachedLayout: TableLayout | undefined) => {
       const layout = where.every(({ field }) => hasIndex(cachedLayout, field))
         ? cachedLayout
         : await this.#layoutOf(table);
@@ -333,12 +336,12 @@ class CassandraDb implements Db {
     };
     // If the cached layout is outdated, retry with a fresh layout: the table may have been dropped and created again.
     await attempt(this.#schema.recent(table)).catch((error) =>
-      isOutdated(error) ? attempt(undefined) : Promise.reject(error)
+      isOutdatedSchemaError(error) ? attempt(undefined) : Promise.reject(error)
     );
   }
 
   /** Reads the layout of a table, and recreates any declared index that the table has lost. */
-  async #layoutOf(table: string): Promise<Layout | undefined> {
+  async #layoutOf(table: string): Promise<TableLayout | undefined> {
     const layout = await this.#schema.read(table);
     const lostIndexes = this.#declaredIndexes.of(table).filter((field) => layout && !hasIndex(layout, field));
     for (const field of lostIndexes) await this.index(table, field);
@@ -348,7 +351,7 @@ class CassandraDb implements Db {
   /** Whether any row matches the restriction. Concurrent queries share a single request for this check. */
   #hasMatchingRow(table: string, restriction: Restriction): Promise<boolean> {
     return this.#existenceChecks.run(`${table}/${restriction}`, async () => {
-      const statement = selection(this.#schema.nameOf(table), [restriction]);
+      const statement = selectStatement(this.#schema.nameOf(table), [restriction]);
       const { rows, pageState } = await this.#client.read(statement, { fetchSize: 1 });
       return rows.length > 0 || Boolean(pageState);
     });
@@ -364,7 +367,7 @@ class CassandraDb implements Db {
     let lastKey = after?.slice(tablePrefixOf(table).length) || undefined;
     // Use `>=`, because two keys may have the same token. The loop below skips the rows up to `lastKey`.
     const from: Restriction[] = lastKey === undefined ? [] : [["token(key) >= token(?)", lastKey]];
-    const statement = selection(this.#schema.nameOf(table), [...restrictions, ...from]);
+    const statement = selectStatement(this.#schema.nameOf(table), [...restrictions, ...from]);
     const paging = { fetchSize: () => this.#pageSizes.next(table, fetchSize), signal };
     try {
       for await (const page of this.#client.pages<Row>(statement, paging)) {
@@ -399,15 +402,17 @@ class CassandraDb implements Db {
 
   /** Waits until the indexes of a field accept queries. Cassandra's nodes build indexes in the background. */
   async #waitForIndex(table: string, field: string): Promise<void> {
-    const [text, number] = columnsOf(field);
-    const probe = selection(this.#schema.nameOf(table), [[
+    const [text, number] = indexColumnsOf(field);
+    const probe = selectStatement(this.#schema.nameOf(table), [[
       `indexed = -1 AND "${text}" = '-' AND "${number}" = 0`,
     ]]);
     for (let tries = 1;; tries++) {
       try {
         return void await this.#client.read(probe);
       } catch (error) {
-        if (!isUnavailable(error) && !isOutdated(error) || tries === INDEX_BUILD_POLLING.tries) throw error;
+        if (!isUnavailable(error) && !isOutdatedSchemaError(error) || tries === INDEX_BUILD_POLLING.tries) {
+          throw error;
+        }
         await sleep(this.#system.clock, INDEX_BUILD_POLLING.pause);
       }
     }
@@ -416,7 +421,7 @@ class CassandraDb implements Db {
   /** Fills in the index cells of the rows whose writers did not know all indexed fields. */
   async #repairIndexCells(table: string, fields: readonly string[]): Promise<void> {
     const statementOf = ({ key, value, revision, ttl }: Row): Statement => {
-      const [cells, values] = indexCells(value!, fields);
+      const [cells, values] = indexAssignments(value!, fields);
       return [
         `UPDATE ${
           this.#schema.nameOf(table)

@@ -249,13 +249,13 @@ export class CassandraClient implements AsyncDisposable {
 
   /**
    * Runs a lightweight transaction, at most once. Returns the result row, or `undefined` if the node lacks the table or
-   * a column (see {@link isOutdated}).
+   * a column (see {@link isOutdatedSchemaError}).
    */
   async write<Row>([cql, values]: Statement): Promise<Row | undefined> {
     try {
       return (await this.#execute([cql, values ?? []], this.#options.write)).rows[0] as Row;
     } catch (error) {
-      if (isOutdated(error)) return undefined;
+      if (isOutdatedSchemaError(error)) return undefined;
       throw this.#toEngineError(error, "unknown");
     }
   }
@@ -390,7 +390,7 @@ function lacksTable(error: unknown): boolean {
  * Whether a statement was refused because the node's schema lacks the table, a column or an index that the statement
  * needs.
  */
-export function isOutdated(error: unknown): boolean {
+export function isOutdatedSchemaError(error: unknown): boolean {
   const { code, failure, message } = Object(error);
   return (code === 0x2200 || failure === "refused") &&
     /table \S+ does(n't| not) exist|unconfigured table|Undefined column name|ALLOW FILTERING/i.test(message);

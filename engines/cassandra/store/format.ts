@@ -21,7 +21,7 @@ const MAX_INDEXED_TEXT_BYTES = 1_024;
 const PLAIN_TABLE_NAME = /^[a-z\d]+(_[a-z\d]+)*$/;
 
 /** Identifies a table of muon, by namespace and name. */
-export interface Owner {
+export interface TableIdentity {
   /** The namespace of the table, or `""` for none. */
   readonly namespace: string;
   /** The name of the table in muon. */
@@ -32,28 +32,28 @@ export interface Owner {
  * Returns the name that a table has in Cassandra, such as `muon_orders` or `muon_staging__orders`. A name that is too
  * long or has special characters ends with a hash.
  */
-export function nameOf({ namespace, table }: Owner): string {
+export function cassandraTableNameOf({ namespace, table }: TableIdentity): string {
   const name = `muon_${namespace && `${namespace}__`}${table}`.replace(/\W/g, "_").toLowerCase();
   if (PLAIN_TABLE_NAME.test(table) && name.length <= MAX_NAME_LENGTH) return name;
   return `${name.slice(0, MAX_NAME_LENGTH - 19)}___${fnv1a64(utf8(`${namespace}/${table}`))}`;
 }
 
 /**
- * The reverse of {@link nameOf}. Returns `undefined` for a table that is not muon's. Returns `"unknown"` for a hashed
+ * The reverse of {@link cassandraTableNameOf}. Returns `undefined` for a table that is not muon's. Returns `"unknown"` for a hashed
  * name if the table's comment, which holds the full name, was changed.
  */
-export function ownerOf(name: string, comment: string): Owner | "unknown" | undefined {
+export function tableIdentityOf(name: string, comment: string): TableIdentity | "unknown" | undefined {
   const isHashed = /^muon_\w*___[\da-f]{16}$/.test(name);
   const [whole, namespace = "", table = ""] =
     (isHashed ? /^muon (.*?)\/(.*)$/.exec(comment) : /^muon_(?:(\w+)__)?(\w+)$/.exec(name)) ?? [];
   const identity = { namespace: namespace.replaceAll("_", "-"), table };
-  if (whole !== undefined && nameOf(identity) === name) return identity;
+  if (whole !== undefined && cassandraTableNameOf(identity) === name) return identity;
   return isHashed ? "unknown" : undefined;
 }
 
 /** Returns the statement that creates a table. */
-export function creation(keyspace: string, identity: Owner): string {
-  const name = `"${keyspace}".${nameOf(identity)}`;
+export function createTableStatement(keyspace: string, identity: TableIdentity): string {
+  const name = `"${keyspace}".${cassandraTableNameOf(identity)}`;
   // Derive the table's id from its name. Otherwise, two nodes that create the table at the same time would give it two
   // ids, and the rows under one id would be lost.
   const id = [name, `${name}.`].map((text) => fnv1a64(utf8(text))).join("")
@@ -63,14 +63,14 @@ export function creation(keyspace: string, identity: Owner): string {
 }
 
 /** Returns the names of the two index columns of a field, without quotes. */
-export function columnsOf(field: string): readonly [text: string, number: string] {
+export function indexColumnsOf(field: string): readonly [text: string, number: string] {
   return [`${field}_text`, `${field}_number`];
 }
 
 /** Returns the fields that have both of their index columns among `columns`, sorted. */
-export function fieldsIn(columns: readonly string[]): string[] {
+export function indexedFieldsIn(columns: readonly string[]): string[] {
   return columns.flatMap((column) => /^(\w+)_text$/.exec(column)?.[1] ?? [])
-    .filter((field) => columns.includes(columnsOf(field)[1])).sort();
+    .filter((field) => columns.includes(indexColumnsOf(field)[1])).sort();
 }
 
 /**
@@ -84,10 +84,10 @@ function cellsOf(value: DbValue): readonly [text: string | null, number: number 
 }
 
 /** Returns the `SET` assignments, and their values, that update the index columns of a row. */
-export function indexCells(value: Uint8Array, fields: readonly string[]): Required<Statement> {
+export function indexAssignments(value: Uint8Array, fields: readonly string[]): Required<Statement> {
   const row = fields.length === 0 ? undefined : parseRow(value);
   return [
-    ["indexed", ...fields.flatMap(columnsOf)].map((column) => `"${column}" = ?`).join(", "),
+    ["indexed", ...fields.flatMap(indexColumnsOf)].map((column) => `"${column}" = ?`).join(", "),
     [fields.length, ...fields.flatMap((field) => cellsOf(toDbValue(row?.[field])))],
   ];
 }
@@ -103,7 +103,7 @@ export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
   const restrictionsByField = new Map<string, Restriction[]>();
   for (const condition of where) {
     const { field } = condition;
-    const [text, number] = columnsOf(field);
+    const [text, number] = indexColumnsOf(field);
     if ("in" in condition) {
       const cells = [...new Set(condition.in)].map(cellsOf);
       restrictionsByField.set(
@@ -132,7 +132,7 @@ export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
 }
 
 /** Returns the statement that reads the rows of a table, in the order of their tokens. */
-export function selection(table: string, restrictions: readonly Restriction[]): Statement {
+export function selectStatement(table: string, restrictions: readonly Restriction[]): Statement {
   const where = restrictions.map(([cql]) => cql).join(" AND ");
   return [
     `SELECT key, value, revision, TTL(value) AS ttl FROM ${table}${where && ` WHERE ${where}`}`,

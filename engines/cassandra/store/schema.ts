@@ -5,18 +5,24 @@
  */
 
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { type CassandraClient, isOutdated } from "./client.ts";
-import { columnsOf, creation, fieldsIn, nameOf, ownerOf } from "./format.ts";
+import { type CassandraClient, isOutdatedSchemaError } from "./client.ts";
+import {
+  cassandraTableNameOf,
+  createTableStatement,
+  indexColumnsOf,
+  indexedFieldsIn,
+  tableIdentityOf,
+} from "./format.ts";
 import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 
 /** How long the layout of a table is cached, in ms. An outdated layout costs time, but never gives a wrong result. */
 const LAYOUT_CACHE_TTL = 5_000;
 
 /** How many times to retry on a node that has not received a schema change yet, and the pause between two tries, in ms. */
-export const SPREADING = { tries: 40, pause: 100 } as const;
+export const SCHEMA_PROPAGATION_RETRY = { tries: 40, pause: 100 } as const;
 
 /** The indexed fields and the indexes that a table has in Cassandra. */
-export interface Layout {
+export interface TableLayout {
   /** The fields that have index columns. */
   readonly fields: readonly string[];
   /** The columns with an index. */
@@ -24,8 +30,8 @@ export interface Layout {
 }
 
 /** Whether all indexes exist that a search by the field needs. */
-export function hasIndex(layout: Layout | undefined, field: string): boolean {
-  return ["indexed", ...columnsOf(field)].every((column) => layout?.indexes.includes(column));
+export function hasIndex(layout: TableLayout | undefined, field: string): boolean {
+  return ["indexed", ...indexColumnsOf(field)].every((column) => layout?.indexes.includes(column));
 }
 
 /**
@@ -38,9 +44,9 @@ export class CassandraSchema {
   readonly #clock: Clock;
   readonly #cachedLayouts = new Map<
     string,
-    { readonly name: string; readonly layout: Layout; readonly at: number }
+    { readonly name: string; readonly layout: TableLayout; readonly at: number }
   >();
-  readonly #tableCreations = new SingleFlight<Layout>();
+  readonly #tableCreations = new SingleFlight<TableLayout>();
 
   constructor(client: CassandraClient, namespace: string, clock: Clock) {
     this.#client = client;
@@ -51,21 +57,21 @@ export class CassandraSchema {
   /** Returns the name of a table with its keyspace, for use in statements. */
   nameOf(table: string): string {
     return this.#cachedLayouts.get(table)?.name ??
-      `"${this.#client.keyspace}".${nameOf({ namespace: this.#namespace, table })}`;
+      `"${this.#client.keyspace}".${cassandraTableNameOf({ namespace: this.#namespace, table })}`;
   }
 
   /** Returns the names of the existing tables of this namespace. */
   async tables(): Promise<string[]> {
     const rows = await this.#select<{ table_name: string; comment: string }>("table_name, comment", "tables");
     return rows.flatMap(({ table_name: name, comment }): string[] => {
-      const identity = ownerOf(name, comment);
+      const identity = tableIdentityOf(name, comment);
       if (identity !== "unknown") return identity?.namespace === this.#namespace ? [identity.table] : [];
       throw this.#client.error("refused", `the comment of the table ${name} must be 'muon NAMESPACE/TABLE'`);
     });
   }
 
   /** Returns the cached layout of a table, or `undefined` if it was not read recently. */
-  recent(table: string): Layout | undefined {
+  recent(table: string): TableLayout | undefined {
     const cached = this.#cachedLayouts.get(table);
     return cached !== undefined && this.#clock.now() - cached.at < LAYOUT_CACHE_TTL
       ? cached.layout
@@ -73,14 +79,14 @@ export class CassandraSchema {
   }
 
   /** Reads the layout of a table. Returns `undefined` if the table does not exist. */
-  async read(table: string): Promise<Layout | undefined> {
+  async read(table: string): Promise<TableLayout | undefined> {
     // Read the indexes before the columns. A column is created before its index, so the column of each index is then
     // found too.
     const indexes = await this.#select<{ options: Record<string, string> }>("options", "indexes", table);
     const columns = await this.#select<{ column_name: string }>("column_name", "columns", table);
     if (columns.length === 0) return void this.#cachedLayouts.delete(table);
     const layout = {
-      fields: fieldsIn(columns.map(({ column_name }) => column_name)),
+      fields: indexedFieldsIn(columns.map(({ column_name }) => column_name)),
       indexes: indexes.map(({ options }) => options.target?.replaceAll('"', "") ?? ""),
     };
     this.#cachedLayouts.set(table, { name: this.nameOf(table), layout, at: this.#clock.now() });
@@ -88,20 +94,22 @@ export class CassandraSchema {
   }
 
   /** Reads the layout of a table, and creates the table if it is missing. */
-  prepare(table: string): Promise<Layout> {
+  prepare(table: string): Promise<TableLayout> {
     return this.#tableCreations.run(table, async () => {
       const layout = await this.read(table);
       if (layout !== undefined) return layout;
-      await this.#client.define(creation(this.#client.keyspace, { namespace: this.#namespace, table }));
+      await this.#client.define(
+        createTableStatement(this.#client.keyspace, { namespace: this.#namespace, table }),
+      );
       return await this.read(table) ?? { fields: [], indexes: [] };
     });
   }
 
   /** Adds the columns and the indexes of a field, unless they exist. */
-  async extend(table: string, field: string): Promise<Layout> {
+  async extend(table: string, field: string): Promise<TableLayout> {
     const layout = await this.prepare(table);
     if (hasIndex(layout, field)) return layout;
-    const [name, [text, number]] = [this.nameOf(table), columnsOf(field)];
+    const [name, [text, number]] = [this.nameOf(table), indexColumnsOf(field)];
     if (!layout.fields.includes(field)) {
       await this.#alter(`ALTER TABLE ${name} ADD IF NOT EXISTS ("${text}" text, "${number}" double)`);
     }
@@ -120,14 +128,14 @@ export class CassandraSchema {
       try {
         return await this.#client.define(cql);
       } catch (error) {
-        if (!isOutdated(error) || tries === SPREADING.tries) throw error;
-        await sleep(this.#clock, SPREADING.pause);
+        if (!isOutdatedSchemaError(error) || tries === SCHEMA_PROPAGATION_RETRY.tries) throw error;
+        await sleep(this.#clock, SCHEMA_PROPAGATION_RETRY.pause);
       }
     }
   }
 
   async #select<Row>(columns: string, from: string, table?: string): Promise<Row[]> {
-    const names = table === undefined ? [] : [nameOf({ namespace: this.#namespace, table })];
+    const names = table === undefined ? [] : [cassandraTableNameOf({ namespace: this.#namespace, table })];
     const cql = `SELECT ${columns} FROM system_schema.${from} WHERE keyspace_name = ?`;
     const pages = await Array.fromAsync(this.#client.pages<Row>(
       [table === undefined ? cql : `${cql} AND table_name = ?`, [this.#client.keyspace, ...names]],

@@ -220,7 +220,7 @@ export class ConsulClient {
    * Sends a PUT request that is safe to repeat, and whose response has no body. Returns `false` if the agent does not
    * know the check or service.
    */
-  async tell(path: string, body?: unknown): Promise<boolean> {
+  async putIdempotent(path: string, body?: unknown): Promise<boolean> {
     return (await this.#cluster.read(await this.#request(path, { method: "PUT", body }))).status === 200;
   }
 

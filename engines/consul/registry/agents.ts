@@ -20,8 +20,8 @@ const MIN_DEREGISTER_DELAY = 60_000;
 /** The maximum number of times that a request is sent in order to reach the agent at which a node is registered. */
 const MAX_ATTEMPTS = 64;
 
-/** Options of {@link Agents}. */
-export interface AgentsOptions {
+/** Options of {@link ConsulAgents}. */
+export interface ConsulAgentsOptions {
   /** The client for all agents. */
   readonly client: ConsulClient;
   /** Translates between muon's records and Consul's services. */
@@ -53,13 +53,13 @@ interface Registration {
 }
 
 /** Registers a node at the first agent that responds. If that agent stops responding, the node moves to the next agent. */
-export class Agents implements RecordWriter {
-  readonly #options: AgentsOptions;
+export class ConsulAgents implements RecordWriter {
+  readonly #options: ConsulAgentsOptions;
   /** A client for each agent, in the order in which they are tried. Agents that were unreachable come last. */
   #agents: readonly ConsulClient[];
   readonly #registeredNodes = new Map<string, RegisteredNode>();
 
-  constructor(options: AgentsOptions) {
+  constructor(options: ConsulAgentsOptions) {
     this.#options = options;
     this.#agents = options.client.agents();
   }
@@ -287,7 +287,7 @@ async function registerService(
     DeregisterCriticalServiceAfter: `${Math.ceil(Math.max(MIN_DEREGISTER_DELAY, ttl))}ms`,
     Status: "passing",
   };
-  await agent.tell("agent/service/register", { ...rest, ID, Name, Check });
+  await agent.putIdempotent("agent/service/register", { ...rest, ID, Name, Check });
   // Pass the check explicitly, because a check that already exists keeps its status, which may be critical.
   if (await passCheck(agent, ID)) return;
   throw agent.error(
@@ -297,11 +297,11 @@ async function registerService(
 }
 
 function passCheck(address: ConsulClient, id: string): Promise<boolean> {
-  return retryUntilFound(address, (agent) => agent.tell(`agent/check/pass/service:${id}`));
+  return retryUntilFound(address, (agent) => agent.putIdempotent(`agent/check/pass/service:${id}`));
 }
 
 function deregister(agent: ConsulClient, id: string): Promise<boolean> {
-  return agent.tell(`agent/service/deregister/${encodeURIComponent(id)}`);
+  return agent.putIdempotent(`agent/service/deregister/${encodeURIComponent(id)}`);
 }
 
 /** Repeats a request over new connections, until it reaches an agent that knows the service or check in question. */

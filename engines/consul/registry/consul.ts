@@ -21,7 +21,7 @@ import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { ConsulClient } from "../client/consul.ts";
 import { ConsulWatches } from "../client/watches.ts";
-import { Agents } from "./agents.ts";
+import { ConsulAgents } from "./agents.ts";
 import { type ConsulEntry, ConsulFormat, isServing } from "./format.ts";
 
 /**
@@ -122,7 +122,7 @@ class ConsulBackend implements FollowedBackend {
     this.#skippedRecords = new Skipped(this.name, log);
     this.writer = client.options.has("dc")
       ? "an agent registers nodes only in its own datacenter, so leave out ?dc= for that"
-      : new Agents({ client, format: this.#format, entries: (service) => this.#entries(service), log });
+      : new ConsulAgents({ client, format: this.#format, entries: (service) => this.#entries(service), log });
   }
 
   async read(service: string | undefined, signal: AbortSignal): Promise<readonly ServiceRecord[]> {

@@ -44,7 +44,7 @@ interface FailureFields {
 }
 
 /** The version of a document: the position of its last write in the history of its shard. */
-export interface Version {
+export interface DocumentVersion {
   /** The sequence number, which increases with each write to the shard. */
   readonly _seq_no: number;
   /** The primary term, which increases when the shard gets a new primary. */
@@ -52,7 +52,7 @@ export interface Version {
 }
 
 /** The result of one bulk action: the document's new version, or the reason why nothing was written. */
-export type Written = Version | "conflict" | "no index";
+export type BulkActionResult = DocumentVersion | "conflict" | "no index";
 
 /**
  * Parses the address of a cluster.
@@ -146,7 +146,7 @@ export class ElasticClient {
    * Sends actions of the bulk API, at most once, and returns the result of each action. The API for single documents is
    * unsuitable: its deletes have no body, so `fetch` may repeat them, and its URLs cannot contain the id `..`.
    */
-  async write(lines: readonly object[], { signal, progressed }: HttpWait = {}): Promise<Written[]> {
+  async write(lines: readonly object[], { signal, progressed }: HttpWait = {}): Promise<BulkActionResult[]> {
     // Without `require_alias`, the server would create a missing index itself, with a mapping that is not muon's.
     const path = "/_bulk?require_alias=true&timeout=4s";
     const response = await this.#cluster.write({
@@ -157,7 +157,7 @@ export class ElasticClient {
       progressed,
       headers: this.#headers,
     });
-    type Item = Version & FailureFields & { readonly status: number };
+    type Item = DocumentVersion & FailureFields & { readonly status: number };
     const { items = [] } = this.#cluster.json<{ readonly items?: readonly Record<string, Item>[] }>(response);
     if (items.length === 0) throw this.error("unknown", `${response.status} ${reasonIn(response.text)}`);
     return items.flatMap((itemByAction) => Object.values(itemByAction)).map((item) => {
@@ -169,7 +169,7 @@ export class ElasticClient {
   }
 
   /** Returns the error for a response with an unexpected format, which suggests that the server is not Elasticsearch. */
-  stranger(): EngineError {
+  unexpectedResponseError(): EngineError {
     return this.error("refused", "the response is not the expected one. Is it Elasticsearch?");
   }
 

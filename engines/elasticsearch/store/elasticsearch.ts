@@ -21,10 +21,10 @@ import {
 import { cursorPositionOf } from "../../../os/store/query.ts";
 import { PageSizeEstimator, valueBytesOf } from "../../../os/store/ranges.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { ElasticClient, parseElasticAddress, type Version } from "./client.ts";
+import { type DocumentVersion, ElasticClient, parseElasticAddress } from "./client.ts";
 import { aliasOf, documentOf, searchOf, versionOf } from "./format.ts";
 import { onlyStep, rowLocationOf, tablePrefixOf, tablesForPrefix } from "../../../os/store/drivers/rows.ts";
-import { Documents, type Hit, SEARCH, type Write } from "./documents.ts";
+import { type DocumentHit, Documents, type DocumentWrite, SEARCH_ACTION } from "./documents.ts";
 import { Indexes, type IndexesOptions } from "./indexes.ts";
 import { Sweeper } from "./sweeper.ts";
 
@@ -74,7 +74,7 @@ class ElasticDb implements Db {
     const expiresAt = ttl === undefined ? undefined : Math.ceil(clock.wall() + ttl);
     if (ttl !== undefined) this.#sweeper.sweepLater(location.table);
     const writeId = Math.floor(random.next() * Number.MAX_SAFE_INTEGER);
-    const tryWrite = async (version: Write["version"], expires: number | undefined) => {
+    const tryWrite = async (version: DocumentWrite["version"], expires: number | undefined) => {
       const document = value ? documentOf(value, { key: location.id, expires, write: writeId }) : null;
       const written = await this.#write({ ...location, document, version }, { signal, progressed });
       return written && (value ? this.#documents.revisionOf(written, expires) : 0);
@@ -124,7 +124,12 @@ class ElasticDb implements Db {
   async count(filter: DbFilter, { signal }: KvOptions = {}): Promise<number> {
     const count = () => {
       const body = { ...searchOf({ where: filter.where }, this.#now()), size: 0, track_total_hits: true };
-      const request = { method: "POST", path: this.#documents.path(filter.table, SEARCH), body, signal };
+      const request = {
+        method: "POST",
+        path: this.#documents.path(filter.table, SEARCH_ACTION),
+        body,
+        signal,
+      };
       return this.#client.ask<{ hits: { total: { value: number } } }>(request);
     };
     return (await this.#indexes.query(filter, count, signal))?.hits.total.value ?? 0;
@@ -144,7 +149,7 @@ class ElasticDb implements Db {
     return this.#options.system.clock.wall();
   }
 
-  #unlessExpired(hit: Hit | undefined): Hit | undefined {
+  #unlessExpired(hit: DocumentHit | undefined): DocumentHit | undefined {
     return (hit?._source.muon?.expires ?? Infinity) > this.#now() ? hit : undefined;
   }
 
@@ -152,7 +157,7 @@ class ElasticDb implements Db {
    * Writes a document, and creates its index if necessary. Returns the new version, or `undefined` if the document does
    * not have the expected version.
    */
-  async #write(write: Write, options: KvOptions): Promise<Version | undefined> {
+  async #write(write: DocumentWrite, options: KvOptions): Promise<DocumentVersion | undefined> {
     const { table, document, version } = write;
     const alias = aliasOf(this.#options.prefix, table);
     const lines = this.#documents.linesOf(write);
@@ -174,7 +179,7 @@ class ElasticDb implements Db {
    */
   async #changeExpiry(
     table: string,
-    hit: Hit,
+    hit: DocumentHit,
     { expires, signal }: KvOptions & { readonly expires: number | undefined },
   ): Promise<number | undefined> {
     const { value, revision } = this.#documents.entryOf(table, hit);

@@ -14,7 +14,7 @@ import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { isFieldName } from "../../../os/store/names.ts";
 import type { DbCondition, DbQuery, DbValue } from "../../../os/store/db.ts";
 import { parseRow, toDbValue } from "../../../os/store/memory_search.ts";
-import type { Version } from "./client.ts";
+import type { DocumentVersion } from "./client.ts";
 
 /**
  * The exclusive upper limit of a sequence number. A revision packs a primary term below 2^14, a sequence number, and
@@ -31,7 +31,7 @@ const PLAIN_FIELD_NAME = /^(?!muon$)[^\s_.][^.]{0,255}$/;
 const MAX_DEPTH = 20;
 
 /** The metadata that muon stores with a row, in the document's field `muon`. */
-export interface Notes {
+export interface DocumentMetadata {
   /** The key in the table. */
   readonly key: string;
   /** When the entry expires, in ms since the epoch. @default {never} */
@@ -49,7 +49,7 @@ export interface Notes {
 export interface Document {
   readonly [field: string]: unknown;
   /** muon's metadata. `base64` holds the value if the document's other fields do not reproduce its exact bytes. */
-  readonly muon?: Notes & { readonly base64?: string };
+  readonly muon?: DocumentMetadata & { readonly base64?: string };
 }
 
 /**
@@ -86,7 +86,7 @@ function columnsOf(fields: readonly string[]): object {
 }
 
 /** Returns the document for a value. */
-export function documentOf(value: Uint8Array, metadata: Notes): Document {
+export function documentOf(value: Uint8Array, metadata: DocumentMetadata): Document {
   const rowFields = Object.entries(parseRow(value) ?? {});
   const row = Object.fromEntries(
     rowFields.filter(([name, part]) => PLAIN_FIELD_NAME.test(name) && isShallow(part, MAX_DEPTH)),
@@ -136,7 +136,7 @@ function toIndexedValue(value: DbValue): DbValue {
  * condition must read the document first.
  */
 export function revisionOf(
-  { _seq_no, _primary_term }: Version,
+  { _seq_no, _primary_term }: DocumentVersion,
   expires: number | undefined,
 ): number | undefined {
   const revision = 2 * (_primary_term * SEQUENCE_LIMIT + _seq_no) + Number(expires !== undefined);
@@ -147,7 +147,7 @@ export function revisionOf(
  * Returns the document version that a revision encodes. Returns `undefined` if the revision belongs to an expiring
  * entry, or if no write can have it.
  */
-export function versionOf(revision: number): Version | undefined {
+export function versionOf(revision: number): DocumentVersion | undefined {
   if (revision % 2 !== 0 || revision < 2 * SEQUENCE_LIMIT) return undefined;
   return { _seq_no: revision / 2 % SEQUENCE_LIMIT, _primary_term: Math.floor(revision / 2 / SEQUENCE_LIMIT) };
 }
@@ -163,7 +163,7 @@ const pathOf = (field: string, typeExample: DbValue): string =>
 const hasValue = (field: string): object => anyOf(exists(pathOf(field, "")), exists(pathOf(field, 0)));
 
 /** Returns the query for the documents that have expired. */
-export function expired(now: number): object {
+export function expiredDocumentsQuery(now: number): object {
   return range("muon.expires", { lte: Math.floor(now) });
 }
 
@@ -171,7 +171,7 @@ export function expired(now: number): object {
  * Returns the query for the documents that are not fully indexed: those that other programs have written, and those
  * written before one of the fields got its index.
  */
-export function unindexed(fields: readonly string[]): object {
+export function unindexedDocumentsQuery(fields: readonly string[]): object {
   const missingFieldQueries = fields.map((field) =>
     allOf({ term: { "muon.fields": field } }, not(hasValue(field)))
   );
@@ -203,7 +203,7 @@ export function searchOf(
   return {
     query: allOf(
       exists("muon.key"),
-      not(expired(now)),
+      not(expiredDocumentsQuery(now)),
       ...where.map(conditionQueryOf),
       ...(prefix ? [range("muon.key", { gte: prefix, lt: `${prefix}\u{10ffff}` })] : []),
     ),

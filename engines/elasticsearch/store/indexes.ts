@@ -11,9 +11,9 @@ import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
 import { checkStoreSupportsQuery } from "../../../os/store/query_abilities.ts";
 import type { Db, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import type { ElasticClient } from "./client.ts";
-import { aliasOf, documentOf, fieldMapping, mappingOf, unindexed } from "./format.ts";
+import { aliasOf, documentOf, fieldMapping, mappingOf, unindexedDocumentsQuery } from "./format.ts";
 import { DeclaredIndexFields, SingleFlight } from "../../../os/store/drivers/rows.ts";
-import type { Documents, Hit } from "./documents.ts";
+import type { DocumentHit, Documents } from "./documents.ts";
 
 /**
  * The limits of reindexing: the maximum number of documents in one batch, and the approximate maximum size of their
@@ -171,7 +171,9 @@ export class Indexes {
         if (this.#tablesToReindex.has(table) || this.#options.refreshes) {
           await this.#documents.refresh(table, signal);
         }
-        const hits = await this.#documents.search(table, { query: unindexed(fields), size }, { signal });
+        const hits = await this.#documents.search(table, { query: unindexedDocumentsQuery(fields), size }, {
+          signal,
+        });
         if (hits.length === 0) {
           this.#lastChecks.set(table, { fields, at: this.#options.system.clock.now() });
           return fields;
@@ -189,7 +191,7 @@ export class Indexes {
    * Writes the documents again with their current revisions, except those that have changed since they were read.
    * Returns the total size of their values, in bytes.
    */
-  async #rewriteAll(table: string, hits: readonly Hit[]): Promise<number> {
+  async #rewriteAll(table: string, hits: readonly DocumentHit[]): Promise<number> {
     const lines: object[] = [];
     let [bytes, sentBytes] = [0, 0];
     for (const hit of hits) {
@@ -207,7 +209,7 @@ export class Indexes {
     const mappings = await this.mappings(this.#documents.path(table, "_mapping"));
     if (mappings === undefined) return undefined;
     const [mapping] = mappings;
-    if (mapping === undefined) throw this.#client.stranger();
+    if (mapping === undefined) throw this.#client.unexpectedResponseError();
     const alias = aliasOf(this.#options.prefix, table);
     if (mapping._meta?.muon === undefined) {
       throw this.#client.error(

@@ -9,7 +9,7 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { LIST_PAGE_ENTRIES } from "../../../os/store/ranges.ts";
 import type { ElasticClient } from "./client.ts";
-import { expired } from "./format.ts";
+import { expiredDocumentsQuery } from "./format.ts";
 import type { Documents } from "./documents.ts";
 
 /** Time between two deletions of a table's expired rows, in ms. */
@@ -58,7 +58,11 @@ export class Sweeper {
       const signal = AbortSignal.any([this.#options.closing]);
       const hits = await this.#documents.search(
         table,
-        { query: expired(this.#options.system.clock.wall()), size: LIST_PAGE_ENTRIES, _source: false },
+        {
+          query: expiredDocumentsQuery(this.#options.system.clock.wall()),
+          size: LIST_PAGE_ENTRIES,
+          _source: false,
+        },
         { signal },
       );
       const lines = hits.flatMap((hit) =>

@@ -42,7 +42,7 @@ export interface PubSubAddress {
  *
  * @throws {TypeError} If the address is invalid.
  */
-export function pubSubAddress(address: string | undefined): PubSubAddress {
+export function parsePubSubAddress(address: string | undefined): PubSubAddress {
   if (address === undefined) return { project: undefined, endpoint: undefined, plain: false, ordered: true };
   const { servers, text, user, password, path, options } = parseAddress(address, ADDRESS_FORMAT);
   const { host, port } = servers[0]!;
@@ -65,7 +65,7 @@ export function pubSubAddress(address: string | undefined): PubSubAddress {
 }
 
 /** Builds the Pub/Sub topic ids and subscription ids for one muon namespace. */
-export class Names {
+export class PubSubNames {
   /** The id of the dead-letter topic. The subscription that retains the dead letters has the same id. */
   readonly letters: string;
   /**

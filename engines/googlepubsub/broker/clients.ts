@@ -21,7 +21,7 @@ export interface PubSubClientsOptions {
 }
 
 /** The pair of API clients that use one service account key. */
-export interface Clients {
+export interface PubSubClientPair {
   /** The client for calls on topics. */
   readonly publisher: Package.v1.PublisherClient;
   /** The client for calls on subscriptions. */
@@ -31,12 +31,12 @@ export interface Clients {
 /** Holds the API clients for the service account key in the file that `GOOGLE_APPLICATION_CREDENTIALS` names. */
 export class PubSubClients implements AsyncDisposable {
   /** The clients to use for the next call. */
-  current: Clients;
+  current: PubSubClientPair;
   readonly #options: PubSubClientsOptions;
   #serviceAccountKey: string | undefined;
   #isClosed = false;
 
-  private constructor(options: PubSubClientsOptions, clients: Clients, key: string | undefined) {
+  private constructor(options: PubSubClientsOptions, clients: PubSubClientPair, key: string | undefined) {
     this.#options = options;
     this.current = clients;
     this.#serviceAccountKey = key;
@@ -86,13 +86,13 @@ function readServiceAccountKey(platform: Environment): Promise<string | undefine
   return fileOfVariable("GOOGLE_APPLICATION_CREDENTIALS", platform).catch((): undefined => undefined);
 }
 
-async function createClients(v1: typeof Package.v1, config: ClientOptions): Promise<Clients> {
+async function createClients(v1: typeof Package.v1, config: ClientOptions): Promise<PubSubClientPair> {
   const publisher = new v1.PublisherClient(config);
   const subscriber = new v1.SubscriberClient(config);
   await Promise.all([publisher.initialize(), subscriber.initialize()]);
   return { publisher, subscriber };
 }
 
-async function closeClients({ publisher, subscriber }: Clients): Promise<void> {
+async function closeClients({ publisher, subscriber }: PubSubClientPair): Promise<void> {
   await Promise.all([publisher.close(), subscriber.close()]);
 }

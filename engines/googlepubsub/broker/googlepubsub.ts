@@ -17,11 +17,11 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { Names, type PubSubAddress, pubSubAddress } from "./address.ts";
-import { PubSubLetters } from "./letters.ts";
-import { CODES, PubSubLink, type Subscription, unless } from "./link.ts";
-import { PubSubMember } from "./member.ts";
-import { outgoing, Publisher } from "./publisher.ts";
+import { parsePubSubAddress, type PubSubAddress, PubSubNames } from "./address.ts";
+import { PubSubDeadLetters } from "./dead_letters.ts";
+import { GRPC_CODES, ignoreGrpcCodes, PubSubApi, type Subscription } from "./api.ts";
+import { PubSubConsumer } from "./member.ts";
+import { PubSubPublisher, toPubSubMessage } from "./publisher.ts";
 
 /** The default lease, in ms. It is the shortest acknowledgement deadline that a Pub/Sub subscription can have. */
 const DEFAULT_LEASE = 10_000;
@@ -88,14 +88,14 @@ export async function createGooglePubSubBroker(
     takesMore: true,
   });
   const { system, log = SILENT, retry, maxMessage } = options;
-  const address = pubSubAddress(options.address);
+  const address = parsePubSubAddress(options.address);
   checkLease(options.lease);
   const { clock, platform } = system;
   const environment = { env: (name: string) => platform.env?.(name), files: platform.files };
-  const client = await PubSubLink.open(address, { clock, platform: environment });
+  const client = await PubSubApi.open(address, { clock, platform: environment });
   try {
-    const formatMarker = await client.find(new Names(options.namespace, address.plain).marker).catch(
-      unless(CODES.denied),
+    const formatMarker = await client.find(new PubSubNames(options.namespace, address.plain).marker).catch(
+      ignoreGrpcCodes(GRPC_CODES.denied),
     );
     checkFormat(`the events in Pub/Sub at ${client.text}`, formatMarker && 2);
   } catch (error) {
@@ -107,13 +107,13 @@ export async function createGooglePubSubBroker(
 }
 
 function createPubSubDriver(
-  client: PubSubLink,
+  client: PubSubApi,
   { plain, ordered, envelope }: PubSubAddress,
   { namespace, system, log = SILENT, lease = DEFAULT_LEASE }: GooglePubSubBrokerOptions,
 ): QueueDriver {
-  const names = new Names(namespace, plain);
-  const publisher = new Publisher(client, system);
-  const deadLetters = new PubSubLetters(client, { names, publisher, log, envelope });
+  const names = new PubSubNames(namespace, plain);
+  const publisher = new PubSubPublisher(client, system);
+  const deadLetters = new PubSubDeadLetters(client, { names, publisher, log, envelope });
 
   /**
    * Creates a subscription. A durable subscription gets a dead-letter policy, because Pub/Sub counts delivery attempts
@@ -136,7 +136,7 @@ function createPubSubDriver(
    */
   async function findOrCreateSubscription(id: string, topic: string): Promise<Subscription | undefined> {
     const subscription = await client.find(id).then((subscription) => subscription ?? false).catch(
-      unless(CODES.denied),
+      ignoreGrpcCodes(GRPC_CODES.denied),
     );
     if (subscription !== false) return subscription;
     await createSubscription(id, topic, true);
@@ -173,7 +173,7 @@ function createPubSubDriver(
     checkTopic: (topic) => void names.topic(topic),
 
     ...pipeline((topic, message) => {
-      const encoded = outgoing(topic, message);
+      const encoded = toPubSubMessage(topic, message);
       return (signal) => publisher.publish(names.topic(topic), encoded, signal).then(() => 1);
     }),
 
@@ -195,7 +195,7 @@ function createPubSubDriver(
       // Limit the lease to the subscription's acknowledgement deadline, because the first renewal must come before that
       // deadline.
       const effectiveLease = Math.min(lease, ackDeadline, 600_000);
-      return new PubSubMember(client, {
+      return new PubSubConsumer(client, {
         topic,
         queue,
         id,

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
-import { Names, pubSubAddress } from "./address.ts";
-import { Held } from "./held.ts";
-import { outgoing } from "./publisher.ts";
+import { parsePubSubAddress, PubSubNames } from "./address.ts";
+import { HeldMessages } from "./held_messages.ts";
+import { toPubSubMessage } from "./publisher.ts";
 
 /** Returns 300 texts of these parts. */
 function texts(parts: readonly string[]): string[] {
@@ -31,12 +31,12 @@ test("an address is a project, an endpoint, or both", () => {
       ],
     ]
   ) {
-    const { project, endpoint } = pubSubAddress(address);
+    const { project, endpoint } = parsePubSubAddress(address);
     assert.deepEqual([project, endpoint], expected);
   }
   for (const wrong of ["a,b", "ann:s3cret@shop", "shop?format=micro", "host:1/a/b"]) {
     assert.throws(
-      () => pubSubAddress(wrong),
+      () => parsePubSubAddress(wrong),
       (error) => error instanceof TypeError && !/s3cret/.test(error.message),
     );
   }
@@ -45,7 +45,7 @@ test("an address is a project, an endpoint, or both", () => {
 test("any address is read or refused, and its project cannot leave its path", () => {
   for (const address of texts([..."a:/?=.,%1", "%2F", "ordered", "false"])) {
     try {
-      assert.doesNotMatch(pubSubAddress(address).project ?? "", /\//);
+      assert.doesNotMatch(parsePubSubAddress(address).project ?? "", /\//);
     } catch (error) {
       assert.ok(error instanceof TypeError, `${address}: ${error}`);
     }
@@ -53,14 +53,14 @@ test("any address is read or refused, and its project cannot leave its path", ()
 });
 
 test("any queue has a subscription of its own with a legal name", () => {
-  const names = new Names("staging", true);
+  const names = new PubSubNames("staging", true);
   for (const queue of texts([..."a.ö/ %2F😀"])) {
     const id = names.subscription("topic", queue);
     assert.match(id, /^muon\.ns\.staging\.[\w.%]*$/);
     assert.equal(decodeURIComponent(id), `muon.ns.staging.${queue}`);
   }
   for (const wrong of ["ab", "1st", "google", "a/b", "x".repeat(256), "muon.ns.a.b", "muon.dead-letters"]) {
-    assert.throws(() => new Names(undefined, false).topic(wrong), TypeError, wrong);
+    assert.throws(() => new PubSubNames(undefined, false).topic(wrong), TypeError, wrong);
   }
 });
 
@@ -74,8 +74,8 @@ test("a message beyond Pub/Sub's limits is refused before it joins a batch", () 
       { key: "ä".repeat(513) },
       { body: new Uint8Array(10_000_000) },
     ]
-  ) assert.throws(() => outgoing("topic", { ...messageOf("1"), ...change }), RefusedMessage);
-  assert.equal(outgoing("topic", { ...messageOf("1"), key: "ä".repeat(512) }).orderingKey.length, 512);
+  ) assert.throws(() => toPubSubMessage("topic", { ...messageOf("1"), ...change }), RefusedMessage);
+  assert.equal(toPubSubMessage("topic", { ...messageOf("1"), key: "ä".repeat(512) }).orderingKey.length, 512);
 });
 
 // The service sends several messages of a key in one pull. The emulator never does.
@@ -85,7 +85,7 @@ test("of a key that came in one pull only the oldest runs, and the others are no
     deliveryAttempt: 3,
     message: { messageId: id, orderingKey: id.slice(0, -1) },
   });
-  const held = new Held();
+  const held = new HeldMessages();
   const take = (now: number) => held.take(9, now).items;
   const described = (items) => items.map(({ pulled, attempt }) => `${pulled.ackId} ${attempt}`);
   held.add(
@@ -105,7 +105,7 @@ test("of a key that came in one pull only the oldest runs, and the others are no
 });
 
 test("a member is full with 256 MiB, however few messages that is", () => {
-  const held = new Held();
+  const held = new HeldMessages();
   const data = new Uint8Array(2 ** 20);
   const pulled = Array.from(
     { length: 256 },

@@ -13,9 +13,16 @@ import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
-import { Held, type Item } from "./held.ts";
-import { messageOf, type PubSubLetters } from "./letters.ts";
-import { CODES, type PubSubLink, type Pulled, timeOf, TIMEOUT, unless } from "./link.ts";
+import { type HeldMessage, HeldMessages } from "./held_messages.ts";
+import { messageOfDelivery, type PubSubDeadLetters } from "./dead_letters.ts";
+import {
+  GRPC_CODES,
+  ignoreGrpcCodes,
+  publishTimeOf,
+  PUBSUB_CALL_TIMEOUT,
+  type PubSubApi,
+  type PulledMessage,
+} from "./api.ts";
 import { LongPull } from "./long_pull.ts";
 
 /** The longest acknowledgement deadline that Pub/Sub allows, in seconds. */
@@ -25,8 +32,8 @@ const DEAD_LETTER_CHECK_INTERVAL = 300_000;
 /** For how many messages the consumer remembers the attempt number, in case the server does not count attempts. */
 const MAX_REMEMBERED_ATTEMPTS = 10_000;
 
-/** Options of {@link PubSubMember}. */
-export interface MemberOptions {
+/** Options of {@link PubSubConsumer}. */
+export interface PubSubConsumerOptions {
   /** The topic, as the program names it. */
   readonly topic: string;
   /** The name of the queue, or `undefined` for a subscriber without a queue. */
@@ -45,7 +52,7 @@ export interface MemberOptions {
   /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
   readonly envelope?: EnvelopeRule | undefined;
   /** The dead-letter store. */
-  readonly letters: PubSubLetters;
+  readonly letters: PubSubDeadLetters;
   /** Provides the clock, and a callback at the end of the current tick of the event loop. */
   readonly system: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> };
   /** The logger for warnings and errors. */
@@ -53,11 +60,11 @@ export interface MemberOptions {
 }
 
 /** A consumer ({@link Member}) that pulls messages from a Pub/Sub subscription. */
-export class PubSubMember implements Member {
+export class PubSubConsumer implements Member {
   readonly lease: number;
-  readonly #client: PubSubLink;
-  readonly #options: MemberOptions;
-  readonly #heldMessages = new Held();
+  readonly #client: PubSubApi;
+  readonly #options: PubSubConsumerOptions;
+  readonly #heldMessages = new HeldMessages();
   readonly #changes: Changes;
   /** The next attempt number of each message whose retry waits on the server, by message id. */
   readonly #nextAttempts = new Map<string, number>();
@@ -79,11 +86,11 @@ export class PubSubMember implements Member {
   #hasWarnedOfUncountedAttempts = false;
   #droppedCount = 0;
 
-  constructor(client: PubSubLink, options: MemberOptions) {
+  constructor(client: PubSubApi, options: PubSubConsumerOptions) {
     this.lease = options.lease;
     this.#client = client;
     this.#options = options;
-    this.#changes = new Changes(options.system.clock, TIMEOUT);
+    this.#changes = new Changes(options.system.clock, PUBSUB_CALL_TIMEOUT);
     this.#longPull = new LongPull(options.system.clock);
   }
 
@@ -163,7 +170,7 @@ export class PubSubMember implements Member {
     } finally {
       for (const source of [id, redrive]) {
         await client.call("deleteSubscription", { subscription: client.subscription(source) })
-          .catch(unless(CODES.missing, ...source === id ? [] : [CODES.denied]));
+          .catch(ignoreGrpcCodes(GRPC_CODES.missing, ...source === id ? [] : [GRPC_CODES.denied]));
       }
     }
     return this.#droppedCount;
@@ -180,12 +187,12 @@ export class PubSubMember implements Member {
       this.#options.letters.inspect().catch(() => {});
     }
     try {
-      const wait = Math.max(1_000, Math.min(this.lease, TIMEOUT) / 2);
+      const wait = Math.max(1_000, Math.min(this.lease, PUBSUB_CALL_TIMEOUT) / 2);
       // Poll the redrive subscription without waiting. Unlike a long pull, this pull also distinguishes an unresponsive
       // server from an empty subscription.
       if (clock.now() >= this.#nextRedrivePollAt) {
         const redriven = await client.pull(redrive, count, { wait: 0, signal }).catch(
-          unless(CODES.missing, CODES.denied),
+          ignoreGrpcCodes(GRPC_CODES.missing, GRPC_CODES.denied),
         );
         if (redriven?.length) return void this.#accept(redrive, redriven);
         this.#nextRedrivePollAt = clock.now() + wait / 2;
@@ -208,9 +215,9 @@ export class PubSubMember implements Member {
    * Waits for a pull and holds its messages. Returns their number, or `undefined` if the subscription was missing and
    * had to be created again.
    */
-  async #receive(pull: Promise<readonly Pulled[]>): Promise<number | undefined> {
+  async #receive(pull: Promise<readonly PulledMessage[]>): Promise<number | undefined> {
     const { id, topic, queue, restore, log } = this.#options;
-    const pulled = await pull.catch(unless(CODES.missing));
+    const pulled = await pull.catch(ignoreGrpcCodes(GRPC_CODES.missing));
     if (pulled !== undefined) return this.#accept(id, pulled);
     await restore();
     log.error("the subscription was deleted with its events, and is created again", { topic, queue });
@@ -221,8 +228,10 @@ export class PubSubMember implements Member {
    * Holds pulled messages, except those that were published after the consumer began to drain. Returns how many
    * messages were accepted.
    */
-  #accept(source: string, deliveries: readonly Pulled[]): number {
-    const accepted = deliveries.filter((pulled) => timeOf(pulled) <= (this.#drainState?.time ?? Infinity));
+  #accept(source: string, deliveries: readonly PulledMessage[]): number {
+    const accepted = deliveries.filter((pulled) =>
+      publishTimeOf(pulled) <= (this.#drainState?.time ?? Infinity)
+    );
     this.#heldMessages.add(
       source,
       accepted,
@@ -235,7 +244,7 @@ export class PubSubMember implements Member {
     return accepted.length;
   }
 
-  #createReservation(item: Item): Reserved {
+  #createReservation(item: HeldMessage): Reserved {
     const { topic, queue, system: { clock } } = this.#options;
     const { attempt, pulled } = item;
     const holdForRetry = (delay: number): void => {
@@ -244,7 +253,7 @@ export class PubSubMember implements Member {
     };
     return {
       topic,
-      message: messageOf(topic, pulled, this.#options.envelope),
+      message: messageOfDelivery(topic, pulled, this.#options.envelope),
       attempt,
       done: () => this.#acknowledge(item),
       giveUp: (reason, attempts = attempt) => this.#deadLetter(item, reason, attempts),
@@ -264,7 +273,7 @@ export class PubSubMember implements Member {
     };
   }
 
-  async #returnToServer(item: Item, delay: number): Promise<void> {
+  async #returnToServer(item: HeldMessage, delay: number): Promise<void> {
     const { topic, queue, log } = this.#options;
     const { ackId, deliveryAttempt, message: { messageId } } = item.pulled;
     if (deliveryAttempt === 0 && !this.#hasWarnedOfUncountedAttempts) {
@@ -281,17 +290,17 @@ export class PubSubMember implements Member {
     }
     this.#heldMessages.delete(item);
     const seconds = Math.min(MAX_ACK_DEADLINE_SECONDS, Math.max(0, Math.ceil(delay / 1_000)));
-    await this.#client.settle(item.source, [ackId], seconds).catch(unless(CODES.missing));
+    await this.#client.settle(item.source, [ackId], seconds).catch(ignoreGrpcCodes(GRPC_CODES.missing));
   }
 
-  async #deadLetter(item: Item, reason: string, attempts: number): Promise<void> {
+  async #deadLetter(item: HeldMessage, reason: string, attempts: number): Promise<void> {
     const { id, topic, queue, letters } = this.#options;
-    const message = messageOf(topic, item.pulled, this.#options.envelope);
+    const message = messageOfDelivery(topic, item.pulled, this.#options.envelope);
     await letters.add(id, { topic, queue, message, attempts, reason });
     await this.#acknowledge(item);
   }
 
-  async #acknowledge(item: Item): Promise<void> {
+  async #acknowledge(item: HeldMessage): Promise<void> {
     const { source } = item;
     let batch = this.#ackBatches.get(source);
     if (batch === undefined) {
@@ -299,7 +308,7 @@ export class PubSubMember implements Member {
       const sent = new Promise<void>((resolve) => this.#options.system.platform.endOfTurn(resolve)).then(
         () => {
           this.#ackBatches.delete(source);
-          return this.#client.settle(source, ids).catch(unless(CODES.missing));
+          return this.#client.settle(source, ids).catch(ignoreGrpcCodes(GRPC_CODES.missing));
         },
       );
       this.#ackBatches.set(source, batch = { ids, sent });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { PubSubMember } from "./member.ts";
+import { PubSubConsumer } from "./member.ts";
 
 /** After about this time, Google's service responds to a pull that has found nothing. */
 const SERVER_WAIT = 20_000;
@@ -39,7 +39,7 @@ function setUp() {
       return pull.promise.finally(() => server.pulls.delete(pull));
     },
   };
-  const member = new PubSubMember(link, {
+  const member = new PubSubConsumer(link, {
     topic: "orders",
     queue: "billing",
     id: "billing",

@@ -11,7 +11,13 @@ import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
-import { CODES, type Outgoing, PubSubError, type PubSubLink, TIMEOUT } from "./link.ts";
+import {
+  GRPC_CODES,
+  type OutgoingPubSubMessage,
+  PUBSUB_CALL_TIMEOUT,
+  type PubSubApi,
+  PubSubError,
+} from "./api.ts";
 
 /**
  * Pub/Sub's limits on the attributes and bytes of a message, reduced by what muon adds when it dead-letters the
@@ -22,7 +28,7 @@ const [MAX_ATTRIBUTES, MAX_MESSAGE_BYTES] = [100 - 5, 10_000_000 - 8_192];
 const [MAX_BATCH_COUNT, MAX_BATCH_BYTES] = [1_000, 1_000_000];
 
 interface PendingPublish extends PromiseWithResolvers<void> {
-  readonly message: Outgoing;
+  readonly message: OutgoingPubSubMessage;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -31,7 +37,7 @@ interface PendingPublish extends PromiseWithResolvers<void> {
  *
  * @throws {RefusedMessage} If Pub/Sub would refuse the message. Pub/Sub would then refuse the rest of its batch too.
  */
-export function outgoing(topic: string, message: Message): Outgoing {
+export function toPubSubMessage(topic: string, message: Message): OutgoingPubSubMessage {
   const { header, body } = writeNative(topic, message, { hasKeys: true });
   const result = { data: body, attributes: header, orderingKey: message.key ?? "" };
   const names = Object.keys(header);
@@ -52,15 +58,15 @@ export function outgoing(topic: string, message: Message): Outgoing {
 }
 
 /** Publishes messages to the topics of one project. */
-export class Publisher {
-  readonly #client: PubSubLink;
+export class PubSubPublisher {
+  readonly #client: PubSubApi;
   readonly #clock: Clock;
   readonly #platform: Pick<Platform, "endOfTurn">;
   /** The messages that wait to be sent, by topic and ordering key. */
   readonly #lanes = new Map<string, PendingPublish[]>();
 
   constructor(
-    client: PubSubLink,
+    client: PubSubApi,
     system: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
   ) {
     this.#client = client;
@@ -72,7 +78,7 @@ export class Publisher {
    * Publishes a message, and creates the topic if it is missing. If the signal is aborted before the batch is sent, the
    * message is not sent.
    */
-  publish(topic: string, message: Outgoing, signal?: AbortSignal): Promise<void> {
+  publish(topic: string, message: OutgoingPubSubMessage, signal?: AbortSignal): Promise<void> {
     const lane = `${topic} ${message.orderingKey}`;
     const pending = { ...Promise.withResolvers<void>(), message, signal };
     if (this.#lanes.get(lane)?.push(pending) === undefined) {
@@ -111,7 +117,7 @@ export class Publisher {
       await this.#send(topic, batch.map(({ message }) => message));
       for (const { resolve } of batch) resolve();
     } catch (error) {
-      if (!(error instanceof PubSubError && error.grpc === CODES.invalid)) {
+      if (!(error instanceof PubSubError && error.grpc === GRPC_CODES.invalid)) {
         for (const { reject } of batch) reject(error);
         return error;
       }
@@ -134,14 +140,14 @@ export class Publisher {
     return error;
   }
 
-  async #send(topic: string, messages: readonly Outgoing[]): Promise<void> {
-    const deadline = this.#clock.now() + TIMEOUT;
+  async #send(topic: string, messages: readonly OutgoingPubSubMessage[]): Promise<void> {
+    const deadline = this.#clock.now() + PUBSUB_CALL_TIMEOUT;
     for (let failureCount = 0;; failureCount++) {
       try {
         return await this.#client.call("publish", { topic: this.#client.topic(topic), messages });
       } catch (error) {
         if (this.#clock.now() > deadline) throw error;
-        if ((error as PubSubError).grpc === CODES.missing) await this.#client.createTopic(topic);
+        if ((error as PubSubError).grpc === GRPC_CODES.missing) await this.#client.createTopic(topic);
         else if (failureOf(error) !== "unknown") throw error;
         if (failureCount > 0) await sleep(this.#clock, Math.min(1_000, 25 * 2 ** failureCount));
       }
@@ -150,7 +156,7 @@ export class Publisher {
 }
 
 /** Returns an upper bound of the size of a message, in bytes. */
-function sizeOf({ data, attributes, orderingKey }: Outgoing): number {
+function sizeOf({ data, attributes, orderingKey }: OutgoingPubSubMessage): number {
   let size = data.length + 3 * orderingKey.length;
   for (const name of Object.keys(attributes)) size += 8 + 3 * (name.length + attributes[name]!.length);
   return size;

@@ -122,7 +122,7 @@ export interface KafkaAddress {
  * @param options `isExternal` is whether the address is for external topics, which belong to other programs.
  * @throws {TypeError} If the address is invalid. The error message never contains the password.
  */
-export function kafkaAddress(
+export function parseKafkaAddress(
   address: string,
   { isExternal = false }: { readonly isExternal?: boolean } = {},
 ): KafkaAddress {

@@ -5,7 +5,7 @@
  */
 
 /** What a group member reports about one topic when it joins the group. */
-export interface Claim {
+export interface TopicClaim {
   /** Kafka's name of the topic. */
   readonly topic: string;
   /** The number of partitions of the topic. */
@@ -20,17 +20,17 @@ export interface Claim {
 }
 
 /** A group member that takes part in a rebalance. */
-export interface Candidate {
+export interface JoiningMember {
   /** The member's id in the group. */
   readonly id: string;
   /** Whether the member is shutting down, so that it only finishes its running work and gets no new partitions. */
   readonly draining: boolean;
   /** What the member reports about each topic that it reads. */
-  readonly claims: readonly Claim[];
+  readonly claims: readonly TopicClaim[];
 }
 
 /** A partition that is assigned to a group member. */
-export interface Share {
+export interface AssignedPartition {
   /** Kafka's name of the topic. */
   readonly topic: string;
   /** The index of the partition. */
@@ -46,8 +46,8 @@ export interface Share {
  * Returns the assigned partitions of each member. The members get equal numbers of partitions, and keep their previous
  * partitions where possible.
  */
-export function assign(candidates: readonly Candidate[]): Map<string, Share[]> {
-  const partitionsByMember = new Map(candidates.map(({ id }): [string, Share[]] => [id, []]));
+export function assignPartitions(candidates: readonly JoiningMember[]): Map<string, AssignedPartition[]> {
+  const partitionsByMember = new Map(candidates.map(({ id }): [string, AssignedPartition[]] => [id, []]));
   const allClaims = candidates.flatMap(({ id, draining, claims }) =>
     claims.map((claim) => ({ id, draining, ...claim }))
   );

@@ -9,18 +9,18 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KafkaAddress } from "./address.ts";
 import {
-  Connections,
-  type ConnectionsOptions,
-  isPassing,
-  type Kafka,
-  kindOf,
-  type Node,
-  TIMEOUT,
+  isTransientKafkaError,
+  KAFKA_REQUEST_TIMEOUT,
+  KafkaConnections,
+  type KafkaConnectionsOptions,
+  kafkaErrorNameOf,
+  type KafkaNode,
+  type KafkaPackage,
 } from "./connections.ts";
-import { type Plan, planTopic, type Shape } from "./topic_plan.ts";
+import { planTopic, type TopicPlan, type TopicSpec } from "./topic_plan.ts";
 
 /** How long a failing operation is retried, in ms. A cluster takes about 10 s to replace a leader. */
-export const PATIENCE = 20_000;
+export const KAFKA_RETRY_TIMEOUT = 20_000;
 /** How long the metadata of a topic is cached, in ms. */
 const METADATA_CACHE_TTL = 30_000;
 /** Kafka's isolation level that hides the records of uncommitted transactions. */
@@ -33,21 +33,21 @@ const POLICY_ERROR_PATTERN = /^(POLICY_VIOLATION|INVALID_(CONFIG|REQUEST|PARTITI
 const QUOTA_WARNING_INTERVAL = 60_000;
 
 /** The metadata of a Kafka topic. */
-export interface Topic {
+export interface KafkaTopic {
   /** The topic's name in Kafka. */
   readonly name: string;
   /** The topic's id. A topic that is deleted and created again gets a different id. */
   readonly id: string;
   /** The leader of each partition, or `undefined` for a partition that has no leader at the moment. */
-  readonly leaders: readonly (Node | undefined)[];
+  readonly leaders: readonly (KafkaNode | undefined)[];
   /** The lowest number of replicas among the topic's partitions. */
   readonly replicas: number;
 }
 
 /** A client for one Kafka cluster. It holds the connections, and caches topic metadata. */
-export class Cluster {
+export class KafkaCluster {
   /** The loaded package `@platformatic/kafka`. */
-  readonly kafka: Kafka;
+  readonly kafka: KafkaPackage;
   /** The parsed address of the cluster. */
   readonly address: KafkaAddress;
   /** The clock for timeouts and retries. */
@@ -55,28 +55,28 @@ export class Cluster {
   /** The logger for warnings and errors. */
   readonly log: Logger;
   /** The connections for small requests to which the server responds immediately. */
-  readonly shared: Connections;
+  readonly shared: KafkaConnections;
   /**
    * The connections that write records. They carry no other requests, because an exceeded quota pauses a whole
    * connection.
    */
-  readonly writing: Connections;
+  readonly writing: KafkaConnections;
   /**
    * The connections that read stored records and list groups. They are separate so that these requests do not delay
    * publishing.
    */
-  readonly reading: Connections;
+  readonly reading: KafkaConnections;
   /** The id of the cluster. It is empty until the first topic has been looked up. */
   id = "";
-  readonly #options: ConnectionsOptions;
-  readonly #topicCache = new Map<string, { readonly topic: Topic; readonly at: number }>();
+  readonly #options: KafkaConnectionsOptions;
+  readonly #topicCache = new Map<string, { readonly topic: KafkaTopic; readonly at: number }>();
   readonly #closeController = new AbortController();
   readonly #loggedWarnings = new Set<string>();
   #quotaWarnedAt = -Infinity;
-  #nodes: readonly Node[] = [];
+  #nodes: readonly KafkaNode[] = [];
   #nodeCursor = 0;
 
-  constructor(options: Omit<ConnectionsOptions, "throttled">, log: Logger) {
+  constructor(options: Omit<KafkaConnectionsOptions, "throttled">, log: Logger) {
     this.kafka = options.kafka;
     this.address = options.address;
     this.clock = options.clock;
@@ -96,21 +96,24 @@ export class Cluster {
   }
 
   /** Creates an additional set of connections. The caller must close them. */
-  connect(): Connections {
-    return new Connections(this.#options);
+  connect(): KafkaConnections {
+    return new KafkaConnections(this.#options);
   }
 
   /** Runs `work`, and retries it after transient errors until the deadline passes or the broker closes. */
-  async patiently<T>(work: () => Promise<T>, deadline: number = this.clock.now() + PATIENCE): Promise<T> {
+  async withRetries<T>(
+    work: () => Promise<T>,
+    deadline: number = this.clock.now() + KAFKA_RETRY_TIMEOUT,
+  ): Promise<T> {
     const { signal } = this.#closeController;
     for (let failureCount = 0;; failureCount++) {
       try {
         return await work();
       } catch (error) {
-        if (!isPassing(error) || signal.aborted || this.clock.now() > deadline) {
+        if (!isTransientKafkaError(error) || signal.aborted || this.clock.now() > deadline) {
           throw error;
         }
-        await sleep(this.clock, pauseAfter(failureCount), { signal }).catch(() => {});
+        await sleep(this.clock, retryDelayAfter(failureCount), { signal }).catch(() => {});
       }
     }
   }
@@ -118,20 +121,20 @@ export class Cluster {
   /** Sends a request to any node. If a node is unreachable, the next node is tried. */
   async any<T>(request: (connection: Connection) => Promise<T>): Promise<T> {
     const nodes = [...this.address.servers, ...this.#nodes];
-    const deadline = this.clock.now() + TIMEOUT;
+    const deadline = this.clock.now() + KAFKA_REQUEST_TIMEOUT;
     for (let nodesLeft = nodes.length;; nodesLeft--) {
       const nodeCursor = this.#nodeCursor;
       try {
         return await this.shared.send(nodes[nodeCursor % nodes.length]!, request);
       } catch (error) {
         this.#nodeCursor = nodeCursor + 1;
-        if (nodesLeft === 1 || !isPassing(error) || this.clock.now() > deadline) throw error;
+        if (nodesLeft === 1 || !isTransientKafkaError(error) || this.clock.now() > deadline) throw error;
       }
     }
   }
 
   /** Returns the nodes that are alive. */
-  async nodes(): Promise<readonly Node[]> {
+  async nodes(): Promise<readonly KafkaNode[]> {
     return (await this.any((connection) => this.kafka.metadataV12.api.async(connection, [], false, false)))
       .brokers;
   }
@@ -140,7 +143,7 @@ export class Cluster {
    * Returns a topic's metadata, or `undefined` if the topic does not exist. With `fresh`, it bypasses the cache and
    * queries the server.
    */
-  async find(name: string, { fresh = false } = {}): Promise<Topic | undefined> {
+  async find(name: string, { fresh = false } = {}): Promise<KafkaTopic | undefined> {
     const cached = this.#topicCache.get(name);
     if (!fresh && cached !== undefined && this.clock.now() - cached.at < METADATA_CACHE_TTL) {
       return cached.topic;
@@ -157,7 +160,7 @@ export class Cluster {
         right: "Read (to read) or Write (to write)",
       });
     } catch (error) {
-      if (kindOf(error) === "UNKNOWN_TOPIC_OR_PARTITION") return undefined;
+      if (kafkaErrorNameOf(error) === "UNKNOWN_TOPIC_OR_PARTITION") return undefined;
       throw error;
     }
     const leaders = partitions.toSorted((a, b) => a.partitionIndex - b.partitionIndex)
@@ -172,7 +175,7 @@ export class Cluster {
    * Returns a topic, and creates it if it is missing. An existing topic is never changed. For an external topic,
    * `shape` is `undefined`, and a missing topic is an error.
    */
-  async ensure(name: string, shape: Shape | undefined): Promise<Topic> {
+  async ensure(name: string, shape: TopicSpec | undefined): Promise<KafkaTopic> {
     let topic = await this.find(name);
     if (topic === undefined && shape === undefined) {
       throw this.shared.error(
@@ -192,7 +195,7 @@ export class Cluster {
   }
 
   /** @throws {KafkaError} If the partition has no leader. */
-  leaderOf(topic: Topic, index: number): Node {
+  leaderOf(topic: KafkaTopic, index: number): KafkaNode {
     const leader = topic.leaders[index];
     if (leader !== undefined) return leader;
     throw this.shared.error("unreachable", `partition ${index} of "${topic.name}" has no leader`);
@@ -203,7 +206,7 @@ export class Cluster {
    * (`"end"`), or that of the first event since a time in ms. The offset is -1 if the partition has no event since that
    * time.
    */
-  async offsets(requestedTopic: Topic, at: "first" | "end" | number): Promise<number[]> {
+  async offsets(requestedTopic: KafkaTopic, at: "first" | "end" | number): Promise<number[]> {
     const { name } = requestedTopic;
     const timestamp = BigInt(typeof at === "number" ? at : BOUNDARY_TIMESTAMPS[at]);
     const offsets = requestedTopic.leaders.map(() => 0);
@@ -234,7 +237,7 @@ export class Cluster {
   }
 
   /** Returns the node that coordinates a consumer group. */
-  async coordinator(group: string): Promise<Node> {
+  async coordinator(group: string): Promise<KafkaNode> {
     const { coordinators } = await this.any((connection) =>
       this.kafka.findCoordinatorV4.api.async(connection, 0, [group])
     );
@@ -263,7 +266,7 @@ export class Cluster {
     });
   }
 
-  async #createTopic(name: string, shape: Shape): Promise<void> {
+  async #createTopic(name: string, shape: TopicSpec): Promise<void> {
     const { createsTopics, replicas } = this.address;
     const nodeCount = this.#nodes.length;
     if (!createsTopics) {
@@ -275,9 +278,9 @@ export class Cluster {
         }`,
       );
     }
-    const validate = (plan: Plan): Promise<Omit<Plan, "partitions"> | undefined> =>
+    const validate = (plan: TopicPlan): Promise<Omit<TopicPlan, "partitions"> | undefined> =>
       this.#sendCreateRequest(name, plan, { validateOnly: true }).catch((error): undefined => {
-        if (!POLICY_ERROR_PATTERN.test(kindOf(error) ?? "")) throw error;
+        if (!POLICY_ERROR_PATTERN.test(kafkaErrorNameOf(error) ?? "")) throw error;
       });
     try {
       const plan = await planTopic(shape, { replicas, nodes: nodeCount, validate });
@@ -295,7 +298,7 @@ export class Cluster {
         );
       }
     } catch (error) {
-      if (kindOf(error) !== "TOPIC_ALREADY_EXISTS") throw error;
+      if (kafkaErrorNameOf(error) !== "TOPIC_ALREADY_EXISTS") throw error;
     }
   }
 
@@ -305,9 +308,9 @@ export class Cluster {
    */
   async #sendCreateRequest(
     name: string,
-    plan: Plan,
+    plan: TopicPlan,
     { validateOnly }: { readonly validateOnly: boolean },
-  ): Promise<Omit<Plan, "partitions">> {
+  ): Promise<Omit<TopicPlan, "partitions">> {
     const topic = {
       name,
       numPartitions: plan.partitions,
@@ -316,7 +319,7 @@ export class Cluster {
       configs: Object.entries(plan.configs).map(([name, value]) => ({ name, value })),
     };
     const { topics } = await this.any((connection) =>
-      this.kafka.createTopicsV7.api.async(connection, [topic], TIMEOUT / 2, validateOnly)
+      this.kafka.createTopicsV7.api.async(connection, [topic], KAFKA_REQUEST_TIMEOUT / 2, validateOnly)
     );
     const { errorCode, errorMessage, replicationFactor, configs } = topics[0]!;
     this.shared.check(errorCode, `create the missing topic "${name}"`, {
@@ -329,6 +332,6 @@ export class Cluster {
 }
 
 /** Returns the delay before the next retry after the given number of consecutive failures, in ms. */
-export function pauseAfter(failures: number): number {
+export function retryDelayAfter(failures: number): number {
   return Math.min(500, 10 * 2 ** failures);
 }

@@ -5,15 +5,15 @@
  */
 
 import type { offsetFetchV8 } from "@platformatic/kafka";
-import type { Cluster } from "./cluster.ts";
-import { type Connections, type Node, unlessDenied } from "./connections.ts";
-import { isProgress } from "./progress.ts";
+import type { KafkaCluster } from "./cluster.ts";
+import { ignoreAccessDenied, type KafkaConnections, type KafkaNode } from "./connections.ts";
+import { isProgressMetadata } from "./progress.ts";
 
 /** The maximum number of groups whose offsets are fetched in one request. */
 const MAX_GROUPS_PER_REQUEST = 200;
 
 /** The committed offset of one partition. */
-export interface Commit {
+export interface OffsetCommit {
   /** Kafka's name of the topic. */
   readonly topic: string;
   /** The index of the partition. */
@@ -29,9 +29,9 @@ export interface Committer {
   /** The name of the consumer group. */
   readonly group: string;
   /** The node that coordinates the group. */
-  readonly node: Node;
+  readonly node: KafkaNode;
   /** The connections to use. */
-  readonly connections: Connections;
+  readonly connections: KafkaConnections;
   /**
    * The id of the committing group member. `""` commits from outside the group, which works only if the group has no
    * members.
@@ -42,7 +42,7 @@ export interface Committer {
 }
 
 /** Returns the commits of a group, for all its topics. */
-export async function readCommits(cluster: Cluster, group: string): Promise<Commit[]> {
+export async function readCommits(cluster: KafkaCluster, group: string): Promise<OffsetCommit[]> {
   const { kafka, shared } = cluster;
   const response = await shared.send(
     await cluster.coordinator(group),
@@ -55,11 +55,11 @@ export async function readCommits(cluster: Cluster, group: string): Promise<Comm
  * Yields the commits of many groups that have the same coordinator node. Skips the groups that this account may not
  * see.
  */
-export async function* readCommitsAt(
-  cluster: Cluster,
-  node: Node,
+export async function* readCommitsAtCoordinator(
+  cluster: KafkaCluster,
+  node: KafkaNode,
   groups: readonly string[],
-): AsyncGenerator<readonly [group: string, commits: Commit[]], void> {
+): AsyncGenerator<readonly [group: string, commits: OffsetCommit[]], void> {
   for (let from = 0; from < groups.length; from += MAX_GROUPS_PER_REQUEST) {
     const requestedGroups = groups.slice(from, from + MAX_GROUPS_PER_REQUEST).map((groupId) => ({
       groupId,
@@ -74,7 +74,7 @@ export async function* readCommitsAt(
       try {
         yield [group.groupId, commitsOfResponse(cluster, group)];
       } catch (error) {
-        unlessDenied(error);
+        ignoreAccessDenied(error);
       }
     }
   }
@@ -85,14 +85,17 @@ export async function* readCommitsAt(
  * has not noticed the deletion may commit to a new topic of the same name. All other commits are kept, including those
  * of other clients.
  */
-export function withoutStale(commits: readonly Commit[], deletedIds: readonly string[]): Commit[] {
-  return commits.filter(({ metadata }) => !deletedIds.some((id) => isProgress(metadata, id)));
+export function withoutStaleCommits(
+  commits: readonly OffsetCommit[],
+  deletedIds: readonly string[],
+): OffsetCommit[] {
+  return commits.filter(({ metadata }) => !deletedIds.some((id) => isProgressMetadata(metadata, id)));
 }
 
 function commitsOfResponse(
-  { shared }: Cluster,
+  { shared }: KafkaCluster,
   { groupId, errorCode, topics }: offsetFetchV8.OffsetFetchResponseGroup,
-): Commit[] {
+): OffsetCommit[] {
   const action = `read the offsets of the group "${groupId}"`;
   shared.check(errorCode, action);
   return topics.flatMap(({ name: topic, partitions }) =>
@@ -105,8 +108,8 @@ function commitsOfResponse(
 
 /** Commits offsets. The server rejects the commit of a member that has lost its partitions. */
 export async function writeCommits(
-  cluster: Cluster,
-  commits: readonly Commit[],
+  cluster: KafkaCluster,
+  commits: readonly OffsetCommit[],
   committer: Committer,
 ): Promise<void> {
   const { group, node, connections, member, generation } = committer;

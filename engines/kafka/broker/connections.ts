@@ -16,7 +16,7 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 import { loadPackage, PackageError, rethrow } from "../../../runtime/system/packages.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import type { KafkaAddress } from "./address.ts";
-import { Silence } from "./silence.ts";
+import { SilenceMonitor } from "./silence.ts";
 
 /**
  * The error message for a bundle that lacks `native.wasm`. A dependency of the Kafka package reads that file from
@@ -28,15 +28,15 @@ const MISSING_WASM_MESSAGE =
   "compilerOptions of tsconfig.json, and build it again. For other bundlers, see docs/guides/single_file.md";
 
 /** The package `@platformatic/kafka`. */
-export type Kafka = typeof Package;
+export type KafkaPackage = typeof Package;
 
 /**
  * Loads the package `@platformatic/kafka`.
  *
  * @throws {PackageError} If the package is not installed, or was bundled without its WebAssembly file.
  */
-export function loadKafka(): Promise<Kafka> {
-  return loadPackage<Kafka>("@platformatic/kafka", {
+export function loadKafka(): Promise<KafkaPackage> {
+  return loadPackage<KafkaPackage>("@platformatic/kafka", {
     neededBy: "Kafka",
     load: async () => {
       try {
@@ -53,7 +53,7 @@ export function loadKafka(): Promise<Kafka> {
 }
 
 /** How long a node may send nothing before a request fails, in ms. */
-export const TIMEOUT = 10_000;
+export const KAFKA_REQUEST_TIMEOUT = 10_000;
 /**
  * The request timeout that is passed to the package, in ms. It is longer than any of muon's own timeouts, so those
  * expire first.
@@ -81,7 +81,7 @@ const DENIED_RESOURCE_BY_ERROR: Readonly<Record<string, string>> = {
 };
 
 /** A node of the cluster. */
-export interface Node {
+export interface KafkaNode {
   /** The node's host name or IP address. */
   readonly host: string;
   /** The node's port. */
@@ -107,12 +107,12 @@ export class KafkaError extends EngineError {
 }
 
 /** Returns Kafka's name of an error that a server has sent. */
-export function kindOf(error: unknown): string | undefined {
+export function kafkaErrorNameOf(error: unknown): string | undefined {
   return error instanceof KafkaError ? error.kind : undefined;
 }
 
 /** Whether an error is transient, so that the same request may succeed later. */
-export function isPassing(error: unknown): boolean {
+export function isTransientKafkaError(error: unknown): boolean {
   return error instanceof KafkaError && error.failure === "unreachable";
 }
 
@@ -122,15 +122,15 @@ export function isRefusal(error: unknown): error is KafkaError {
 }
 
 /** A `catch` handler that returns `undefined` if the account lacks a permission, and rethrows all other errors. */
-export function unlessDenied(error: unknown): undefined {
+export function ignoreAccessDenied(error: unknown): undefined {
   if (error instanceof KafkaError && error.failure === "denied") return undefined;
   throw error;
 }
 
-/** Options of {@link Connections}. */
-export interface ConnectionsOptions {
+/** Options of {@link KafkaConnections}. */
+export interface KafkaConnectionsOptions {
   /** The loaded package `@platformatic/kafka`. */
-  readonly kafka: Kafka;
+  readonly kafka: KafkaPackage;
   /** The parsed address of the cluster. */
   readonly address: KafkaAddress;
   /** The TLS certificates. */
@@ -149,10 +149,10 @@ export interface ConnectionsOptions {
  * A pool with one connection to each node. A node responds to the requests of a connection in order, so a request that
  * waits on the server needs a separate pool.
  */
-export class Connections {
-  readonly #options: ConnectionsOptions;
+export class KafkaConnections {
+  readonly #options: KafkaConnectionsOptions;
   readonly #pool: Package.ConnectionPool;
-  readonly #silenceMonitors = new WeakMap<Package.Connection, Silence>();
+  readonly #silenceMonitors = new WeakMap<Package.Connection, SilenceMonitor>();
   /**
    * The socket error of each connection, such as a TLS alert. It is recorded here because the package reports to a
    * request only that its connection has closed.
@@ -161,7 +161,7 @@ export class Connections {
   /** Whether any node has ever responded. */
   #hasReachedCluster = false;
 
-  constructor(options: ConnectionsOptions) {
+  constructor(options: KafkaConnectionsOptions) {
     const { kafka, clientId, address: { secure }, tls } = options;
     this.#options = options;
     const sasl = this.#saslOptions();
@@ -179,9 +179,10 @@ export class Connections {
    * @throws {KafkaError} If the node sends nothing for `timeout` ms.
    */
   async send<T>(
-    node: Node,
+    node: KafkaNode,
     request: (connection: Package.Connection) => Promise<T>,
-    { timeout = TIMEOUT, bytes = 0 }: { readonly timeout?: number; readonly bytes?: number } = {},
+    { timeout = KAFKA_REQUEST_TIMEOUT, bytes = 0 }: { readonly timeout?: number; readonly bytes?: number } =
+      {},
   ): Promise<T> {
     const connection = await this.#connect(node);
     const monitor = this.#silenceMonitorOf(connection);
@@ -209,7 +210,7 @@ export class Connections {
    * @throws {KafkaError} If the node throttles this client, because of a quota, until after `deadline` on the monotonic
    *   clock.
    */
-  checkQuota(node: Node, deadline: number): void {
+  checkQuota(node: KafkaNode, deadline: number): void {
     const { clock, clientId } = this.#options;
     const connection = this.#pool.getEstablishedConnection(node);
     const monitor = connection && this.#silenceMonitors.get(connection);
@@ -261,13 +262,13 @@ export class Connections {
     for (const socket of sockets) socket?.destroy();
   }
 
-  async #connect(node: Node): Promise<Package.Connection> {
+  async #connect(node: KafkaNode): Promise<Package.Connection> {
     const existing = this.#pool.getEstablishedConnection(node);
     if (existing?.isConnected()) return existing;
     const timedOut = Promise.withResolvers<never>();
     const timer = this.#options.clock.after(
-      TIMEOUT,
-      () => timedOut.reject(this.#timeoutError(node, TIMEOUT)),
+      KAFKA_REQUEST_TIMEOUT,
+      () => timedOut.reject(this.#timeoutError(node, KAFKA_REQUEST_TIMEOUT)),
     );
     try {
       return await Promise.race([this.#pool.get(node), timedOut.promise]);
@@ -282,17 +283,17 @@ export class Connections {
    * Returns the silence monitor of a connection. At the connection's first request, it creates the monitor and starts
    * listening to the socket.
    */
-  #silenceMonitorOf(connection: Package.Connection): Silence {
+  #silenceMonitorOf(connection: Package.Connection): SilenceMonitor {
     const existing = this.#silenceMonitors.get(connection);
     if (existing !== undefined) return existing;
-    const monitor = new Silence(this.#options.clock);
+    const monitor = new SilenceMonitor(this.#options.clock);
     this.#silenceMonitors.set(connection, monitor);
     connection.once("error", (error) => this.#socketErrors.set(connection, error));
     connection.socket.on("data", () => monitor.heard()).setKeepAlive(true, KEEP_ALIVE_DELAY);
     return monitor;
   }
 
-  #timeoutError(node: Node, timeout: number): KafkaError {
+  #timeoutError(node: KafkaNode, timeout: number): KafkaError {
     return this.error("unreachable", `${hostAndPort(node)} has not responded for ${timeout / 1_000} s`);
   }
 
@@ -312,7 +313,7 @@ export class Connections {
     };
   }
 
-  #toKafkaError(error: unknown, node: Node): KafkaError {
+  #toKafkaError(error: unknown, node: KafkaNode): KafkaError {
     const { login, secure } = this.#options.address;
     const causes: unknown[] = [];
     for (

@@ -8,11 +8,11 @@ import { Changes } from "../../../runtime/broker/changes.ts";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { isError } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import { type Cluster, pauseAfter, type Topic } from "./cluster.ts";
-import { type Connections, isPassing, type Node } from "./connections.ts";
-import { TOLERANCE } from "./group.ts";
+import { type KafkaCluster, type KafkaTopic, retryDelayAfter } from "./cluster.ts";
+import { isTransientKafkaError, type KafkaConnections, type KafkaNode } from "./connections.ts";
+import { TRANSIENT_FAILURE_TOLERANCE } from "./group.ts";
 import type { Partition } from "./partition.ts";
-import { fetchFrom, isOutOfRange } from "./records.ts";
+import { fetchFromLeader, isOutOfRange } from "./records.ts";
 
 /**
  * How long the server keeps a fetch open while it has no records, in ms. The short wait is used if another partition of
@@ -27,8 +27,8 @@ const [FETCH_WAIT, SHORT_FETCH_WAIT] = [500, 20];
  */
 const MEMORY_BUDGET = 33_554_432;
 
-/** Options of {@link Feed}. */
-export interface FeedOptions {
+/** Options of {@link PartitionFetcher}. */
+export interface PartitionFetcherOptions {
   /** Returns the partitions that the subscription reads at the moment. */
   readonly partitions: () => readonly Partition[];
   /** Called when records have arrived, or `problem` has changed. */
@@ -47,18 +47,18 @@ interface FailureStreak {
 }
 
 /** Fetches records for a subscription's partitions. It keeps one fetch open at each leader. */
-export class Feed {
-  readonly #cluster: Cluster;
-  readonly #options: FeedOptions;
+export class PartitionFetcher {
+  readonly #cluster: KafkaCluster;
+  readonly #options: PartitionFetcherOptions;
   readonly #wakeups: Changes;
   readonly #stopController = new AbortController();
   /** The partitions that are being fetched, by leader. */
   readonly #openFetches = new Map<string, readonly Partition[]>();
   readonly #failureStreaks = new WeakMap<Partition, FailureStreak>();
-  #connections: Connections;
+  #connections: KafkaConnections;
   #rotation = 0;
 
-  constructor(cluster: Cluster, options: FeedOptions) {
+  constructor(cluster: KafkaCluster, options: PartitionFetcherOptions) {
     this.#cluster = cluster;
     this.#options = options;
     this.#wakeups = new Changes(cluster.clock, FETCH_WAIT);
@@ -70,7 +70,9 @@ export class Feed {
   get problem(): Error | undefined {
     const now = this.#cluster.clock.now();
     return this.#options.partitions().map((partition) => this.#failureStreaks.get(partition))
-      .find((streak) => streak && (!isPassing(streak.error) || now - streak.since > TOLERANCE))?.error;
+      .find((streak) =>
+        streak && (!isTransientKafkaError(streak.error) || now - streak.since > TRANSIENT_FAILURE_TOLERANCE)
+      )?.error;
   }
 
   /** Wakes the fetch loop. Call it when a partition may have capacity for more records. */
@@ -150,7 +152,7 @@ export class Feed {
     this.wake();
   }
 
-  async #findLeaders(): Promise<{ readonly partition: Partition; readonly leader: Node }[]> {
+  async #findLeaders(): Promise<{ readonly partition: Partition; readonly leader: KafkaNode }[]> {
     const partitionsWithLeader = [];
     for (const [name, partitions] of Map.groupBy(this.#options.partitions(), ({ topic }) => topic.name)) {
       const topic = await this.#cluster.find(name).catch((error: Error) => error);
@@ -170,10 +172,10 @@ export class Feed {
     return partitionsWithLeader;
   }
 
-  async #fetch(partitions: readonly Partition[], leader: Node, wait: number): Promise<void> {
+  async #fetch(partitions: readonly Partition[], leader: KafkaNode, wait: number): Promise<void> {
     const connections = this.#connections;
     const { signal } = this.#stopController;
-    const results = await fetchFrom(this.#cluster, partitions, { leader, wait, connections });
+    const results = await fetchFromLeader(this.#cluster, partitions, { leader, wait, connections });
     if (connections !== this.#connections || signal.aborted) return;
     let [failureCount, recordCount] = [0, 0];
     for (const [i, result] of results.entries()) {
@@ -192,7 +194,7 @@ export class Feed {
     }
     this.#options.notify();
     if (failureCount === 0 || recordCount > 0) return;
-    await sleep(this.#cluster.clock, pauseAfter(failureCount), { signal }).catch(() => {});
+    await sleep(this.#cluster.clock, retryDelayAfter(failureCount), { signal }).catch(() => {});
   }
 
   #recordFailure(partition: Partition, error: Error): number {
@@ -204,7 +206,7 @@ export class Feed {
   /** Recovers from an offset that is out of range: continues with the partition's oldest event, and logs an error. */
   async #recoverFromOutOfRange(partition: Partition): Promise<void> {
     const { index, next } = partition;
-    const topic: Topic | undefined = await this.#cluster.find(partition.topic.name);
+    const topic: KafkaTopic | undefined = await this.#cluster.find(partition.topic.name);
     if (topic?.id !== partition.topic.id) return;
     const firstOffset = (await this.#cluster.offsets(topic, "first"))[index]!;
     const logFields = { ...this.#options.about, partition: index, offset: next };

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../testing.ts";
-import { Feed } from "./feed.ts";
+import { PartitionFetcher } from "./feed.ts";
 import { Partition } from "./partition.ts";
-import { committed } from "./records.ts";
+import { decodeCommittedRecords } from "./records.ts";
 
 const MIB = 1_048_576;
 const value = new Uint8Array(10_000);
@@ -21,14 +21,19 @@ function backlog(index) {
       yield { attributes: 0, firstOffset: 100n * n, lastOffsetDelta: 99, firstTimestamp: 0n, records };
     }
   }
-  partition.add(committed(batches(), [], 0));
+  partition.add(decodeCommittedRecords(batches(), [], 0));
   return partition;
 }
 
 async function feedOf(partitions) {
   const clock = new VirtualClock();
   const cluster = { clock, connect: () => ({ close() {} }), find: () => Promise.reject(new Error("away")) };
-  const feed = new Feed(cluster, { partitions: () => partitions, notify() {}, replaced() {}, about: {} });
+  const feed = new PartitionFetcher(cluster, {
+    partitions: () => partitions,
+    notify() {},
+    replaced() {},
+    about: {},
+  });
   const settle = () => clock.advance(1_000);
   await settle();
   return { settle, [Symbol.dispose]: () => feed.close() };

@@ -10,15 +10,15 @@
 
 import { Changes } from "../../../runtime/broker/changes.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import type { Share } from "./assign.ts";
-import { type Cluster, PATIENCE, pauseAfter, type Topic } from "./cluster.ts";
-import { readCommits, withoutStale, writeCommits } from "./commits.ts";
-import { isPassing, kindOf, type Node } from "./connections.ts";
+import type { AssignedPartition } from "./assign.ts";
+import { KAFKA_RETRY_TIMEOUT, type KafkaCluster, type KafkaTopic, retryDelayAfter } from "./cluster.ts";
+import { readCommits, withoutStaleCommits, writeCommits } from "./commits.ts";
+import { isTransientKafkaError, kafkaErrorNameOf, type KafkaNode } from "./connections.ts";
 import { OtherClients } from "./other_clients.ts";
-import type { Owner } from "./owner.ts";
+import type { PartitionOwner } from "./owner.ts";
 import { Partition } from "./partition.ts";
-import { isCutOff, isProgress, readProgress } from "./progress.ts";
-import { type LateSuccess, leaveGroup, rebalance, type Seat } from "./rebalance.ts";
+import { isProgressMetadata, isProgressTruncated, readProgress } from "./progress.ts";
+import { type GroupMembership, type LateSuccess, leaveGroup, rebalance } from "./rebalance.ts";
 
 /**
  * How long the results of handlers may wait before they are committed, in ms. A commit that is needed anyway during
@@ -26,7 +26,7 @@ import { type LateSuccess, leaveGroup, rebalance, type Seat } from "./rebalance.
  */
 const COMMIT_LINGER = 20;
 /** How long requests may keep failing with transient errors before the subscription reports a problem, in ms. */
-export const TOLERANCE = 3_000;
+export const TRANSIENT_FAILURE_TOLERANCE = 3_000;
 /** The delay between attempts to join a group that other clients are using, in ms. */
 const OCCUPIED_GROUP_RETRY_DELAY = 1_000;
 /**
@@ -39,14 +39,14 @@ const REJOIN_ERROR_PATTERN =
   /^(REBALANCE_IN_PROGRESS|ILLEGAL_GENERATION|MEMBER_ID_REQUIRED|UNKNOWN_MEMBER_ID)$/;
 
 /** Options of {@link GroupMember}. */
-export interface GroupOptions {
+export interface GroupMemberOptions {
   /** The name of the consumer group. */
   readonly group: string;
   /**
    * The Kafka topics that the queue reads. The first topic has the events, and the second, if any, has redriven dead
    * letters.
    */
-  readonly topics: readonly Topic[];
+  readonly topics: readonly KafkaTopic[];
   /**
    * The start offset of each partition of the first topic, used if the partition has no commit. Partitions of other
    * topics begin with their oldest event.
@@ -62,14 +62,14 @@ export interface GroupOptions {
   readonly notify: () => void;
 }
 
-/** The {@link Owner} of a queue's partitions, which gets them by joining a consumer group. */
-export class GroupMember implements Owner {
+/** The {@link PartitionOwner} of a queue's partitions, which gets them by joining a consumer group. */
+export class GroupMember implements PartitionOwner {
   partitions: readonly Partition[] = [];
   paused = true;
   problem: Error | undefined;
-  readonly #cluster: Cluster;
-  readonly #options: GroupOptions;
-  readonly #membership: Seat;
+  readonly #cluster: KafkaCluster;
+  readonly #options: GroupMemberOptions;
+  readonly #membership: GroupMembership;
   readonly #wakeups: Changes;
   readonly #otherClients: OtherClients;
   readonly #deletedIds: string[];
@@ -77,8 +77,8 @@ export class GroupMember implements Owner {
   readonly #heartbeatInterval: number;
   readonly #stopController = new AbortController();
   readonly #loop: Promise<void>;
-  #topics: readonly Topic[];
-  #coordinator: Node | undefined;
+  #topics: readonly KafkaTopic[];
+  #coordinator: KafkaNode | undefined;
   #generation = -1;
   #mustJoin = true;
   #isDraining = false;
@@ -95,7 +95,7 @@ export class GroupMember implements Owner {
   #uncommittedSuccesses: LateSuccess[] = [];
   #lateSuccesses: LateSuccess[] = [];
 
-  constructor(cluster: Cluster, options: GroupOptions) {
+  constructor(cluster: KafkaCluster, options: GroupMemberOptions) {
     const { group, lease, topics } = options;
     this.#cluster = cluster;
     this.#options = options;
@@ -123,16 +123,16 @@ export class GroupMember implements Owner {
    */
   async ready(): Promise<void> {
     const { clock } = this.#cluster;
-    for (const deadline = clock.now() + PATIENCE;;) {
+    for (const deadline = clock.now() + KAFKA_RETRY_TIMEOUT;;) {
       try {
         return await this.save();
       } catch (error) {
-        if (!isPassing(error) || clock.now() > deadline) throw error;
+        if (!isTransientKafkaError(error) || clock.now() > deadline) throw error;
       }
     }
   }
 
-  update(topics: readonly Topic[]): void {
+  update(topics: readonly KafkaTopic[]): void {
     for (const { id } of this.#topics) {
       if (!topics.some((topic) => topic.id === id)) this.#deletedIds.push(id);
     }
@@ -212,26 +212,26 @@ export class GroupMember implements Owner {
         this.problem = undefined;
       } catch (error) {
         if (signal.aborted) break;
-        if (REJOIN_ERROR_PATTERN.test(kindOf(error) ?? "")) {
-          if (kindOf(error) === "UNKNOWN_MEMBER_ID") this.#losePartitions();
+        if (REJOIN_ERROR_PATTERN.test(kafkaErrorNameOf(error) ?? "")) {
+          if (kafkaErrorNameOf(error) === "UNKNOWN_MEMBER_ID") this.#losePartitions();
           this.#mustJoin = true;
           continue;
         }
         if (failureCount++ === 0) failingSince = clock.now();
         this.#coordinator = undefined;
         this.#nextHeartbeatAt = 0;
-        if (!isPassing(error) || clock.now() - failingSince > TOLERANCE) {
+        if (!isTransientKafkaError(error) || clock.now() - failingSince > TRANSIENT_FAILURE_TOLERANCE) {
           this.problem = error as Error;
           for (const { reject } of this.#commitWaiters.splice(0)) reject(error);
           this.#options.notify();
         }
-        await sleep(clock, pauseAfter(failureCount), { signal }).catch(() => {});
+        await sleep(clock, retryDelayAfter(failureCount), { signal }).catch(() => {});
       }
     }
     for (const { resolve } of this.#commitWaiters.splice(0)) resolve();
   }
 
-  async #sendNextRequest(node: Node): Promise<void> {
+  async #sendNextRequest(node: KafkaNode): Promise<void> {
     const { kafka, clock } = this.#cluster;
     const { group, connections, member } = this.#membership;
     if (this.#mustJoin) return await this.#joinOrWait(node);
@@ -257,7 +257,7 @@ export class GroupMember implements Owner {
     }
   }
 
-  async #commit(node: Node): Promise<void> {
+  async #commit(node: KafkaNode): Promise<void> {
     const dirty = this.partitions.filter(({ dirty }) => dirty);
     const [waiters, uncommitted] = [this.#commitWaiters.splice(0), this.#uncommittedSuccesses.splice(0)];
     this.#commitDeadline = Infinity;
@@ -265,7 +265,7 @@ export class GroupMember implements Owner {
       partition.dirty = false;
       return { topic: partition.topic.name, index: partition.index, ...partition.checkpoint() };
     });
-    if (commits.some(({ metadata }) => isCutOff(metadata))) {
+    if (commits.some(({ metadata }) => isProgressTruncated(metadata))) {
       this.#cluster.warnOnce(
         `a commit of the group "${this.#membership.group}" has no room for all events that wait: if their partition moves ` +
           "meanwhile, finished events behind them come again",
@@ -287,14 +287,14 @@ export class GroupMember implements Owner {
     }
   }
 
-  async #joinOrWait(node: Node): Promise<void> {
+  async #joinOrWait(node: KafkaNode): Promise<void> {
     if (await this.#otherClients.tryJoin(node, () => this.#join(node))) return;
     this.#losePartitions();
     for (const { resolve } of this.#commitWaiters.splice(0)) resolve();
     await sleep(this.#cluster.clock, OCCUPIED_GROUP_RETRY_DELAY, { signal: this.#stopController.signal });
   }
 
-  async #join(node: Node): Promise<void> {
+  async #join(node: KafkaNode): Promise<void> {
     this.paused = true;
     for (const partition of this.partitions) partition.unclaim();
     // Ignore a failed commit: the partition then stays with this member, and is committed after the rebalance.
@@ -343,8 +343,11 @@ export class GroupMember implements Owner {
   }
 
   async #loadPartitions(
-    shares: readonly Share[],
-    { topics, kept: retained }: { readonly topics: readonly Topic[]; readonly kept: readonly Partition[] },
+    shares: readonly AssignedPartition[],
+    { topics, kept: retained }: {
+      readonly topics: readonly KafkaTopic[];
+      readonly kept: readonly Partition[];
+    },
   ): Promise<Partition[]> {
     const cluster = this.#cluster;
     const { topics: [eventTopic], start } = this.#options;
@@ -359,12 +362,12 @@ export class GroupMember implements Owner {
         candidate.topic.id === topic.id && candidate.index === index
       );
       if (partition === undefined) {
-        commits ??= withoutStale(await readCommits(cluster, this.#membership.group), deletedIds);
+        commits ??= withoutStaleCommits(await readCommits(cluster, this.#membership.group), deletedIds);
         const commit = commits.find((candidate) => candidate.topic === name && candidate.index === index);
         const runs = commit && readProgress(topic.id, commit.offset, commit.metadata);
         const next = commit?.offset ?? (topic.id === eventTopic!.id ? start[index] : 0) ?? 0;
         partition = new Partition({ topic, index, next }, runs);
-        partition.dirty = commit === undefined || !isProgress(commit.metadata, topic.id);
+        partition.dirty = commit === undefined || !isProgressMetadata(commit.metadata, topic.id);
       }
       partitions.push(Object.assign(partition, { yielding }));
     }

@@ -6,7 +6,7 @@ import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { administer, collect, createTopic, grant, logged, open } from "../test_support/brokers.ts";
 import { hostedOrSkip, LISTED_RIGHTS } from "../test_support/hosted.ts";
-import { Names } from "./names.ts";
+import { KafkaNames } from "./names.ts";
 
 const { skip, operator, urlOf } = await hostedOrSkip([
   "all",
@@ -97,7 +97,7 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
   });
 
   test("an account that may not remove a dead letter does not send it again", async () => {
-    const names = new Names("kept", false);
+    const names = new KafkaNames("kept", false);
     await using owner = await open(`${operator}?partitions=1`, { namespace: "kept" });
     await owner.subscribe("t", () => ({ deadLetter: "no" }), { queue: "q" });
     await owner.publish("t", messageOf("1"));
@@ -115,7 +115,7 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
   });
 
   test("letters that are too large are stored after the limit was raised, also beyond 32 MiB", async () => {
-    const resourceName = new Names("raised", false).letters;
+    const resourceName = new KafkaNames("raised", false).letters;
     await createTopic(operator, resourceName, {
       settings: { "cleanup.policy": "compact", "max.message.bytes": "20000" },
     });
@@ -145,7 +145,7 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
   });
 
   test("an operator's topics that delete dead letters are warnings, and deleted letters break no listing", async () => {
-    const names = new Names("made", false);
+    const names = new KafkaNames("made", false);
     await createTopic(operator, names.letters);
     await using broker = await open(`${operator}?partitions=1`, { namespace: "made" });
     const subscription = await broker.subscribe("t", () => ({ deadLetter: "no" }), { queue: "q" });

@@ -24,23 +24,29 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { DEFAULT_ADDRESS, type KafkaAddress, kafkaAddress } from "./address.ts";
-import { Births } from "./births.ts";
-import { Cluster, type Topic } from "./cluster.ts";
-import { loadKafka, unlessDenied } from "./connections.ts";
+import { DEFAULT_ADDRESS, type KafkaAddress, parseKafkaAddress } from "./address.ts";
+import { QueueOrigins } from "./queue_origins.ts";
+import { KafkaCluster, type KafkaTopic } from "./cluster.ts";
+import { ignoreAccessDenied, loadKafka } from "./connections.ts";
 import { GroupMember } from "./group.ts";
-import { KafkaLetters } from "./letters.ts";
-import { KafkaMember } from "./member.ts";
-import { Names } from "./names.ts";
+import { KafkaDeadLetters } from "./dead_letters.ts";
+import { KafkaConsumer } from "./member.ts";
+import { KafkaNames } from "./names.ts";
 import { AccessTokens } from "./oauth.ts";
 import { SoleOwner } from "./owner.ts";
 import { listQueues } from "./queue_states.ts";
-import { Queues } from "./queues.ts";
-import { readTopic, startOf } from "./read.ts";
-import { Table } from "./table.ts";
+import { KafkaQueues } from "./queues.ts";
+import { readTopic, startOffsetsOf } from "./read.ts";
+import { CompactedTable } from "./table.ts";
 import { checkTopics } from "./topic_checks.ts";
-import { BIRTHS, eventShape, LETTERS, REDRIVE, type Shape } from "./topic_plan.ts";
-import { Writer } from "./writer.ts";
+import {
+  DEAD_LETTER_TOPIC_SPEC,
+  eventTopicSpecOf,
+  QUEUE_ORIGINS_TOPIC_SPEC,
+  REDRIVE_TOPIC_SPEC,
+  type TopicSpec,
+} from "./topic_plan.ts";
+import { TopicWriter } from "./writer.ts";
 
 /** The default session timeout, in ms. Kafka refuses less than 6 s by default. */
 const DEFAULT_LEASE = 10_000;
@@ -132,19 +138,19 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   });
   const { tls, system, log = SILENT, retry, maxMessage } = options;
   const isExternal = externalIn(options) !== undefined;
-  const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
+  const address = parseKafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
   const clientId = address.clientId ?? options.clientId ?? "muon";
   const token = createTokenSource(address, options);
   const kafka = await loadKafka();
-  const cluster = new Cluster({ kafka, address, tls, clientId, token, clock: system.clock }, log);
-  const names = new Names(options.namespace, address.plainGroups, { isExternal });
+  const cluster = new KafkaCluster({ kafka, address, tls, clientId, token, clock: system.clock }, log);
+  const names = new KafkaNames(options.namespace, address.plainGroups, { isExternal });
   const driver = createKafkaDriver(cluster, names, options);
   try {
-    const formatMarker = await cluster.patiently(
+    const formatMarker = await cluster.withRetries(
       () => cluster.find(names.marker),
       system.clock.now() + STARTUP_TIMEOUT,
     )
-      .catch(unlessDenied);
+      .catch(ignoreAccessDenied);
     checkFormat(`the events in Kafka at ${address.text}`, formatMarker && 2);
   } catch (error) {
     cluster.close();
@@ -169,76 +175,80 @@ function createTokenSource(
   return token ?? new AccessTokens(login.client!, { clock: system.clock, servers: text, fetch }).get;
 }
 
-function createKafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions): QueueDriver {
+function createKafkaDriver(
+  cluster: KafkaCluster,
+  names: KafkaNames,
+  options: KafkaBrokerOptions,
+): QueueDriver {
   const { namespace, system: { platform, random, entropy }, retention } = options;
   const { format } = cluster.address;
   const lease = Math.ceil(checkLease(options.lease ?? DEFAULT_LEASE));
   const retentionMs = retention === undefined
     ? undefined
     : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
-  const eventTopicShape = names.isExternal ? undefined : eventShape(cluster.address, retentionMs);
-  const writers = new Map<string, Writer>();
-  const origins = new Births(cluster, tableOf(names.queues, BIRTHS));
-  const queues = new Queues(cluster, names, origins);
-  const deadLetters = new KafkaLetters(
-    tableOf(names.letters, LETTERS),
+  const eventTopicShape = names.isExternal ? undefined : eventTopicSpecOf(cluster.address, retentionMs);
+  const writers = new Map<string, TopicWriter>();
+  const origins = new QueueOrigins(cluster, tableOf(names.queues, QUEUE_ORIGINS_TOPIC_SPEC));
+  const queues = new KafkaQueues(cluster, names, origins);
+  const deadLetters = new KafkaDeadLetters(
+    tableOf(names.letters, DEAD_LETTER_TOPIC_SPEC),
     cluster.clock,
     async (queueId, message) => {
       if (!await queues.has(queueId)) return false;
       const record = { ...writeNative(queueId.topic, message, { hasKeys: true }), key: message.key };
-      return await writerOf(names.redrive(queueId), REDRIVE).write(record).then(() => true);
+      return await writerOf(names.redrive(queueId), REDRIVE_TOPIC_SPEC).write(record).then(() => true);
     },
   );
 
-  function writerOf(name: string, shape: Shape | undefined): Writer {
+  function writerOf(name: string, shape: TopicSpec | undefined): TopicWriter {
     const existing = writers.get(name);
     if (existing !== undefined) return existing;
     // Use the configured partitioner only for event topics. In muon's internal topics, all processes must agree on the
     // partition of a key.
     const hashesWithCrc = shape === eventTopicShape && cluster.address.hashesWithCrc;
     const firstPartition = Math.floor(random.next() * 2 ** 30);
-    const writer = new Writer(cluster, { name, shape, platform, turn: firstPartition, hashesWithCrc });
+    const writer = new TopicWriter(cluster, { name, shape, platform, turn: firstPartition, hashesWithCrc });
     writers.set(name, writer);
     return writer;
   }
 
-  function tableOf(name: string, shape: Shape): Table {
-    return new Table(cluster, name, writerOf(name, shape));
+  function tableOf(name: string, shape: TopicSpec): CompactedTable {
+    return new CompactedTable(cluster, name, writerOf(name, shape));
   }
 
   /**
    * Returns the Kafka topics that a subscription reads: the event topic, and the queue's redrive topic if a dead letter
    * has ever been sent again.
    */
-  async function topicsOf(topic: string, queue: string | undefined): Promise<Topic[]> {
+  async function topicsOf(topic: string, queue: string | undefined): Promise<KafkaTopic[]> {
     const name = names.topic(topic);
     const eventTopic = await cluster.find(name, { fresh: true }) ??
       await cluster.ensure(name, eventTopicShape);
     const redriveTopic = queue === undefined ? undefined : await cluster
       .find(names.redrive({ topic, queue }), { fresh: true })
-      .catch(unlessDenied);
+      .catch(ignoreAccessDenied);
     return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
-  async function join(topic: string, { queue, from, asksForNew }: OwnJoinOptions): Promise<KafkaMember> {
-    const topics = await cluster.patiently(() => topicsOf(topic, queue));
+  async function join(topic: string, { queue, from, asksForNew }: OwnJoinOptions): Promise<KafkaConsumer> {
+    const topics = await cluster.withRetries(() => topicsOf(topic, queue));
     const eventTopic = topics[0]!;
     const openedQueue = queue === undefined
       ? undefined
       : await queues.open({ topic, queue }, eventTopic, from === "new" && !asksForNew ? undefined : from);
-    const startOffsets = openedQueue?.start ?? await startOf(cluster, eventTopic, from);
+    const startOffsets = openedQueue?.start ?? await startOffsetsOf(cluster, eventTopic, from);
     const redriveTopicName = queue === undefined ? undefined : names.redrive({ topic, queue });
     const readerId = queue ?? uuid(entropy);
     let groupMember: GroupMember | undefined;
-    const consumer = new KafkaMember(cluster, {
+    const consumer = new KafkaConsumer(cluster, {
       topic,
       queue,
       lease,
       topics,
-      look: () => topicsOf(topic, queue),
+      pollTopics: () => topicsOf(topic, queue),
       check: () =>
         checkTopics(cluster, { events: eventTopic.name, letters: names.letters, redrive: redriveTopicName }),
-      own: (notify) => {
+      createOwner: (notify) => {
         if (queue === undefined) return new SoleOwner(eventTopic, startOffsets);
         return groupMember = new GroupMember(cluster, {
           group: names.group({ topic, queue }),
@@ -248,7 +258,7 @@ function createKafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerO
           notify,
         });
       },
-      bury: (source, deadLetter) => deadLetters.add(`${source}/${readerId}`, deadLetter),
+      storeDeadLetter: (source, deadLetter) => deadLetters.add(`${source}/${readerId}`, deadLetter),
     });
     try {
       await Promise.all([groupMember?.ready(), consumer.check()]);
@@ -275,7 +285,7 @@ function createKafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerO
       return (signal) => writerOf(names.topic(topic), eventTopicShape).write(record, signal).then(() => 1);
     }),
     async *read(topic, { from = "first", follow = false, signal }) {
-      if (names.isExternal) await cluster.patiently(() => cluster.ensure(topic, undefined));
+      if (names.isExternal) await cluster.withRetries(() => cluster.ensure(topic, undefined));
       yield* readTopic(cluster, names.topic(topic), { topic, from, follow, signal });
     },
     // Identify the stored data by the id of the topic of queue origins. The cluster's id would not do, because all

@@ -3,13 +3,13 @@ import { describe, test } from "node:test";
 import { connect, SILENT } from "../../../mod.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
-import { kafkaAddress } from "./address.ts";
-import { assign } from "./assign.ts";
-import { Names } from "./names.ts";
+import { parseKafkaAddress } from "./address.ts";
+import { assignPartitions } from "./assign.ts";
+import { KafkaNames } from "./names.ts";
 import { Partition } from "./partition.ts";
 import { readPosition, writePosition } from "./position.ts";
-import { isCutOff, readProgress, UNTOUCHED, writeProgress } from "./progress.ts";
-import { committed, messageFrom } from "./records.ts";
+import { isProgressTruncated, readProgress, UNDELIVERED_STATE, writeProgress } from "./progress.ts";
+import { decodeCommittedRecords, messageOfRecord } from "./records.ts";
 
 const topic = { name: "t", id: "0123abcd-0000" };
 
@@ -37,7 +37,7 @@ function record(offset: number, key?: string) {
 
 describe("addresses of Kafka", () => {
   test("servers, login and options", () => {
-    const { text, secure, login, partitions } = kafkaAddress(
+    const { text, secure, login, partitions } = parseKafkaAddress(
       "kafkas://ann:a%2Fb@a,b:1?mechanism=plain&partitions=3",
     );
     assert.deepEqual([text, secure, partitions], ["a:9092, b:1", true, 3]);
@@ -51,17 +51,20 @@ describe("addresses of Kafka", () => {
 
   test("what would be ignored is refused", () => {
     for (const wrong of ["ann@a", "a?mechanism=plain", "a?partitions=0", "a/topic", "amqp://a", "a?acks=0"]) {
-      assert.throws(() => kafkaAddress(wrong), TypeError, wrong);
+      assert.throws(() => parseKafkaAddress(wrong), TypeError, wrong);
     }
   });
 
   test("a login with OAuth is complete or refused", () => {
     const oauth = "mechanism=oauthbearer&oauth_url=https://id.test/token";
-    assert.deepEqual(kafkaAddress(`ann:pw@a?${oauth}&oauth_scope=a%20b&oauth_extensions=x=1,y=2`).login, {
-      mechanism: "OAUTHBEARER",
-      client: { url: "https://id.test/token", id: "ann", secret: "pw", scope: "a b" },
-      extensions: { x: "1", y: "2" },
-    });
+    assert.deepEqual(
+      parseKafkaAddress(`ann:pw@a?${oauth}&oauth_scope=a%20b&oauth_extensions=x=1,y=2`).login,
+      {
+        mechanism: "OAUTHBEARER",
+        client: { url: "https://id.test/token", id: "ann", secret: "pw", scope: "a b" },
+        extensions: { x: "1", y: "2" },
+      },
+    );
     for (
       const wrong of [
         `a?${oauth}`,
@@ -70,13 +73,15 @@ describe("addresses of Kafka", () => {
         "ann:pw@a?oauth_scope=x",
       ]
     ) {
-      assert.throws(() => kafkaAddress(wrong), /oauth/, wrong);
+      assert.throws(() => parseKafkaAddress(wrong), /oauth/, wrong);
     }
   });
 
   property("any text is read or refused, without its password", (pick) => {
     try {
-      const { text } = kafkaAddress(`kafka://ann:s3cret@${noise(pick, [..."a:,?&=/%#[] 1", "tls", "true"])}`);
+      const { text } = parseKafkaAddress(
+        `kafka://ann:s3cret@${noise(pick, [..."a:,?&=/%#[] 1", "tls", "true"])}`,
+      );
       assert.doesNotMatch(text, /s3cret/);
     } catch (error) {
       assert.ok(error instanceof TypeError && !error.message.includes("s3cret"), error);
@@ -89,7 +94,7 @@ describe("names in Kafka", () => {
     for (
       const wrong of ["ä", "a/b", "..", "x".repeat(250), "__consumer_offsets", "muon.ns.a.b", "muon.queues"]
     ) {
-      assert.throws(() => new Names(undefined, false).check(wrong), TypeError, wrong);
+      assert.throws(() => new KafkaNames(undefined, false).check(wrong), TypeError, wrong);
     }
   });
 
@@ -99,7 +104,7 @@ describe("names in Kafka", () => {
       queue: `q${noise(pick, [..."a.ö /", "x".repeat(60)])}`,
     };
     const plain = pick(2) === 0;
-    const all = [undefined, "a", "a-b"].map((namespace) => new Names(namespace, plain));
+    const all = [undefined, "a", "a-b"].map((namespace) => new KafkaNames(namespace, plain));
     for (const names of all) {
       assert.match(names.redrive(place), /^[\w.-]{1,249}$/);
       assert.equal(names.placeOf(names.group(place), names.redrive(place)), undefined);
@@ -131,7 +136,7 @@ describe("progress in the metadata of a commit", () => {
     const runs = [
       { from: 7, to: 8, open: { attempts: 2, interrupted: true, due: 0 } },
       { from: 8, to: 11, open: undefined },
-      { from: 11, to: 13, open: UNTOUCHED },
+      { from: 11, to: 13, open: UNDELIVERED_STATE },
       { from: 13, to: 14, open: { attempts: 1, interrupted: false, due: 1700000000000 } },
     ];
     const metadata = "muon1 0123abcd 1r2 3d 2w0 1w1@1700000000000";
@@ -144,12 +149,15 @@ describe("progress in the metadata of a commit", () => {
   test("it fits Kafka's limit, and what is cut off counts as not done", () => {
     const runs = Array.from(
       { length: 9_000 },
-      (_, i) => ({ from: i, to: i + 1, open: i % 2 ? undefined : UNTOUCHED }),
+      (_, i) => ({ from: i, to: i + 1, open: i % 2 ? undefined : UNDELIVERED_STATE }),
     );
     const metadata = writeProgress(topic.id, runs);
     const read = readProgress(topic.id, 0, metadata)!;
     assert.ok(metadata.length <= 4_096 && read.length > 1_000);
-    assert.deepEqual([metadata, writeProgress(topic.id, runs.slice(0, 1_000))].map(isCutOff), [true, false]);
+    assert.deepEqual([metadata, writeProgress(topic.id, runs.slice(0, 1_000))].map(isProgressTruncated), [
+      true,
+      false,
+    ]);
     assert.deepEqual(read, runs.slice(0, read.length));
   });
 
@@ -312,13 +320,13 @@ property("partitions are divided evenly within two rounds, and a busy one never 
     claim?.owned.push(index);
     if (pick(2) === 0) claim?.busy.push(index);
   }
-  const first = assign(members);
+  const first = assignPartitions(members);
   for (const { id, claims: [claim] } of members) {
     const shares = first.get(id)!;
     assert.ok(claim.busy.every((busy) => shares.some(({ index }) => index === busy)));
     claim.owned = claim.busy = shares.filter(({ yielding }) => !yielding).map(({ index }) => index);
   }
-  const second = assign(members);
+  const second = assignPartitions(members);
   for (const round of [first, second]) {
     const all = [...round.values()].flat().map(({ index }) => index);
     assert.deepEqual(all.toSorted((a, b) => a - b), [...Array(count).keys()]);
@@ -336,13 +344,13 @@ describe("records of Kafka", () => {
     });
     const batches = [[1n, 0], [1n, 16], [2n, 16], [1n, 48], [1n, 16 | 8], [1n, 48]]
       .map(([producer, attributes], i) => batch(BigInt(i), producer, attributes));
-    const { records, next } = committed(batches, [{ producerId: 1n, firstOffset: 1n }], 1);
+    const { records, next } = decodeCommittedRecords(batches, [{ producerId: 1n, firstOffset: 1n }], 1);
     assert.deepEqual([records.map(({ offset, time }) => [offset, time]), next], [[[2, 6], [4, 9]], 6]);
   });
 
   test("a foreign record is JSON with an id, and only one without a value is a tombstone", () => {
     const read = (value) =>
-      messageFrom("t", { topic: { name: "t", id: "1" }, index: 2 }, { ...record(7), value });
+      messageOfRecord("t", { topic: { name: "t", id: "1" }, index: 2 }, { ...record(7), value });
     const { id, header } = read(utf8("{}"));
     assert.deepEqual([id, header["Content-Type"]], ["2-7", "application/json"]);
     assert.deepEqual([undefined, utf8("")].map((value) => read(value).header["Micro-Tombstone"]), [

@@ -10,12 +10,12 @@ import { Changes } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import type { Cluster, Topic } from "./cluster.ts";
+import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { isRefusal } from "./connections.ts";
-import { Feed } from "./feed.ts";
-import type { Owner } from "./owner.ts";
-import type { Entry, Partition } from "./partition.ts";
-import { messageFrom } from "./records.ts";
+import { PartitionFetcher } from "./feed.ts";
+import type { PartitionOwner } from "./owner.ts";
+import type { Partition, PartitionEntry } from "./partition.ts";
+import { messageOfRecord } from "./records.ts";
 
 /** The maximum time between two polls for new partitions and topics, in ms. */
 const MAX_TOPIC_POLL_INTERVAL = 5_000;
@@ -24,8 +24,8 @@ const POLLS_PER_SETTINGS_CHECK = 6;
 /** How long a stopping consumer may keep handling older events that newer events have overtaken, in ms. */
 const CATCH_UP_TIMEOUT = 3_000;
 
-/** Options of {@link KafkaMember}. */
-export interface MemberOptions {
+/** Options of {@link KafkaConsumer}. */
+export interface KafkaConsumerOptions {
   /** The topic, as the program names it. */
   readonly topic: string;
   /** The name of the queue, or `undefined` for a subscriber without a queue. */
@@ -33,31 +33,31 @@ export interface MemberOptions {
   /** The session timeout, in ms. */
   readonly lease: number;
   /** The Kafka topics that the consumer reads at first. */
-  readonly topics: readonly Topic[];
+  readonly topics: readonly KafkaTopic[];
   /** Fetches the current metadata of the consumer's topics from the server. */
-  readonly look: () => Promise<readonly Topic[]>;
+  readonly pollTopics: () => Promise<readonly KafkaTopic[]>;
   /** Returns a warning for each topic setting that an operator has to change. */
   readonly check: () => Promise<readonly string[]>;
   /** Creates the owner of the consumer's partitions. The owner calls `notify` when the partitions change. */
-  readonly own: (notify: () => void) => Owner;
+  readonly createOwner: (notify: () => void) => PartitionOwner;
   /** Stores a dead letter. `source` identifies the event, and is the same for each of its deliveries. */
-  readonly bury: (source: string, deadLetter: DeadLetter) => Promise<void>;
+  readonly storeDeadLetter: (source: string, deadLetter: DeadLetter) => Promise<void>;
 }
 
 /** A consumer ({@link Member}) that reads Kafka partitions. */
-export class KafkaMember implements Member {
+export class KafkaConsumer implements Member {
   readonly lease: number;
   /**
    * True if groups are named only after their queue. A client other than muon may take over such a group, and would
    * repeat all events after the oldest unfinished event. So the consumer finishes its older events before it stops.
    */
   readonly retiresFromQueue: boolean;
-  readonly #cluster: Cluster;
-  readonly #options: MemberOptions;
+  readonly #cluster: KafkaCluster;
+  readonly #options: KafkaConsumerOptions;
   readonly #changes: Changes;
-  readonly #owner: Owner;
-  readonly #fetcher: Feed;
-  #topics: readonly Topic[];
+  readonly #owner: PartitionOwner;
+  readonly #fetcher: PartitionFetcher;
+  #topics: readonly KafkaTopic[];
   #partitions: readonly Partition[] = [];
   /**
    * The timer of the next poll for topics. It is `undefined` while a poll is in progress, and after the consumer has
@@ -75,7 +75,7 @@ export class KafkaMember implements Member {
   #isClosed = false;
   #roundRobinCursor = 0;
 
-  constructor(cluster: Cluster, options: MemberOptions) {
+  constructor(cluster: KafkaCluster, options: KafkaConsumerOptions) {
     const { topic, queue, lease, topics } = options;
     this.lease = lease;
     this.retiresFromQueue = cluster.address.plainGroups;
@@ -83,8 +83,8 @@ export class KafkaMember implements Member {
     this.#options = options;
     this.#topics = topics;
     this.#changes = new Changes(cluster.clock, 1_000);
-    this.#owner = options.own(() => this.#onOwnerChanged());
-    this.#fetcher = new Feed(cluster, {
+    this.#owner = options.createOwner(() => this.#onOwnerChanged());
+    this.#fetcher = new PartitionFetcher(cluster, {
       partitions: () => this.#owner.partitions,
       notify: () => {
         if (this.#owner.partitions.some(({ dirty }) => dirty)) this.#owner.changed();
@@ -187,11 +187,11 @@ export class KafkaMember implements Member {
   };
 
   /** Takes up to `count` ready events from the partitions, in round-robin order. */
-  #takeReadyEntries(count: number): (readonly [Partition, Entry])[] {
+  #takeReadyEntries(count: number): (readonly [Partition, PartitionEntry])[] {
     const now = this.#cluster.clock.wall();
     const openPartitions = this.#owner.partitions.filter(({ closed }) => !closed);
     const fullPartitions = openPartitions.filter(({ hungry }) => !hungry);
-    const picked: (readonly [Partition, Entry])[] = [];
+    const picked: (readonly [Partition, PartitionEntry])[] = [];
     while (picked.length < count && openPartitions.length > 0) {
       const index = this.#roundRobinCursor++ % openPartitions.length;
       const partition = openPartitions[index]!;
@@ -208,7 +208,7 @@ export class KafkaMember implements Member {
    * redelivered forever. The commit also proves that this member still owns the partitions. A commit takes several ms,
    * so it also claims the following events, which then need no commit of their own.
    */
-  async #reserve(picked: (readonly [Partition, Entry])[], signal: AbortSignal): Promise<Reserved[]> {
+  async #reserve(picked: (readonly [Partition, PartitionEntry])[], signal: AbortSignal): Promise<Reserved[]> {
     const areAllClaimed = this.#owner.certain &&
       picked.every(([partition, entry]) => partition.isClaimed(entry));
     const reservations = picked.map(([partition, entry]) => this.#createReservation(partition, entry));
@@ -228,12 +228,12 @@ export class KafkaMember implements Member {
     }
   }
 
-  #createReservation(partition: Partition, entry: Entry): Reserved {
+  #createReservation(partition: Partition, entry: PartitionEntry): Reserved {
     const { topic, queue } = this.#options;
     const { clock, address: { envelope } } = this.#cluster;
     const owner = this.#owner;
     const { record, attempts: previousAttempts, interrupted: wasInterrupted } = entry;
-    const message = messageFrom(topic, partition, record, envelope);
+    const message = messageOfRecord(topic, partition, record, envelope);
     const attempt = previousAttempts + 1;
     const position = `${partition.topic.id}/${partition.index}/${record.offset}`;
     const countAttempt = (): void => {
@@ -315,7 +315,7 @@ export class KafkaMember implements Member {
     { wasRefused }: { readonly wasRefused: boolean },
   ): Promise<void> {
     try {
-      await this.#options.bury(position, deadLetter);
+      await this.#options.storeDeadLetter(position, deadLetter);
     } catch (error) {
       this.#wasDeadLetterRefused ||= isRefusal(error);
       this.#wasDeadLetterTooLarge ||= error instanceof RefusedMessage;
@@ -352,8 +352,8 @@ export class KafkaMember implements Member {
     this.#pollTimer.cancel();
     this.#pollTimer = undefined;
     // Ignore errors, because the fetch loop reports an unreachable server.
-    const topics = await this.#options.look().catch(() => this.#topics);
-    const fingerprintOf = (topics: readonly Topic[]): string =>
+    const topics = await this.#options.pollTopics().catch(() => this.#topics);
+    const fingerprintOf = (topics: readonly KafkaTopic[]): string =>
       topics.map((t) => `${t.id} ${t.leaders.length}`).join();
     if (topics[0]!.id !== this.#topics[0]!.id) {
       const { topic, queue } = this.#options;

@@ -13,7 +13,7 @@ const VALID_TOPIC_PATTERN = /^(?!\.\.?$)[\w.-]+$/;
 const RESERVED_TOPIC_PATTERN = /^(__|muon\.(ns\.|redrive\.|format\.|dead-letters$|queues$))/;
 
 /** Identifies a queue by its topic and its name. */
-export interface Place {
+export interface KafkaQueueId {
   /** The topic, as the program names it. */
   readonly topic: string;
   /** The name of the queue. */
@@ -21,7 +21,7 @@ export interface Place {
 }
 
 /** Builds the Kafka topic names and group names for one muon namespace. */
-export class Names {
+export class KafkaNames {
   /** The name of the compacted topic that stores the dead letters. */
   readonly letters: string;
   /** The name of the compacted topic that stores where each queue began. */
@@ -74,12 +74,12 @@ export class Names {
   }
 
   /** Returns the name of a queue's consumer group. */
-  group({ topic, queue }: Place): string {
+  group({ topic, queue }: KafkaQueueId): string {
     return this.#prefix + (this.#usesPlainGroupNames ? queue : `${queue}.${topic}`);
   }
 
   /** Returns the name of a queue's redrive topic, through which dead letters are sent again to only that queue. */
-  redrive({ topic, queue }: Place): string {
+  redrive({ topic, queue }: KafkaQueueId): string {
     const hash = fnv1a64(utf8(`${topic} ${queue}`));
     const readableName = `${this.#internalPrefix}muon.redrive.${queue.replace(/[^\w.-]/g, "-")}.${topic}`;
     return `${readableName.slice(0, MAX_TOPIC_NAME_LENGTH - hash.length - 1)}.${hash}`;
@@ -95,7 +95,7 @@ export class Names {
    * Returns the queue that a consumer group represents on the Kafka topic `name`, or `undefined` if the group is not a
    * queue of this namespace.
    */
-  placeOf(group: string, name: string): Place | undefined {
+  placeOf(group: string, name: string): KafkaQueueId | undefined {
     const topic = name.slice(this.#prefix.length);
     const queue = group.slice(this.#prefix.length, this.#usesPlainGroupNames ? undefined : -topic.length - 1);
     const queueId = { topic, queue };

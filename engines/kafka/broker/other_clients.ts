@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { Cluster } from "./cluster.ts";
-import { kindOf, type Node } from "./connections.ts";
-import { leaveGroup, type Seat, ServerAssignsError } from "./rebalance.ts";
+import type { KafkaCluster } from "./cluster.ts";
+import { kafkaErrorNameOf, type KafkaNode } from "./connections.ts";
+import { type GroupMembership, leaveGroup, ServerAssignsError } from "./rebalance.ts";
 
 /**
  * How long a member may wait for other clients before its health checks fail, in ms. Until then the checks pass, so
@@ -17,8 +17,8 @@ const WAIT_WARNING_THRESHOLD = 300_000;
 
 /** Tracks whether clients other than muon keep a member from joining its consumer group. */
 export class OtherClients {
-  readonly #cluster: Cluster;
-  readonly #membership: Seat;
+  readonly #cluster: KafkaCluster;
+  readonly #membership: GroupMembership;
   readonly #topic: string;
   #waitingSince: number | undefined;
   /**
@@ -27,7 +27,7 @@ export class OtherClients {
    */
   #usesServerSideAssignment = false;
 
-  constructor(cluster: Cluster, membership: Seat, topic: string) {
+  constructor(cluster: KafkaCluster, membership: GroupMembership, topic: string) {
     this.#cluster = cluster;
     this.#membership = membership;
     this.#topic = topic;
@@ -46,7 +46,7 @@ export class OtherClients {
   }
 
   /** Calls `join` unless that would disturb other clients. Returns whether the member is in the group. */
-  async tryJoin(node: Node, join: () => Promise<void>): Promise<boolean> {
+  async tryJoin(node: KafkaNode, join: () => Promise<void>): Promise<boolean> {
     const { clock, log } = this.#cluster;
     const logFields = { topic: this.#topic, group: this.#membership.group };
     if (this.#usesServerSideAssignment && await this.#hasMembers(node)) return false;
@@ -57,7 +57,7 @@ export class OtherClients {
       if (error instanceof ServerAssignsError) {
         await leaveGroup(this.#cluster, this.#membership, node);
         this.#usesServerSideAssignment = true;
-      } else if (kindOf(error) !== "INCONSISTENT_GROUP_PROTOCOL") throw error;
+      } else if (kafkaErrorNameOf(error) !== "INCONSISTENT_GROUP_PROTOCOL") throw error;
       if (this.#waitingSince === undefined) {
         log.warn(
           "consumers that are not muon use this group: muon takes it over when they have left",
@@ -78,7 +78,7 @@ export class OtherClients {
    * Whether the group still has members that use `group.protocol=consumer`. Kafka reports no members if the group is
    * missing, or if another muon member has taken it over.
    */
-  async #hasMembers(node: Node): Promise<boolean> {
+  async #hasMembers(node: KafkaNode): Promise<boolean> {
     const { group, connections } = this.#membership;
     const { groups } = await connections.send(
       node,

@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { Topic } from "./cluster.ts";
+import type { KafkaTopic } from "./cluster.ts";
 import { Partition } from "./partition.ts";
 
 /**
  * The owner of a subscription's partitions. It is a member of a consumer group, or, without a queue, the subscription
  * itself.
  */
-export interface Owner {
+export interface PartitionOwner {
   /** The partitions that are owned at the moment. */
   readonly partitions: readonly Partition[];
   /** Whether no new event may be passed to a handler at the moment, as during a rebalance. */
@@ -23,7 +23,7 @@ export interface Owner {
   /** Warnings about what an operator has to change. */
   readonly warnings: readonly string[];
   /** Notifies the owner that topics were created, or have more partitions than before. */
-  update(topics: readonly Topic[]): void;
+  update(topics: readonly KafkaTopic[]): void;
   /** Resolves when the state of all partitions is committed, or when the partitions are lost. */
   save(): Promise<void>;
   /**
@@ -38,7 +38,7 @@ export interface Owner {
 }
 
 /** The owner for a subscription without a queue. It reads all partitions, and stores nothing on the server. */
-export class SoleOwner implements Owner {
+export class SoleOwner implements PartitionOwner {
   partitions: readonly Partition[];
   readonly paused = false;
   readonly certain = true;
@@ -46,11 +46,11 @@ export class SoleOwner implements Owner {
   readonly warnings: readonly string[] = [];
 
   /** @param start The offset at which reading begins, for each partition. */
-  constructor(topic: Topic, start: readonly number[]) {
+  constructor(topic: KafkaTopic, start: readonly number[]) {
     this.partitions = start.map((next, index) => new Partition({ topic, index, next }));
   }
 
-  update([topic]: readonly Topic[]): void {
+  update([topic]: readonly KafkaTopic[]): void {
     this.partitions = topic!.leaders.map((_, index) => {
       const existing = this.partitions[index];
       return existing?.topic.id === topic!.id ? existing : new Partition({ topic: topic!, index, next: 0 });

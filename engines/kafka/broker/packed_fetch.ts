@@ -7,7 +7,7 @@
  */
 
 import type { Connection, fetchV13, Reader, RecordsBatch } from "@platformatic/kafka";
-import type { Kafka } from "./connections.ts";
+import type { KafkaPackage } from "./connections.ts";
 
 /**
  * The size of the prefix of a batch that its length field does not count, and the position of that length field, in
@@ -46,7 +46,7 @@ export interface PackedResponse {
  * package's own Fetch.
  */
 export function fetchPacked(
-  kafka: Kafka,
+  kafka: KafkaPackage,
   connection: Connection,
   request: Parameters<typeof fetchV13.createRequest>,
 ): Promise<PackedResponse> {
@@ -57,7 +57,7 @@ export function fetchPacked(
     .async(connection, ...request);
 }
 
-function readResponse(kafka: Kafka, reader: Reader): PackedResponse {
+function readResponse(kafka: KafkaPackage, reader: Reader): PackedResponse {
   const throttleTimeMs = reader.readInt32();
   const errorCode = reader.readInt16();
   reader.readInt32(); // The id of the fetch session.
@@ -86,7 +86,7 @@ function readResponse(kafka: Kafka, reader: Reader): PackedResponse {
  * Decodes the batches one at a time. An incomplete last batch is skipped, because the server truncates the response at
  * the request's size limit.
  */
-function* decodeBatches(kafka: Kafka, bytes: Bytes): Generator<RecordsBatch, void> {
+function* decodeBatches(kafka: KafkaPackage, bytes: Bytes): Generator<RecordsBatch, void> {
   for (let start = 0; start + BATCH_PREFIX_BYTES <= bytes.length;) {
     const end = start + BATCH_PREFIX_BYTES + bytes.readUInt32BE(start + LENGTH_FIELD_OFFSET);
     if (end > bytes.length) return;

@@ -5,8 +5,14 @@
  */
 
 import { DeliveryQueue } from "../../../runtime/broker/retry_share.ts";
-import { type Attempts, type Run, UNTOUCHED, writeProgress } from "./progress.ts";
-import { type Cursor, type Fetched, type KafkaRecord, RECORD_OVERHEAD, sizeOf } from "./records.ts";
+import { type EventDeliveryState, type OffsetRange, UNDELIVERED_STATE, writeProgress } from "./progress.ts";
+import {
+  type FetchCursor,
+  type FetchedRecords,
+  type KafkaRecord,
+  RECORD_OVERHEAD,
+  recordSizeOf,
+} from "./records.ts";
 
 /** More records are fetched while fewer than this many new events are ready for a handler. */
 const TARGET_READY_COUNT = 256;
@@ -31,10 +37,10 @@ const INITIAL_HANDOVER_WAIT = 2_000;
  * The state that is committed for a claimed event. The event's handler may have begun, so its next delivery must be
  * counted before the handler begins again.
  */
-const CLAIMED_STATE: Attempts = { attempts: 0, interrupted: true, due: 0 };
+const CLAIMED_STATE: EventDeliveryState = { attempts: 0, interrupted: true, due: 0 };
 
 /** A fetched event that is not finished yet. */
-export interface Entry {
+export interface PartitionEntry {
   /** The event's Kafka record. */
   record: KafkaRecord;
   /** The number of the event's deliveries that have begun. */
@@ -48,15 +54,15 @@ export interface Entry {
   /** Whether the partition's previous owner handled the event after it had lost the partition. */
   settled: boolean;
   /** The next event with the same key, which waits until this event is finished. */
-  behind: Entry | undefined;
+  behind: PartitionEntry | undefined;
 }
 
 /**
  * The unfinished events of one partition. Events with different keys run concurrently, and events with the same key run
  * in order.
  */
-export class Partition implements Cursor {
-  readonly topic: Cursor["topic"];
+export class Partition implements FetchCursor {
+  readonly topic: FetchCursor["topic"];
   readonly index: number;
   next: number;
   /** The number of events that the subscription is handling, not counting events whose dead letters were refused. */
@@ -77,19 +83,19 @@ export class Partition implements Cursor {
    * Decodes the already fetched records from `next` on. If `undefined`, no such records are left, and a fetch is
    * needed.
    */
-  more: Fetched["more"];
+  more: FetchedRecords["more"];
   /** The unfinished events by offset, in ascending order. */
-  readonly #unfinished = new Map<number, Entry>();
+  readonly #unfinished = new Map<number, PartitionEntry>();
   /** The newest unfinished event of each key. */
-  readonly #newestByKey = new Map<string, Entry>();
+  readonly #newestByKey = new Map<string, PartitionEntry>();
   readonly #offsetsHandledElsewhere = new Set<number>();
   /** The events whose dead letters the server refused at their last delivery. */
-  readonly #refusedEntries = new Set<Entry>();
+  readonly #refusedEntries = new Set<PartitionEntry>();
   #refusedBytes = 0;
-  #readyEntries = new DeliveryQueue<Entry>();
-  #delayedEntries: Entry[] = [];
+  #readyEntries = new DeliveryQueue<PartitionEntry>();
+  #delayedEntries: PartitionEntry[] = [];
   /** The progress that earlier owners of the partition have committed for the offsets from `next` on. */
-  #inheritedProgress: Run[];
+  #inheritedProgress: OffsetRange[];
   /** The offset from which on no event has been taken or claimed, by this owner or an earlier one. */
   #untouchedFrom: number;
   #bytes = 0;
@@ -97,11 +103,11 @@ export class Partition implements Cursor {
   #claimedEnd = 0;
   #committedClaimEnd = 0;
   /** The events whose handlers were still running when the partition last stopped waiting to move to another member. */
-  readonly #slowEntries = new Set<Entry>();
+  readonly #slowEntries = new Set<PartitionEntry>();
   #closedAt: number | undefined;
   #handoverWait = INITIAL_HANDOVER_WAIT;
 
-  constructor({ topic, index, next }: Cursor, inheritedProgress: readonly Run[] = []) {
+  constructor({ topic, index, next }: FetchCursor, inheritedProgress: readonly OffsetRange[] = []) {
     this.topic = topic;
     this.index = index;
     this.next = next;
@@ -167,7 +173,7 @@ export class Partition implements Cursor {
   }
 
   /** Adds the records that were fetched from the offset `next` on. */
-  add({ records, next, more }: Fetched): void {
+  add({ records, next, more }: FetchedRecords): void {
     this.more = more;
     for (const record of records) {
       const { offset, key } = record;
@@ -176,7 +182,7 @@ export class Partition implements Cursor {
       }
       const inheritedState = this.#inheritedProgress.length > 0
         ? this.#inheritedProgress[0]!.open
-        : UNTOUCHED;
+        : UNDELIVERED_STATE;
       if (inheritedState === undefined || this.#offsetsHandledElsewhere.delete(offset)) continue;
       const { attempts, interrupted, due } = inheritedState;
       const entry = {
@@ -190,7 +196,7 @@ export class Partition implements Cursor {
       };
       const previousWithKey = key === undefined ? undefined : this.#newestByKey.get(key);
       this.#unfinished.set(offset, entry);
-      this.#bytes += sizeOf(record);
+      this.#bytes += recordSizeOf(record);
       if (key !== undefined) this.#newestByKey.set(key, entry);
       if (previousWithKey === undefined) this.#enqueue(entry);
       else previousWithKey.behind = entry;
@@ -227,7 +233,7 @@ export class Partition implements Cursor {
   }
 
   /** Takes the next event that is ready for a handler and whose offset is before `end`. */
-  take(now: number, end: number = Infinity): Entry | undefined {
+  take(now: number, end: number = Infinity): PartitionEntry | undefined {
     if (this.due <= now) {
       const delayed = this.#delayedEntries;
       [this.#delayedEntries, this.due] = [[], Infinity];
@@ -253,7 +259,7 @@ export class Partition implements Cursor {
    * Claims the fetched events after the given event, so that their first deliveries need not wait for a commit. Call
    * the returned function when the checkpoint has been committed.
    */
-  claim({ record }: Entry): () => void {
+  claim({ record }: PartitionEntry): () => void {
     const end = this.#claimedEnd = Math.max(
       this.#claimedEnd,
       Math.min(this.next, record.offset + CLAIM_AHEAD_COUNT),
@@ -264,7 +270,7 @@ export class Partition implements Cursor {
   }
 
   /** Whether this is the first delivery of an event whose claim has been committed. */
-  isClaimed({ record, attempts, interrupted }: Entry): boolean {
+  isClaimed({ record, attempts, interrupted }: PartitionEntry): boolean {
     return attempts === 0 && !interrupted && record.offset < this.#committedClaimEnd;
   }
 
@@ -275,18 +281,18 @@ export class Partition implements Cursor {
   }
 
   /** Marks a taken event as finished, so that the next event with the same key may begin. */
-  finish(entry: Entry): void {
+  finish(entry: PartitionEntry): void {
     const { record, behind: nextWithKey } = entry;
     if (!this.#markNotTaken(entry)) return;
     this.#forgetRefusal(entry);
     this.#unfinished.delete(record.offset);
-    this.#bytes -= sizeOf(record);
+    this.#bytes -= recordSizeOf(record);
     if (nextWithKey !== undefined) this.#enqueue(nextWithKey);
     else if (record.key !== undefined) this.#newestByKey.delete(record.key);
   }
 
   /** Puts a taken event back, to be delivered again at the time `due`, or immediately if `due` is 0. */
-  postpone(entry: Entry, due: number): void {
+  postpone(entry: PartitionEntry, due: number): void {
     if (!this.#markNotTaken(entry)) return;
     entry.due = entry.settled ? 0 : Math.ceil(due);
     this.#enqueue(entry);
@@ -296,11 +302,11 @@ export class Partition implements Cursor {
    * Records that the server has refused the dead letter of a taken event. The event still blocks later events with its
    * key, but does not keep the partition from moving to another member.
    */
-  refuse(entry: Entry): void {
+  refuse(entry: PartitionEntry): void {
     if (!entry.taken || this.#refusedEntries.has(entry)) return;
     entry.record = copyOf(entry.record);
     this.#refusedEntries.add(entry);
-    this.#refusedBytes += sizeOf(entry.record);
+    this.#refusedBytes += recordSizeOf(entry.record);
     this.#slowEntries.delete(entry);
     this.taken--;
     this.dirty = true;
@@ -329,7 +335,7 @@ export class Partition implements Cursor {
     return { offset, metadata: writeProgress(this.topic.id, this.#progressRanges(offset)) };
   }
 
-  *#progressRanges(from: number): Generator<Run> {
+  *#progressRanges(from: number): Generator<OffsetRange> {
     const touchedEnd = Math.min(this.#untouchedFrom, this.next);
     for (const [offset, entry] of this.#unfinished) {
       if (offset >= touchedEnd) break;
@@ -346,7 +352,7 @@ export class Partition implements Cursor {
     }
   }
 
-  #storedStateOf(entry: Entry): Attempts {
+  #storedStateOf(entry: PartitionEntry): EventDeliveryState {
     const { record, attempts, due } = entry;
     // Store no due time for an event whose dead letter was refused: the next owner may have the missing permission, so
     // it need not wait. Without due times, adjacent events also merge into one range.
@@ -354,17 +360,17 @@ export class Partition implements Cursor {
     return attempts === 0 && due === 0 && record.offset < this.#claimedEnd ? CLAIMED_STATE : entry;
   }
 
-  #makeDueNow(entry: Entry): void {
+  #makeDueNow(entry: PartitionEntry): void {
     if (entry.due === 0) return;
     entry.due = 1;
     this.due = 1;
   }
 
-  #forgetRefusal(entry: Entry): void {
-    if (this.#refusedEntries.delete(entry)) this.#refusedBytes -= sizeOf(entry.record);
+  #forgetRefusal(entry: PartitionEntry): void {
+    if (this.#refusedEntries.delete(entry)) this.#refusedBytes -= recordSizeOf(entry.record);
   }
 
-  #markNotTaken(entry: Entry): boolean {
+  #markNotTaken(entry: PartitionEntry): boolean {
     if (!entry.taken) return false;
     entry.taken = false;
     if (!this.#refusedEntries.has(entry)) this.taken--;
@@ -372,7 +378,7 @@ export class Partition implements Cursor {
     return this.dirty = true;
   }
 
-  #enqueue(entry: Entry): void {
+  #enqueue(entry: PartitionEntry): void {
     if (entry.due === 0) return void this.#readyEntries.push(entry);
     this.#delayedEntries.push(entry);
     this.due = Math.min(this.due, entry.due);

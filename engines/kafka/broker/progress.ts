@@ -18,7 +18,7 @@ const MAX_METADATA_LENGTH = 4_000;
 const RANGE_PATTERN = /^([1-9]\d{0,14})(?:d|([wr])(\d{1,9})(?:@(\d{1,15}))?)$/;
 
 /** The delivery state of an unfinished event. */
-export interface Attempts {
+export interface EventDeliveryState {
   /** The number of the event's deliveries that have begun. */
   readonly attempts: number;
   /** Whether the last delivery has no recorded result. */
@@ -28,20 +28,20 @@ export interface Attempts {
 }
 
 /** A range of consecutive offsets whose events have the same state. */
-export interface Run {
+export interface OffsetRange {
   /** The first offset of the range. */
   readonly from: number;
   /** The offset after the last offset of the range. */
   readonly to: number;
   /** The delivery state of the events, or `undefined` if they are finished. */
-  readonly open: Attempts | undefined;
+  readonly open: EventDeliveryState | undefined;
 }
 
 /** The state of an event that has never been passed to a handler. */
-export const UNTOUCHED: Attempts = { attempts: 0, interrupted: false, due: 0 };
+export const UNDELIVERED_STATE: EventDeliveryState = { attempts: 0, interrupted: false, due: 0 };
 
 /** Encodes consecutive offset ranges, starting at the committed offset, as commit metadata. */
-export function writeProgress(topicId: string, ranges: Iterable<Run>): string {
+export function writeProgress(topicId: string, ranges: Iterable<OffsetRange>): string {
   let text = metadataPrefixOf(topicId);
   let [lastState, count] = ["", 0];
   for (const { from, to, open: deliveryState } of ranges) {
@@ -62,7 +62,7 @@ export function writeProgress(topicId: string, ranges: Iterable<Run>): string {
 }
 
 /** Whether the metadata has reached the length limit, so that ranges may have been omitted. */
-export function isCutOff(metadata: string): boolean {
+export function isProgressTruncated(metadata: string): boolean {
   return metadata.length > MAX_METADATA_LENGTH;
 }
 
@@ -70,7 +70,7 @@ export function isCutOff(metadata: string): boolean {
  * Whether muon has written this commit metadata. If `topicId` is given, the metadata must also be for the topic with
  * that id.
  */
-export function isProgress(metadata: string, topicId: string = ""): boolean {
+export function isProgressMetadata(metadata: string, topicId: string = ""): boolean {
   return metadata.startsWith(metadataPrefixOf(topicId));
 }
 
@@ -78,10 +78,10 @@ export function isProgress(metadata: string, topicId: string = ""): boolean {
  * Decodes the offset ranges in commit metadata. Returns no ranges if another program wrote the metadata. Also returns
  * none if the metadata is for a topic with another id, because a mirror translates only the committed offset.
  */
-export function readProgress(topicId: string, offset: number, metadata: string): Run[] {
-  if (!isProgress(metadata, topicId)) return [];
+export function readProgress(topicId: string, offset: number, metadata: string): OffsetRange[] {
+  if (!isProgressMetadata(metadata, topicId)) return [];
   const words = metadata.split(" ").slice(2);
-  const ranges: Run[] = [];
+  const ranges: OffsetRange[] = [];
   for (const word of words) {
     const [, count, state, attempts, due = 0] = RANGE_PATTERN.exec(word) ?? [];
     if (count === undefined) return [];

@@ -6,13 +6,13 @@
  */
 
 import type { QueueState } from "../../../runtime/broker/broker.ts";
-import type { Births } from "./births.ts";
-import type { Cluster } from "./cluster.ts";
-import { type Commit, readCommitsAt } from "./commits.ts";
-import { type Node, unlessDenied } from "./connections.ts";
-import type { Names, Place } from "./names.ts";
-import { isProgress, readProgress } from "./progress.ts";
-import { fetchOne } from "./records.ts";
+import type { QueueOrigins } from "./queue_origins.ts";
+import type { KafkaCluster } from "./cluster.ts";
+import { type OffsetCommit, readCommitsAtCoordinator } from "./commits.ts";
+import { ignoreAccessDenied, type KafkaNode } from "./connections.ts";
+import type { KafkaNames, KafkaQueueId } from "./names.ts";
+import { isProgressMetadata, readProgress } from "./progress.ts";
+import { fetchPartition } from "./records.ts";
 
 /**
  * How many queues have their state read concurrently. The number is limited because other requests wait behind these
@@ -22,19 +22,23 @@ const MAX_CONCURRENT_QUEUES = 8;
 
 /** A queue, with the coordinator and the commits of its group. */
 interface FoundQueue {
-  readonly place: Place;
-  readonly node: Node;
-  readonly byTopic: ReadonlyMap<string, readonly Commit[]>;
+  readonly place: KafkaQueueId;
+  readonly node: KafkaNode;
+  readonly byTopic: ReadonlyMap<string, readonly OffsetCommit[]>;
 }
 
 /** Returns the queues that this account may see. */
-export function listQueues(cluster: Cluster, names: Names, origins: Births): Promise<QueueState[]> {
-  return cluster.patiently(async () => {
+export function listQueues(
+  cluster: KafkaCluster,
+  names: KafkaNames,
+  origins: QueueOrigins,
+): Promise<QueueState[]> {
+  return cluster.withRetries(async () => {
     const foundQueues = await findQueues(cluster, names, origins);
     const states: (QueueState | undefined)[] = [];
     while (foundQueues.length > 0) {
       const pendingStates = foundQueues.splice(0, MAX_CONCURRENT_QUEUES).map((queue) =>
-        readQueueState(cluster, names, queue).catch(unlessDenied)
+        readQueueState(cluster, names, queue).catch(ignoreAccessDenied)
       );
       states.push(...await Promise.all(pendingStates));
     }
@@ -42,7 +46,11 @@ export function listQueues(cluster: Cluster, names: Names, origins: Births): Pro
   });
 }
 
-async function findQueues(cluster: Cluster, names: Names, origins: Births): Promise<FoundQueue[]> {
+async function findQueues(
+  cluster: KafkaCluster,
+  names: KafkaNames,
+  origins: QueueOrigins,
+): Promise<FoundQueue[]> {
   const { kafka, reading, address: { plainGroups } } = cluster;
   const queuesWithOrigin = new Set(
     plainGroups ? (await origins.list()).map(({ name, queue }) => `${name} ${queue}`) : [],
@@ -52,7 +60,7 @@ async function findQueues(cluster: Cluster, names: Names, origins: Births): Prom
     const listed = await reading.send(node, (connection) => kafka.listGroupsV4.api.async(connection, [], []));
     reading.check(listed.errorCode, "list the groups");
     const groups = listed.groups.map(({ groupId }) => groupId).filter((group) => names.mayBeGroup(group));
-    for await (const [group, groupCommits] of readCommitsAt(cluster, node, groups)) {
+    for await (const [group, groupCommits] of readCommitsAtCoordinator(cluster, node, groups)) {
       const commitsByTopic = Map.groupBy(groupCommits, ({ topic }) => topic);
       for (const [name, commits] of commitsByTopic) {
         const queueId = names.placeOf(group, name);
@@ -60,7 +68,7 @@ async function findQueues(cluster: Cluster, names: Names, origins: Births): Prom
         // With plain group names, the name alone does not distinguish a queue from another program's group. So require
         // a stored queue origin or muon's commit metadata.
         const isQueue = !plainGroups || queuesWithOrigin.has(`${name} ${queueId.queue}`) ||
-          commits.some(({ metadata }) => isProgress(metadata));
+          commits.some(({ metadata }) => isProgressMetadata(metadata));
         if (isQueue) foundQueues.push({ place: queueId, node, byTopic: commitsByTopic });
       }
     }
@@ -69,8 +77,8 @@ async function findQueues(cluster: Cluster, names: Names, origins: Births): Prom
 }
 
 async function readQueueState(
-  cluster: Cluster,
-  names: Names,
+  cluster: KafkaCluster,
+  names: KafkaNames,
   { place: queueId, node, byTopic: commitsByTopic }: FoundQueue,
 ): Promise<QueueState> {
   const { kafka, reading } = cluster;
@@ -89,7 +97,7 @@ async function readQueueState(
   );
   const backlogs = [
     ...await backlogOf(cluster, name, commitsByTopic.get(name)!),
-    ...await backlogOf(cluster, redrive, commitsByTopic.get(redrive) ?? []).catch(unlessDenied) ?? [],
+    ...await backlogOf(cluster, redrive, commitsByTopic.get(redrive) ?? []).catch(ignoreAccessDenied) ?? [],
   ];
   const oldest = Math.min(...backlogs.map(({ oldest }) => oldest));
   return {
@@ -102,9 +110,9 @@ async function readQueueState(
 
 /** Returns, for each partition, the number of waiting events and the time of the oldest waiting event. */
 async function backlogOf(
-  cluster: Cluster,
+  cluster: KafkaCluster,
   name: string,
-  commits: readonly Commit[],
+  commits: readonly OffsetCommit[],
 ): Promise<{ waiting: number; oldest: number }[]> {
   const topic = await cluster.find(name);
   if (topic === undefined) return [];
@@ -119,7 +127,7 @@ async function backlogOf(
     if (next >= end) return { waiting: 0, oldest: Infinity };
     const finishedCount = ranges.filter(({ open }) => open === undefined)
       .reduce((sum, { from, to: connection }) => sum + Math.max(0, connection - Math.max(from, next)), 0);
-    const { records } = await fetchOne(cluster, { topic, index, next });
+    const { records } = await fetchPartition(cluster, { topic, index, next });
     return { waiting: end - next - finishedCount, oldest: records[0]?.time ?? Infinity };
   }));
 }

@@ -5,35 +5,35 @@
  */
 
 import type { ReadFrom } from "../../../runtime/broker/broker.ts";
-import type { Births } from "./births.ts";
-import type { Cluster, Topic } from "./cluster.ts";
-import { type Commit, readCommits, withoutStale, writeCommits } from "./commits.ts";
-import { kindOf, TIMEOUT, unlessDenied } from "./connections.ts";
-import type { GroupOptions } from "./group.ts";
-import type { Names, Place } from "./names.ts";
-import { isProgress, writeProgress } from "./progress.ts";
-import { startOf } from "./read.ts";
+import type { QueueOrigins } from "./queue_origins.ts";
+import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
+import { type OffsetCommit, readCommits, withoutStaleCommits, writeCommits } from "./commits.ts";
+import { ignoreAccessDenied, KAFKA_REQUEST_TIMEOUT, kafkaErrorNameOf } from "./connections.ts";
+import type { GroupMemberOptions } from "./group.ts";
+import type { KafkaNames, KafkaQueueId } from "./names.ts";
+import { isProgressMetadata, writeProgress } from "./progress.ts";
+import { startOffsetsOf } from "./read.ts";
 
 /** Matches the errors that Kafka returns for a commit from outside a group that has members. */
 const GROUP_HAS_MEMBERS_PATTERN = /^(UNKNOWN_MEMBER_ID|REBALANCE_IN_PROGRESS|ILLEGAL_GENERATION)$/;
 
 /** The result of opening a queue: what its group members need to know about where the queue begins. */
-export type OpenQueue = Pick<GroupOptions, "start" | "deletedIds" | "committed">;
+export type OpenedQueue = Pick<GroupMemberOptions, "start" | "deletedIds" | "committed">;
 
 /** Creates and deletes the queues of one namespace. */
-export class Queues {
-  readonly #cluster: Cluster;
-  readonly #names: Names;
-  readonly #origins: Births;
+export class KafkaQueues {
+  readonly #cluster: KafkaCluster;
+  readonly #names: KafkaNames;
+  readonly #origins: QueueOrigins;
 
-  constructor(cluster: Cluster, names: Names, origins: Births) {
+  constructor(cluster: KafkaCluster, names: KafkaNames, origins: QueueOrigins) {
     this.#cluster = cluster;
     this.#names = names;
     this.#origins = origins;
   }
 
   /** Whether a queue exists, which means that its group has committed offsets for its topic. */
-  async has(queueId: Place): Promise<boolean> {
+  async has(queueId: KafkaQueueId): Promise<boolean> {
     return (await this.#commitsOf(queueId)).length > 0;
   }
 
@@ -42,19 +42,20 @@ export class Queues {
    *
    * @param from Where a new queue begins, or `undefined` if the subscriber has not chosen that.
    */
-  async open(queueId: Place, topic: Topic, from: ReadFrom | undefined): Promise<OpenQueue> {
+  async open(queueId: KafkaQueueId, topic: KafkaTopic, from: ReadFrom | undefined): Promise<OpenedQueue> {
     const cluster = this.#cluster;
     const deletedIds = await this.#origins.deletedIds(queueId.queue, topic);
     // Read the queue origin before the commits, because the first member writes them in the opposite order.
     const origin = await this.#origins.get(queueId.queue, topic);
     const commits = await this.#commitsOf(queueId);
-    const hasMuonCommits = commits.some(({ metadata }) => isProgress(metadata));
+    const hasMuonCommits = commits.some(({ metadata }) => isProgressMetadata(metadata));
     const isNew = origin === undefined && !hasMuonCommits && commits.length < topic.leaders.length;
     // When taking over another client's group, begin partitions without a commit at their first event. Other clients
     // commit only the partitions that they have read from, so events may wait in the others.
     const isTakeover = isNew && from === undefined && this.#names.isExternal && commits.length > 0;
-    const startOffsets = (await startOf(cluster, topic, isNew && !isTakeover ? from ?? "new" : "first"))
-      .map((offset, index) => Math.max(offset, origin?.offsets[index] ?? 0));
+    const startOffsets =
+      (await startOffsetsOf(cluster, topic, isNew && !isTakeover ? from ?? "new" : "first"))
+        .map((offset, index) => Math.max(offset, origin?.offsets[index] ?? 0));
     if (isTakeover) {
       const partitions = [...startOffsets.keys()].filter((index) =>
         !commits.some((commit) => commit.index === index)
@@ -73,7 +74,7 @@ export class Queues {
     }
     const hasCommits = hasMuonCommits || await this.#commitStartOffsets(queueId, topic, startOffsets) ||
       commits.length > 0;
-    const validCommits = withoutStale(commits, deletedIds);
+    const validCommits = withoutStaleCommits(commits, deletedIds);
     const offsets = origin?.offsets ??
       startOffsets.map((offset, index) =>
         validCommits.find((commit) => commit.index === index)?.offset ?? offset
@@ -92,12 +93,12 @@ export class Queues {
   }
 
   /** Deletes a queue that has no consumers. If its group also reads other topics, their offsets are kept. */
-  async delete(queueId: Place): Promise<void> {
+  async delete(queueId: KafkaQueueId): Promise<void> {
     const cluster = this.#cluster;
     const { kafka, shared } = cluster;
     const group = this.#names.group(queueId);
     const [name, redrive] = [this.#names.topic(queueId.topic), this.#names.redrive(queueId)];
-    await cluster.patiently(async () => {
+    await cluster.withRetries(async () => {
       const commits = await readCommits(cluster, group);
       const node = await cluster.coordinator(group);
       const action = `delete the group "${group}"`;
@@ -120,18 +121,18 @@ export class Queues {
         }
       }
     });
-    const topic = await cluster.patiently(() => cluster.find(name));
+    const topic = await cluster.withRetries(() => cluster.find(name));
     if (topic !== undefined) await this.#origins.delete(queueId.queue, topic);
-    if (await cluster.find(redrive, { fresh: true }).catch(unlessDenied) === undefined) return;
+    if (await cluster.find(redrive, { fresh: true }).catch(ignoreAccessDenied) === undefined) return;
     const { responses } = await cluster.any((connection) =>
-      kafka.deleteTopicsV5.api.async(connection, [{ name: redrive }], TIMEOUT / 2)
+      kafka.deleteTopicsV5.api.async(connection, [{ name: redrive }], KAFKA_REQUEST_TIMEOUT / 2)
     );
     shared.check(responses[0]!.errorCode, `delete the topic "${redrive}"`, { right: "Delete" });
     cluster.forget(redrive);
   }
 
-  async #commitsOf(queueId: Place): Promise<Commit[]> {
-    const commits = await this.#cluster.patiently(() =>
+  async #commitsOf(queueId: KafkaQueueId): Promise<OffsetCommit[]> {
+    const commits = await this.#cluster.withRetries(() =>
       readCommits(this.#cluster, this.#names.group(queueId))
     );
     return commits.filter(({ topic }) => topic === this.#names.topic(queueId.topic));
@@ -141,12 +142,16 @@ export class Queues {
    * Commits the start offsets of the partitions that have no commit. Returns `false` if the group has members. In that
    * case, each member commits the start offsets of the partitions that it gets.
    */
-  async #commitStartOffsets(queueId: Place, topic: Topic, startOffsets: readonly number[]): Promise<boolean> {
+  async #commitStartOffsets(
+    queueId: KafkaQueueId,
+    topic: KafkaTopic,
+    startOffsets: readonly number[],
+  ): Promise<boolean> {
     const cluster = this.#cluster;
     const group = this.#names.group(queueId);
     const metadata = writeProgress(topic.id, []);
     try {
-      await cluster.patiently(async () => {
+      await cluster.withRetries(async () => {
         const node = await cluster.coordinator(group);
         const committedPartitions = new Set((await this.#commitsOf(queueId)).map(({ index }) => index));
         const missingCommits = startOffsets.map((offset, index) => ({
@@ -161,7 +166,7 @@ export class Queues {
       });
       return true;
     } catch (error) {
-      if (GROUP_HAS_MEMBERS_PATTERN.test(kindOf(error) ?? "")) return false;
+      if (GROUP_HAS_MEMBERS_PATTERN.test(kafkaErrorNameOf(error) ?? "")) return false;
       throw error;
     }
   }

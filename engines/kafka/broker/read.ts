@@ -8,9 +8,15 @@
 import type { ReadFrom, StoredMessage } from "../../../runtime/broker/broker.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import type { Cluster, Topic } from "./cluster.ts";
+import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
 import { readPosition, writePosition } from "./position.ts";
-import { type Fetched, fetchOne, isOutOfRange, type KafkaRecord, messageFrom } from "./records.ts";
+import {
+  type FetchedRecords,
+  fetchPartition,
+  isOutOfRange,
+  type KafkaRecord,
+  messageOfRecord,
+} from "./records.ts";
 
 /** How long a reader that follows a topic waits after it has found no new events, in ms. */
 const POLL_INTERVAL = 100;
@@ -20,8 +26,8 @@ const POLL_INTERVAL = 100;
  *
  * @throws {MuonError} `out_of_range`, if requested events were deleted.
  */
-export function startOf(cluster: Cluster, topic: Topic, from: ReadFrom): Promise<number[]> {
-  return cluster.patiently(async () => {
+export function startOffsetsOf(cluster: KafkaCluster, topic: KafkaTopic, from: ReadFrom): Promise<number[]> {
+  return cluster.withRetries(async () => {
     if (from === "new") return await cluster.offsets(topic, "end");
     const firstOffsets = await cluster.offsets(topic, "first");
     if (from === "first") return firstOffsets;
@@ -61,19 +67,19 @@ export interface ReadTopicOptions {
 
 /** Reads the events of the Kafka topic `name`. A missing topic is not created. */
 export async function* readTopic(
-  cluster: Cluster,
+  cluster: KafkaCluster,
   name: string,
   options: ReadTopicOptions,
 ): AsyncGenerator<StoredMessage, void> {
   const { from, follow, signal } = options;
-  const findTopic = (): Promise<Topic | undefined> => cluster.patiently(() => cluster.find(name));
+  const findTopic = (): Promise<KafkaTopic | undefined> => cluster.withRetries(() => cluster.find(name));
   try {
     let topic = await findTopic();
     if (topic === undefined && typeof from === "object" && "after" in from) {
       readPosition(from.after, from.after.length);
       throw eventsDeletedError({ name }, `after position ${from.after}`);
     }
-    const offsets = topic === undefined ? [] : await startOf(cluster, topic, from);
+    const offsets = topic === undefined ? [] : await startOffsetsOf(cluster, topic, from);
     while (!signal.aborted) {
       const previousPosition = writePosition(offsets);
       if (topic !== undefined) yield* mergePartitions(cluster, topic, { ...options, offsets });
@@ -95,24 +101,24 @@ export async function* readTopic(
  * with each event.
  */
 async function* mergePartitions(
-  cluster: Cluster,
-  topic: Topic,
+  cluster: KafkaCluster,
+  topic: KafkaTopic,
   options: ReadTopicOptions & { readonly offsets: number[] },
 ): AsyncGenerator<StoredMessage, void> {
   const { offsets, signal } = options;
-  const endOffsets = await cluster.patiently(() => cluster.offsets(topic, "end"));
+  const endOffsets = await cluster.withRetries(() => cluster.offsets(topic, "end"));
   const readers = endOffsets.map((end, index) => ({
     index,
     end,
     next: offsets[index] ??= 0,
     /** The records that are fetched but not yet yielded, newest first. */
     records: [] as KafkaRecord[],
-    more: undefined as Fetched["more"],
+    more: undefined as FetchedRecords["more"],
   }));
   const fillBuffer = async (reader: typeof readers[number]): Promise<void> => {
     while (reader.records.length === 0 && reader.next < reader.end && !signal.aborted) {
       const { records, next, more } = reader.more?.() ??
-        await fetchOne(cluster, { topic, ...reader }).catch((error) => {
+        await fetchPartition(cluster, { topic, ...reader }).catch((error) => {
           throw isOutOfRange(error)
             ? eventsDeletedError(topic, `after position ${writePosition(offsets)}`)
             : error;
@@ -130,7 +136,7 @@ async function* mergePartitions(
     const record = oldest.records.pop();
     if (record === undefined) return;
     offsets[oldest.index] = record.offset + 1;
-    const message = messageFrom(
+    const message = messageOfRecord(
       options.topic,
       { topic, index: oldest.index },
       record,
@@ -141,7 +147,7 @@ async function* mergePartitions(
   }
 }
 
-function eventsDeletedError({ name }: Pick<Topic, "name">, rangeText: string): MuonError {
+function eventsDeletedError({ name }: Pick<KafkaTopic, "name">, rangeText: string): MuonError {
   return new MuonError(
     "out_of_range",
     `Events of "${name}" ${rangeText} were deleted by Kafka; begin with { from: "first" }`,

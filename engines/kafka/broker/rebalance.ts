@@ -8,9 +8,9 @@
  */
 
 import { text } from "../../../runtime/util/bytes.ts";
-import { assign, type Candidate, type Share } from "./assign.ts";
-import type { Cluster } from "./cluster.ts";
-import { type Connections, type Node, TIMEOUT } from "./connections.ts";
+import { type AssignedPartition, assignPartitions, type JoiningMember } from "./assign.ts";
+import type { KafkaCluster } from "./cluster.ts";
+import { KAFKA_REQUEST_TIMEOUT, type KafkaConnections, type KafkaNode } from "./connections.ts";
 
 /** The name of muon's partition assignor. Kafka admits to a group only members that use the same assignor. */
 const ASSIGNOR_NAME = "muon1";
@@ -19,7 +19,7 @@ const ASSIGNOR_NAME = "muon1";
 export type LateSuccess = readonly [topicId: string, index: number, offset: number];
 
 /** The data that a member sends to the group leader when it joins. */
-export interface Application extends Omit<Candidate, "id"> {
+export interface GroupJoinData extends Omit<JoiningMember, "id"> {
   /** The events that the member handled after it had lost their partitions. The leader forwards them to the new owners. */
   readonly late: readonly LateSuccess[];
 }
@@ -27,17 +27,17 @@ export interface Application extends Omit<Candidate, "id"> {
 /** The data that the group leader sends to a member at the end of a rebalance. */
 export interface Assignment {
   /** The partitions that are assigned to the member. */
-  readonly shares: readonly Share[];
+  readonly shares: readonly AssignedPartition[];
   /** The events that any member handled after it had lost their partitions. */
   readonly late: readonly LateSuccess[];
 }
 
 /** The identity and the connections of one member of a consumer group. */
-export interface Seat {
+export interface GroupMembership {
   /** The name of the consumer group. */
   readonly group: string;
   /** The member's own connections. */
-  readonly connections: Connections;
+  readonly connections: KafkaConnections;
   /** The member's session timeout, in ms. */
   readonly lease: number;
   /** The member's id, which the server assigns. It is `""` until the member has an id. */
@@ -52,9 +52,9 @@ export class ServerAssignsError extends Error {}
 
 /** Removes a member from its consumer group. */
 export async function leaveGroup(
-  { kafka, shared }: Cluster,
-  { group, member }: Seat,
-  node: Node,
+  { kafka, shared }: KafkaCluster,
+  { group, member }: GroupMembership,
+  node: KafkaNode,
 ): Promise<void> {
   const { errorCode } = await shared.send(
     node,
@@ -68,9 +68,9 @@ export async function leaveGroup(
  * their leases have expired.
  */
 export async function rebalance(
-  { kafka }: Cluster,
-  membership: Seat,
-  { node, application: joinRequest }: { readonly node: Node; readonly application: Application },
+  { kafka }: KafkaCluster,
+  membership: GroupMembership,
+  { node, application: joinRequest }: { readonly node: KafkaNode; readonly application: GroupJoinData },
 ): Promise<Assignment & { readonly generation: number }> {
   const { group, connections, lease } = membership;
   const action = `join the group "${group}"`;
@@ -93,7 +93,7 @@ export async function rebalance(
         "consumer",
         protocols,
       ),
-    { timeout: lease + TIMEOUT },
+    { timeout: lease + KAFKA_REQUEST_TIMEOUT },
   );
   membership.member ||= joinResponse.memberId;
   connections.check(joinResponse.errorCode, action);
@@ -101,11 +101,11 @@ export async function rebalance(
 
   // Only the group leader receives the list of members. For all other members, this list is empty.
   const candidates = joinResponse.members.map(({ memberId, metadata }) => ({
-    ...JSON.parse(text(kafka.decodeConsumerProtocolSubscription(metadata).userData)) as Application,
+    ...JSON.parse(text(kafka.decodeConsumerProtocolSubscription(metadata).userData)) as GroupJoinData,
     id: memberId,
   }));
   const lateSuccesses = candidates.flatMap(({ late: lateSuccesses }) => lateSuccesses);
-  const assignments = Array.from(assign(candidates), ([memberId, assigned]) => ({
+  const assignments = Array.from(assignPartitions(candidates), ([memberId, assigned]) => ({
     memberId,
     assignment: kafka.encodeConsumerProtocolAssignment({
       version: 0,
@@ -130,7 +130,7 @@ export async function rebalance(
         ASSIGNOR_NAME,
         assignments,
       ),
-    { timeout: lease + TIMEOUT },
+    { timeout: lease + KAFKA_REQUEST_TIMEOUT },
   );
   connections.check(syncResponse.errorCode, action);
   const { userData } = kafka.decodeConsumerProtocolAssignment(syncResponse.assignment);

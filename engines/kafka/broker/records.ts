@@ -11,8 +11,8 @@ import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts
 import { isError, messageOf } from "../../../runtime/model/errors.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { EMPTY, plainBytes } from "../../../runtime/util/bytes.ts";
-import { type Cluster, READ_COMMITTED, type Topic } from "./cluster.ts";
-import { type Connections, kindOf, type Node } from "./connections.ts";
+import { type KafkaCluster, type KafkaTopic, READ_COMMITTED } from "./cluster.ts";
+import { type KafkaConnections, kafkaErrorNameOf, type KafkaNode } from "./connections.ts";
 import { fetchPacked, type PackedPartition } from "./packed_fetch.ts";
 
 /**
@@ -42,9 +42,9 @@ export interface KafkaRecord {
 }
 
 /** The partition and the offset from which to fetch. */
-export interface Cursor {
+export interface FetchCursor {
   /** The topic. */
-  readonly topic: Pick<Topic, "name" | "id">;
+  readonly topic: Pick<KafkaTopic, "name" | "id">;
   /** The index of the partition. */
   readonly index: number;
   /** The first offset to fetch. */
@@ -52,7 +52,7 @@ export interface Cursor {
 }
 
 /** The records that a fetch has returned for one partition. */
-export interface Fetched {
+export interface FetchedRecords {
   /** The committed records. Their offsets may have gaps. */
   readonly records: readonly KafkaRecord[];
   /** The offset at which the next fetch begins. */
@@ -61,22 +61,22 @@ export interface Fetched {
    * Decodes the next portion of the fetched records, or throws if they are damaged.
    * @default {the response has no more records}
    */
-  readonly more?: () => Fetched;
+  readonly more?: () => FetchedRecords;
 }
 
 /**
  * Fetches from partitions that have the same leader, and waits up to `wait` ms for a record. Returns a result or an
  * error for each partition.
  */
-export async function fetchFrom(
-  cluster: Cluster,
-  cursors: readonly Cursor[],
+export async function fetchFromLeader(
+  cluster: KafkaCluster,
+  cursors: readonly FetchCursor[],
   { leader, wait, connections }: {
-    readonly leader: Node;
+    readonly leader: KafkaNode;
     readonly wait: number;
-    readonly connections: Connections;
+    readonly connections: KafkaConnections;
   },
-): Promise<(Fetched | Error)[]> {
+): Promise<(FetchedRecords | Error)[]> {
   const topics = Array.from(Map.groupBy(cursors, ({ topic }) => topic.id), ([topicId, cursors]) => ({
     topicId,
     partitions: cursors.map(({ index, next }) => ({
@@ -119,7 +119,7 @@ export async function fetchFrom(
       );
       // A client that is over its quota gets an empty response.
       if (partitionResponse === undefined) return { records: [], next };
-      return committed(
+      return decodeCommittedRecords(
         withDecodeErrorContext(partitionResponse.batches, { connections, topic, index }),
         partitionResponse.aborted,
         next,
@@ -132,14 +132,18 @@ export async function fetchFrom(
 }
 
 /** Fetches from one partition without waiting for records. */
-export function fetchOne(cluster: Cluster, cursor: Cursor): Promise<Fetched> {
-  return cluster.patiently(async () => {
+export function fetchPartition(cluster: KafkaCluster, cursor: FetchCursor): Promise<FetchedRecords> {
+  return cluster.withRetries(async () => {
     const topic = await cluster.find(cursor.topic.name);
     if (topic?.id !== cursor.topic.id) {
       throw cluster.shared.error("refused", `the topic "${cursor.topic.name}" was deleted while it was read`);
     }
     const leader = cluster.leaderOf(topic, cursor.index);
-    const [result] = await fetchFrom(cluster, [cursor], { leader, wait: 0, connections: cluster.reading });
+    const [result] = await fetchFromLeader(cluster, [cursor], {
+      leader,
+      wait: 0,
+      connections: cluster.reading,
+    });
     if (isError(result)) throw result;
     return result!;
   });
@@ -147,12 +151,12 @@ export function fetchOne(cluster: Cluster, cursor: Cursor): Promise<Fetched> {
 
 /** Whether a fetch has failed because the partition does not contain the requested offset. */
 export function isOutOfRange(error: unknown): boolean {
-  return kindOf(error) === "OFFSET_OUT_OF_RANGE";
+  return kafkaErrorNameOf(error) === "OFFSET_OUT_OF_RANGE";
 }
 
 function* withDecodeErrorContext(
   batches: Iterable<RecordsBatch>,
-  { connections, topic, index }: Omit<Cursor, "next"> & { readonly connections: Connections },
+  { connections, topic, index }: Omit<FetchCursor, "next"> & { readonly connections: KafkaConnections },
 ): Generator<RecordsBatch, void> {
   try {
     yield* batches;
@@ -166,13 +170,13 @@ function* withDecodeErrorContext(
  * Decodes the first portion of the committed records, starting at the offset `from`. Skips the records of aborted
  * transactions, and the markers that end a transaction.
  */
-export function committed(
+export function decodeCommittedRecords(
   batches: Iterable<RecordsBatch>,
   aborted: PackedPartition["aborted"],
   from: number,
-): Fetched {
+): FetchedRecords {
   const portions = decodePortions(batches, aborted, from);
-  const more = (): Fetched => {
+  const more = (): FetchedRecords => {
     const { done, value } = portions.next();
     return done ? value : { ...value, more };
   };
@@ -183,7 +187,7 @@ function* decodePortions(
   batches: Iterable<RecordsBatch>,
   aborted: PackedPartition["aborted"],
   from: number,
-): Generator<Fetched, Fetched> {
+): Generator<FetchedRecords, FetchedRecords> {
   let records: KafkaRecord[] = [];
   let bytes = 0;
   const upcomingAborts = aborted.toSorted((a, b) => Number(b.firstOffset - a.firstOffset));
@@ -213,7 +217,7 @@ function* decodePortions(
         value: value === null ? undefined : plainBytes(value),
         headers,
       });
-      bytes += sizeOf(records.at(-1)!) + RECORD_OVERHEAD;
+      bytes += recordSizeOf(records.at(-1)!) + RECORD_OVERHEAD;
     }
     if (bytes < DECODE_PORTION_BYTES) continue;
     yield { records, next };
@@ -223,27 +227,27 @@ function* decodePortions(
 }
 
 /** Returns the total size of a record's value and header values, in bytes. */
-export function sizeOf({ value, headers }: KafkaRecord): number {
+export function recordSizeOf({ value, headers }: KafkaRecord): number {
   return headers.reduce((size, [, value]) => size + (value?.length ?? 0), value?.length ?? 0);
 }
 
 /** Returns the headers of a record as text. */
-export function headerOf({ headers }: KafkaRecord): Record<string, string> {
+export function recordHeaderOf({ headers }: KafkaRecord): Record<string, string> {
   const header: Record<string, string> = {};
   for (const [name, value] of headers) header[textOfBytes(name ?? EMPTY)] = textOfBytes(value ?? EMPTY);
   return header;
 }
 
 /** Converts a Kafka record to a muon message. */
-export function messageFrom(
+export function messageOfRecord(
   topic: string,
-  partition: Pick<Cursor, "topic" | "index">,
+  partition: Pick<FetchCursor, "topic" | "index">,
   record: KafkaRecord,
   envelope?: EnvelopeRule,
 ): Message {
   const { key, value, offset, time } = record;
   return readNative(topic, {
-    header: headerOf(record),
+    header: recordHeaderOf(record),
     // Do not treat records of the queue's redrive topic as external: they are dead letters that muon has sent again,
     // with muon's own headers.
     envelope: envelope === "external" && partition.topic.name !== topic ? "marked" : envelope,

@@ -4,9 +4,9 @@ import { describe, test } from "node:test";
 import { EMPTY } from "../../../runtime/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { KafkaError } from "./connections.ts";
-import { KafkaLetters } from "./letters.ts";
+import { KafkaDeadLetters } from "./dead_letters.ts";
 import { AccessTokens } from "./oauth.ts";
-import { Silence } from "./silence.ts";
+import { SilenceMonitor } from "./silence.ts";
 
 test("a timeout counts from the last byte and the end of a quota's pause, and allows for uploads", async () => {
   const upload = (silence, bytes) => silence.watch({ timeout: 10_000, bytes }, () => {});
@@ -20,7 +20,7 @@ test("a timeout counts from the last byte and the end of a quota's pause, and al
     ]
   ) {
     const clock = new VirtualClock({ start: 0 });
-    const silence = new Silence(clock);
+    const silence = new SilenceMonitor(clock);
     const expired = [];
     silence.watch({ timeout: 10_000, bytes: 0 }, () => expired.push(clock.now()));
     clock.after(4_000, () => after4s(silence));
@@ -36,7 +36,7 @@ test("a server that refuses dead letters is asked once a second", async () => {
     asked.push(key);
     return Promise.reject(new KafkaError("denied", "no right", { servers: "a" }));
   };
-  const letters = new KafkaLetters({ put }, clock, undefined);
+  const letters = new KafkaDeadLetters({ put }, clock, undefined);
   for (const id of "1234") {
     await assert.rejects(
       letters.add(id, { topic: "t", message: { id, header: {}, body: EMPTY } }),

@@ -14,7 +14,7 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 const UPLOAD_ALLOWANCE = { bytesPerMs: 50, longest: 20_000 };
 
 /** Detects when the node of one connection has been silent for too long while requests are pending. */
-export class Silence {
+export class SilenceMonitor {
   readonly #clock: Clock;
   #lastReceivedAt = -Infinity;
   #throttledUntil = -Infinity;

@@ -5,28 +5,28 @@
  * @module
  */
 
-import type { Cluster, Topic } from "./cluster.ts";
-import { fetchOne, type KafkaRecord } from "./records.ts";
-import type { Outgoing, Writer } from "./writer.ts";
+import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
+import { fetchPartition, type KafkaRecord } from "./records.ts";
+import type { OutgoingRecord, TopicWriter } from "./writer.ts";
 
 /** A key-value table in a compacted topic. It keeps the keys in memory, and fetches values on demand. */
-export class Table {
-  readonly #cluster: Cluster;
+export class CompactedTable {
+  readonly #cluster: KafkaCluster;
   readonly #name: string;
-  readonly #writer: Writer;
+  readonly #writer: TopicWriter;
   /**
    * The partition and offset of each key's record. The value is `undefined` if this process has written the record but
    * has not read it back yet.
    */
   readonly #locations = new Map<string, { readonly index: number; readonly offset: number } | undefined>();
-  #topic: Topic | undefined;
+  #topic: KafkaTopic | undefined;
   /** The offset up to which each partition has been read. */
   #readOffsets: number[] = [];
   /** The first offset of each partition at the last refresh. */
   #firstOffsets: readonly number[] = [];
   #lastRefresh: Promise<unknown> = Promise.resolve();
 
-  constructor(cluster: Cluster, name: string, writer: Writer) {
+  constructor(cluster: KafkaCluster, name: string, writer: TopicWriter) {
     this.#cluster = cluster;
     this.#name = name;
     this.#writer = writer;
@@ -48,7 +48,7 @@ export class Table {
     await this.refresh();
     const location = this.#locations.get(key);
     if (location === undefined) return undefined;
-    const { records } = await fetchOne(this.#cluster, {
+    const { records } = await fetchPartition(this.#cluster, {
       topic: this.#topic!,
       index: location.index,
       next: location.offset,
@@ -69,7 +69,7 @@ export class Table {
   }
 
   /** Writes a record. A record without a body deletes its key. */
-  async put(record: Outgoing & { readonly key: string }): Promise<void> {
+  async put(record: OutgoingRecord & { readonly key: string }): Promise<void> {
     await this.#writer.write(record);
     if (record.body === undefined) this.#locations.delete(record.key);
     else if (!this.#locations.has(record.key)) this.#locations.set(record.key, undefined);
@@ -84,7 +84,7 @@ export class Table {
 
   async #catchUp(): Promise<void> {
     const cluster = this.#cluster;
-    const { topic, ends: endOffsets } = await cluster.patiently(async () => {
+    const { topic, ends: endOffsets } = await cluster.withRetries(async () => {
       const topic = await cluster.find(this.#name, { fresh: true });
       return { topic, ends: topic === undefined ? [] : await cluster.offsets(topic, "end") };
     });
@@ -94,7 +94,7 @@ export class Table {
     }
     this.#topic = topic;
     if (topic === undefined) return;
-    const firstOffsets = await cluster.patiently(() => cluster.offsets(topic, "first"));
+    const firstOffsets = await cluster.withRetries(() => cluster.offsets(topic, "first"));
     this.#dropDeletedKeys(firstOffsets);
     for (const [index, end] of endOffsets.entries()) {
       const from = Math.max(firstOffsets[index]!, this.#readOffsets[index] ?? 0);
@@ -122,12 +122,12 @@ export class Table {
   }
 
   async *#scan(
-    topic: Topic,
+    topic: KafkaTopic,
     index: number,
     [next, end]: readonly [number, number],
   ): AsyncGenerator<KafkaRecord> {
     while (next < end) {
-      const fetched = await fetchOne(this.#cluster, { topic, index, next });
+      const fetched = await fetchPartition(this.#cluster, { topic, index, next });
       yield* fetched.records.filter(({ offset }) => offset < end);
       next = fetched.next;
     }

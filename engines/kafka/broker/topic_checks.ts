@@ -5,18 +5,18 @@
  * @module
  */
 
-import type { Cluster, Topic } from "./cluster.ts";
-import { unlessDenied } from "./connections.ts";
-import type { Configs } from "./topic_plan.ts";
+import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
+import { ignoreAccessDenied } from "./connections.ts";
+import type { TopicConfigs } from "./topic_plan.ts";
 
 /** Kafka's resource type code for a topic. */
 const TOPIC_RESOURCE_TYPE = 2;
 const RETENTION_SETTINGS = ["retention.ms", "retention.bytes"];
 
 /** A topic with its settings. The settings are empty if the account may not read them. */
-export interface DescribedTopic extends Pick<Topic, "name" | "replicas"> {
+export interface DescribedTopic extends Pick<KafkaTopic, "name" | "replicas"> {
   /** The topic's cleanup policy and retention settings. */
-  readonly configs: Configs;
+  readonly configs: TopicConfigs;
 }
 
 /** The topics of a subscription. */
@@ -30,7 +30,7 @@ export interface SubscriptionTopics<T> {
 }
 
 /** Returns a warning for each setting that an operator must change. */
-export function risksOf(
+export function topicSettingWarningsOf(
   { events, letters: deadLetters, redrive }: SubscriptionTopics<DescribedTopic>,
 ): string[] {
   const risks: string[] = [];
@@ -69,24 +69,27 @@ export function risksOf(
   return risks;
 }
 
-/** Reads the settings of the named topics from the server, and returns the warnings of {@link risksOf}. */
-export async function checkTopics(cluster: Cluster, names: SubscriptionTopics<string>): Promise<string[]> {
+/** Reads the settings of the named topics from the server, and returns the warnings of {@link topicSettingWarningsOf}. */
+export async function checkTopics(
+  cluster: KafkaCluster,
+  names: SubscriptionTopics<string>,
+): Promise<string[]> {
   const deadLetters = await describeTopic(cluster, names.letters);
   const redrive = await describeTopic(cluster, names.redrive);
   if (deadLetters === undefined && redrive === undefined) return [];
   const events = await describeTopic(cluster, names.events);
-  return events === undefined ? [] : risksOf({ events, letters: deadLetters, redrive });
+  return events === undefined ? [] : topicSettingWarningsOf({ events, letters: deadLetters, redrive });
 }
 
 async function describeTopic(
-  cluster: Cluster,
+  cluster: KafkaCluster,
   name: string | undefined,
 ): Promise<DescribedTopic | undefined> {
   const topic = name === undefined
     ? undefined
-    : await cluster.find(name, { fresh: true }).catch(unlessDenied);
+    : await cluster.find(name, { fresh: true }).catch(ignoreAccessDenied);
   if (topic === undefined) return undefined;
-  const configs = await configsOf(cluster, topic.name).catch(unlessDenied);
+  const configs = await configsOf(cluster, topic.name).catch(ignoreAccessDenied);
   if (configs === undefined) {
     cluster.warnOnce(
       `muon cannot check that Kafka keeps dead letters: grant this account DescribeConfigs on the topic "${name}"`,
@@ -95,7 +98,7 @@ async function describeTopic(
   return { ...topic, configs: configs ?? {} };
 }
 
-async function configsOf(cluster: Cluster, resourceName: string): Promise<Configs> {
+async function configsOf(cluster: KafkaCluster, resourceName: string): Promise<TopicConfigs> {
   const configurationKeys = ["cleanup.policy", ...RETENTION_SETTINGS];
   const { results } = await cluster.any((connection) =>
     cluster.kafka.describeConfigsV4.api.async(

@@ -8,16 +8,16 @@
 import type { KafkaAddress } from "./address.ts";
 
 /** The settings of a topic, such as `retention.ms`. */
-export type Configs = Readonly<Record<string, string>>;
+export type TopicConfigs = Readonly<Record<string, string>>;
 
 /** The requirements and preferences for creating a missing topic. */
-export interface Shape {
+export interface TopicSpec {
   /** The acceptable numbers of partitions, in order of preference. */
   readonly partitions: readonly number[];
   /** Settings that the user has chosen. Creating the topic fails if the cluster refuses them. */
-  readonly required: Configs;
+  readonly required: TopicConfigs;
   /** Preferred settings, which are omitted if the cluster refuses them. */
-  readonly wanted: Configs;
+  readonly wanted: TopicConfigs;
   /**
    * Whether the topic holds copies of events, such as dead letters. muon then requests a higher message size limit and
    * three replicas.
@@ -26,17 +26,17 @@ export interface Shape {
 }
 
 /** The exact settings of a request to create a topic. */
-export interface Plan {
+export interface TopicPlan {
   /** Number of partitions. */
   readonly partitions: number;
   /** The number of replicas, or -1 for the server's default. */
   readonly replicas: number;
   /** The topic's settings. */
-  readonly configs: Configs;
+  readonly configs: TopicConfigs;
 }
 
 /** Options of {@link planTopic}. */
-export interface PlanOptions {
+export interface TopicPlanOptions {
   /** The number of replicas that the user has chosen. */
   readonly replicas: number | undefined;
   /** Number of the cluster's nodes. */
@@ -45,17 +45,17 @@ export interface PlanOptions {
    * Validates a plan with the cluster. Returns the resulting replicas and settings, including the defaults that this
    * account may see, or `undefined` if the cluster would refuse the plan.
    */
-  readonly validate: (plan: Plan) => Promise<Omit<Plan, "partitions"> | undefined>;
+  readonly validate: (plan: TopicPlan) => Promise<Omit<TopicPlan, "partitions"> | undefined>;
 }
 
 /** The values of `max.message.bytes` that are tried for a topic that holds copies of events, largest first. */
 const MESSAGE_SIZE_CANDIDATES = [32, 16, 8, 4, 2].map((mebibytes) => mebibytes * 1_048_576);
 /** The usual number of replicas in production. */
 const PRODUCTION_REPLICAS = 3;
-const UNLIMITED_RETENTION: Configs = { "retention.ms": "-1", "retention.bytes": "-1" };
+const UNLIMITED_RETENTION: TopicConfigs = { "retention.ms": "-1", "retention.bytes": "-1" };
 
 /** The specification of the topic that stores where each queue began. */
-export const BIRTHS: Shape = {
+export const QUEUE_ORIGINS_TOPIC_SPEC: TopicSpec = {
   partitions: [1],
   required: {},
   wanted: { "cleanup.policy": "compact", ...UNLIMITED_RETENTION },
@@ -63,22 +63,25 @@ export const BIRTHS: Shape = {
 };
 
 /** The specification of the topic that stores the dead letters. */
-export const LETTERS: Shape = { ...BIRTHS, holdsCopies: true };
+export const DEAD_LETTER_TOPIC_SPEC: TopicSpec = { ...QUEUE_ORIGINS_TOPIC_SPEC, holdsCopies: true };
 
 /**
  * The specification of a redrive topic, through which dead letters are sent again to one queue. It is not compacted,
  * because compaction would keep only one event of each key.
  */
-export const REDRIVE: Shape = { ...LETTERS, wanted: { "cleanup.policy": "delete", ...UNLIMITED_RETENTION } };
+export const REDRIVE_TOPIC_SPEC: TopicSpec = {
+  ...DEAD_LETTER_TOPIC_SPEC,
+  wanted: { "cleanup.policy": "delete", ...UNLIMITED_RETENTION },
+};
 
 /**
  * Returns the specification of an event topic that retains events for `retention` ms. Without `retention`, the server's
  * default applies.
  */
-export function eventShape(
+export function eventTopicSpecOf(
   { partitions }: Pick<KafkaAddress, "partitions">,
   retention: number | undefined,
-): Shape {
+): TopicSpec {
   return {
     partitions: partitions === undefined ? [12, 6, 3, 1] : [partitions],
     required: retention === undefined ? {} : { "retention.ms": `${retention}` },
@@ -91,7 +94,7 @@ export function eventShape(
  * Returns the best plan that the cluster accepts. If the cluster accepts none, returns the first candidate, so that
  * creating the topic fails with the server's own error message.
  */
-export async function planTopic(shape: Shape, options: PlanOptions): Promise<Plan> {
+export async function planTopic(shape: TopicSpec, options: TopicPlanOptions): Promise<TopicPlan> {
   const candidates = basicPlans(shape, options);
   for (const basicPlan of candidates) {
     const defaults = await options.validate(basicPlan);
@@ -114,7 +117,10 @@ export async function planTopic(shape: Shape, options: PlanOptions): Promise<Pla
  * Returns the minimal plans to try, in order of preference. Some variants state the number of replicas or the cleanup
  * policy, because some cluster policies require that.
  */
-function basicPlans({ partitions, required, wanted }: Shape, { replicas, nodes }: PlanOptions): Plan[] {
+function basicPlans(
+  { partitions, required, wanted }: TopicSpec,
+  { replicas, nodes }: TopicPlanOptions,
+): TopicPlan[] {
   const replicaCounts = replicas === undefined ? [-1, Math.min(PRODUCTION_REPLICAS, nodes)] : [replicas];
   const settings = [required, { ...required, "cleanup.policy": wanted["cleanup.policy"]! }];
   return partitions.flatMap((partitions) =>
@@ -124,9 +130,9 @@ function basicPlans({ partitions, required, wanted }: Shape, { replicas, nodes }
 
 /** Yields, for each preferred setting, the alternative changes to a plan that would achieve it, the best change first. */
 function* improvements(
-  { wanted, holdsCopies }: Shape,
-  { replicas, nodes, defaults }: PlanOptions & { readonly defaults: Omit<Plan, "partitions"> },
-): Generator<readonly Partial<Plan>[]> {
+  { wanted, holdsCopies }: TopicSpec,
+  { replicas, nodes, defaults }: TopicPlanOptions & { readonly defaults: Omit<TopicPlan, "partitions"> },
+): Generator<readonly Partial<TopicPlan>[]> {
   for (const [name, value] of Object.entries(wanted)) yield [{ configs: { [name]: value } }];
   if (holdsCopies) {
     const defaultMaxBytes = Number(defaults.configs["max.message.bytes"] ?? 0);

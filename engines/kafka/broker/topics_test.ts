@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { risksOf } from "./topic_checks.ts";
-import { eventShape, LETTERS, planTopic, REDRIVE } from "./topic_plan.ts";
+import { topicSettingWarningsOf } from "./topic_checks.ts";
+import { DEAD_LETTER_TOPIC_SPEC, eventTopicSpecOf, planTopic, REDRIVE_TOPIC_SPEC } from "./topic_plan.ts";
 
-const EVENTS = eventShape({ partitions: undefined }, undefined);
+const EVENTS = eventTopicSpecOf({ partitions: undefined }, undefined);
 
 function plan(
   shape,
@@ -16,20 +16,26 @@ function plan(
 describe("a new topic of Kafka", () => {
   test("no default of the cluster deletes letters, or compacts events", async () => {
     const kept = { "retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": "33554432" };
-    assert.deepEqual([await plan(LETTERS), await plan(REDRIVE), await plan(EVENTS)], [
-      { partitions: 1, replicas: -1, configs: { ...kept, "cleanup.policy": "compact" } },
-      { partitions: 1, replicas: -1, configs: { ...kept, "cleanup.policy": "delete" } },
-      { partitions: 12, replicas: -1, configs: { "cleanup.policy": "delete" } },
-    ]);
+    assert.deepEqual(
+      [await plan(DEAD_LETTER_TOPIC_SPEC), await plan(REDRIVE_TOPIC_SPEC), await plan(EVENTS)],
+      [
+        { partitions: 1, replicas: -1, configs: { ...kept, "cleanup.policy": "compact" } },
+        { partitions: 1, replicas: -1, configs: { ...kept, "cleanup.policy": "delete" } },
+        { partitions: 12, replicas: -1, configs: { "cleanup.policy": "delete" } },
+      ],
+    );
   });
 
   test("only what a policy refuses is left out, and no size falls below the cluster's default", async () => {
     const allows = ({ configs }) =>
       !(configs["max.message.bytes"] > 5e6) && configs["cleanup.policy"] !== "compact";
     const kept = { "retention.ms": "-1", "retention.bytes": "-1" };
-    assert.deepEqual((await plan(LETTERS, { allows })).configs, { ...kept, "max.message.bytes": "4194304" });
+    assert.deepEqual((await plan(DEAD_LETTER_TOPIC_SPEC, { allows })).configs, {
+      ...kept,
+      "max.message.bytes": "4194304",
+    });
     assert.deepEqual(
-      (await plan(LETTERS, { allows, configs: { "max.message.bytes": "5000000" } })).configs,
+      (await plan(DEAD_LETTER_TOPIC_SPEC, { allows, configs: { "max.message.bytes": "5000000" } })).configs,
       kept,
     );
   });
@@ -42,7 +48,7 @@ describe("a new topic of Kafka", () => {
       replicas: 3,
       configs: { "cleanup.policy": "delete" },
     });
-    assert.deepEqual(await plan(eventShape({ partitions: 9 }, 5), { allows, nodes: 5, replicas: 2 }), {
+    assert.deepEqual(await plan(eventTopicSpecOf({ partitions: 9 }, 5), { allows, nodes: 5, replicas: 2 }), {
       partitions: 9,
       replicas: 2,
       configs: { "retention.ms": "5" },
@@ -53,10 +59,10 @@ describe("a new topic of Kafka", () => {
     const configs = { "min.insync.replicas": "2" };
     for (
       const [shape, cluster, replicas] of [
-        [LETTERS, { nodes: 5 }, 3],
-        [LETTERS, { nodes: 2 }, 2],
-        [LETTERS, { nodes: 5, usual: 4 }, -1],
-        [LETTERS, { nodes: 5, replicas: 1 }, 1],
+        [DEAD_LETTER_TOPIC_SPEC, { nodes: 5 }, 3],
+        [DEAD_LETTER_TOPIC_SPEC, { nodes: 2 }, 2],
+        [DEAD_LETTER_TOPIC_SPEC, { nodes: 5, usual: 4 }, -1],
+        [DEAD_LETTER_TOPIC_SPEC, { nodes: 5, replicas: 1 }, 1],
         [EVENTS, { nodes: 5, usual: -1 }, -1],
         [EVENTS, { nodes: 5, configs }, 3],
         [EVENTS, { nodes: 5, configs, usual: 2 }, -1],
@@ -73,7 +79,7 @@ describe("topics of Kafka that exist", () => {
     replicas,
     configs: { "cleanup.policy": policy, "retention.ms": `${ms}`, "retention.bytes": `${bytes}` },
   });
-  const risks = (topics) => risksOf({ events: topic("delete"), ...topics }).join("\n");
+  const risks = (topics) => topicSettingWarningsOf({ events: topic("delete"), ...topics }).join("\n");
 
   test("settings that keep letters are no risk", () => {
     assert.equal(risks({ letters: topic("compact"), redrive: topic("delete") }), "");

@@ -9,9 +9,15 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { bytesOfText } from "../../../runtime/util/binary_text.ts";
 import { crc32 } from "../../../runtime/util/crc32.ts";
-import { type Cluster, PATIENCE, type Topic } from "./cluster.ts";
-import { isPassing, KafkaError, kindOf, type Node, TIMEOUT } from "./connections.ts";
-import type { Shape } from "./topic_plan.ts";
+import { KAFKA_RETRY_TIMEOUT, type KafkaCluster, type KafkaTopic } from "./cluster.ts";
+import {
+  isTransientKafkaError,
+  KAFKA_REQUEST_TIMEOUT,
+  KafkaError,
+  kafkaErrorNameOf,
+  type KafkaNode,
+} from "./connections.ts";
+import type { TopicSpec } from "./topic_plan.ts";
 
 /** The maximum size of a batch, in bytes. By default, Kafka accepts 1 MiB for a partition. */
 const MAX_BATCH_BYTES = 900_000;
@@ -25,7 +31,7 @@ const BAD_PRODUCER_ERROR_PATTERN =
   /^(OUT_OF_ORDER_SEQUENCE_NUMBER|UNKNOWN_PRODUCER_ID|INVALID_PRODUCER_EPOCH)$/;
 
 /** A record to write. */
-export interface Outgoing {
+export interface OutgoingRecord {
   /** The record's key, which determines the partition. */
   readonly key: string | undefined;
   /** The record's headers. */
@@ -34,12 +40,12 @@ export interface Outgoing {
   readonly body: Uint8Array | undefined;
 }
 
-/** Options of {@link Writer}. */
-export interface WriterOptions {
+/** Options of {@link TopicWriter}. */
+export interface TopicWriterOptions {
   /** Kafka's name of the topic. */
   readonly name: string;
   /** How to create the topic if it is missing. If `undefined`, the topic is never created. */
-  readonly shape: Shape | undefined;
+  readonly shape: TopicSpec | undefined;
   /** Whether a key's partition follows librdkafka's `consistent_random`. @default {it follows Java's producer} */
   readonly hashesWithCrc?: boolean;
   /** Runs a callback at the end of the current tick of the event loop. */
@@ -65,22 +71,22 @@ interface Producer {
   readonly producerId: bigint;
   readonly producerEpoch: number;
   /** The next sequence number, by `topic:partition`. */
-  readonly sequences: InstanceType<Cluster["kafka"]["NumericMap"]>;
+  readonly sequences: InstanceType<KafkaCluster["kafka"]["NumericMap"]>;
 }
 
 /**
  * The idempotent producer of one topic. It sends one batch at a time, and records that arrive in the meantime form the
  * next batch.
  */
-export class Writer {
-  readonly #cluster: Cluster;
-  readonly #options: WriterOptions;
+export class TopicWriter {
+  readonly #cluster: KafkaCluster;
+  readonly #options: TopicWriterOptions;
   readonly #queuedWrites: PendingWrite[] = [];
   #producer: Producer | undefined;
   #isSending = false;
   #roundRobinCursor: number;
 
-  constructor(cluster: Cluster, options: WriterOptions) {
+  constructor(cluster: KafkaCluster, options: TopicWriterOptions) {
     this.#cluster = cluster;
     this.#options = options;
     this.#roundRobinCursor = options.turn;
@@ -91,7 +97,7 @@ export class Writer {
    *
    * @throws {RefusedMessage} If the topic does not accept the record.
    */
-  write({ key, header, body }: Outgoing, signal?: AbortSignal): Promise<void> {
+  write({ key, header, body }: OutgoingRecord, signal?: AbortSignal): Promise<void> {
     const { clock } = this.#cluster;
     const headers = new Map<Uint8Array, Uint8Array>();
     let size = 32 + (body?.length ?? 0) + 3 * (key?.length ?? 0);
@@ -108,7 +114,14 @@ export class Writer {
       timestamp: BigInt(Math.floor(clock.wall())),
     } as MessageRecord;
     const written = Promise.withResolvers<void>();
-    this.#queuedWrites.push({ record, size, until: clock.now() + PATIENCE, signal, written, sent: false });
+    this.#queuedWrites.push({
+      record,
+      size,
+      until: clock.now() + KAFKA_RETRY_TIMEOUT,
+      signal,
+      written,
+      sent: false,
+    });
     if (!this.#isSending) void this.#sendQueuedWrites();
     return written.promise;
   }
@@ -156,7 +169,7 @@ export class Writer {
     const unconfirmed = new Set(batch);
     const refusedBatches: PendingWrite[][] = [];
     try {
-      await cluster.patiently(() => this.#tryBatch(unconfirmed, refusedBatches), batch[0]!.until);
+      await cluster.withRetries(() => this.#tryBatch(unconfirmed, refusedBatches), batch[0]!.until);
     } catch (error) {
       // Get a new producer id for the next batch, because the sequence numbers of records that may have arrived cannot
       // be reused.
@@ -169,7 +182,7 @@ export class Writer {
           ...this.#queuedWrites.splice(0, lastExpiredIndex + 1),
         ]
       ) {
-        const isOutcomeUnknown = sent && isPassing(error);
+        const isOutcomeUnknown = sent && isTransientKafkaError(error);
         written.reject(
           isOutcomeUnknown ? cluster.shared.error("unknown", (error as KafkaError).reason) : error,
         );
@@ -198,7 +211,7 @@ export class Writer {
     const failed = results.find((result) => result.status === "rejected");
     if (failed === undefined) return;
     cluster.forget(name);
-    if (!BAD_PRODUCER_ERROR_PATTERN.test(kindOf(failed.reason) ?? "")) throw failed.reason;
+    if (!BAD_PRODUCER_ERROR_PATTERN.test(kafkaErrorNameOf(failed.reason) ?? "")) throw failed.reason;
     this.#producer = undefined;
     throw cluster.shared.error("unreachable", failed.reason.reason);
   }
@@ -206,7 +219,7 @@ export class Writer {
   async #sendToLeader(
     writes: readonly PendingWrite[],
     { leader, producer, open: unconfirmed, refused: refusedBatches }: {
-      readonly leader: Node;
+      readonly leader: KafkaNode;
       readonly producer: Producer;
       readonly open: Set<PendingWrite>;
       readonly refused: PendingWrite[][];
@@ -218,7 +231,7 @@ export class Writer {
     writing.checkQuota(leader, writes[0]!.until);
     const { responses } = await writing.send(leader, (connection) => {
       const records = writes.map((pending) => (pending.sent = true, pending.record));
-      return kafka.produceV9.api.async(connection, ACKS_ALL, TIMEOUT / 2, records, {
+      return kafka.produceV9.api.async(connection, ACKS_ALL, KAFKA_REQUEST_TIMEOUT / 2, records, {
         ...producer,
         compression,
       }) as Promise<
@@ -256,7 +269,7 @@ export class Writer {
    * Chooses a record's partition. A key is hashed as Java's producer or librdkafka does it. Records without a key are
    * distributed round-robin.
    */
-  #partitionOf(record: MessageRecord, { leaders }: Topic): number {
+  #partitionOf(record: MessageRecord, { leaders }: KafkaTopic): number {
     const { key } = record;
     if (key !== undefined && this.#options.hashesWithCrc) return crc32(key) % leaders.length;
     if (key !== undefined) return this.#cluster.kafka.compatibilityPartitioner(record, key) % leaders.length;

@@ -71,7 +71,7 @@ export interface KubernetesObject {
 }
 
 /** Selects objects of one kind in the client's namespace. */
-export interface Selection {
+export interface ObjectSelection {
   /** The kind of the objects. */
   readonly resource: "pods" | "services" | "endpointslices";
   /** A `labelSelector` or a `fieldSelector`. */
@@ -179,7 +179,7 @@ export class KubernetesClient {
 
   /** Lists objects. The returned `version` is the resource version from which a watch can continue. */
   async list<T extends KubernetesObject>(
-    selection: Selection,
+    selection: ObjectSelection,
     signal?: AbortSignal,
   ): Promise<{ readonly objects: readonly T[]; readonly version: string }> {
     const { cluster } = this.#config;
@@ -200,7 +200,7 @@ export class KubernetesClient {
    * polls once a second.
    */
   async *watch<T extends KubernetesObject>(
-    selection: Selection,
+    selection: ObjectSelection,
     signal: AbortSignal,
   ): AsyncGenerator<WatchedObjects<T>, never> {
     const { clock, stays } = this.#config;
@@ -250,7 +250,7 @@ export class KubernetesClient {
    * ended, or `undefined` if the version is too old to continue from.
    */
   async *#watchOnce<T extends KubernetesObject>(
-    selection: Selection,
+    selection: ObjectSelection,
     { objects, gaps, version, signal }: {
       readonly objects: Map<string, T>;
       readonly gaps: number;
@@ -293,7 +293,7 @@ export class KubernetesClient {
     return version;
   }
 
-  #pathOf({ resource, query }: Selection, extraQuery: Readonly<Record<string, string>> = {}): string {
+  #pathOf({ resource, query }: ObjectSelection, extraQuery: Readonly<Record<string, string>> = {}): string {
     const group = resource === "endpointslices" ? "apis/discovery.k8s.io/v1" : "api/v1";
     return `/${group}/namespaces/${this.#config.namespace}/${resource}?${new URLSearchParams({
       ...query,

@@ -5,7 +5,7 @@
  */
 
 import { hashOf } from "../../../runtime/registry/stored/format.ts";
-import type { KubernetesObject, Selection } from "../client/kubernetes.ts";
+import type { KubernetesObject, ObjectSelection } from "../client/kubernetes.ts";
 
 /** A pod. */
 export interface Pod extends KubernetesObject {
@@ -14,7 +14,7 @@ export interface Pod extends KubernetesObject {
 }
 
 /** The keys of the labels and annotations for one muon namespace. Without a namespace, they are the keys of Go Micro. */
-export class Keys {
+export class PodMetadataKeys {
   /**
    * The label that every pod with a registration has. Its value is `service`, as is the value of each {@link selector}
    * label.
@@ -45,7 +45,7 @@ export class Keys {
   }
 
   /** Selects the pods of a service, or the pods of all services for `undefined`. */
-  pods(service: string | undefined): Selection {
+  pods(service: string | undefined): ObjectSelection {
     const label = service === undefined ? this.type : this.selector(service);
     return { resource: "pods", query: { labelSelector: `${label}=service` } };
   }

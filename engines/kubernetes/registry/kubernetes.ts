@@ -26,12 +26,18 @@ import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import {
   KubernetesClient,
   type KubernetesObject,
-  type Selection,
+  type ObjectSelection,
   type WatchedObjects,
 } from "../client/kubernetes.ts";
-import { isServing, Keys, type Pod } from "./format.ts";
+import { isServing, type Pod, PodMetadataKeys } from "./format.ts";
 import { OwnPod } from "./own_pod.ts";
-import { ALL_SERVICES, ALL_SLICES, type ServiceObjects, ServiceReader, slicesOf } from "./services.ts";
+import {
+  ALL_SERVICES,
+  ALL_SLICES,
+  type ServiceObjects,
+  ServiceReader,
+  sliceSelectionsOf,
+} from "./services.ts";
 
 const ADDRESS_OPTIONS = {
   ...FOREIGN_OPTIONS,
@@ -102,7 +108,7 @@ interface LookupObjects extends ServiceObjects {
   readonly pods?: readonly Pod[] | undefined;
 }
 
-type Resource = Selection["resource"];
+type Resource = ObjectSelection["resource"];
 type WatchState = WatchedObjects<KubernetesObject>;
 
 class KubernetesBackend implements FollowedBackend {
@@ -110,7 +116,7 @@ class KubernetesBackend implements FollowedBackend {
   readonly address: string;
   readonly writer: RecordWriter | string;
   readonly #client: KubernetesClient;
-  readonly #keys: Keys;
+  readonly #keys: PodMetadataKeys;
   readonly #log: Logger;
   readonly #skippedRecords: Skipped;
   readonly #readsPods: boolean;
@@ -128,7 +134,7 @@ class KubernetesBackend implements FollowedBackend {
   ) {
     this.address = client.address;
     this.#client = client;
-    this.#keys = new Keys(namespace);
+    this.#keys = new PodMetadataKeys(namespace);
     this.#log = log;
     this.#skippedRecords = new Skipped(this.name, log);
     this.#readsPods = client.options.get("mode") !== "services";
@@ -144,7 +150,7 @@ class KubernetesBackend implements FollowedBackend {
   async read(service: string | undefined, signal?: AbortSignal): Promise<readonly ServiceRecord[]> {
     const list = (
       resource: Resource,
-      selections: readonly Selection[],
+      selections: readonly ObjectSelection[],
     ): Promise<KubernetesObject[] | undefined> =>
       Promise.all(selections.map((selection) => this.#client.list(selection, signal))).then(
         (lists) => lists.flatMap(({ objects }) => objects),
@@ -152,7 +158,7 @@ class KubernetesBackend implements FollowedBackend {
       );
     const [pods, endpointslices, services] = await Promise.all([
       this.#readsPods ? list("pods", [this.#keys.pods(service)]) : undefined,
-      list("endpointslices", slicesOf(service)),
+      list("endpointslices", sliceSelectionsOf(service)),
       this.#readsServices ? list("services", [ALL_SERVICES]) : undefined,
     ]);
     return this.#recordsOf(service, { pods, endpointslices, services });
@@ -233,7 +239,7 @@ class KubernetesBackend implements FollowedBackend {
   }
 }
 
-function shareWatch(client: KubernetesClient, selection: Selection): SharedWatch<WatchState> {
+function shareWatch(client: KubernetesClient, selection: ObjectSelection): SharedWatch<WatchState> {
   return new SharedWatch(async (report, signal) => {
     for await (const watched of client.watch(selection, signal)) report(watched);
   });

@@ -13,7 +13,7 @@ import { isLoopback } from "../../../runtime/system/host_port.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { KubernetesClient } from "../client/kubernetes.ts";
-import type { Keys, Pod } from "./format.ts";
+import type { Pod, PodMetadataKeys } from "./format.ts";
 
 /** The maximum size that Kubernetes allows for all annotations of an object together, in bytes. */
 const MAX_ANNOTATIONS_BYTES = 262_144;
@@ -25,7 +25,7 @@ export interface OwnPodOptions {
   /** Name of the pod. */
   readonly name: string;
   /** The keys of the labels and annotations that hold the records. */
-  readonly keys: Keys;
+  readonly keys: PodMetadataKeys;
   /** Returns the nodes of a service in all pods. */
   readonly read: (service: string) => Promise<readonly ServiceRecord[]>;
   /** Receives a warning if another process in the pod registers the same service, or if a node has a loopback address. */

@@ -31,7 +31,7 @@ export interface PortChoice {
 }
 
 /** Returns the values of a port that may reveal its protocol, such as its `appProtocol` and its name. */
-export function hintsOf({ appProtocol, name }: Port): unknown[] {
+export function protocolHintsOf({ appProtocol, name }: Port): unknown[] {
   return [appProtocol, name, appProtocol === "kubernetes.io/h2c" && "grpc"];
 }
 
@@ -51,9 +51,9 @@ export function choosePort(
     if (found !== undefined) return { name: found.name ?? "", isGuess: false };
   }
   const ports = (declared ?? listed).filter(isTcp);
-  const portsWithKnownProtocol = ports.filter((port) => protocolIn(hintsOf(port)) !== undefined);
+  const portsWithKnownProtocol = ports.filter((port) => protocolIn(protocolHintsOf(port)) !== undefined);
   const portsWithProtocol = (protocol: string | undefined): Port[] =>
-    portsWithKnownProtocol.filter((port) => protocolIn(hintsOf(port)) === protocol);
+    portsWithKnownProtocol.filter((port) => protocolIn(protocolHintsOf(port)) === protocol);
   const preferences = [
     portsWithProtocol(options.get("protocol")),
     ...declared === undefined ? FOREIGN_PROTOCOLS.map(portsWithProtocol) : [portsWithKnownProtocol],

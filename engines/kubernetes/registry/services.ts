@@ -9,8 +9,8 @@ import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import type { KubernetesObject, Selection } from "../client/kubernetes.ts";
-import { choosePort, hintsOf, type Port } from "./ports.ts";
+import type { KubernetesObject, ObjectSelection } from "../client/kubernetes.ts";
+import { choosePort, type Port, protocolHintsOf } from "./ports.ts";
 
 /** The label that sets the name that a Service has in muon. EndpointSlices inherit the labels of their Service. */
 const NAME_LABEL = "muon.service";
@@ -20,9 +20,12 @@ const SERVICE_LABEL = "kubernetes.io/service-name";
 const LABEL_VALUE = /^[a-z\d]([\w.-]{0,61}[a-z\d])?$/i;
 
 /** Selects the slices of all Services. */
-export const ALL_SLICES: Selection = { resource: "endpointslices", query: { labelSelector: SERVICE_LABEL } };
+export const ALL_SLICES: ObjectSelection = {
+  resource: "endpointslices",
+  query: { labelSelector: SERVICE_LABEL },
+};
 /** Selects all Services. */
-export const ALL_SERVICES: Selection = { resource: "services", query: {} };
+export const ALL_SERVICES: ObjectSelection = { resource: "services", query: {} };
 
 /** A Service. */
 export interface KubernetesService extends KubernetesObject {
@@ -73,7 +76,7 @@ export interface ServiceReaderOptions {
  * Selects the EndpointSlices that may belong to a service, or all slices for `undefined`. Returns one selection for
  * each label, because a label selector has no "or".
  */
-export function slicesOf(service: string | undefined): Selection[] {
+export function sliceSelectionsOf(service: string | undefined): ObjectSelection[] {
   if (service === undefined) return [ALL_SLICES];
   if (!LABEL_VALUE.test(service)) return [];
   return [`${SERVICE_LABEL}=${service}`, `${SERVICE_LABEL},${NAME_LABEL}=${service}`]
@@ -177,7 +180,7 @@ export class ServiceReader {
         id: endpoint.targetRef?.name ?? address,
         address,
         metadata: endpoint.zone ? { zone: endpoint.zone } : {},
-        hints: hintsOf(chosen),
+        hints: protocolHintsOf(chosen),
       }, this.#options.options);
     });
   }

@@ -24,7 +24,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { ownerOf } from "../../../runtime/selector/rendezvous.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
-import { MemcachedLink } from "./link.ts";
+import { MemcachedClient } from "./client.ts";
 
 const ADDRESS_FORMAT: AddressForm = {
   engine: "memcached",
@@ -47,11 +47,14 @@ const MAX_TTL_SECONDS = 2_592_000;
 class MemcachedKv implements Kv {
   readonly name = "memcached";
   readonly can: KvAbilities;
-  readonly #clients: ReadonlyMap<string, MemcachedLink>;
+  readonly #clients: ReadonlyMap<string, MemcachedClient>;
   readonly #servers: readonly string[];
   readonly #prefix: string;
 
-  constructor(clients: readonly MemcachedLink[], { prefix, maxValue }: { prefix: string; maxValue: number }) {
+  constructor(
+    clients: readonly MemcachedClient[],
+    { prefix, maxValue }: { prefix: string; maxValue: number },
+  ) {
     this.can = {
       steps: 1,
       durable: false,
@@ -136,7 +139,7 @@ class MemcachedKv implements Kv {
    * Returns the client of the server that owns a key. Keys do not move away from a dead server, because it would serve
    * their old values when it came back.
    */
-  #clientOf(key: string): MemcachedLink {
+  #clientOf(key: string): MemcachedClient {
     return this.#clients.get(ownerOf(key, this.#servers)!)!;
   }
 
@@ -188,7 +191,7 @@ export default definePlugin({
       probe: `${prefix}!probe`,
     };
     const clients = [...new Set(servers.map(hostAndPort))].map((server) =>
-      new MemcachedLink({ ...sharedOptions, server })
+      new MemcachedClient({ ...sharedOptions, server })
     );
     const kv = new MemcachedKv(clients, { prefix, maxValue });
     const errors = (await Promise.allSettled(kv.ping())).flatMap((result): unknown[] =>

@@ -18,7 +18,7 @@ const CONNECT_TIMEOUT = 4_000;
 const KEEP_ALIVE_DELAY = 60_000;
 
 /** The part of the package `mysql2` that muon uses. */
-export interface Mysql {
+export interface MysqlDriver {
   /** Creates a connection, which starts to connect at once. */
   createConnection(options: object): DriverConnection;
 }
@@ -38,10 +38,10 @@ interface DriverConnection {
  * @param values The values of the placeholders. If they are given, the statement is prepared and cached. A string is
  *   sent as its UTF-8 bytes.
  */
-export type Query = <Result>(sql: string, values?: readonly Value[]) => Promise<Result>;
+export type Query = <Result>(sql: string, values?: readonly MysqlParameter[]) => Promise<Result>;
 
 /** The value of a `?` placeholder. */
-export type Value = string | number | Uint8Array | null;
+export type MysqlParameter = string | number | Uint8Array | null;
 
 /** A connection that runs one request at a time. */
 export class Connection {
@@ -106,7 +106,7 @@ export class Connection {
 
 /** Opens the connections to one server. */
 export class Connector implements Disposable {
-  readonly #mysql: Mysql;
+  readonly #mysql: MysqlDriver;
   readonly #address: MysqlAddress;
   readonly #opening = new Set<Connection>();
   /** Whether connections to the server use TLS, or `undefined` if it is not known yet whether the server supports TLS. */
@@ -114,7 +114,7 @@ export class Connector implements Disposable {
   #tlsProbe: Promise<Connection> | undefined;
   #isClosed = false;
 
-  constructor(mysql: Mysql, address: MysqlAddress) {
+  constructor(mysql: MysqlDriver, address: MysqlAddress) {
     this.#mysql = mysql;
     this.#address = address;
   }
@@ -168,7 +168,7 @@ export class Connector implements Disposable {
   }
 }
 
-function parameterOf(value: Value): unknown {
+function parameterOf(value: MysqlParameter): unknown {
   if (value === null || typeof value === "number") return value;
   return bufferOf(typeof value === "string" ? utf8(value) : value);
 }

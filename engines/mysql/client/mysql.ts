@@ -18,7 +18,7 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { MysqlAddress } from "./address.ts";
-import type { Connection, Mysql, Query } from "./connection.ts";
+import type { Connection, MysqlDriver, Query } from "./connection.ts";
 import type { MysqlPool, Workload } from "./pool.ts";
 
 /**
@@ -40,7 +40,7 @@ SET autocommit = 1, completion_type = 0, sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE
   innodb_lock_wait_timeout = 3, max_sort_length = 2048;
 SELECT @@wait_timeout AS seconds`;
 
-/** Options of {@link MysqlLink}. */
+/** Options of {@link MysqlClient}. */
 export interface MysqlOptions<State> extends Workload {
   /** The pool that provides the connections. */
   readonly pool: MysqlPool;
@@ -52,7 +52,7 @@ export interface MysqlOptions<State> extends Workload {
   readonly prepare: (query: Query) => Promise<State>;
 }
 
-/** Options of {@link MysqlLink.run}. */
+/** Options of {@link MysqlClient.run}. */
 export interface RunOptions extends TransferOptions {
   /** Cancels waiting for the result. */
   readonly signal?: AbortSignal | undefined;
@@ -70,7 +70,7 @@ export interface RunOptions extends TransferOptions {
  *
  * @throws {StartError} If the package is not installed.
  */
-export async function loadMysql(): Promise<Mysql> {
+export async function loadMysql(): Promise<MysqlDriver> {
   const load = async () => {
     try {
       return await import("mysql2");
@@ -78,7 +78,10 @@ export async function loadMysql(): Promise<Mysql> {
       rethrow(error);
     }
   };
-  const loaded = await loadPackage<Mysql & { default?: Mysql }>("mysql2", { neededBy: "MySQL", load });
+  const loaded = await loadPackage<MysqlDriver & { default?: MysqlDriver }>("mysql2", {
+    neededBy: "MySQL",
+    load,
+  });
   return loaded.default ?? loaded;
 }
 
@@ -86,7 +89,7 @@ export async function loadMysql(): Promise<Mysql> {
  * Runs one kind of work on connections from a pool. If the work fails, its connection is closed, which ends any open
  * transaction.
  */
-export class MysqlLink<State> implements AsyncDisposable {
+export class MysqlClient<State> implements AsyncDisposable {
   readonly #options: MysqlOptions<State>;
   #workload: Workload;
   readonly #states = new WeakMap<Connection, State>();
@@ -102,8 +105,8 @@ export class MysqlLink<State> implements AsyncDisposable {
    * Returns a client that uses the same connections, but does not run `prepare`. The returned client does not need to
    * be disposed.
    */
-  unprepared(): MysqlLink<void> {
-    const client = new MysqlLink({ ...this.#options, prepare: () => Promise.resolve() });
+  unprepared(): MysqlClient<void> {
+    const client = new MysqlClient({ ...this.#options, prepare: () => Promise.resolve() });
     client.#workload = this.#workload;
     return client;
   }

@@ -12,11 +12,11 @@
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Query } from "../client/connection.ts";
-import type { MysqlLink } from "../client/mysql.ts";
+import type { MysqlClient } from "../client/mysql.ts";
 import type { Workload } from "../client/pool.ts";
 
 /** How long an `ALTER TABLE` may take, in ms. */
-export const ALTERING = 3_600_000;
+export const ALTER_TIMEOUT = 3_600_000;
 /**
  * The time between two checks of whether the `ALTER TABLE` is waiting for its lock, in ms. Each attempt may wait for
  * one more check than the attempt before, so that a busy table is eventually altered too.
@@ -42,7 +42,7 @@ const LOCK_FAILURE_CODES: readonly string[] = ["1205", "1213", "1317"];
 /** Options of {@link Alterations}. */
 export interface AlterationsOptions {
   /** Creates a client for a new workload. */
-  readonly link: (workload: Workload) => MysqlLink<unknown>;
+  readonly link: (workload: Workload) => MysqlClient<unknown>;
   /** The clock for the lock checks and the pauses between attempts. */
   readonly clock: Clock;
   /** Aborted when the store is closed. */
@@ -54,7 +54,7 @@ export interface AlterationsOptions {
 /** Runs one `ALTER TABLE` at a time. */
 export class Alterations {
   readonly #options: AlterationsOptions;
-  readonly #observer: MysqlLink<unknown>;
+  readonly #observer: MysqlClient<unknown>;
   #lastAlteration: Promise<unknown> = Promise.resolve();
 
   constructor(options: AlterationsOptions) {
@@ -94,7 +94,7 @@ export class Alterations {
       // Ignore a failure of the observer: the server's lock timeout then ends the wait.
       this.#killIfBlocked({ id, looks: maxPolls, signal: ended.signal }).catch(() => {});
       return await alter(query, statement).finally(() => ended.abort());
-    }, { signal, timeout: ALTERING });
+    }, { signal, timeout: ALTER_TIMEOUT });
   }
 
   /**

@@ -17,20 +17,20 @@ import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import type { MysqlLink } from "../client/mysql.ts";
-import { type Alterations, ALTERING } from "./alterations.ts";
-import { expressionOf, type MysqlSearch } from "./search.ts";
-import { ALIVE, KEY, type Row } from "./table.ts";
+import type { MysqlClient } from "../client/mysql.ts";
+import { ALTER_TIMEOUT, type Alterations } from "./alterations.ts";
+import { fieldExpressionOf, type MysqlSearch } from "./search.ts";
+import { IS_ALIVE_SQL, KEY_COLUMN, type Row } from "./table.ts";
 
 /** The error code for a duplicate in a unique index. */
-export const DUPLICATE = "1062";
+export const DUPLICATE_ENTRY_CODE = "1062";
 /** The error code if only administrators may create triggers, because the server has a binary log. */
 const NEEDS_SUPER_CODE = "1419";
 
 /** The dependencies of {@link MysqlConstraints}. */
-export interface StoreParts {
+export interface MysqlConstraintsDependencies {
   /** Runs queries. */
-  readonly reader: MysqlLink<unknown>;
+  readonly reader: MysqlClient<unknown>;
   /** Finds rows. */
   readonly search: MysqlSearch;
   /** Changes the table. */
@@ -40,10 +40,10 @@ export interface StoreParts {
 /** Creates, lists and drops the unique constraints of one store. */
 export class MysqlConstraints implements UniqueConstraints {
   readonly #table: string;
-  readonly #dependencies: StoreParts;
+  readonly #dependencies: MysqlConstraintsDependencies;
   #mayCreateTriggers = true;
 
-  constructor(table: string, dependencies: StoreParts) {
+  constructor(table: string, dependencies: MysqlConstraintsDependencies) {
     this.#table = table;
     this.#dependencies = dependencies;
   }
@@ -67,7 +67,7 @@ export class MysqlConstraints implements UniqueConstraints {
       FROM (SELECT CONCAT('u_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
     );
     const { name, hasColumn } = columnInfo!;
-    const value = `IF(${keyInTableSql(unique.table, KEY)}, ${hashSqlOf(unique.field)}, NULL)`;
+    const value = `IF(${keyInTableSql(unique.table, KEY_COLUMN)}, ${hashSqlOf(unique.field)}, NULL)`;
     try {
       await this.#alter([
         ...await this.#missingTriggers(),
@@ -104,19 +104,23 @@ export class MysqlConstraints implements UniqueConstraints {
   }
 
   isViolation(error: unknown): boolean {
-    return codeOf(Object(error).cause) === DUPLICATE;
+    return codeOf(Object(error).cause) === DUPLICATE_ENTRY_CODE;
   }
 
   async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
-    const sql = `SELECT MIN(${KEY}) AS ${KEY} FROM ${this.#table}
-      WHERE ${keyInTableSql(table, KEY)} AND ${ALIVE} AND ${hashSqlOf(field)} IS NOT NULL
+    const sql = `SELECT MIN(${KEY_COLUMN}) AS ${KEY_COLUMN} FROM ${this.#table}
+      WHERE ${keyInTableSql(table, KEY_COLUMN)} AND ${IS_ALIVE_SQL} AND ${hashSqlOf(field)} IS NOT NULL
       GROUP BY ${hashSqlOf(field)} HAVING COUNT(*) > 1 LIMIT ${limit}`;
-    return (await this.#select<Pick<Row, "key">>(sql, ALTERING)).map(({ key }) => text(key));
+    return (await this.#select<Pick<Row, "key">>(sql, ALTER_TIMEOUT)).map(({ key }) => text(key));
   }
 
   async expired(filter: DbFilter, limit: number): Promise<string[]> {
     const state = `value IS NOT NULL AND expires <= ${NOW}`;
-    const rows = await this.#dependencies.search.select<Pick<Row, "key">>(KEY, { ...filter, limit, state });
+    const rows = await this.#dependencies.search.select<Pick<Row, "key">>(KEY_COLUMN, {
+      ...filter,
+      limit,
+      state,
+    });
     return rows.map(({ key }) => text(key));
   }
 
@@ -152,7 +156,7 @@ export class MysqlConstraints implements UniqueConstraints {
  * unsuitable, because it would treat long values with the same beginning as equal.
  */
 function hashSqlOf(field: string): string {
-  return `UNHEX(SHA2(NULLIF(${expressionOf(checkedField(field))}, X''), 256))`;
+  return `UNHEX(SHA2(NULLIF(${fieldExpressionOf(checkedField(field))}, X''), 256))`;
 }
 
 /**
@@ -164,10 +168,10 @@ function triggersOf(table: string): Record<string, string> {
   const keyMarker = literal("\0/=");
   return {
     [`${table}_mark`]: `BEFORE INSERT ON ${table} FOR EACH ROW ` +
-      `SET NEW.fields = CONCAT(NEW.fields, ${keyMarker}, NEW.${KEY})`,
+      `SET NEW.fields = CONCAT(NEW.fields, ${keyMarker}, NEW.${KEY_COLUMN})`,
     [`${table}_guard`]: `BEFORE UPDATE ON ${table} FOR EACH ROW ` +
       `IF NEW.fields <> OLD.fields AND LOCATE(${keyMarker}, NEW.fields) ` +
-      `AND SUBSTRING_INDEX(NEW.fields, ${keyMarker}, -1) <> OLD.${KEY} THEN SIGNAL SQLSTATE '23000' ` +
-      `SET MYSQL_ERRNO = ${DUPLICATE}, MESSAGE_TEXT = 'another row has the same value in a unique field'; END IF`,
+      `AND SUBSTRING_INDEX(NEW.fields, ${keyMarker}, -1) <> OLD.${KEY_COLUMN} THEN SIGNAL SQLSTATE '23000' ` +
+      `SET MYSQL_ERRNO = ${DUPLICATE_ENTRY_CODE}, MESSAGE_TEXT = 'another row has the same value in a unique field'; END IF`,
   };
 }

@@ -5,9 +5,9 @@
  */
 
 import { SingleFlight } from "../../../os/store/drivers/rows.ts";
-import { loadMysql, MysqlLink } from "../client/mysql.ts";
+import { loadMysql, MysqlClient } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
-import { Connector, type Mysql, type Query } from "../client/connection.ts";
+import { Connector, type MysqlDriver, type Query } from "../client/connection.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { MysqlPool, type Workload } from "../client/pool.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
@@ -32,21 +32,21 @@ import { SqlUniqueFields } from "../../../os/store/sql_unique.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
 import { Alterations } from "./alterations.ts";
 import { MysqlConstraints } from "./constraints.ts";
-import { type ExpiringEntry, readEntries, readPage, type Select } from "./pages.ts";
+import { type ExpiringEntry, readEntries, readPage, type SelectRows } from "./pages.ts";
 import { MysqlSearch } from "./search.ts";
 import {
-  ALIVE,
-  COLUMNS,
   entryOf,
-  KEY,
-  type Limits,
+  IS_ALIVE_SQL,
+  KEY_COLUMN,
   prepareTable,
   readOrigin,
   type Row,
+  ROW_COLUMNS,
+  type ServerSettings,
   tableOf,
 } from "./table.ts";
 import { MysqlWatches } from "./watch.ts";
-import { becomeWriter, MysqlWriter } from "./writer.ts";
+import { acquireWriterNumber, MysqlWriter } from "./writer.ts";
 import { endOfRange } from "../../../os/store/ranges.ts";
 import { type RecentWrites, type RecentWritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
@@ -62,7 +62,7 @@ SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTE
 /** Options of {@link MysqlKv}. */
 export interface MysqlKvOptions {
   /** The loaded package `mysql2`. */
-  readonly mysql: Mysql;
+  readonly mysql: MysqlDriver;
   /** The address of the server. */
   readonly address: MysqlAddress;
   /** Name of the table. It is created if it is missing. */
@@ -81,7 +81,7 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #options: MysqlKvOptions;
   readonly #pool: MysqlPool;
   readonly #closing = new AbortController();
-  readonly #reader: MysqlLink<Limits>;
+  readonly #reader: MysqlClient<ServerSettings>;
   readonly #writer: MysqlWriter;
   readonly #search: MysqlSearch;
   readonly #constraints: MysqlConstraints;
@@ -118,7 +118,7 @@ export class MysqlKv implements Db, WithOrigin {
     this.#options = options;
     this.#pool = new MysqlPool(new Connector(mysql, address), clock);
     const reader = this.#reader = this.#createClient({ connections });
-    const writer = this.#createClient({ connections }, (query) => becomeWriter(query, table));
+    const writer = this.#createClient({ connections }, (query) => acquireWriterNumber(query, table));
     const poller = this.#createClient({ connections: 1, session: "same" });
     const warn = (warning: string): void => this.#warn(warning);
     const alterations = new Alterations({
@@ -149,7 +149,8 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const sql = `SELECT ${KEY}, value, revision FROM ${this.#options.table} WHERE ${KEY} = ? AND ${ALIVE}`;
+    const sql =
+      `SELECT ${KEY_COLUMN}, value, revision FROM ${this.#options.table} WHERE ${KEY_COLUMN} = ? AND ${IS_ALIVE_SQL}`;
     const [row] = await this.#reader.run((query) => query<Row[]>(sql, [key]), options);
     return row && entryOf(row);
   }
@@ -178,7 +179,7 @@ export class MysqlKv implements Db, WithOrigin {
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
     let snapshotCount = 0;
-    await using client: MysqlLink<unknown> = this.#createClient(
+    await using client: MysqlClient<unknown> = this.#createClient(
       { connections: 1, session: "exclusive" },
       async (query) => {
         if (snapshotCount++ > 0) throw client.error("unreachable", "the connection of a dump was lost");
@@ -205,8 +206,9 @@ export class MysqlKv implements Db, WithOrigin {
 
   async #find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     const { limit, bytes } = query;
-    const select: Select = (columns, limit) => this.#search.select(columns, { ...query, limit }, options);
-    const rows = await (bytes === undefined ? select<Row>(COLUMNS, limit) : readPage(select, limit, bytes));
+    const select: SelectRows = (columns, limit) => this.#search.select(columns, { ...query, limit }, options);
+    const rows =
+      await (bytes === undefined ? select<Row>(ROW_COLUMNS, limit) : readPage(select, limit, bytes));
     return rows.map(entryOf);
   }
 
@@ -250,27 +252,29 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   #entries(
-    client: MysqlLink<unknown>,
+    client: MysqlClient<unknown>,
     prefix: string,
     options: KvListOptions = {},
   ): AsyncGenerator<ExpiringEntry, void> {
     const { after, before, limit } = options;
     const { table } = this.#options;
-    const where = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(endOfRange(prefix, before))}`;
+    const where = `${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${
+      literal(endOfRange(prefix, before))
+    }`;
     return readEntries((sql) => client.run((query) => query(sql), options), { table, where, after, limit });
   }
 
   #createClient<ExtraState extends object>(
     workload: Workload,
     prepareExtra?: (query: Query) => Promise<ExtraState>,
-  ): MysqlLink<Limits & ExtraState> {
+  ): MysqlClient<ServerSettings & ExtraState> {
     const { address, table, clock } = this.#options;
     const prepare = async (query: Query) => {
       const limits = await prepareTable(query, table, address.text);
       for (const warning of limits.warnings) this.#warn(warning);
-      return { ...limits, ...await prepareExtra?.(query) } as Limits & ExtraState;
+      return { ...limits, ...await prepareExtra?.(query) } as ServerSettings & ExtraState;
     };
-    return new MysqlLink({ ...workload, pool: this.#pool, address, clock, prepare });
+    return new MysqlClient({ ...workload, pool: this.#pool, address, clock, prepare });
   }
 
   #warn(warning: string): void {

@@ -7,10 +7,10 @@
 import type { KvEntry, KvListOptions } from "../../../os/store/kv.ts";
 import { PAGE_BYTES, readInPages, valueBytesOf } from "../../../os/store/ranges.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
-import { ALIVE, COLUMNS, entryOf, KEY, REMAINING, type Row } from "./table.ts";
+import { entryOf, IS_ALIVE_SQL, KEY_COLUMN, REMAINING_TTL_SQL, type Row, ROW_COLUMNS } from "./table.ts";
 
 /** Runs a fixed query, and returns the given columns of its first `limit` rows. */
-export type Select = <Result>(columns: string, limit: number) => Promise<Result[]>;
+export type SelectRows = <Result>(columns: string, limit: number) => Promise<Result[]>;
 
 /** An entry with its remaining time to live. */
 export interface ExpiringEntry extends KvEntry {
@@ -25,10 +25,10 @@ export interface ExpiringEntry extends KvEntry {
  * The first request returns small values, but only the sizes of large values. If there are large values, a second
  * request reads as many rows as fit. A running sum in SQL would make the server copy all values into a temporary table.
  */
-export async function readPage(select: Select, limit: number, bytes: number): Promise<Row[]> {
+export async function readPage(select: SelectRows, limit: number, bytes: number): Promise<Row[]> {
   const smallValueSql = `IF(LENGTH(value) <= ${Math.floor(bytes / Math.max(1, limit))}, value, NULL)`;
   const probedRows = await select<Row & { readonly size: number }>(
-    `${KEY}, ${smallValueSql} AS value, LENGTH(value) AS size, revision, ${REMAINING}`,
+    `${KEY_COLUMN}, ${smallValueSql} AS value, LENGTH(value) AS size, revision, ${REMAINING_TTL_SQL}`,
     limit,
   );
   if (probedRows.every(({ value }) => value !== null)) return probedRows;
@@ -37,7 +37,7 @@ export async function readPage(select: Select, limit: number, bytes: number): Pr
   // Read more rows if the values have shrunk since the first request. Otherwise, the caller would mistake the short
   // page for the last page.
   for (let count = lastIndex === -1 ? limit : lastIndex + 1;; count = Math.min(limit, 2 * count)) {
-    const rows = await select<Row>(COLUMNS, count);
+    const rows = await select<Row>(ROW_COLUMNS, count);
     if (rows.length < count || count === limit || valueBytesOf(rows) >= bytes) return rows;
   }
 }
@@ -48,9 +48,11 @@ export function readEntries(
   { table, where, ...range }: KvListOptions & Readonly<Record<"table" | "where", string>>,
 ): AsyncGenerator<ExpiringEntry, void> {
   return readInPages(range, async (after, size) => {
-    const select: Select = (columns, limit) =>
+    const select: SelectRows = (columns, limit) =>
       query(`SELECT ${columns} FROM ${table} FORCE INDEX (PRIMARY)
-        WHERE ${KEY} > ${literal(after)} AND ${where} AND ${ALIVE} ORDER BY ${KEY} LIMIT ${limit}`);
+        WHERE ${KEY_COLUMN} > ${
+        literal(after)
+      } AND ${where} AND ${IS_ALIVE_SQL} ORDER BY ${KEY_COLUMN} LIMIT ${limit}`);
     const rows = await readPage(select, size, PAGE_BYTES);
     return rows.map((row) => ({
       ...entryOf(row),

@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { MysqlLink } from "../client/mysql.ts";
+import type { MysqlClient } from "../client/mysql.ts";
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
@@ -33,7 +33,7 @@ import { jsonSubstringsOf } from "../../../os/store/list_scan.ts";
 import { isFieldName } from "../../../os/store/names.ts";
 import { sortableText } from "../../../os/store/sortable.ts";
 import type { Alterations } from "./alterations.ts";
-import { ALIVE, KEY } from "./table.ts";
+import { IS_ALIVE_SQL, KEY_COLUMN } from "./table.ts";
 
 /**
  * How many leading bytes of a field are indexed and used for sorting. This is more than the longest text that a table
@@ -78,7 +78,7 @@ function rangeSql(column: string, { equal, first, afterKey, last }: IndexRange, 
   const [start, end] = [bound(first, descending ? "t" : ""), bound(last, descending ? "" : "t")];
   const cursor = afterKey === undefined
     ? ""
-    : ` AND (${column} ${beyondOperator} ${start} OR ${column} = ${start} AND ${KEY} ${beyondOperator} ${
+    : ` AND (${column} ${beyondOperator} ${start} OR ${column} = ${start} AND ${KEY_COLUMN} ${beyondOperator} ${
       literal(afterKey)
     })`;
   return `${column} ${beyondOperator}= ${start} AND ${column} ${upToOperator} ${end}${cursor}`;
@@ -103,13 +103,13 @@ export function fieldsOf(value: Uint8Array): string | null {
  * Returns the SQL expression that extracts a field from the column `fields`. The result is empty for a missing field:
  * the inner function then returns the whole column, and the outer function returns what precedes its first NUL.
  */
-export function expressionOf(field: string): string {
+export function fieldExpressionOf(field: string): string {
   const from = `SUBSTRING_INDEX(COALESCE(fields, X''), ${literal(`\0${field}=`)}, -1)`;
   return `SUBSTRING_INDEX(${from}, X'00', 1)`;
 }
 
 /** The input of a search: a filter, optionally with the order and paging of a query. */
-export interface Search extends DbFilter, Partial<Omit<DbQuery, keyof DbFilter>> {
+export interface MysqlSearchQuery extends DbFilter, Partial<Omit<DbQuery, keyof DbFilter>> {
   /** The SQL condition that selects entries by their state, such as live or expired. @default {those that are alive} */
   readonly state?: string;
 }
@@ -117,12 +117,12 @@ export interface Search extends DbFilter, Partial<Omit<DbQuery, keyof DbFilter>>
 /** The searches and indexes of one store. */
 export class MysqlSearch {
   readonly #table: string;
-  readonly #reader: MysqlLink<unknown>;
+  readonly #reader: MysqlClient<unknown>;
   readonly #alterations: Alterations;
   /** The generated columns that are known to have an index, by `table/field`. */
   readonly #indexedColumns = new Map<string, string>();
 
-  constructor(table: string, reader: MysqlLink<unknown>, alterations: Alterations) {
+  constructor(table: string, reader: MysqlClient<unknown>, alterations: Alterations) {
     this.#table = table;
     this.#reader = reader;
     this.#alterations = alterations;
@@ -134,7 +134,7 @@ export class MysqlSearch {
    */
   async select<Row>(
     columns: string,
-    search: Search,
+    search: MysqlSearchQuery,
     options?: KvOptions,
   ): Promise<Row[]> {
     const selectFrom = (source: string) =>
@@ -183,15 +183,15 @@ export class MysqlSearch {
     if (!isBuilt) {
       this.#indexedColumns.delete(id);
       const fields = compoundFieldsOf(field) ?? [field];
-      const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${expressionOf(part)}, 256))`);
-      const last = `LEFT(${expressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
+      const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${fieldExpressionOf(part)}, 256))`);
+      const last = `LEFT(${fieldExpressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
       const indexedValueSql = hashes.length === 0 ? last : `CONCAT(${hashes.join()}, ${last})`;
-      const value = `IF(${keyInTableSql(table, KEY)}, ${indexedValueSql}, NULL)`;
+      const value = `IF(${keyInTableSql(table, KEY_COLUMN)}, ${indexedValueSql}, NULL)`;
       await this.#alter([
         `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${
           32 * hashes.length + INDEXED_PREFIX_BYTES
         }) AS (${value}) VIRTUAL`,
-        `ALTER TABLE ${this.#table} ADD INDEX ${name} (${name}, ${KEY}) COMMENT '${id}', LOCK = NONE`,
+        `ALTER TABLE ${this.#table} ADD INDEX ${name} (${name}, ${KEY_COLUMN}) COMMENT '${id}', LOCK = NONE`,
       ]);
     }
     this.#indexedColumns.set(id, name);
@@ -206,7 +206,7 @@ export class MysqlSearch {
    * Returns the index plan whose ranges have the fewest entries. If all plans have thousands of entries, returns the
    * plan that decides the most conditions, provided that it is ordered and can therefore stop at the end of the page.
    */
-  async #shortestPlan(search: Search, options?: KvOptions): Promise<IndexPlan | undefined> {
+  async #shortestPlan(search: MysqlSearchQuery, options?: KvOptions): Promise<IndexPlan | undefined> {
     const plans = indexPlansFor(this.#compoundIndexes(search.table), search, { isWhole: isFullyIndexed })
       .sort((a, b) => a.rest.length - b.rest.length);
     // Skip the counting if the first plan decides every condition that any other plan decides, because it then has the
@@ -244,7 +244,7 @@ export class MysqlSearch {
    */
   #selectWithPlan<Row>(
     plan: IndexPlan,
-    { columns, search }: { readonly columns: string; readonly search: Search },
+    { columns, search }: { readonly columns: string; readonly search: MysqlSearchQuery },
     options?: KvOptions,
   ): Promise<Row[]> {
     const { table, has, state, offset = 0, limit = 0 } = search;
@@ -253,13 +253,13 @@ export class MysqlSearch {
     const direction = descending ? " DESC" : "";
     const filter = this.#whereSql({ table, where: rest, has, ...state && { state } });
     const pageOf = (condition: string): string =>
-      `(SELECT ${KEY} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${condition} AND ${filter}
-        ORDER BY ${index}${direction}, ${KEY}${direction} LIMIT ${offset + limit})`;
+      `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${condition} AND ${filter}
+        ORDER BY ${index}${direction}, ${KEY_COLUMN}${direction} LIMIT ${offset + limit})`;
     // For an unordered plan, force no index, so that the server chooses between this index and the indexes of the other
     // conditions.
     const sql = isOrdered
       ? `(${conditions.map(pageOf).join(" UNION ALL ")}) next_keys
-        STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY} = next_key WHERE ${
+        STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY_COLUMN} = next_key WHERE ${
         this.#whereSql({ ...search, where: [] })
       }`
       : `${this.#table} WHERE (${conditions.join(" OR ")}) AND ${this.#whereSql({ ...search, where: rest })}`;
@@ -271,7 +271,7 @@ export class MysqlSearch {
    * values. Otherwise, the server may scan the index of the sort order, expecting to find enough matches early. If the
    * matches are the newest rows, that scan reads the whole table.
    */
-  async #indexOfRareList(search: Search, options?: KvOptions): Promise<string | undefined> {
+  async #indexOfRareList(search: MysqlSearchQuery, options?: KvOptions): Promise<string | undefined> {
     const { table, where, order, limit } = search;
     if (limit === undefined || order !== undefined && !this.#indexedColumns.has(`${table}/${order.field}`)) {
       return undefined;
@@ -301,7 +301,7 @@ export class MysqlSearch {
    * match. For a page with a large offset, MariaDB would otherwise sort all rows that meet a condition, even if nearly
    * all do.
    */
-  #leadingRowsSource({ table, where, order, after, offset, limit }: Search): string | undefined {
+  #leadingRowsSource({ table, where, order, after, offset, limit }: MysqlSearchQuery): string | undefined {
     const index = order && this.#indexedColumns.get(`${table}/${order.field}`);
     const orderFieldConditions = where.filter(({ field }) => field === order?.field);
     if (
@@ -317,8 +317,8 @@ export class MysqlSearch {
       limit: 2 * (offset + limit),
       state: "TRUE",
     });
-    return `(SELECT ${KEY} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${next}) next_keys
-      STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY} = next_key`;
+    return `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${next}) next_keys
+      STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY_COLUMN} = next_key`;
   }
 
   /**
@@ -336,7 +336,9 @@ export class MysqlSearch {
       : this.#table;
   }
 
-  #whereSql({ table, where, has, order, after, offset, limit, state = ALIVE }: Search): string {
+  #whereSql(
+    { table, where, has, order, after, offset, limit, state = IS_ALIVE_SQL }: MysqlSearchQuery,
+  ): string {
     const column = (field: string) => this.#indexedColumns.get(`${table}/${field}`);
     const dialect = (field: (name: string) => string, maxBytes = Infinity): SqlSearchDialect => ({
       field: (name) => [field(name)],
@@ -345,11 +347,11 @@ export class MysqlSearch {
         jsonSubstringsOf(item).map((trace) => `LOCATE(${literal(trace)}, value)`).join(" OR "),
       // This truncates only the values of fields: no key is long enough to be cut.
       placeholder: (_, value) => literal(utf8(String(value)).subarray(0, maxBytes)),
-      key: KEY,
+      key: KEY_COLUMN,
       comparesRows: false,
     });
     const filters = where.map((condition) => {
-      const field = (name: string) => fitsIndex(condition) && column(name) || expressionOf(name);
+      const field = (name: string) => fitsIndex(condition) && column(name) || fieldExpressionOf(name);
       const { sql } = searchSql(dialect(field), { table, where: [condition] });
       // Wrap a list in `OR FALSE`. Outside of an `OR`, MariaDB turns a list of 1,000 values into a join, for which it
       // may read the whole table.
@@ -358,7 +360,7 @@ export class MysqlSearch {
     // This condition skips the index entries of muon's other tables, in whose rows the column is NULL.
     if (order !== undefined && column(order.field)) filters.push(`${column(order.field)} >= X''`);
     const sorted = dialect(
-      (name) => column(name) ?? `LEFT(${expressionOf(name)}, ${INDEXED_PREFIX_BYTES})`,
+      (name) => column(name) ?? `LEFT(${fieldExpressionOf(name)}, ${INDEXED_PREFIX_BYTES})`,
       INDEXED_PREFIX_BYTES,
     );
     return [state, ...filters, searchSql(sorted, { table, where: [], has, order, after, offset, limit }).sql]

@@ -17,17 +17,17 @@ import { plainBytes, text } from "../../../runtime/util/bytes.ts";
 import type { Query } from "../client/connection.ts";
 
 /** The newest version of the table's format. */
-export const VERSION = 1;
+export const TABLE_FORMAT_VERSION = 1;
 /** How long a deleted or expired entry is retained, in ms. */
-export const REMEMBERED = 600_000;
+export const TOMBSTONE_RETENTION = 600_000;
 /** The name of the key column, in quotes because it is a reserved word. */
-export const KEY = "`key`";
+export const KEY_COLUMN = "`key`";
 /** The SQL condition for entries that are neither deleted nor expired. */
-export const ALIVE: string = `value IS NOT NULL AND (expires IS NULL OR expires > ${NOW})`;
+export const IS_ALIVE_SQL: string = `value IS NOT NULL AND (expires IS NULL OR expires > ${NOW})`;
 /** The SQL for the column `remaining` of a {@link Row}. */
-export const REMAINING: string = `expires - ${NOW} AS remaining`;
+export const REMAINING_TTL_SQL: string = `expires - ${NOW} AS remaining`;
 /** The columns of a {@link Row}. */
-export const COLUMNS: string = `${KEY}, value, revision, ${REMAINING}`;
+export const ROW_COLUMNS: string = `${KEY_COLUMN}, value, revision, ${REMAINING_TTL_SQL}`;
 
 /**
  * The error codes of an insert that lost a race with another process, or that failed because the account or the server
@@ -48,7 +48,7 @@ export interface Row {
 }
 
 /** What a connection has found out about the server's settings. */
-export interface Limits {
+export interface ServerSettings {
   /** Maximum size of a request, in bytes. */
   readonly packet: number;
   /** Warnings for the operator about the server's configuration. */
@@ -66,7 +66,7 @@ export function entryOf({ key, value, revision }: Row): KvEntry {
 }
 
 /** Returns the highest revision of each writer. The query reads only one index entry for each writer. */
-export async function positionsIn(query: Query, table: string): Promise<Map<number, number>> {
+export async function readWriterRevisions(query: Query, table: string): Promise<Map<number, number>> {
   const rows = await query<Record<"writer" | "revision", number>[]>(
     `SELECT writer, MAX(revision) AS revision FROM ${table} GROUP BY writer`,
   );
@@ -77,7 +77,7 @@ export async function positionsIn(query: Query, table: string): Promise<Map<numb
  * Checks the table, and creates it if it is missing. Checking first means that an account needs no `CREATE` permission
  * for an existing table.
  */
-export async function prepareTable(query: Query, table: string, server: string): Promise<Limits> {
+export async function prepareTable(query: Query, table: string, server: string): Promise<ServerSettings> {
   const [found] = await query<
     { comment: string | null; packet: number; flush: number; statements: number }[]
   >(
@@ -91,7 +91,7 @@ export async function prepareTable(query: Query, table: string, server: string):
     : ["innodb_flush_log_at_trx_commit is not 1: a crash can lose confirmed writes and locks"];
   if (logsStatements) warnings.push(BINLOG_ADVICE);
   if (comment !== null) {
-    checkFormat(`the table ${table}`, markerIn(comment), VERSION);
+    checkFormat(`the table ${table}`, markerIn(comment), TABLE_FORMAT_VERSION);
     return { packet, warnings };
   }
   await query(tableSql(table)).catch((cause) => {
@@ -114,9 +114,11 @@ export async function prepareTable(query: Query, table: string, server: string):
  * empty key, which is never removed because it does not expire.
  */
 export async function readOrigin(query: Query, table: string, create: boolean): Promise<number | undefined> {
-  const [found] = await query<Pick<Row, "revision">[]>(`SELECT revision FROM ${table} WHERE ${KEY} = ''`);
+  const [found] = await query<Pick<Row, "revision">[]>(
+    `SELECT revision FROM ${table} WHERE ${KEY_COLUMN} = ''`,
+  );
   if (found !== undefined || !create) return found?.revision;
-  await query(`INSERT INTO ${table} (${KEY}, revision) VALUES ('', -1 - FLOOR(RAND() * 1e15))`).catch(
+  await query(`INSERT INTO ${table} (${KEY_COLUMN}, revision) VALUES ('', -1 - FLOOR(RAND() * 1e15))`).catch(
     (error) => {
       if (!IGNORED_INSERT_CODES.includes(codeOf(error))) throw error;
     },
@@ -135,17 +137,17 @@ export function storeSql(table: string): string {
  */
 function tableSql(table: string): string {
   return `CREATE TABLE IF NOT EXISTS ${table} (
-  ${KEY} VARBINARY(1536) NOT NULL PRIMARY KEY, writer INT NOT NULL DEFAULT 0, revision BIGINT NOT NULL DEFAULT 0,
+  ${KEY_COLUMN} VARBINARY(1536) NOT NULL PRIMARY KEY, writer INT NOT NULL DEFAULT 0, revision BIGINT NOT NULL DEFAULT 0,
   expires BIGINT, value LONGBLOB, fields LONGBLOB, INDEX changes (writer, revision), INDEX expires (expires)
-) ENGINE = InnoDB ROW_FORMAT = DYNAMIC COMMENT = 'muon_format_${VERSION}'`;
+) ENGINE = InnoDB ROW_FORMAT = DYNAMIC COMMENT = 'muon_format_${TABLE_FORMAT_VERSION}'`;
 }
 
 /** Returns the statement that creates the view. The view omits muon's own entries, because some of them are secrets. */
 function viewSql(table: string, verb = "CREATE"): string {
-  return `${verb} VIEW ${table}_entries AS SELECT ${KEY}, ` +
-    `CONVERT(SUBSTRING_INDEX(${KEY}, '/', 1) USING utf8mb4) AS bucket, ` +
-    `CONVERT(SUBSTRING(${KEY}, LOCATE('/', ${KEY}) + 1) USING utf8mb4) AS name, ` +
+  return `${verb} VIEW ${table}_entries AS SELECT ${KEY_COLUMN}, ` +
+    `CONVERT(SUBSTRING_INDEX(${KEY_COLUMN}, '/', 1) USING utf8mb4) AS bucket, ` +
+    `CONVERT(SUBSTRING(${KEY_COLUMN}, LOCATE('/', ${KEY_COLUMN}) + 1) USING utf8mb4) AS name, ` +
     "CONVERT(value USING utf8mb4) AS value, revision, " +
     "TIMESTAMP '1970-01-01 00:00:00' + INTERVAL expires MICROSECOND AS expires " +
-    `FROM ${table} WHERE ${ALIVE} AND ${KEY} NOT LIKE 'muon.%'`;
+    `FROM ${table} WHERE ${IS_ALIVE_SQL} AND ${KEY_COLUMN} NOT LIKE 'muon.%'`;
 }

@@ -17,9 +17,9 @@ import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import type { Query } from "../client/connection.ts";
-import type { MysqlLink } from "../client/mysql.ts";
+import type { MysqlClient } from "../client/mysql.ts";
 import { readEntries } from "./pages.ts";
-import { KEY, positionsIn, REMEMBERED, type Row } from "./table.ts";
+import { KEY_COLUMN, readWriterRevisions, type Row, TOMBSTONE_RETENTION } from "./table.ts";
 
 /** The time between two polls, in ms. `quick` applies after a write by this process, or after a lock has changed. */
 const POLL_INTERVAL = { usual: 100, quick: 10 } as const;
@@ -28,7 +28,7 @@ const QUICK_POLL_COUNT = 20;
 /** The maximum number of changes in one poll. With more changes, the watches read all their entries again instead. */
 const MAX_CHANGES_PER_POLL = 100_000;
 
-type Client = MysqlLink<unknown>;
+type Client = MysqlClient<unknown>;
 
 /** Follows the changes of a store. */
 export class MysqlWatches {
@@ -71,12 +71,12 @@ export class MysqlWatches {
       return found;
     };
     const entries = await read(
-      `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + MAX_CODE_POINT)}`,
+      `${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${literal(prefix + MAX_CODE_POINT)}`,
     );
     for (const { key, revision } of entries) revisions.set(key, revision);
     yield { type: "sync", entries };
     for (;;) {
-      let wait = REMEMBERED;
+      let wait = TOMBSTONE_RETENTION;
       const before = this.#clock.now();
       for (const deadline of deadlines.values()) wait = Math.min(wait, deadline - before);
       await watch.wait(wait);
@@ -89,7 +89,7 @@ export class MysqlWatches {
       for (const remainingKeys = [...keysToRead]; remainingKeys.length > 0;) {
         const keys = remainingKeys.splice(0, LIST_PAGE_ENTRIES);
         const found = new Map(
-          (await read(`${KEY} IN (${keys.map(literal).join()})`, keys.length)).map((
+          (await read(`${KEY_COLUMN} IN (${keys.map(literal).join()})`, keys.length)).map((
             entry,
           ) => [entry.key, entry]),
         );
@@ -112,7 +112,7 @@ export class MysqlWatches {
     const clock = this.#clock;
     const pause = this.#pollPause = new WatchSession(clock, signal);
     const [connection, seen] = await this.#poller.run(
-      async (query) => [query, await positionsIn(query, this.#table)] as const,
+      async (query) => [query, await readWriterRevisions(query, this.#table)] as const,
       { signal },
     );
     yield [];
@@ -124,7 +124,7 @@ export class MysqlWatches {
         async (query) => query === connection ? await this.#readChangedKeys(query, seen) : undefined,
         { signal },
       );
-      if (keys === undefined || clock.now() - lastPolledAt > REMEMBERED / 2) return;
+      if (keys === undefined || clock.now() - lastPolledAt > TOMBSTONE_RETENTION / 2) return;
       lastPolledAt = startedAt;
       if (keys.some((key) => key.startsWith(LOCKS_BUCKET))) quickPollsLeft = QUICK_POLL_COUNT;
       yield keys.map((key) => ({ key }));
@@ -136,7 +136,7 @@ export class MysqlWatches {
    * keys cannot be determined.
    */
   async #readChangedKeys(query: Query, seen: Map<number, number>): Promise<string[] | undefined> {
-    const positions = await positionsIn(query, this.#table);
+    const positions = await readWriterRevisions(query, this.#table);
     // A lower highest revision means that the database was restored from a backup.
     if (Math.max(0, ...positions.values()) < Math.max(0, ...seen.values())) return undefined;
     const advancedWriters = [...positions].filter(([writer, revision]) => revision > (seen.get(writer) ?? 0));
@@ -147,7 +147,7 @@ export class MysqlWatches {
       `writer = ${writer} AND revision > ${seen.get(writer) ?? 0} AND revision <= ${revision}`
     );
     const rows = await query<Pick<Row, "key" | "revision">[]>(
-      `SELECT ${KEY}, revision FROM ${this.#table} FORCE INDEX (changes) WHERE ${
+      `SELECT ${KEY_COLUMN}, revision FROM ${this.#table} FORCE INDEX (changes) WHERE ${
         ranges.join(" OR ")
       } LIMIT ${MAX_CHANGES_PER_POLL}`,
     );

@@ -13,10 +13,16 @@ import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Query } from "../client/connection.ts";
-import type { MysqlLink } from "../client/mysql.ts";
-import { DUPLICATE } from "./constraints.ts";
+import type { MysqlClient } from "../client/mysql.ts";
+import { DUPLICATE_ENTRY_CODE } from "./constraints.ts";
 import { fieldsOf } from "./search.ts";
-import { ALIVE, KEY, type Limits, positionsIn, REMEMBERED } from "./table.ts";
+import {
+  IS_ALIVE_SQL,
+  KEY_COLUMN,
+  readWriterRevisions,
+  type ServerSettings,
+  TOMBSTONE_RETENTION,
+} from "./table.ts";
 
 /**
  * A revision modulo this number equals its writer's number modulo this number, so that writers get different revisions
@@ -29,10 +35,10 @@ const SWEEP = { every: 10_000, rows: 1_000 } as const;
  * The error codes of a single-statement write that conflicts with another row in a unique index: the error for NULL in
  * `writer`, and the error that the trigger raises.
  */
-const UNIQUE_CONFLICT_CODES: readonly string[] = ["1048", DUPLICATE];
+const UNIQUE_CONFLICT_CODES: readonly string[] = ["1048", DUPLICATE_ENTRY_CODE];
 
 /** The state of a connection that writes. */
-export interface Writer extends Limits {
+export interface WriterState extends ServerSettings {
   /** The connection's writer number, which no other connection has at the same time. */
   readonly number: number;
   /** The highest revision in the store at the time when the connection got its writer number. */
@@ -49,7 +55,10 @@ interface WriteResult {
  * Assigns the lowest free writer number to a connection, by taking a named lock. The server holds that lock until the
  * session and its transaction have ended.
  */
-export async function becomeWriter(query: Query, table: string): Promise<Omit<Writer, keyof Limits>> {
+export async function acquireWriterNumber(
+  query: Query,
+  table: string,
+): Promise<Omit<WriterState, keyof ServerSettings>> {
   for (let first = 0;; first += REVISION_STRIDE) {
     const lockAttempts = Array.from(
       { length: REVISION_STRIDE },
@@ -63,13 +72,13 @@ export async function becomeWriter(query: Query, table: string): Promise<Omit<Wr
 }
 
 async function readHighestRevision(query: Query, table: string): Promise<number> {
-  return Math.max(0, ...(await positionsIn(query, table)).values());
+  return Math.max(0, ...(await readWriterRevisions(query, table)).values());
 }
 
 /** Performs the commits of the `mysql` store. */
 export class MysqlWriter {
   readonly #table: string;
-  readonly #client: MysqlLink<Writer>;
+  readonly #client: MysqlClient<WriterState>;
   readonly #clock: Clock;
   readonly #warn: (warning: string) => void;
   /** The SQL of the prepared statements, indexed by writer number. */
@@ -80,7 +89,7 @@ export class MysqlWriter {
 
   constructor(
     table: string,
-    client: MysqlLink<Writer>,
+    client: MysqlClient<WriterState>,
     { clock, warn }: { readonly clock: Clock; readonly warn: (warning: string) => void },
   ) {
     this.#table = table;
@@ -124,7 +133,7 @@ export class MysqlWriter {
         this.#lastRevision = Math.max(this.#lastRevision, written ?? 0);
         return written;
       } catch (error) {
-        if (codeOf(error) !== DUPLICATE) throw error;
+        if (codeOf(error) !== DUPLICATE_ENTRY_CODE) throw error;
         // Return the error instead of throwing it. A duplicate is an ordinary result, and throwing here would close the
         // connection.
         await query("ROLLBACK");
@@ -172,24 +181,26 @@ export class MysqlWriter {
     const keys = [...new Set(steps.map(({ key }) => key))].sort(byUtf8).map(literal);
     const revisionMismatches = steps.filter(({ revision }) => revision !== undefined).map((
       { key, revision },
-    ) => `${KEY} = ${literal(key)} AND IF(${ALIVE}, revision, 0) <> ${literal(revision)}`);
+    ) => `${KEY_COLUMN} = ${literal(key)} AND IF(${IS_ALIVE_SQL}, revision, 0) <> ${literal(revision)}`);
     const updates = steps.flatMap((step): string[] => {
-      const where = `WHERE ${KEY} = ${literal(step.key)} AND @revision IS NOT NULL`;
+      const where = `WHERE ${KEY_COLUMN} = ${literal(step.key)} AND @revision IS NOT NULL`;
       if (step.value === undefined) {
         // A step with a revision needs no test for expiry here: the entry was alive when its revision was checked.
-        const alive = step.revision ? "" : ` AND ${ALIVE}`;
+        const alive = step.revision ? "" : ` AND ${IS_ALIVE_SQL}`;
         return step.ttl === undefined ? [] : [`SET expires = ${expiryOf(step.ttl)} ${where}${alive}`];
       }
       const exists = step.value === null ? " AND value IS NOT NULL" : "";
       return [`SET ${assignmentsOf(step)}, writer = ${writer}, revision = @revision ${where}${exists}`];
     });
     return `START TRANSACTION;
-      INSERT INTO ${this.#table} (${KEY}, expires) VALUES ${keys.map((key) => `(${key}, ${NOW})`).join()}
+      INSERT INTO ${this.#table} (${KEY_COLUMN}, expires) VALUES ${
+      keys.map((key) => `(${key}, ${NOW})`).join()
+    }
         ON DUPLICATE KEY UPDATE writer = writer;
       SELECT IF(MAX(${revisionMismatches.join(" OR ") || "0"}), NULL, ${
       nextRevisionSql(`${lastRevision}, MAX(revision)`, writer)
     }) INTO @revision
-        FROM ${this.#table} WHERE ${KEY} IN (${keys.join()});
+        FROM ${this.#table} WHERE ${KEY_COLUMN} IN (${keys.join()});
       ${
       updates.map((update) => `UPDATE ${this.#table} ${update};`).join("")
     } COMMIT; SELECT @revision AS revision`;
@@ -202,17 +213,21 @@ export class MysqlWriter {
   async #sweep(): Promise<void> {
     this.#sweepAt = Infinity;
     const deletePage = async (query: Query): Promise<boolean> => {
-      const isOldSql = `expires < ${NOW} - ${REMEMBERED * 1_000} AND revision < ${await readHighestRevision(
+      const isOldSql = `expires < ${NOW} - ${
+        TOMBSTONE_RETENTION * 1_000
+      } AND revision < ${await readHighestRevision(
         query,
         this.#table,
       )}`;
       const rows = await query<{ key: Uint8Array }[]>(
-        `SELECT ${KEY} FROM ${this.#table} WHERE ${isOldSql} ORDER BY expires LIMIT ${SWEEP.rows}`,
+        `SELECT ${KEY_COLUMN} FROM ${this.#table} WHERE ${isOldSql} ORDER BY expires LIMIT ${SWEEP.rows}`,
       );
       // Delete through the primary key, so that rows are locked in the same order as in commits.
       const keys = rows.map(({ key }) => literal(key)).join();
       const deleteTarget = `${this.#table} FROM ${this.#table} FORCE INDEX (PRIMARY)`;
-      if (rows.length > 0) await query(`DELETE ${deleteTarget} WHERE ${KEY} IN (${keys}) AND ${isOldSql}`);
+      if (rows.length > 0) {
+        await query(`DELETE ${deleteTarget} WHERE ${KEY_COLUMN} IN (${keys}) AND ${isOldSql}`);
+      }
       return rows.length === SWEEP.rows;
     };
     try {
@@ -248,7 +263,7 @@ function nextRevisionSql(others: string, writer: number): string {
 function statementsOf(table: string, writer: number): WriteStatements {
   // A unique index can make an upsert update the row of another key. In that case, set `writer` to NULL, which makes
   // the update fail.
-  const ifSameKey = `IF(${KEY} = VALUES(${KEY}), ${writer}, NULL)`;
+  const ifSameKey = `IF(${KEY_COLUMN} = VALUES(${KEY_COLUMN}), ${writer}, NULL)`;
   const revisionAssignments = (others: string, writerSql: string | number = writer) =>
     `writer = ${writerSql}, revision = LAST_INSERT_ID(${nextRevisionSql(others, writer)})`;
   const [integer, content] = [
@@ -257,8 +272,8 @@ function statementsOf(table: string, writer: number): WriteStatements {
   ];
   return {
     update: `UPDATE ${table} SET ${revisionAssignments(`${integer}, revision`)}, ${content}
-      WHERE ${KEY} = ? AND revision = ${integer} AND ${ALIVE}`,
-    upsert: `INSERT INTO ${table} SET ${revisionAssignments(integer)}, ${content}, ${KEY} = ?
+      WHERE ${KEY_COLUMN} = ? AND revision = ${integer} AND ${IS_ALIVE_SQL}`,
+    upsert: `INSERT INTO ${table} SET ${revisionAssignments(integer)}, ${content}, ${KEY_COLUMN} = ?
       ON DUPLICATE KEY UPDATE ${revisionAssignments(`${integer}, revision`, ifSameKey)},
         expires = VALUES(expires), value = VALUES(value), fields = VALUES(fields)`,
   };
@@ -275,6 +290,6 @@ function expiryOf(ttl: number | undefined): string {
 function assignmentsOf({ key, value, ttl, keepTtl }: KvStep): string {
   // Mark a transient entry as deleted long ago, so that the next sweep removes it.
   if (!value) return `expires = ${isTransientKey(key) ? 0 : NOW}, value = NULL, fields = NULL`;
-  const expires = keepTtl ? `IF(${ALIVE}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
+  const expires = keepTtl ? `IF(${IS_ALIVE_SQL}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
   return `expires = ${expires}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
 }

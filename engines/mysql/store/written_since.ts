@@ -14,7 +14,7 @@ import {
 } from "../../../os/store/written_since.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import type { Query } from "../client/connection.ts";
-import { ALIVE, entryOf, KEY, positionsIn, readOrigin, type Row } from "./table.ts";
+import { entryOf, IS_ALIVE_SQL, KEY_COLUMN, readOrigin, readWriterRevisions, type Row } from "./table.ts";
 
 /**
  * How soon the caller should query again, in ms. A position never expires, but a query scans the writes to all keys
@@ -29,7 +29,7 @@ export async function writtenSince(
   { prefix, since, limit }: RecentWritesQuery,
 ): Promise<RecentWrites> {
   const origin = `mysql ${await readOrigin(query, table, true)}`;
-  const position = writePositionOf(origin, JSON.stringify([...await positionsIn(query, table)]));
+  const position = writePositionOf(origin, JSON.stringify([...await readWriterRevisions(query, table)]));
   const savedRevisions = momentOfPosition(since, origin);
   if (savedRevisions === undefined) return { entries: undefined, position, askAgainIn: REQUERY_INTERVAL };
   const seen = (JSON.parse(savedRevisions) as [writer: number, revision: number][]).map((pair) =>
@@ -40,10 +40,10 @@ export async function writtenSince(
     ...seen.map(([writer, revision]) => `writer = ${writer} AND revision > ${revision}`),
   ];
   const rows = await query<Row[]>(
-    `SELECT ${KEY}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${ranges.join(" OR ")})
-    AND ${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + MAX_CODE_POINT)} AND ${ALIVE} LIMIT ${
-      limit + 1
-    }`,
+    `SELECT ${KEY_COLUMN}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${ranges.join(" OR ")})
+    AND ${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${
+      literal(prefix + MAX_CODE_POINT)
+    } AND ${IS_ALIVE_SQL} LIMIT ${limit + 1}`,
   );
   return {
     entries: rows.length > limit ? undefined : rows.map(entryOf),

@@ -17,11 +17,11 @@ import type { Nats } from "../client/nats.ts";
 const ENVELOPE_PREFIX = new TextEncoder().encode('{"Header":');
 
 /** The common prefix of the subjects of all namespaces. */
-export const NAMESPACES = "muon.ns.";
+export const NAMESPACE_SUBJECT_PREFIX = "muon.ns.";
 
 /** Returns the subject prefix of a namespace. Without a namespace the prefix is empty, so the subject equals the topic. */
-export function prefixOf(namespace: string | undefined): string {
-  return namespace === undefined ? "" : `${NAMESPACES}${namespace}.`;
+export function subjectPrefixOf(namespace: string | undefined): string {
+  return namespace === undefined ? "" : `${NAMESPACE_SUBJECT_PREFIX}${namespace}.`;
 }
 
 /**
@@ -70,7 +70,7 @@ export function readMessage(
 }
 
 /** An encoded message that is ready to be sent to NATS. */
-export interface Outgoing {
+export interface OutgoingNatsMessage {
   /** The message's body. */
   readonly data: Uint8Array;
   /** The message's NATS headers. @default {none} */
@@ -89,7 +89,7 @@ export function writeMessage(
   topic: string,
   message: Message,
   { nats, isExternal }: { readonly nats: Nats; readonly isExternal: boolean },
-): Outgoing {
+): OutgoingNatsMessage {
   if (!isExternal) {
     const data = encodeMessage(topic, message);
     return { data, size: data.length };

@@ -22,10 +22,10 @@ import { connectNats, type Nats } from "../client/nats.ts";
 import {
   checkSize,
   checkSubject,
-  NAMESPACES,
-  prefixOf,
+  NAMESPACE_SUBJECT_PREFIX,
   readExternal,
   readMessage,
+  subjectPrefixOf,
   writeMessage,
 } from "./message.ts";
 
@@ -78,7 +78,7 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
 function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
   const { nats, system: { clock, platform }, log = SILENT } = options;
   const isExternal = externalIn(options) !== undefined;
-  const prefix = isExternal ? "" : prefixOf(options.namespace);
+  const prefix = isExternal ? "" : subjectPrefixOf(options.namespace);
   const { connection } = nats;
   const waitForEndOfTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
   /** The pending flush. All events that are published in one tick of the event loop share it. */
@@ -129,7 +129,7 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
       const callback = (error: Error | null, received: Msg): void => {
         if (error !== null) return void (refusal = error);
         // Without a namespace, ignore the subjects of namespaces, which a wildcard pattern may match too.
-        if (prefix === "" && received.subject.startsWith(NAMESPACES)) return;
+        if (prefix === "" && received.subject.startsWith(NAMESPACE_SUBJECT_PREFIX)) return;
         // The server never delivers a message twice, so each message without an id is a new event. An inbox name serves
         // as its unique id.
         const newOccurrence = (): string => occurrenceOf(undefined, nats.createInbox());

@@ -14,7 +14,7 @@ let isGuarded = false;
  * Patches `Socket` so that a socket keeps an error listener when all its listeners are removed. After an error, the
  * NATS client then only sees that the socket closes.
  */
-export function surviveEarlyAlerts(): void {
+export function guardAgainstEarlySocketErrors(): void {
   if (isGuarded) return;
   isGuarded = true;
   // deno-lint-ignore muon/globals no-process-global -- every runtime that loads the client has it

@@ -12,7 +12,7 @@ import { EngineError, type Failure, failureOf } from "../../../runtime/engine_su
 import { isError, messageOf, type MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { GRANT_ADVICE, type Nats } from "./nats.ts";
+import { type Nats, NATS_PERMISSION_ADVICE } from "./nats.ts";
 
 /** How long a request is retried, and how long a write waits for its confirmation, in ms. */
 const REQUEST_TIMEOUT = 5_000;
@@ -27,7 +27,7 @@ const RETRY_DELAY = 100;
 const DEFAULT_STREAM_SIZE = { bytes: 2 ** 30, share: 1 / 16 } as const;
 
 /** JetStream's error codes. Source: `server/errors.json` of nats-server. */
-export const CODES = {
+export const JETSTREAM_CODES = {
   accountFull: 10_002,
   noPeers: 10_005,
   unavailable: 10_008,
@@ -50,17 +50,17 @@ export const CODES = {
 
 /** The limit that an operator has to raise, by JetStream's error code. */
 const LIMIT_BY_ERROR_CODE: Readonly<Record<number, string>> = {
-  [CODES.accountFull]:
+  [JETSTREAM_CODES.accountFull]:
     "max_file of the account (max_mem for a stream in memory), or delete data from any of its streams",
-  [CODES.tooManyConsumers]: "max_consumers of the account or the stream",
-  [CODES.tooManyStreams]: "max_streams of the account",
+  [JETSTREAM_CODES.tooManyConsumers]: "max_consumers of the account or the stream",
+  [JETSTREAM_CODES.tooManyStreams]: "max_streams of the account",
 };
 
 /** An error as JetStream sends it. */
 export interface ApiError {
   /** A status code with the same meaning as in HTTP. */
   readonly code: number;
-  /** JetStream's specific error code. {@link CODES} lists the codes that muon handles. */
+  /** JetStream's specific error code. {@link JETSTREAM_CODES} lists the codes that muon handles. */
   readonly err_code: number;
   /** The human-readable description of the error. */
   readonly description: string;
@@ -133,21 +133,23 @@ export class JetStreamApi {
     for (;;) {
       const mayReduceReplicas = wanted.num_replicas === undefined && body.num_replicas > 1;
       const expected = [
-        CODES.nameInUse,
-        CODES.subjectsOverlap,
-        ...body.max_bytes === undefined ? [CODES.sizeRequired] : [],
-        ...mayReduceReplicas ? [CODES.noPeers, CODES.noResources, CODES.notClustered] : [],
+        JETSTREAM_CODES.nameInUse,
+        JETSTREAM_CODES.subjectsOverlap,
+        ...body.max_bytes === undefined ? [JETSTREAM_CODES.sizeRequired] : [],
+        ...mayReduceReplicas
+          ? [JETSTREAM_CODES.noPeers, JETSTREAM_CODES.noResources, JETSTREAM_CODES.notClustered]
+          : [],
       ];
       const { error } = await this.call(`STREAM.CREATE.${body.name}`, { body, expected });
-      if (error === undefined || error.err_code === CODES.nameInUse) break;
-      if (error.err_code === CODES.subjectsOverlap) {
+      if (error === undefined || error.err_code === JETSTREAM_CODES.nameInUse) break;
+      if (error.err_code === JETSTREAM_CODES.subjectsOverlap) {
         // Check whether the stream exists. If two processes create the same stream concurrently, the slower one can get
         // the error that its subjects overlap.
-        const found = await this.call(`STREAM.INFO.${body.name}`, { expected: [CODES.noStream] });
+        const found = await this.call(`STREAM.INFO.${body.name}`, { expected: [JETSTREAM_CODES.noStream] });
         if (found.error === undefined) break;
         throw this.#errorOfResponse(error, false);
       }
-      if (error.err_code === CODES.sizeRequired) {
+      if (error.err_code === JETSTREAM_CODES.sizeRequired) {
         body.max_bytes = await this.#streamSizeFor(body.num_replicas);
       } else body.num_replicas = 1;
     }
@@ -236,14 +238,17 @@ export class JetStreamApi {
     ) {
       return this.error("full", `${description}. Delete entries, or raise the limit`);
     }
-    const isTemporary = err_code === CODES.unavailable || err_code === CODES.offline || code === 429;
+    const isTemporary = err_code === JETSTREAM_CODES.unavailable || err_code === JETSTREAM_CODES.offline ||
+      code === 429;
     const isTransient = isTemporary || (isAtMostOnce && code >= 500);
     return this.error(!isTransient ? "refused" : isAtMostOnce ? "unknown" : "unreachable", description);
   }
 
   #errorOfFailedRequest(cause: unknown, isAtMostOnce: boolean): EngineError {
     const reason = messageOf(cause);
-    if (/permissions violation/i.test(reason)) return this.error("denied", reason + GRANT_ADVICE, cause);
+    if (/permissions violation/i.test(reason)) {
+      return this.error("denied", reason + NATS_PERMISSION_ADVICE, cause);
+    }
     if (/max_payload/.test(reason)) return this.error("refused", reason, cause);
     // No server has received the request. Do not repeat the original error message, because it names the subject, which
     // may be a secret.

@@ -24,7 +24,7 @@ import {
 import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
 import type { Environment } from "../../../runtime/engine_support/files.ts";
 import { type Authenticators, type Login, loginOf } from "./login.ts";
-import { surviveEarlyAlerts } from "./early_alerts.ts";
+import { guardAgainstEarlySocketErrors } from "./early_alerts.ts";
 import { NatsSocket } from "./socket.ts";
 import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
 
@@ -94,7 +94,7 @@ const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
 ];
 
 /** The advice that is appended to the server's error message about a missing permission. That message names the subject. */
-export const GRANT_ADVICE = ". Allow that subject in the permissions of the NATS user";
+export const NATS_PERMISSION_ADVICE = ". Allow that subject in the permissions of the NATS user";
 
 /** Options of {@link connectNats}. */
 export interface NatsOptions {
@@ -279,7 +279,7 @@ export class Nats implements AsyncDisposable {
     if (cause instanceof MuonError) return cause;
     const [, failure] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(cause))) ?? [];
     if (failure !== undefined) {
-      const advice = failure === "denied" ? GRANT_ADVICE : "";
+      const advice = failure === "denied" ? NATS_PERMISSION_ADVICE : "";
       return new EngineError(failure, `cannot ${doing}: ${messageOf(cause)}${advice}`, {
         engine: "NATS",
         servers: this.servers,
@@ -429,7 +429,7 @@ async function openConnection(
     ? undefined
     : webSocketOptionsOf(address, { platform, tls: secure ? certificates : undefined });
   // Apply the workaround on Deno, and also if no platform is given, because the runtime may then be Deno.
-  if (protocol === "TCP" && (platform?.runtime ?? "deno") === "deno") surviveEarlyAlerts();
+  if (protocol === "TCP" && (platform?.runtime ?? "deno") === "deno") guardAgainstEarlySocketErrors();
   const deadline = clock.now() + STARTUP_TIMEOUT;
   for (;;) {
     try {

@@ -10,27 +10,27 @@ import { compare } from "../../../runtime/model/record/record_set.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 
 /** The subject on which queries for services are published. Every process responds with its own services. */
-export const QUERY = "micro.nats.query";
+export const REGISTRY_QUERY_SUBJECT = "micro.nats.query";
 /** The subject on which changes of registered nodes are announced. */
-export const CHANGES = "micro.nats.watch";
+export const REGISTRY_CHANGES_SUBJECT = "micro.nats.watch";
 
 /** The subjects of one namespace. */
-export type Subjects = Readonly<Record<"query" | "changes", string>>;
+export type RegistrySubjects = Readonly<Record<"query" | "changes", string>>;
 
 /**
  * Returns the registry's subjects in a namespace. They have the same prefix as the namespace's events, so that one
  * permission covers both.
  */
-export function subjectsOf(namespace: string | undefined): Subjects {
+export function subjectsOf(namespace: string | undefined): RegistrySubjects {
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-  return { query: prefix + QUERY, changes: prefix + CHANGES };
+  return { query: prefix + REGISTRY_QUERY_SUBJECT, changes: prefix + REGISTRY_CHANGES_SUBJECT };
 }
 
 /** What happened to the nodes of a record, or what a query asks for. */
-export type Action = "create" | "update" | "delete" | "get" | "list";
+export type RegistryAction = "create" | "update" | "delete" | "get" | "list";
 
 /** A registry message: the announcement of a change, or a query. */
-export interface Result {
+export interface RegistryMessage {
   /** The kind of change, or the kind of query. */
   readonly action: string;
   /**
@@ -41,12 +41,15 @@ export interface Result {
 }
 
 /** Encodes a registry message: a change or a query. */
-export function encodeResult(action: Action, service: Partial<ServiceRecord> | null): Uint8Array {
+export function encodeRegistryMessage(
+  action: RegistryAction,
+  service: Partial<ServiceRecord> | null,
+): Uint8Array {
   return utf8(JSON.stringify({ Action: action, Service: service }));
 }
 
 /** @throws {TypeError} If the data is neither a change message nor a query. */
-export function decodeResult(data: Uint8Array): Result {
+export function decodeRegistryMessage(data: Uint8Array): RegistryMessage {
   const { Action, Service } = JSON.parse(text(data)) as { Action?: unknown; Service?: unknown };
   return {
     action: String(Action),
@@ -55,6 +58,6 @@ export function decodeResult(data: Uint8Array): Result {
 }
 
 /** Returns the records sorted by key, so that equal lists are in the same order. */
-export function inOrder(records: ReadonlyMap<string, ServiceRecord>): ServiceRecord[] {
+export function recordsSortedByKey(records: ReadonlyMap<string, ServiceRecord>): ServiceRecord[] {
   return [...records].sort(([a], [b]) => compare(a, b)).map(([, record]) => record);
 }

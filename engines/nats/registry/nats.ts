@@ -16,7 +16,13 @@ import { connectNats, type Nats } from "../client/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
-import { decodeResult, encodeResult, inOrder, type Subjects, subjectsOf } from "./messages.ts";
+import {
+  decodeRegistryMessage,
+  encodeRegistryMessage,
+  recordsSortedByKey,
+  type RegistrySubjects,
+  subjectsOf,
+} from "./messages.ts";
 import { Responder } from "./responder.ts";
 
 /** How long a query waits for responses, in ms. */
@@ -71,7 +77,7 @@ class NatsBackend implements PolledBackend {
   readonly name = "nats";
   readonly #nats: Nats;
   readonly #clock: Clock;
-  readonly #subjects: Subjects;
+  readonly #subjects: RegistrySubjects;
   readonly #log: Logger;
   readonly #pollInterval: number;
   readonly #responder: Responder;
@@ -149,7 +155,7 @@ class NatsBackend implements PolledBackend {
     ) {
       await this.#query(services);
     } else await this.#flush();
-    return inOrder(this.#nodes);
+    return recordsSortedByKey(this.#nodes);
   }
 
   async put(record: ServiceRecord, ttl: number): Promise<void> {
@@ -209,8 +215,8 @@ class NatsBackend implements PolledBackend {
     this.#respondedKeys = new Set();
     this.#hasNoResponders = false;
     const queries = services === undefined
-      ? [encodeResult("list", null)]
-      : Array.from(services, (name) => encodeResult("get", { name }));
+      ? [encodeRegistryMessage("list", null)]
+      : Array.from(services, (name) => encodeRegistryMessage("get", { name }));
     for (const query of queries) {
       this.#nats.connection.publish(this.#subjects.query, query, { reply: this.#inbox });
     }
@@ -253,7 +259,7 @@ class NatsBackend implements PolledBackend {
   }
 
   #onChangeMessage(data: Uint8Array): void {
-    const { action, service } = this.#tryParse(() => decodeResult(data)) ?? {};
+    const { action, service } = this.#tryParse(() => decodeRegistryMessage(data)) ?? {};
     if (service === undefined) return;
     // Ignore a change only if its service is neither known nor being queried. A running query would miss a change that
     // happens after its responses.

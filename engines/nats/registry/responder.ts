@@ -10,7 +10,7 @@ import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Nats } from "../client/nats.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
-import { decodeResult, encodeResult, type Subjects } from "./messages.ts";
+import { decodeRegistryMessage, encodeRegistryMessage, type RegistrySubjects } from "./messages.ts";
 
 interface RegisteredNode {
   readonly record: ServiceRecord;
@@ -21,11 +21,11 @@ interface RegisteredNode {
 export class Responder {
   readonly #nats: Nats;
   readonly #clock: Clock;
-  readonly #subjects: Subjects;
+  readonly #subjects: RegistrySubjects;
   readonly #registeredNodes = new Map<string, RegisteredNode>();
   #querySubscription: Subscription | undefined;
 
-  constructor(nats: Nats, clock: Clock, subjects: Subjects) {
+  constructor(nats: Nats, clock: Clock, subjects: RegistrySubjects) {
     this.#subjects = subjects;
     this.#nats = nats;
     this.#clock = clock;
@@ -44,7 +44,7 @@ export class Responder {
       if (previous === undefined || !sameRecord(previous, nodeRecord)) {
         this.#nats.connection.publish(
           this.#subjects.changes,
-          encodeResult(previous === undefined ? "create" : "update", nodeRecord),
+          encodeRegistryMessage(previous === undefined ? "create" : "update", nodeRecord),
         );
       }
     }
@@ -53,7 +53,7 @@ export class Responder {
   /** Announces all nodes again, because other processes may have dropped the nodes when they lost their connection. */
   announce(): void {
     for (const { record } of this.#registeredNodes.values()) {
-      this.#nats.connection.publish(this.#subjects.changes, encodeResult("create", record));
+      this.#nats.connection.publish(this.#subjects.changes, encodeRegistryMessage("create", record));
     }
   }
 
@@ -78,7 +78,10 @@ export class Responder {
       if (registered === undefined) continue;
       registered.expiry.cancel();
       this.#registeredNodes.delete(keyOf(nodeRecord));
-      this.#nats.connection.publish(this.#subjects.changes, encodeResult("delete", registered.record));
+      this.#nats.connection.publish(
+        this.#subjects.changes,
+        encodeRegistryMessage("delete", registered.record),
+      );
     }
   }
 
@@ -100,7 +103,7 @@ export class Responder {
   #respond(query: Msg): void {
     let requestedName: string | undefined;
     try {
-      const { action, service } = decodeResult(query.data);
+      const { action, service } = decodeRegistryMessage(query.data);
       if (action !== "list" && action !== "get") return;
       if (action === "get") requestedName = service?.name ?? "";
     } catch {

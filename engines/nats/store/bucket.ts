@@ -7,7 +7,7 @@
 
 import type { StreamConfig } from "@nats-io/jetstream";
 import type { ServerInfo } from "@nats-io/transport-node";
-import { CODES, type JetStreamApi } from "../client/jetstream.ts";
+import { JETSTREAM_CODES, type JetStreamApi } from "../client/jetstream.ts";
 import type { Nats } from "../client/nats.ts";
 
 /**
@@ -76,7 +76,7 @@ export async function openBucket(
   };
   const fetchConfig = async (expected: number[]) =>
     (await api.call<{ config: StreamConfig }>(`STREAM.INFO.KV_${name}`, { expected })).config;
-  let config = await fetchConfig([CODES.noStream]);
+  let config = await fetchConfig([JETSTREAM_CODES.noStream]);
   if (config === undefined) {
     checkReplicaCount(replicas);
     await api.addStream({

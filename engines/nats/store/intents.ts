@@ -24,7 +24,7 @@ import type { System } from "../../../runtime/system/platform.ts";
 import { concat, text, utf8 } from "../../../runtime/util/bytes.ts";
 
 /** The key prefix of all commit records. */
-export const RECORDS = "muon.journal/";
+export const COMMIT_RECORD_PREFIX = "muon.journal/";
 /**
  * The first bytes of an intent. A normal stored value cannot begin with them, because there a leading zero byte is
  * followed by `{`.
@@ -54,7 +54,7 @@ interface Intent {
 type IntentDependencies = Pick<System, "clock" | "entropy" | "random">;
 
 /** Wraps a backend that swaps single keys, and adds atomic commits of several keys. */
-export class Intents implements Backend {
+export class IntentBackend implements Backend {
   readonly name: string;
   readonly can: KvAbilities;
   readonly #backend: Backend;
@@ -75,7 +75,9 @@ export class Intents implements Backend {
   }
 
   async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
-    const found = (await this.#backend.scan(prefix, options)).filter(({ key }) => !key.startsWith(RECORDS));
+    const found = (await this.#backend.scan(prefix, options)).filter(({ key }) =>
+      !key.startsWith(COMMIT_RECORD_PREFIX)
+    );
     return await Promise.all(found.map((entry) => this.#resolveIntent(entry)));
   }
 
@@ -104,7 +106,9 @@ export class Intents implements Backend {
   }
 
   async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {
-    for await (const key of this.#backend.changes(prefix, signal)) if (!key?.startsWith(RECORDS)) yield key;
+    for await (const key of this.#backend.changes(prefix, signal)) {
+      if (!key?.startsWith(COMMIT_RECORD_PREFIX)) yield key;
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -121,7 +125,7 @@ export class Intents implements Backend {
     const hasVersionConflict = ({ key, version }: Swap) =>
       version !== undefined && version !== found[keys.indexOf(key)]!.version;
     if (steps.some((step) => keys.includes(step.key) && hasVersionConflict(step))) return undefined;
-    const recordKey = RECORDS + uuid(this.#system.entropy);
+    const recordKey = COMMIT_RECORD_PREFIX + uuid(this.#system.entropy);
     const pendingRecordVersion = await this.#backend.swap([{
       key: recordKey,
       data: utf8(JSON.stringify({ keys })),
@@ -270,8 +274,8 @@ export class Intents implements Backend {
   }
 
   async #sweep(): Promise<void> {
-    for (const { key: recordKey, data } of await this.#backend.scan(RECORDS)) {
-      if (data === undefined || !recordKey.startsWith(RECORDS)) continue;
+    for (const { key: recordKey, data } of await this.#backend.scan(COMMIT_RECORD_PREFIX)) {
+      if (data === undefined || !recordKey.startsWith(COMMIT_RECORD_PREFIX)) continue;
       const committedRecord = await this.#waitForDecision(recordKey);
       const { keys }: CommitRecord = JSON.parse(text(data));
       // Read the keys of an aborted commit, because reading a key undoes its aborted intent.

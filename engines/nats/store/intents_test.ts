@@ -6,7 +6,7 @@ import { VersionedKv } from "../../../os/store/versioned.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
-import { Intents, RECORDS } from "./intents.ts";
+import { COMMIT_RECORD_PREFIX, IntentBackend } from "./intents.ts";
 import { Journal } from "./journal.ts";
 
 const { entropy } = await system();
@@ -38,7 +38,7 @@ function backend() {
         return last;
       },
     };
-    const intents = new Intents(single, { clock: hurried, entropy, random: seeded(1) });
+    const intents = new IntentBackend(single, { clock: hurried, entropy, random: seeded(1) });
     return new VersionedKv(new Journal(intents, { isNew: false, retired: false }), hurried);
   };
   return { entries, connect };
@@ -108,7 +108,7 @@ for (const done of [0, 1, 2, 3, 4, 5, 6]) {
     } else await assert.rejects(contents(reader), { status: "failed_precondition" });
     await connect().commit([{ key: "x", value: null }, { key: "y", value: null }]);
     const isLeft = ({ key, data }) =>
-      data !== undefined && (key.startsWith(RECORDS) || text(data).startsWith("\0!"));
+      data !== undefined && (key.startsWith(COMMIT_RECORD_PREFIX) || text(data).startsWith("\0!"));
     while ([...entries.values()].some(isLeft)) await new Promise(setImmediate);
     assert.equal(await contents(reader), done < 4 ? BEFORE : AFTER);
   });

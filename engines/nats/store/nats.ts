@@ -1,13 +1,13 @@
 /**
  * The store `nats`: it keeps entries in the bucket `muon` of NATS KV, with the package `@nats-io/kv`. NATS writes only
- * one key at a time, so a commit of several keys uses {@link Intents}, or a {@link Journal} in format 1.
+ * one key at a time, so a commit of several keys uses {@link IntentBackend}, or a {@link Journal} in format 1.
  *
  * @module
  */
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { CODES, JetStreamApi } from "../client/jetstream.ts";
+import { JETSTREAM_CODES, JetStreamApi } from "../client/jetstream.ts";
 import { connectNats, isNatsDown, type Nats } from "../client/nats.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
@@ -26,7 +26,7 @@ import {
   VersionedKv,
 } from "../../../os/store/versioned.ts";
 import { SharedChangeFeeds } from "../../../os/store/drivers/feeds.ts";
-import { Intents } from "./intents.ts";
+import { IntentBackend } from "./intents.ts";
 import { Journal, type JournalState } from "./journal.ts";
 import { openBucket } from "./bucket.ts";
 
@@ -153,7 +153,7 @@ class NatsBackend implements Backend {
 
   async isCreated(): Promise<boolean> {
     const { error } = await this.#api.call(`STREAM.INFO.KV_${this.#options.bucket}`, {
-      expected: [CODES.noStream],
+      expected: [JETSTREAM_CODES.noStream],
     });
     return error === undefined;
   }
@@ -176,7 +176,7 @@ class NatsBackend implements Backend {
     const { seq, error } = await this.#api.publish(`$KV.${bucket}.${subjectOf(key)}`, {
       data: data ?? new Uint8Array(),
       headers,
-      expected: [CODES.wrongSequence, CODES.sequenceInFlight],
+      expected: [JETSTREAM_CODES.wrongSequence, JETSTREAM_CODES.sequenceInFlight],
       signal,
     });
     if (error !== undefined) return undefined;
@@ -247,9 +247,9 @@ class NatsBackend implements Backend {
     const operation = `STREAM.MSG.GET.KV_${bucket}`;
     const { message, error } = await this.#api.call<{ message: StreamMessage }>(operation, {
       body,
-      expected: [CODES.noMessage, CODES.noStream],
+      expected: [JETSTREAM_CODES.noMessage, JETSTREAM_CODES.noStream],
     });
-    if (error?.err_code === CODES.noStream) {
+    if (error?.err_code === JETSTREAM_CODES.noStream) {
       throw this.#api.error("unreachable", "the bucket has been deleted");
     }
     return message;
@@ -389,6 +389,6 @@ export default definePlugin({
       clock,
       log,
     });
-    return new VersionedKv(new Journal(new Intents(backend, system), backend.state), clock);
+    return new VersionedKv(new Journal(new IntentBackend(backend, system), backend.state), clock);
   },
 });

@@ -6,7 +6,7 @@
 import { system as machine } from "../../../mod.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { createJetStreamBroker } from "../broker/jetstream/jetstream.ts";
-import { nameOf, openJetStream } from "../broker/jetstream/streams.ts";
+import { encodeJetStreamName, openJetStream } from "../broker/jetstream/streams.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { connectNats } from "../client/nats.ts";
@@ -47,7 +47,8 @@ export async function jetStreamHarness(
     minute: realLimit(4_500),
     tooLarge: 1_048_576,
     empty,
-    block: async (topic) => void await manager.streams.update(nameOf(layout.prefix + topic), { max_msgs: 1 }),
+    block: async (topic) =>
+      void await manager.streams.update(encodeJetStreamName(layout.prefix + topic), { max_msgs: 1 }),
     async start() {
       const link = await breakableLink(Number(address.split(":").at(-1)));
       const clock = { ...system.clock };

@@ -1,5 +1,5 @@
 /**
- * Connections to one nsqd, with the package `nsqjs`. The package's `Reader` and `Writer` are not used, because they do
+ * Connections to one nsqd, with the package `nsqjs`. The package's `Reader` and `NsqWriter` are not used, because they do
  * not detect an unresponsive server, and they decide on retries and backoff themselves.
  *
  * @module
@@ -79,7 +79,7 @@ interface NsqLibrary {
 }
 
 /** The dependencies and settings that are needed to connect to the NSQ servers. */
-export interface Access {
+export interface NsqConnectOptions {
   /** The loaded package `nsqjs`. */
   readonly library: NsqLibrary;
   /** The parsed address. Its password is the secret for the `AUTH` command. */
@@ -93,7 +93,7 @@ export interface Access {
 }
 
 /** The subscription of a connection that receives messages. */
-export interface Subscribe {
+export interface NsqSubscribeOptions {
   /** The topic's name in NSQ. */
   readonly topic: string;
   /** The name of the NSQ channel, which is NSQ's term for a queue. */
@@ -101,7 +101,7 @@ export interface Subscribe {
   /** How long a message stays reserved, in ms. */
   readonly lease: number;
   /** Called with each message. */
-  readonly receive: (message: NsqMessage, from: Connection) => void;
+  readonly receive: (message: NsqMessage, from: NsqConnection) => void;
 }
 
 /** Loads the package `nsqjs`. */
@@ -120,7 +120,7 @@ export async function loadNsq(): Promise<NsqLibrary> {
 }
 
 /** A connection to one nsqd. It does not reconnect after it has ended. */
-export class Connection {
+export class NsqConnection {
   /** The reason why the connection has ended, or `undefined` while it is open. */
   ended: Error | undefined;
   readonly #client: NsqjsConnection;
@@ -135,9 +135,13 @@ export class Connection {
 
   /**
    * Opens a connection for publishing or, with `subscribe`, for receiving. Messages arrive only after a call of
-   * {@link Connection.ready}.
+   * {@link NsqConnection.ready}.
    */
-  static async open({ host, port }: Server, access: Access, subscribe?: Subscribe): Promise<Connection> {
+  static async open(
+    { host, port }: Server,
+    access: NsqConnectOptions,
+    subscribe?: NsqSubscribeOptions,
+  ): Promise<NsqConnection> {
     const { library, address: { user, password }, tls, clock } = access;
     const options = {
       heartbeatInterval: HEARTBEAT_INTERVAL / 1_000,
@@ -150,7 +154,7 @@ export class Connection {
     const client = subscribe === undefined
       ? new library.WriterNSQDConnection(host, port, options)
       : new library.NSQDConnection(host, port, subscribe.topic, subscribe.channel, options);
-    const connection = new Connection(client, clock);
+    const connection = new NsqConnection(client, clock);
     const ready = Promise.withResolvers<void>();
     client.on("ready", ready.resolve)
       // Set the host explicitly. Otherwise TLS would check the certificate of an IP address against "localhost".
@@ -252,7 +256,7 @@ function pemToBuffer(text: string | undefined): Uint8Array | null {
 }
 
 /** Classifies the error of a failed request as a kind of failure. */
-export function failureIn(error: unknown): Failure {
+export function classifyNsqError(error: unknown): Failure {
   return FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 
@@ -260,5 +264,5 @@ export function failureIn(error: unknown): Failure {
 export function nsqError(action: string, cause: unknown, server: Pick<Server, "host" | "port">): MuonError {
   if (cause instanceof MuonError) return cause;
   const options = { engine: "NSQ", servers: hostAndPort(server), cause };
-  return new EngineError(failureIn(cause), `cannot ${action}: ${messageOf(cause)}`, options);
+  return new EngineError(classifyNsqError(cause), `cannot ${action}: ${messageOf(cause)}`, options);
 }

@@ -11,7 +11,7 @@ import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
 /** How long nsqlookupd may take to respond, in ms. */
 const LOOKUP_TIMEOUT = 5_000;
 
-/** Options of {@link lookUp}. */
+/** Options of {@link lookUpNsqd}. */
 export interface LookupOptions {
   /** The nsqlookupd servers to query. */
   readonly servers: readonly Server[];
@@ -28,7 +28,10 @@ export interface LookupOptions {
  * @param topic The topic that the servers must have, or `undefined` for all servers.
  * @throws {EngineError} If nsqlookupd servers are configured, and none of them responds.
  */
-export async function lookUp(topic: string | undefined, options: LookupOptions): Promise<readonly Server[]> {
+export async function lookUpNsqd(
+  topic: string | undefined,
+  options: LookupOptions,
+): Promise<readonly Server[]> {
   const results = await Promise.allSettled(
     options.servers.map((server) => queryLookupd(server, topic, options)),
   );
@@ -50,8 +53,8 @@ export async function lookUp(topic: string | undefined, options: LookupOptions):
  *
  * @throws {EngineError} If no nsqlookupd responds, or none knows any nsqd.
  */
-export async function allNsqd(options: LookupOptions): Promise<readonly Server[]> {
-  const found = await lookUp(undefined, options);
+export async function lookUpAllNsqd(options: LookupOptions): Promise<readonly Server[]> {
+  const found = await lookUpNsqd(undefined, options);
   if (found.length > 0) return found.toSorted((a, b) => hostAndPort(a) < hostAndPort(b) ? -1 : 1);
   const servers = options.servers.map(hostAndPort).join(", ");
   throw new EngineError("unreachable", "nsqlookupd knows no nsqd", { engine: "NSQ", servers });

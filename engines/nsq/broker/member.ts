@@ -9,8 +9,8 @@ import { Changes } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
-import type { Access, Connection, NsqMessage } from "./connection.ts";
-import { Readers, type ReadersOptions } from "./readers.ts";
+import type { NsqConnection, NsqConnectOptions, NsqMessage } from "./connection.ts";
+import { NsqReaders, type NsqReadersOptions } from "./readers.ts";
 
 /** The longest time that `take` waits for a message before the connections are checked again, in ms. */
 const TAKE_TIMEOUT = 1_000;
@@ -22,8 +22,8 @@ const QUIET_PERIOD = 200;
 /** The maximum number of remaining events that become dead letters when a subscription without a queue ends. */
 const MAX_DEAD_LETTERS_ON_CLOSE = 1_000;
 
-/** Options of {@link NsqMember}. */
-export interface MemberOptions extends Omit<ReadersOptions, "receive" | "aside"> {
+/** Options of {@link NsqConsumer}. */
+export interface NsqConsumerOptions extends Omit<NsqReadersOptions, "receive" | "aside"> {
   /** muon's names of the topic and the queue. */
   readonly about: Pick<DeadLetter, "topic" | "queue">;
   /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
@@ -41,16 +41,16 @@ interface HeldMessage extends Reserved {
 /** The latest delivery of a message, and the connection that delivered it. */
 interface LatestDelivery {
   raw: NsqMessage;
-  from: Connection;
+  from: NsqConnection;
 }
 
 /** A consumer that receives the messages of a channel from all nsqd servers. */
-export class NsqMember implements Member<HeldMessage> {
+export class NsqConsumer implements Member<HeldMessage> {
   readonly lease: number;
   readonly retiresFromQueue = true;
-  readonly #connectOptions: Access;
-  readonly #options: MemberOptions;
-  readonly #readers: Readers;
+  readonly #connectOptions: NsqConnectOptions;
+  readonly #options: NsqConsumerOptions;
+  readonly #readers: NsqReaders;
   readonly #changes: Changes;
   readonly #readyMessages: HeldMessage[] = [];
   /** The latest delivery of each message whose dead letter was refused, by the message's position. */
@@ -65,12 +65,12 @@ export class NsqMember implements Member<HeldMessage> {
   #isChannelEmpty = false;
   #droppedCount = 0;
 
-  constructor(connectOptions: Access, options: MemberOptions) {
+  constructor(connectOptions: NsqConnectOptions, options: NsqConsumerOptions) {
     this.lease = options.lease;
     this.#connectOptions = connectOptions;
     this.#options = options;
     this.#changes = new Changes(connectOptions.clock, TAKE_TIMEOUT);
-    this.#readers = new Readers(connectOptions, {
+    this.#readers = new NsqReaders(connectOptions, {
       ...options,
       receive: (message, from) => this.#receive(message, from),
       aside: (connection) =>
@@ -148,7 +148,7 @@ export class NsqMember implements Member<HeldMessage> {
     if (problem !== undefined) throw problem;
   }
 
-  #receive(raw: NsqMessage, from: Connection): void {
+  #receive(raw: NsqMessage, from: NsqConnection): void {
     const refused = this.#refusedDeliveries.size === 0
       ? undefined
       : this.#refusedDeliveries.get(positionOf(raw));
@@ -170,7 +170,7 @@ export class NsqMember implements Member<HeldMessage> {
    * Creates the reservation of a delivered message. Only the connection that has delivered a message can acknowledge
    * it. If that connection is lost, nsqd redelivers the message.
    */
-  #createReservation(raw: NsqMessage, from: Connection): HeldMessage {
+  #createReservation(raw: NsqMessage, from: NsqConnection): HeldMessage {
     const { about: topicAndQueue, bury: storeDeadLetter, envelope } = this.#options;
     const { attempts } = raw;
     const position = positionOf(raw);

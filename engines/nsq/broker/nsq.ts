@@ -33,11 +33,11 @@ import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { type Access, loadNsq } from "./connection.ts";
-import { NsqLetters } from "./letters.ts";
-import { allNsqd, lookUp, type LookupOptions } from "./lookup.ts";
-import { NsqMember } from "./member.ts";
-import { Writer } from "./writer.ts";
+import { loadNsq, type NsqConnectOptions } from "./connection.ts";
+import { NsqDeadLetters } from "./dead_letters.ts";
+import { lookUpAllNsqd, lookUpNsqd, type LookupOptions } from "./lookup.ts";
+import { NsqConsumer } from "./member.ts";
+import { NsqWriter } from "./writer.ts";
 
 /** How long to wait for a server that is starting, in ms. */
 const STARTUP_TIMEOUT = 15_000;
@@ -120,10 +120,10 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   const lookupd = address.options.get("lookupd");
   const servers = lookupd === undefined ? [] : parseAddress(lookupd, LOOKUPD_ADDRESS_FORMAT).servers;
   const lookup = { servers, fetch: fetchOf(platform, options.tls), clock };
-  const destinations: Access["destinations"] = async () =>
-    address.servers.length > 0 ? address.servers : await allNsqd(lookup);
+  const destinations: NsqConnectOptions["destinations"] = async () =>
+    address.servers.length > 0 ? address.servers : await lookUpAllNsqd(lookup);
   const tls = address.options.get("tls") === "true" ? options.tls ?? {} : undefined;
-  const connectOptions: Access = { library: await loadNsq(), address, destinations, tls, clock };
+  const connectOptions: NsqConnectOptions = { library: await loadNsq(), address, destinations, tls, clock };
   const writer = createWriter(connectOptions);
   const driver = createNsqDriver(connectOptions, { ...options, writer, lookup });
   await writer.connection(clock.now() + STARTUP_TIMEOUT).catch((cause) => {
@@ -146,16 +146,16 @@ function parseNsqAddress(addressText: string): Address {
   };
 }
 
-function createWriter(connectOptions: Access): Writer {
-  return new Writer(
+function createWriter(connectOptions: NsqConnectOptions): NsqWriter {
+  return new NsqWriter(
     connectOptions,
     Number(connectOptions.address.options.get("max_msg_size") ?? DEFAULT_MAX_MESSAGE_BYTES),
   );
 }
 
 function createNsqDriver(
-  connectOptions: Access,
-  options: NsqBrokerOptions & { readonly writer: Writer; readonly lookup: LookupOptions },
+  connectOptions: NsqConnectOptions,
+  options: NsqBrokerOptions & { readonly writer: NsqWriter; readonly lookup: LookupOptions },
 ): QueueDriver {
   const { address } = connectOptions;
   const { writer, lookup, namespace, system: { entropy }, log = SILENT } = options;
@@ -165,7 +165,7 @@ function createNsqDriver(
   }
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
   const encode = address.options.get("format") === "raw" ? encodeAsRawBody : encodeAsEnvelope;
-  const deadLetters = new NsqLetters(connectOptions, { writer: createWriter(connectOptions), prefix });
+  const deadLetters = new NsqDeadLetters(connectOptions, { writer: createWriter(connectOptions), prefix });
   return {
     name: "nsq",
     can: BROKER_ABILITIES.nsq!,
@@ -180,14 +180,14 @@ function createNsqDriver(
 
     async join(topic, { queue, concurrency }) {
       if (queue !== undefined) checkName("queue", queue);
-      const consumer = new NsqMember(connectOptions, {
+      const consumer = new NsqConsumer(connectOptions, {
         topic: prefix + topic,
         channel: queue ?? `${uuid(entropy)}#ephemeral`,
         about: { topic, queue },
         envelope: envelopeRuleOf(address.options),
         // Always subscribe at the nsqd that this process publishes to. A new topic is on no nsqd yet, and its channel
         // must exist before the first event.
-        lookUp: async (topic) => [writer.server!, ...await lookUp(topic, lookup)],
+        lookUp: async (topic) => [writer.server!, ...await lookUpNsqd(topic, lookup)],
         concurrency,
         lease,
         bury: (deadLetter) => deadLetters.bury(deadLetter),

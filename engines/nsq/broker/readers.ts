@@ -7,15 +7,15 @@
 import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { type Access, Connection, nsqError, type Subscribe } from "./connection.ts";
+import { NsqConnection, type NsqConnectOptions, nsqError, type NsqSubscribeOptions } from "./connection.ts";
 
 /** How often lost connections are reopened, in ms. */
 const RECONNECT_INTERVAL = 500;
 /** How often nsqlookupd is queried for the topic's servers, in ms. */
 const LOOKUP_INTERVAL = 5_000;
 
-/** Options of {@link Readers}. */
-export interface ReadersOptions extends Subscribe {
+/** Options of {@link NsqReaders}. */
+export interface NsqReadersOptions extends NsqSubscribeOptions {
   /**
    * The maximum number of unfinished messages at a time. It is divided among the nsqd servers, and each server may
    * deliver at least one message.
@@ -24,7 +24,7 @@ export interface ReadersOptions extends Subscribe {
   /** Returns the nsqd servers that have a topic, in addition to the servers in the address. */
   readonly lookUp: (topic: string) => Promise<readonly Server[]>;
   /** Returns how many unfinished messages of a connection do not count toward `concurrency`. */
-  readonly aside: (connection: Connection) => number;
+  readonly aside: (connection: NsqConnection) => number;
   /** Logs when the connection to a server is lost. */
   readonly log: Logger;
 }
@@ -32,15 +32,15 @@ export interface ReadersOptions extends Subscribe {
 /** One nsqd server, with the state of the connection to it. */
 interface NsqdState {
   readonly server: Server;
-  connection?: Connection;
+  connection?: NsqConnection;
   opening?: Promise<void> | undefined;
   problem?: Error | undefined;
 }
 
 /** Maintains a subscription's connections to all nsqd servers that have its topic. */
-export class Readers {
-  readonly #connectOptions: Access;
-  readonly #options: ReadersOptions;
+export class NsqReaders {
+  readonly #connectOptions: NsqConnectOptions;
+  readonly #options: NsqReadersOptions;
   /** The nsqd servers of the topic, by `host:port`. */
   readonly #nsqdStates = new Map<string, NsqdState>();
   #concurrency: number;
@@ -49,7 +49,7 @@ export class Readers {
   #isLookupFailing = false;
   #isClosed = false;
 
-  constructor(connectOptions: Access, options: ReadersOptions) {
+  constructor(connectOptions: NsqConnectOptions, options: NsqReadersOptions) {
     this.#connectOptions = connectOptions;
     this.#options = options;
     this.#concurrency = options.concurrency;
@@ -88,7 +88,7 @@ export class Readers {
     await Promise.all(this.#openConnections().map((connection) => connection.close()));
   }
 
-  #openConnections(): Connection[] {
+  #openConnections(): NsqConnection[] {
     return [...this.#nsqdStates.values()].flatMap(({ connection }) =>
       isOpen(connection) ? [connection!] : []
     );
@@ -136,7 +136,7 @@ export class Readers {
       });
     }
     try {
-      nsqd.connection = await Connection.open(nsqd.server, this.#connectOptions, this.#options);
+      nsqd.connection = await NsqConnection.open(nsqd.server, this.#connectOptions, this.#options);
       nsqd.problem = undefined;
       if (this.#isClosed) return await nsqd.connection.close();
     } catch (error) {
@@ -148,6 +148,6 @@ export class Readers {
   }
 }
 
-function isOpen(connection: Connection | undefined): boolean {
+function isOpen(connection: NsqConnection | undefined): boolean {
   return connection !== undefined && connection.ended === undefined;
 }

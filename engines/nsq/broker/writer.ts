@@ -9,7 +9,7 @@ import type { Server } from "../../../runtime/engine_support/address.ts";
 import { EngineError, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import { type Access, Connection, failureIn, nsqError } from "./connection.ts";
+import { classifyNsqError, NsqConnection, type NsqConnectOptions, nsqError } from "./connection.ts";
 
 /** How long publishing a message waits for a reachable server, in ms. */
 const PUBLISH_TIMEOUT = 10_000;
@@ -22,11 +22,11 @@ const RETRY_DELAY = 250;
  * Publishes messages to an nsqd. If the connection ends before a message is confirmed, the message is sent again, so it
  * may arrive twice.
  */
-export class Writer implements AsyncDisposable {
-  readonly #connectOptions: Access;
+export class NsqWriter implements AsyncDisposable {
+  readonly #connectOptions: NsqConnectOptions;
   readonly #maxSize: number;
-  #connection: Connection | undefined;
-  #opening: Promise<Connection> | undefined;
+  #connection: NsqConnection | undefined;
+  #opening: Promise<NsqConnection> | undefined;
   /** The index of the server that is in use, or is tried next. */
   #serverIndex = 0;
   #server: Server | undefined;
@@ -36,7 +36,7 @@ export class Writer implements AsyncDisposable {
    * @param maxSize nsqd's `--max-msg-size`. nsqd closes the connection if a message is larger, possibly without an
    *   error message.
    */
-  constructor(connectOptions: Access, maxSize: number) {
+  constructor(connectOptions: NsqConnectOptions, maxSize: number) {
     this.#connectOptions = connectOptions;
     this.#maxSize = maxSize;
   }
@@ -47,7 +47,7 @@ export class Writer implements AsyncDisposable {
   }
 
   /** Returns the open connection. If there is none, it keeps trying the servers until `deadline` on the monotonic clock. */
-  async connection(deadline: number): Promise<Connection> {
+  async connection(deadline: number): Promise<NsqConnection> {
     const { clock } = this.#connectOptions;
     for (;; await sleep(clock, RETRY_DELAY)) {
       if (this.#connection !== undefined && this.#connection.ended === undefined) return this.#connection;
@@ -88,7 +88,7 @@ export class Writer implements AsyncDisposable {
         // An error closes the connection for all pending messages, but only the message that has caused the error gets
         // it. The other messages are sent again.
         if (/^E_BAD_MESSAGE/.test(messageOf(cause))) throw refusalError(messageOf(cause));
-        if (failureIn(cause) !== "unreachable") {
+        if (classifyNsqError(cause) !== "unreachable") {
           throw nsqError(`publish to "${topic}"`, cause, this.#server!);
         }
         const nextConnection = clock.now() < deadline &&
@@ -110,13 +110,13 @@ export class Writer implements AsyncDisposable {
     await this.#connection?.close();
   }
 
-  async #open(): Promise<Connection> {
+  async #open(): Promise<NsqConnection> {
     const servers = await this.#connectOptions.destinations();
     for (let tries = 1;; tries++) {
       const server = servers[this.#serverIndex % servers.length]!;
       try {
         if (this.#isClosed) throw nsqError("publish", "the broker is closed", server);
-        this.#connection = await Connection.open(server, this.#connectOptions);
+        this.#connection = await NsqConnection.open(server, this.#connectOptions);
         this.#server = server;
         return this.#connection;
       } catch (error) {

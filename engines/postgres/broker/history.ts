@@ -8,22 +8,24 @@ import type { ReadFrom, ReadOptions, StoredMessage } from "../../../runtime/brok
 import { checkSequence } from "../../../runtime/broker/position.ts";
 import { deletedError, DISK_RETENTION } from "../../../runtime/broker/retention.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
-import { messageOf, type MessageRow, type Server } from "./server.ts";
-import { msOf, STEP_BYTES } from "./tables.ts";
+import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
+import { BATCH_BYTES, epochMsSql } from "./tables.ts";
 
 /**
  * The query for a page of events. It always returns at least one row, so that the events and the topic's last deleted
  * position come from the same snapshot. `reached` is the time of the event at the given position.
  */
 const PAGE_SQL = `
-SELECT deleted, ${msOf("reached")} AS reached, position, ${msOf("time")} AS time, id, key, header, body
+SELECT deleted, ${epochMsSql("reached")} AS reached, position, ${
+  epochMsSql("time")
+} AS time, id, key, header, body
 FROM (SELECT (SELECT deleted FROM muon_broker_topic WHERE name = $1) AS deleted, coalesce(
   (SELECT time FROM muon_broker_event WHERE topic = $1 AND position = $2::bigint),
   (SELECT deleted_time FROM muon_broker_topic WHERE name = $1 AND deleted = $2::bigint)) AS reached
 ) topic LEFT JOIN (
   SELECT *, sum(octet_length(body)) OVER (ORDER BY position) - octet_length(body) AS before FROM muon_broker_event
   WHERE topic = $1 AND position > $2::bigint ORDER BY position LIMIT 256
-) events ON before < ${STEP_BYTES} ORDER BY position`;
+) events ON before < ${BATCH_BYTES} ORDER BY position`;
 
 interface Row extends MessageRow {
   readonly deleted: string | null;
@@ -37,7 +39,7 @@ interface Row extends MessageRow {
  *
  * @throws {TypeError} If the position is not a position of this broker.
  */
-export function startOf(from: ReadFrom): readonly [how: string, value: number] {
+export function startArgumentsOf(from: ReadFrom): readonly [how: string, value: number] {
   checkSequence(from, "postgres");
   if (typeof from === "string") return [from, 0];
   return "after" in from ? ["after", Number(from.after)] : ["time", Number(from.time)];
@@ -47,8 +49,8 @@ export function startOf(from: ReadFrom): readonly [how: string, value: number] {
  * Returns the position after which to read in order to get a topic's remaining events since `time`, which is in ms
  * since the epoch.
  */
-export async function positionAt(
-  database: Pick<Server, "query">,
+export async function positionAtTime(
+  database: Pick<BrokerDatabase, "query">,
   topic: string,
   time: number,
 ): Promise<string> {
@@ -60,13 +62,17 @@ export async function positionAt(
 }
 
 /** Returns the error for a reader whose first events were deleted. */
-export async function deletedFrom(server: Server, topic: string, from: ReadFrom): Promise<MuonError> {
+export async function createDeletedEventsError(
+  server: BrokerDatabase,
+  topic: string,
+  from: ReadFrom,
+): Promise<MuonError> {
   const [found] = await server.query<{ retention: number | null; oldest: string | null }>(
     `SELECT (SELECT retention FROM muon_broker_topic WHERE name = $1),
       (SELECT min(position) FROM muon_broker_event WHERE topic = $1) AS oldest`,
     [topic],
   );
-  const [startKind, value] = startOf(from);
+  const [startKind, value] = startArgumentsOf(from);
   const rangeText = startKind === "time"
     ? `since ${new Date(value).toISOString()}`
     : `after position ${value}`;
@@ -78,17 +84,17 @@ export async function deletedFrom(server: Server, topic: string, from: ReadFrom)
 
 /** Implements `Broker.read` for the `postgres` broker. */
 export async function* readTopic(
-  server: Server,
+  server: BrokerDatabase,
   topic: string,
   { from = "first", follow = false, signal }: ReadOptions & { readonly signal: AbortSignal },
 ): AsyncGenerator<StoredMessage, void> {
   try {
     const [start] = await server.query<{ after: string | null }>(
       "SELECT muon_broker_start($1, $2, $3) AS after",
-      [topic, ...startOf(from)],
+      [topic, ...startArgumentsOf(from)],
       { signal },
     );
-    if (start!.after === null) throw await deletedFrom(server, topic, from);
+    if (start!.after === null) throw await createDeletedEventsError(server, topic, from);
     const changes = follow ? server.changesOf(topic) : undefined;
     let lastEventTime: number | null = null;
     // With "first", reading starts at the oldest event that still exists when the first page is read. After the first
@@ -98,7 +104,7 @@ export async function* readTopic(
       const seenChanges = changes?.count ?? 0;
       const rows: Row[] = await server.query<Row>(PAGE_SQL, [topic, after], { signal });
       if (Number(rows[0]!.deleted) > Number(after)) {
-        if (failsOnGap) throw await deletedFrom(server, topic, { after });
+        if (failsOnGap) throw await createDeletedEventsError(server, topic, { after });
         after = rows[0]!.deleted!;
         continue;
       }
@@ -106,7 +112,7 @@ export async function* readTopic(
       if (lastEventTime !== null && lastEventTime !== rows[0]!.reached) {
         // Find the position again by time. The last event that was read is gone, so its position may be assigned to
         // another event.
-        after = await positionAt(server, topic, lastEventTime);
+        after = await positionAtTime(server, topic, lastEventTime);
         lastEventTime = null;
         continue;
       }

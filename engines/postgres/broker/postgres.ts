@@ -7,7 +7,7 @@
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
-import { schemaOf } from "../client/place.ts";
+import { schemaOf } from "../client/tables_location.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
@@ -20,13 +20,13 @@ import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { readTopic } from "./history.ts";
-import { postgresSchedule } from "./later.ts";
-import { PostgresLetters } from "./letters.ts";
-import { joinQueue } from "./member.ts";
+import { postgresSchedule } from "./delayed_events.ts";
+import { PostgresDeadLetters } from "./dead_letters.ts";
+import { joinQueue } from "./consumer.ts";
 import { BrokerSchema } from "./schema.ts";
-import { columnsOf, Server } from "./server.ts";
+import { BrokerDatabase, messageColumnsOf } from "./server.ts";
 import { Sweeper } from "./sweeper.ts";
-import { msOf, STEP } from "./tables.ts";
+import { BATCH_ROWS, epochMsSql } from "./tables.ts";
 
 /** The maximum size of a message body, in bytes. */
 const MAX_MESSAGE_BYTES = 64 * 2 ** 20;
@@ -38,7 +38,7 @@ const LIST_QUEUES_SQL = `
 SELECT q.topic, q.name AS queue, (begun.count + others.count)::float8 AS waiting,
   (SELECT count(*)::int FROM muon_broker_member WHERE queue = q.id AND until > now()) AS members,
   (SELECT ${
-  msOf("time")
+  epochMsSql("time")
 } FROM muon_broker_event WHERE topic = q.topic AND position = least(begun.min, others.min)) AS oldest
 FROM muon_broker_queue q,
   LATERAL (SELECT count(*), min(position) FROM muon_broker_work WHERE queue = q.id) begun,
@@ -81,7 +81,7 @@ export interface PostgresBroker extends Broker {
   readonly deadLetters: DeadLetters;
 }
 
-type OutgoingEvent = ReturnType<typeof columnsOf> & { readonly topic: string };
+type OutgoingEvent = ReturnType<typeof messageColumnsOf> & { readonly topic: string };
 
 /**
  * Connects to PostgreSQL, and creates the broker's tables if they are missing.
@@ -112,8 +112,14 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const postgres = await loadPostgres();
   const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
   const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
-  const server = new Server({ postgres, address, prepare: (session) => tables.prepare(session), clock, log });
-  const deadLetters = new PostgresLetters(server);
+  const server = new BrokerDatabase({
+    postgres,
+    address,
+    prepare: (session) => tables.prepare(session),
+    clock,
+    log,
+  });
+  const deadLetters = new PostgresDeadLetters(server);
   const sweeper = new Sweeper(server, { letters: deadLetters, retention, clock, log });
   await deadLetters.count().catch(async (error) => {
     await server[Symbol.asyncDispose]();
@@ -127,7 +133,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
 
   const outgoing = new OrderedBatches<OutgoingEvent, number>({
     platform,
-    most: STEP,
+    most: BATCH_ROWS,
     sizeOf: ({ key, header, body }) => (key?.length ?? 0) + header.length + body.length,
     async send(events) {
       const topics = [...new Set(events.map(({ topic }) => topic))];
@@ -157,9 +163,9 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       }
     },
     publish: (topic, message, { signal }) =>
-      untilAborted(outgoing.add({ ...columnsOf(message), topic }, signal), signal),
+      untilAborted(outgoing.add({ ...messageColumnsOf(message), topic }, signal), signal),
     publishAll(messages, { signal }) {
-      const events = messages.map(({ topic, message }) => ({ ...columnsOf(message), topic }));
+      const events = messages.map(({ topic, message }) => ({ ...messageColumnsOf(message), topic }));
       return untilAborted(Promise.all(events.map((event) => outgoing.add(event, signal))), signal);
     },
 

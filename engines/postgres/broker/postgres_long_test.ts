@@ -20,7 +20,7 @@ import { open, postgresHarness } from "../test_support/brokers.ts";
 import { machineClock } from "../../../adapters/machine/clock.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
-import { LOOK } from "./server.ts";
+import { FALLBACK_POLL_INTERVAL } from "./server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
 const suite = { name: "postgres", skip, create: (settings) => postgresHarness(url, settings) };
@@ -51,7 +51,7 @@ test("behind PgBouncer, a quick retry reaches another member between two of its 
   await harness.here.publish("mail", messageOf("1"));
   await began.promise;
   await harness.other.subscribe("mail", ({ attempt }) => void attempts.push(attempt), { queue: "q" });
-  await sleep(machineClock, untilBeat(machineClock, LOOK) + LOOK + 50);
+  await sleep(machineClock, untilBeat(machineClock, FALLBACK_POLL_INTERVAL) + FALLBACK_POLL_INTERVAL + 50);
   outcome.reject(new Error("no disk"));
   await until(() => attempts.length > 0);
 });

@@ -9,18 +9,18 @@
  */
 
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
-import { CHANNEL, inMs, languageOf, msOf } from "./tables.ts";
+import { epochMsSql, functionSettingsSql, msFromNowSql, NOTIFY_CHANNEL } from "./tables.ts";
 
 /**
  * How long a subscription counts as alive unless it is renewed, in ms. If its lease is longer, the lease applies
  * instead.
  */
-export const MEMBER_TTL = 15_000;
+export const CONSUMER_TTL = 15_000;
 /** Lets the transaction commit without waiting for the disk. */
-export const WITHOUT_DISK = "PERFORM set_config('synchronous_commit', 'off', true)";
+export const ASYNC_COMMIT_SQL = "PERFORM set_config('synchronous_commit', 'off', true)";
 
 /** Returns SQL for the position of a topic's last event. */
-export function headOf(topic: string): string {
+export function lastPositionSql(topic: string): string {
   return `greatest(0, (SELECT max(position) FROM muon_broker_event WHERE topic = ${topic}),
     (SELECT deleted FROM muon_broker_topic WHERE name = ${topic}))`;
 }
@@ -35,11 +35,13 @@ export function headOf(topic: string): string {
  * @param schema The quoted name of the functions' schema.
  */
 export function queueSql(schema: string): string {
-  const language = languageOf(schema);
+  const language = functionSettingsSql(schema);
   return `
 CREATE OR REPLACE FUNCTION muon_broker_start(subject text, how text, value float8) RETURNS bigint STABLE ${language} AS $$
 DECLARE
-  known muon_broker_topic; low bigint; high bigint := ${headOf("subject")}; middle bigint; next record;
+  known muon_broker_topic; low bigint; high bigint := ${
+    lastPositionSql("subject")
+  }; middle bigint; next record;
 BEGIN
   SELECT * INTO known FROM muon_broker_topic WHERE name = subject;
   low := coalesce(known.deleted, 0);
@@ -48,12 +50,14 @@ BEGIN
     WHEN 'first' THEN RETURN low;
     WHEN 'resume' THEN RETURN greatest(low, least(high, value::bigint));
     WHEN 'after' THEN RETURN CASE WHEN value >= low THEN value::bigint END;
-    WHEN 'time' THEN IF value <= ${msOf("known.deleted_time")} THEN RETURN NULL; END IF;
+    WHEN 'time' THEN IF value <= ${epochMsSql("known.deleted_time")} THEN RETURN NULL; END IF;
   END CASE;
   WHILE low < high LOOP
     middle := (low + high) / 2;
     SELECT position, time INTO next FROM muon_broker_event WHERE topic = subject AND position > middle ORDER BY position LIMIT 1;
-    IF NOT FOUND OR ${msOf("next.time")} >= value THEN high := middle; ELSE low := next.position; END IF;
+    IF NOT FOUND OR ${
+    epochMsSql("next.time")
+  } >= value THEN high := middle; ELSE low := next.position; END IF;
   END LOOP;
   RETURN low;
 END $$;
@@ -69,11 +73,11 @@ BEGIN
     start := muon_broker_start(subject, how, value);
     IF start IS NULL THEN RETURN; END IF;
     -- A position of tables that were lost may be ahead of all events.
-    start := least(start, ${headOf("subject")});
+    start := least(start, ${lastPositionSql("subject")});
     INSERT INTO muon_broker_queue VALUES (me, subject, wanted, start, clock_timestamp()) RETURNING * INTO own;
   END IF;
   INSERT INTO muon_broker_member VALUES (own.id, me, ${
-    inMs(`greatest(lease, ${MEMBER_TTL})`)
+    msFromNowSql(`greatest(lease, ${CONSUMER_TTL})`)
   }) ON CONFLICT DO NOTHING;
   RETURN NEXT own;
 END $$;
@@ -81,11 +85,15 @@ END $$;
 CREATE OR REPLACE FUNCTION muon_broker_renew(q bigint, me bigint, lease float8, held bigint[], counted bool)
 RETURNS bool ${language} AS $$
 BEGIN
-  ${WITHOUT_DISK};
+  ${ASYNC_COMMIT_SQL};
   UPDATE muon_broker_queue SET seen = clock_timestamp() WHERE id = q;
   IF NOT FOUND THEN RETURN false; END IF;
-  UPDATE muon_broker_work SET due = ${inMs("lease")} WHERE queue = q AND position = ANY (held) AND owner = me;
-  INSERT INTO muon_broker_member SELECT q, me, ${inMs(`greatest(lease, ${MEMBER_TTL})`)} WHERE counted
+  UPDATE muon_broker_work SET due = ${
+    msFromNowSql("lease")
+  } WHERE queue = q AND position = ANY (held) AND owner = me;
+  INSERT INTO muon_broker_member SELECT q, me, ${
+    msFromNowSql(`greatest(lease, ${CONSUMER_TTL})`)
+  } WHERE counted
     ON CONFLICT (queue, id) DO UPDATE SET until = excluded.until;
   RETURN true;
 END $$;
@@ -93,17 +101,19 @@ END $$;
 CREATE OR REPLACE FUNCTION muon_broker_report(q bigint, me bigint, done bigint[], others json) RETURNS int ${language} AS $$
 DECLARE own muon_broker_queue; one record; lanes bigint[]; buried int := 0;
 BEGIN
-  ${WITHOUT_DISK};
+  ${ASYNC_COMMIT_SQL};
   SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
   IF NOT FOUND THEN RETURN 0; END IF;
   FOR one IN SELECT * FROM json_to_recordset(others)
     AS result(position bigint, attempt int, delay float8, interrupted bool, reason text)
   LOOP
-    UPDATE muon_broker_work SET attempt = one.attempt, tried = me, due = coalesce(${inMs("one.delay")}, due),
+    UPDATE muon_broker_work SET attempt = one.attempt, tried = me, due = coalesce(${
+    msFromNowSql("one.delay")
+  }, due),
       owner = CASE WHEN one.delay IS NULL THEN me WHEN one.interrupted THEN -1 ELSE 0 END
       WHERE queue = q AND position = one.position AND owner = me;
     CONTINUE WHEN NOT FOUND;
-    IF one.delay IS NOT NULL THEN PERFORM pg_notify('${CHANNEL}', own.topic); END IF;
+    IF one.delay IS NOT NULL THEN PERFORM pg_notify('${NOTIFY_CHANNEL}', own.topic); END IF;
     CONTINUE WHEN one.reason IS NULL;
     INSERT INTO muon_broker_dead(queue, topic, name, position, attempts, reason)
       VALUES (q, own.topic, own.name, one.position, one.attempt, one.reason);
@@ -113,7 +123,7 @@ BEGIN
   WITH handled AS (DELETE FROM muon_broker_work WHERE queue = q AND position = ANY (done) RETURNING lane)
     SELECT array_agg(lane) FILTER (WHERE lane IS NOT NULL) INTO lanes FROM handled;
   IF lanes IS NOT NULL THEN
-    UPDATE muon_broker_work SET due = ${inMs(-UNBLOCKED_OFFSET)}
+    UPDATE muon_broker_work SET due = ${msFromNowSql(-UNBLOCKED_OFFSET)}
       WHERE queue = q AND due IS NULL AND position = ANY (ARRAY(
       SELECT (SELECT min(position) FROM muon_broker_work w WHERE w.queue = q AND w.lane = freed) FROM unnest(lanes) freed));
   END IF;
@@ -132,7 +142,7 @@ BEGIN
     CASE WHEN NOT EXISTS (SELECT FROM muon_broker_work WHERE queue = q AND lane = hash) THEN clock_timestamp() END, 0, 0
     FROM muon_broker_queue WHERE id = q AND next >= dead.position ON CONFLICT DO NOTHING;
   DELETE FROM muon_broker_dead WHERE id = letter;
-  PERFORM pg_notify('${CHANNEL}', dead.topic);
+  PERFORM pg_notify('${NOTIFY_CHANNEL}', dead.topic);
   RETURN 'delivered';
 END $$;`;
 }

@@ -7,13 +7,13 @@
 
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import type { Server } from "./server.ts";
+import type { BrokerDatabase } from "./server.ts";
 
 const REPORT_SQL = "SELECT muon_broker_report($1, $2, $3::text::bigint[], $4::text::json) AS buried";
 const GRANT_ADVICE = "Grant this role SELECT, INSERT, UPDATE and DELETE on the broker's tables";
 
 /** The result of handling an event, as input for `muon_broker_report`. A result with only a position is a success. */
-export interface Result {
+export interface EventResult {
   /** The position of the event. */
   readonly position: string;
   /** The number of attempts so far. */
@@ -27,7 +27,7 @@ export interface Result {
 }
 
 /** The consumer that reports results. */
-export interface Reporter {
+export interface ReportingConsumer {
   /** The consumer's id. */
   readonly id: number;
   /** The id of the consumer's queue. */
@@ -42,11 +42,11 @@ export interface Reporter {
  * @throws {MuonError} If the server is unreachable.
  */
 export async function storeResults(
-  server: Server,
-  consumer: Reporter,
-  results: readonly Result[],
-): Promise<ReadonlyMap<Result, MuonError>> {
-  const refused = new Map<Result, MuonError>();
+  server: BrokerDatabase,
+  consumer: ReportingConsumer,
+  results: readonly EventResult[],
+): Promise<ReadonlyMap<EventResult, MuonError>> {
+  const refused = new Map<EventResult, MuonError>();
   const batches = [results];
   for (const batch of batches) {
     try {
@@ -62,7 +62,11 @@ export async function storeResults(
   return refused;
 }
 
-async function report(server: Server, consumer: Reporter, results: readonly Result[]): Promise<void> {
+async function report(
+  server: BrokerDatabase,
+  consumer: ReportingConsumer,
+  results: readonly EventResult[],
+): Promise<void> {
   const succeededPositions = results.flatMap(({ position, attempt }): string | [] =>
     attempt === undefined ? position : []
   );
@@ -78,17 +82,17 @@ async function report(server: Server, consumer: Reporter, results: readonly Resu
  * Splits a refused batch into smaller batches to retry: first by kind, then into single results. A missing privilege or
  * a full disk refuses all results of a kind, while a trigger or a constraint may refuse a single row.
  */
-function splitRefusedBatch(results: readonly Result[], error: MuonError): (readonly Result[])[] {
+function splitRefusedBatch(results: readonly EventResult[], error: MuonError): (readonly EventResult[])[] {
   const kinds = [...Map.groupBy(results, kindOf).values()];
   return kinds.length > 1 || failureOf(error) !== undefined ? kinds : results.map((result) => [result]);
 }
 
-function kindOf({ attempt, reason }: Result): "success" | "retry" | "dead letter" {
+function kindOf({ attempt, reason }: EventResult): "success" | "retry" | "dead letter" {
   if (attempt === undefined) return "success";
   return reason === undefined ? "retry" : "dead letter";
 }
 
-function toRefusalError({ members }: Server, error: MuonError): MuonError {
+function toRefusalError({ members }: BrokerDatabase, error: MuonError): MuonError {
   const { cause } = error;
   const failure = failureOf(error);
   if (failure === undefined) return members.error("refused", messageOf(cause), cause);

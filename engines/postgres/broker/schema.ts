@@ -6,18 +6,31 @@
 
 import type { PostgresSession } from "../client/postgres.ts";
 import { creationAdvice } from "../../../runtime/engine_support/errors.ts";
-import { explainDenial, findPlace, type PlaceOptions, refusal, SCHEMA_LOCK } from "../client/place.ts";
+import {
+  createRefusalError,
+  explainDenial,
+  findTablesLocation,
+  SCHEMA_LOCK_SQL,
+  type TablesLocationOptions,
+} from "../client/tables_location.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { laterSql } from "./later.ts";
+import { delayedEventsSql } from "./delayed_events.ts";
 import { queueSql } from "./queue_sql.ts";
 import { isSequenceBehind, sequencesSql } from "./sequences.ts";
-import type { Origin } from "./server.ts";
+import type { TablesOrigin } from "./server.ts";
 import { publishSql } from "./sql_publish.ts";
 import { sweeperSql } from "./sweeper.ts";
 import { takeSql } from "./take_sql.ts";
-import { ADD_ORIGIN, emptiedSql, eventsSql, RELATIONS, tablesSql, VERSION } from "./tables.ts";
+import {
+  ADD_ORIGIN_SQL,
+  BROKER_FORMAT_VERSION,
+  BROKER_RELATIONS,
+  eventsSql,
+  tablesSql,
+  truncateTriggersSql,
+} from "./tables.ts";
 
 /**
  * The revision of the SQL functions, which increases with each change within one format. A process of any revision can
@@ -38,13 +51,13 @@ const POSTPONING_ERROR_CODES: readonly string[] = ["42501", "55P03", "40P01"];
 const SEQUENCES_ADVANCED_WARNING = "the broker's sequences were behind its rows, and are advanced";
 
 /**
- * An extra column for the query of {@link findPlace}. It lists the broker's relations on the search path and in the
+ * An extra column for the query of {@link findTablesLocation}. It lists the broker's relations on the search path and in the
  * namespace's schema.
  */
 const RELATIONS_COLUMN_SQL = `(SELECT coalesce(json_agg(relation), '[]') FROM (
   SELECT relnamespace::regnamespace::text AS schema, relname AS name, relowner::regrole::text AS owner,
     substring(obj_description(oid, 'pg_class') FROM '^muon_revision_([0-9]+)$')::int AS revision
-  FROM pg_class WHERE relname = ANY ('{${RELATIONS}}')
+  FROM pg_class WHERE relname = ANY ('{${BROKER_RELATIONS}}')
     AND relnamespace IN (SELECT oid FROM pg_namespace WHERE nspname = ANY (current_schemas(false)) OR nspname = $3::text)
 ) relation) AS relations`;
 const SETTINGS_COLUMNS_SQL =
@@ -59,7 +72,7 @@ const SELECT_ORIGIN_SQL = `SELECT ${ORIGIN_COLUMNS_SQL} FROM muon_broker`;
  * format.
  */
 const FAST_PATH_SQL = `SELECT ${ORIGIN_COLUMNS_SQL}, muon_broker_catch_up(NULL) AS moved FROM muon_broker
-  WHERE (SELECT bool_and(version = ${VERSION}) FROM muon_broker)`;
+  WHERE (SELECT bool_and(version = ${BROKER_FORMAT_VERSION}) FROM muon_broker)`;
 
 interface Catalog extends Readonly<Record<"version" | "encoding" | "isolation", string>> {
   readonly relations: readonly Relation[];
@@ -84,10 +97,10 @@ export function brokerSql(schema: string): string {
     sequencesSql,
     eventsSql,
     publishSql,
-    emptiedSql,
+    truncateTriggersSql,
     queueSql,
     takeSql,
-    laterSql,
+    delayedEventsSql,
     sweeperSql,
   ];
   return `${sqlBuilders.map((sql) => sql(schema)).join("\n")}
@@ -95,7 +108,7 @@ COMMENT ON TABLE muon_broker IS 'muon_revision_${FUNCTIONS_REVISION}';`;
 }
 
 /** Options of {@link BrokerSchema}. */
-export interface BrokerSchemaOptions extends Pick<PlaceOptions, "schema" | "servers"> {
+export interface BrokerSchemaOptions extends Pick<TablesLocationOptions, "schema" | "servers"> {
   /** Receives an error when data was lost, and one warning for each weakness in the server's configuration. */
   readonly log: Logger;
 }
@@ -117,15 +130,15 @@ export class BrokerSchema {
    * @throws {MuonError} `failed_precondition` if the server is unsuitable for a broker, or this role cannot repair the
    *   tables.
    */
-  async prepare(session: PostgresSession): Promise<Origin> {
+  async prepare(session: PostgresSession): Promise<TablesOrigin> {
     if (session.readOnly) {
-      throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
+      throw createRefusalError(session, "it takes no writes, and a broker needs them: name the primary");
     }
     const { schema, found } = await this.#findRelations(session);
-    const [fastPathRow] = found.length === RELATIONS.length && revisionOf(found) >= FUNCTIONS_REVISION
+    const [fastPathRow] = found.length === BROKER_RELATIONS.length && revisionOf(found) >= FUNCTIONS_REVISION
       // Ignore an undefined column or function, which a newer format may lack. The steps below then report what is
       // wrong.
-      ? await session.query<Origin & { moved: boolean }>(FAST_PATH_SQL).catch(ignoreUndefinedObject)
+      ? await session.query<TablesOrigin & { moved: boolean }>(FAST_PATH_SQL).catch(ignoreUndefinedObject)
       : [];
     if (fastPathRow !== undefined) {
       if (fastPathRow.moved) this.#warn(session, SEQUENCES_ADVANCED_WARNING);
@@ -135,7 +148,7 @@ export class BrokerSchema {
       const [row] = await session.query<{ moved: boolean }>("SELECT muon_broker_catch_up(NULL) AS moved");
       if (row!.moved) this.#warn(session, SEQUENCES_ADVANCED_WARNING);
     } else if (await isSequenceBehind(session)) {
-      throw refusal(
+      throw createRefusalError(
         session,
         `the sequence of muon_broker_event is behind its rows, so new events would not be delivered. ${
           creationAdvice("broker", "postgres", schema)
@@ -149,7 +162,7 @@ export class BrokerSchema {
   async #findRelations(
     session: PostgresSession,
   ): Promise<{ readonly schema: string; readonly found: Relation[] }> {
-    const { schema, warnings, more: catalog } = await findPlace<Catalog>(session, {
+    const { schema, warnings, more: catalog } = await findTablesLocation<Catalog>(session, {
       ...this.#options,
       tables: ["muon_broker", "muon_broker_event"],
       what: "broker",
@@ -170,10 +183,10 @@ export class BrokerSchema {
   async #update(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<number> {
     if (found.some(({ name }) => name === "muon_broker")) {
       for (const { version } of await session.query<{ version: number }>("SELECT version FROM muon_broker")) {
-        checkFormat("the table muon_broker", version, VERSION);
+        checkFormat("the table muon_broker", version, BROKER_FORMAT_VERSION);
       }
     }
-    const missing = RELATIONS.filter((relation) => !found.some(({ name }) => name === relation));
+    const missing = BROKER_RELATIONS.filter((relation) => !found.some(({ name }) => name === relation));
     if (revisionOf(found) >= FUNCTIONS_REVISION && missing.length === 0) return FUNCTIONS_REVISION;
 
     const lostTables = missing.filter((name) => !EXTERNAL_USE_RELATIONS.includes(name));
@@ -181,7 +194,7 @@ export class BrokerSchema {
     const asOwner = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {
       await session.script(
-        `${asOwner} ${SCHEMA_LOCK}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
+        `${asOwner} ${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
           brokerSql(schema)
         }`,
       );
@@ -207,18 +220,18 @@ export class BrokerSchema {
     return FUNCTIONS_REVISION;
   }
 
-  async #readOrigin(session: PostgresSession): Promise<Origin> {
-    const [found] = await session.query<Origin>(SELECT_ORIGIN_SQL);
-    if (found === undefined) await session.query(ADD_ORIGIN);
-    const origin = found ?? (await session.query<Origin>(SELECT_ORIGIN_SQL))[0]!;
+  async #readOrigin(session: PostgresSession): Promise<TablesOrigin> {
+    const [found] = await session.query<TablesOrigin>(SELECT_ORIGIN_SQL);
+    if (found === undefined) await session.query(ADD_ORIGIN_SQL);
+    const origin = found ?? (await session.query<TablesOrigin>(SELECT_ORIGIN_SQL))[0]!;
     return this.#recordOrigin(session, origin, { isAdded: found === undefined });
   }
 
   #recordOrigin(
     session: PostgresSession,
-    origin: Origin,
+    origin: TablesOrigin,
     { isAdded }: { readonly isAdded: boolean },
-  ): Origin {
+  ): TablesOrigin {
     if (this.#originId === undefined ? isAdded : this.#originId !== origin.id) {
       this.#options.log.error(
         "the broker's tables were emptied or dropped: their events, queues and dead letters are lost",
@@ -247,15 +260,15 @@ function ignoreUndefinedObject(error: unknown): never[] {
 }
 
 function checkServer(session: PostgresSession, { version, encoding, isolation }: Catalog): void {
-  if (Number(version) < 130_000) throw refusal(session, "the broker needs PostgreSQL 13 or later");
+  if (Number(version) < 130_000) throw createRefusalError(session, "the broker needs PostgreSQL 13 or later");
   if (encoding !== "UTF8") {
-    throw refusal(
+    throw createRefusalError(
       session,
       `the broker needs a database with the encoding UTF8, and this one has ${encoding}`,
     );
   }
   if (isolation !== "read committed") {
-    throw refusal(
+    throw createRefusalError(
       session,
       `transactions are ${isolation}. Run: ALTER ROLE name SET default_transaction_isolation = 'read committed'`,
     );

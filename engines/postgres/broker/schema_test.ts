@@ -11,10 +11,10 @@ import { serverOrSkip } from "../../../tests/support/server.ts";
 import { pgDump, psqlScript } from "../../../tools/servers/postgres.ts";
 import { empty, open, session, sql } from "../test_support/brokers.ts";
 import { brokerSql } from "./schema.ts";
-import { RELATIONS } from "./tables.ts";
+import { BROKER_RELATIONS } from "./tables.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
-const TABLES = RELATIONS.filter((name) => name !== "muon_events");
+const TABLES = BROKER_RELATIONS.filter((name) => name !== "muon_events");
 const RESET = "SELECT setval(oid, 1, false) FROM pg_class WHERE relkind = 'S'";
 const lines: string[] = [];
 const log = lineLogger((line) => lines.push(line));

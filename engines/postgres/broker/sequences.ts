@@ -7,7 +7,7 @@
  */
 
 import type { PostgresSession } from "../client/postgres.ts";
-import { distinct, languageOf } from "./tables.ts";
+import { distinctValuesSql, functionSettingsSql } from "./tables.ts";
 
 /**
  * How far beyond the highest row a sequence is advanced. Other sessions take numbers in the meantime, and the sequence
@@ -18,7 +18,9 @@ const SEQUENCE_MARGIN = 1_000_000;
 /** SQL for the highest position that appears in any table. */
 const HIGHEST_POSITION_SQL =
   `greatest((SELECT max(next) FROM muon_broker_queue), (SELECT max(deleted) FROM muon_broker_topic),
-    (SELECT max(position) FROM muon_broker_dead), (WITH RECURSIVE ${distinct("topic", "muon_broker_event")}
+    (SELECT max(position) FROM muon_broker_dead), (WITH RECURSIVE ${
+    distinctValuesSql("topic", "muon_broker_event")
+  }
     SELECT max((SELECT max(position) FROM muon_broker_event WHERE topic = value)) FROM found))`;
 
 /** Returns SQL for the last number that a column's sequence has generated. */
@@ -46,7 +48,7 @@ export function sequencesSql(schema: string): string {
   const position = lastSequenceValueSql("muon_broker_event", "position");
   return `
 CREATE OR REPLACE FUNCTION muon_broker_catch_up(topics text[]) RETURNS bool SECURITY DEFINER ${
-    languageOf(schema)
+    functionSettingsSql(schema)
   } AS $$
 DECLARE highest bigint; reads_events bool := current_setting('transaction_isolation') <> 'serializable';
 BEGIN

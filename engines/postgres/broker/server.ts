@@ -12,30 +12,30 @@ import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts"
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresAddress } from "../client/address.ts";
-import { LinkGroup } from "../client/link_group.ts";
+import { PostgresClientGroup } from "../client/client_group.ts";
 import { poolSizeOf } from "../client/pool_share.ts";
-import type { Postgres, PostgresLink, PostgresSession, RunOptions } from "../client/postgres.ts";
-import { headOf } from "./queue_sql.ts";
-import { CHANNEL, EMPTIED } from "./tables.ts";
+import type { Postgres, PostgresClient, PostgresSession, RunOptions } from "../client/postgres.ts";
+import { lastPositionSql } from "./queue_sql.ts";
+import { NOTIFY_CHANNEL, TRUNCATED_PREFIX } from "./tables.ts";
 
 /**
  * How often subscriptions poll for events when none is announced, in ms. Polling is needed because a publisher may die
  * before it announces an event.
  */
-export const LOOK = 1_000;
+export const FALLBACK_POLL_INTERVAL = 1_000;
 /** How often a process that cannot receive notifications polls for topics with new events, in ms. */
-export const POLL = 100;
+export const POOLER_POLL_INTERVAL = 100;
 /** The maximum length of a message id, in characters. The id must fit into an index entry. */
 const MAX_ID_LENGTH = 400;
 
 const NOTIFY_SQL =
-  `SELECT pg_notify('${CHANNEL}', topic) FROM jsonb_array_elements_text($1::text::jsonb) topic`;
+  `SELECT pg_notify('${NOTIFY_CHANNEL}', topic) FROM jsonb_array_elements_text($1::text::jsonb) topic`;
 const LAST_POSITIONS_SQL = `SELECT subject, ${
-  headOf("subject")
+  lastPositionSql("subject")
 } AS head FROM jsonb_array_elements_text($1::text::jsonb) subject`;
 /** SQL that tests whether any topic's last position differs from the position in the JSON object $1. */
 const HAS_GROWN_SQL = `SELECT bool_or(${
-  headOf("subject")
+  lastPositionSql("subject")
 } <> head::bigint) FROM jsonb_each_text($1::text::jsonb) known(subject, head)`;
 
 /** The columns of a message. */
@@ -60,7 +60,7 @@ export function messageOf({ id, key, header, body }: MessageRow): Message {
  *
  * @throws {RefusedMessage} If PostgreSQL cannot store the message's id or key.
  */
-export function columnsOf(
+export function messageColumnsOf(
   { id, key, header, body }: Message,
 ): Omit<MessageRow, "body"> & { readonly body: string } {
   if (id.length > MAX_ID_LENGTH || id.includes("\0") || key?.includes("\0")) {
@@ -80,7 +80,7 @@ export function columnsOf(
  * Identifies the current incarnation of the broker's tables. If it changes, a position may no longer refer to the same
  * event.
  */
-export interface Origin {
+export interface TablesOrigin {
   /** A random id, which changes if all tables are emptied or recreated. */
   readonly id: string;
   /** The file node of the events table. It also changes after a restore, and if only the events were truncated. */
@@ -92,32 +92,32 @@ export interface Origin {
   readonly sharesRetries: boolean;
 }
 
-/** Options of {@link Server}. */
-export interface ServerOptions {
+/** Options of {@link BrokerDatabase}. */
+export interface BrokerDatabaseOptions {
   /** The loaded package `postgres`. */
   readonly postgres: Postgres;
   /** The address of the servers. */
   readonly address: PostgresAddress;
   /** Runs on each new connection, and makes sure that the tables are usable. */
-  readonly prepare: (session: PostgresSession) => Promise<Origin>;
+  readonly prepare: (session: PostgresSession) => Promise<TablesOrigin>;
   /** The clock for timeouts and polling. */
   readonly clock: Clock;
   /** Receives an error when a table is truncated. */
   readonly log: Logger;
 }
 
-/** A broker's access to its database. Each of its clients has the tables' {@link Origin} as its connection state. */
-export class Server implements AsyncDisposable {
+/** A broker's access to its database. Each of its clients has the tables' {@link TablesOrigin} as its connection state. */
+export class BrokerDatabase implements AsyncDisposable {
   /**
    * The client for subscriptions. It is separate so that the renewal of a lease never waits behind a count, or behind a
    * publisher that waits for the disk.
    */
-  readonly members: PostgresLink<Origin>;
+  readonly members: PostgresClient<TablesOrigin>;
   /** The client for publishing. It has one connection, so that events keep their order. */
-  readonly publisher: PostgresLink<Origin>;
-  readonly #generalClient: PostgresLink<Origin>;
-  readonly #clients = new LinkGroup<Origin>();
-  readonly #options: ServerOptions;
+  readonly publisher: PostgresClient<TablesOrigin>;
+  readonly #generalClient: PostgresClient<TablesOrigin>;
+  readonly #clients = new PostgresClientGroup<TablesOrigin>();
+  readonly #options: BrokerDatabaseOptions;
   readonly #changes = new Map<string, Changes>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
   readonly #closing = new AbortController();
@@ -125,10 +125,10 @@ export class Server implements AsyncDisposable {
   #polling: Promise<void> | undefined;
 
   /** Does not connect yet. */
-  constructor(options: ServerOptions) {
+  constructor(options: BrokerDatabaseOptions) {
     const { postgres, address, clock, prepare } = this.#options = options;
     const sharedPoolSize = poolSizeOf(address, 2);
-    const createClient = (connections: number): PostgresLink<Origin> =>
+    const createClient = (connections: number): PostgresClient<TablesOrigin> =>
       this.#clients.add({ postgres, address, clock, connections, shared: sharedPoolSize, prepare });
     this.members = createClient(address.max);
     this.publisher = createClient(1);
@@ -140,20 +140,20 @@ export class Server implements AsyncDisposable {
     return this.#generalClient.run((session) => session.query<Row>(statement, parameters), options);
   }
 
-  /** Makes the next {@link Server.query} check and repair the tables first. */
+  /** Makes the next {@link BrokerDatabase.query} check and repair the tables first. */
   checkAgain(): void {
     this.#generalClient.forget();
   }
 
   /**
    * Returns the object that wakes the callers who wait for events of a topic. These callers must also call
-   * {@link Server.listen}.
+   * {@link BrokerDatabase.listen}.
    */
   changesOf(topic: string): Changes {
     let changes = this.#changes.get(topic);
     const { clock } = this.#options;
     if (changes === undefined) {
-      this.#changes.set(topic, changes = new Changes(clock, idlePeriod(clock, LOOK)));
+      this.#changes.set(topic, changes = new Changes(clock, idlePeriod(clock, FALLBACK_POLL_INTERVAL)));
     }
     return changes;
   }
@@ -162,7 +162,7 @@ export class Server implements AsyncDisposable {
   async listen(session: PostgresSession): Promise<void> {
     if (session.pooled) return void (this.#polling ??= this.#poll());
     if (!this.#listening.has(session)) {
-      const listening = session.listen(CHANNEL, (payload) => this.#handleNotification(payload));
+      const listening = session.listen(NOTIFY_CHANNEL, (payload) => this.#handleNotification(payload));
       this.#listening.set(session, listening);
       listening.catch(() => this.#listening.delete(session));
     }
@@ -184,16 +184,16 @@ export class Server implements AsyncDisposable {
     this.#closing.abort();
     this.#clients.close();
     for (const changes of this.#changes.values()) changes.close();
-    await waitAtMost(this.#options.clock, LOOK / 2, this.#lastAnnouncement);
+    await waitAtMost(this.#options.clock, FALLBACK_POLL_INTERVAL / 2, this.#lastAnnouncement);
     await Promise.all(
       [this.members, this.publisher, this.#generalClient].map((client) => client[Symbol.asyncDispose]()),
     );
   }
 
   #handleNotification(payload: string | undefined): void {
-    if (!payload?.startsWith(EMPTIED)) return this.#wake(payload);
+    if (!payload?.startsWith(TRUNCATED_PREFIX)) return this.#wake(payload);
     this.#options.log.error("a table of the broker was emptied: its rows are lost", {
-      table: payload.slice(EMPTIED.length),
+      table: payload.slice(TRUNCATED_PREFIX.length),
     });
   }
 
@@ -224,7 +224,9 @@ export class Server implements AsyncDisposable {
         lastPositions.set(subject, head);
       }
       isIdle = grown.length === 0;
-      await sleep(clock, untilBeat(clock, POLL), { signal, background: true }).catch(() => {});
+      await sleep(clock, untilBeat(clock, POOLER_POLL_INTERVAL), { signal, background: true }).catch(
+        () => {},
+      );
     }
   }
 }

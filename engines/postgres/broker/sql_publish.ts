@@ -13,7 +13,7 @@
  * @module
  */
 
-import { CHANNEL, languageOf, triggerSql } from "./tables.ts";
+import { functionSettingsSql, NOTIFY_CHANNEL, triggerSql } from "./tables.ts";
 
 /**
  * The maximum number of times that the trigger defers itself to let other triggers run first. Without a limit, the
@@ -30,7 +30,7 @@ const LAST_ROW_SETTING_SQL = "'muon.last_' || 'muon_broker_outgoing'::regclass::
  * @param schema The quoted name of the schema of the function and the trigger.
  */
 export function publishSql(schema: string): string {
-  const language = languageOf(schema);
+  const language = functionSettingsSql(schema);
   // Revoke the privileges only when the trigger is first created, so that an update keeps what an operator has granted.
   const trigger = triggerSql(
     { schema, table: "muon_broker_outgoing", name: "muon_broker_commit" },
@@ -98,7 +98,7 @@ BEGIN
       json_build_object('Content-Type', 'application/json', 'Micro-Topic', noted.topic, 'Micro-Id', noted.id),
       convert_to(noted.body::text, 'UTF8'));
   END LOOP;
-  PERFORM pg_notify('${CHANNEL}', topic) FROM unnest(topics) topic;
+  PERFORM pg_notify('${NOTIFY_CHANNEL}', topic) FROM unnest(topics) topic;
   RETURN NULL;
 END $$;
 ${trigger}`;

@@ -8,9 +8,9 @@ import { DISK_RETENTION, nextRetention, queueGrace, type Role } from "../../../r
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import type { PostgresLetters } from "./letters.ts";
-import type { Server } from "./server.ts";
-import { distinct, inMs, languageOf, msOf, STEP } from "./tables.ts";
+import type { PostgresDeadLetters } from "./dead_letters.ts";
+import type { BrokerDatabase } from "./server.ts";
+import { BATCH_ROWS, distinctValuesSql, epochMsSql, functionSettingsSql, msFromNowSql } from "./tables.ts";
 
 /** The minimum and maximum time between two sweeps, in ms. */
 const SWEEP_INTERVAL = { least: 200, most: 60_000 } as const;
@@ -25,27 +25,27 @@ const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
 const ABANDONED_TTL = 30 * 86_400_000;
 
 const DELETE_OLD_QUEUES_SQL = `
-WITH members AS (DELETE FROM muon_broker_member WHERE until < ${inMs(-UNNAMED_QUEUE_TTL)})
+WITH members AS (DELETE FROM muon_broker_member WHERE until < ${msFromNowSql(-UNNAMED_QUEUE_TTL)})
 DELETE FROM muon_broker_queue
-WHERE seen < ${inMs(-UNNAMED_QUEUE_TTL)} AND (name IS NULL OR $1 AND seen < ${
-  inMs(-ABANDONED_TTL)
+WHERE seen < ${msFromNowSql(-UNNAMED_QUEUE_TTL)} AND (name IS NULL OR $1 AND seen < ${
+  msFromNowSql(-ABANDONED_TTL)
 }) RETURNING topic, name`;
 /** This statement and the next each delete one batch, and return a row if they should run again. */
 const DELETE_ORPHANED_WORK_SQL = `
-WITH RECURSIVE ${distinct("queue", "muon_broker_work")}, orphan AS (
+WITH RECURSIVE ${distinctValuesSql("queue", "muon_broker_work")}, orphan AS (
   SELECT value FROM found WHERE value IS NOT NULL AND NOT EXISTS (SELECT FROM muon_broker_queue WHERE id = value) LIMIT 1
 ), deleted AS (
   DELETE FROM muon_broker_work WHERE queue = (TABLE orphan) AND position = ANY (ARRAY(
-    SELECT position FROM muon_broker_work WHERE queue = (TABLE orphan) ORDER BY position LIMIT ${STEP}))
+    SELECT position FROM muon_broker_work WHERE queue = (TABLE orphan) ORDER BY position LIMIT ${BATCH_ROWS}))
 ) TABLE orphan`;
 const DELETE_OLD_DEAD_LETTERS_SQL = `
 WITH deleted AS (
-  DELETE FROM muon_broker_dead WHERE time < ${inMs(-ABANDONED_TTL)} AND
-    id = ANY (ARRAY(SELECT id FROM muon_broker_dead ORDER BY id LIMIT ${STEP})) RETURNING id
+  DELETE FROM muon_broker_dead WHERE time < ${msFromNowSql(-ABANDONED_TTL)} AND
+    id = ANY (ARRAY(SELECT id FROM muon_broker_dead ORDER BY id LIMIT ${BATCH_ROWS})) RETURNING id
 ) SELECT FROM deleted LIMIT 1`;
 /** Lists the topics from the events table, so that it also finds topics that were published to only through SQL. */
 const LIST_TOPICS_SQL = `WITH RECURSIVE ${
-  distinct("topic", "muon_broker_event")
+  distinctValuesSql("topic", "muon_broker_event")
 } SELECT value FROM found WHERE value IS NOT NULL`;
 
 /**
@@ -58,18 +58,18 @@ const LIST_TOPICS_SQL = `WITH RECURSIVE ${
 export function sweeperSql(schema: string): string {
   return `
 CREATE OR REPLACE FUNCTION muon_broker_expire(subject text, after bigint) RETURNS bigint ${
-    languageOf(schema)
+    functionSettingsSql(schema)
   } AS $$
 DECLARE before float8; reached bigint; gone record;
 BEGIN
   INSERT INTO muon_broker_topic(name) VALUES (subject) ON CONFLICT DO NOTHING;
-  SELECT ${msOf("clock_timestamp()")} - coalesce(nullif(retention, 0), ${DISK_RETENTION}) INTO before
+  SELECT ${epochMsSql("clock_timestamp()")} - coalesce(nullif(retention, 0), ${DISK_RETENTION}) INTO before
     FROM muon_broker_topic WHERE name = subject FOR UPDATE SKIP LOCKED;
   WITH old AS (
     SELECT position FROM (
-      SELECT position, time FROM muon_broker_event WHERE topic = subject AND position > after ORDER BY position LIMIT ${STEP}
+      SELECT position, time FROM muon_broker_event WHERE topic = subject AND position > after ORDER BY position LIMIT ${BATCH_ROWS}
     ) page WHERE ${
-    msOf("time")
+    epochMsSql("time")
   } <= before AND position <= ALL (SELECT next FROM muon_broker_queue WHERE topic = subject)
   ), deleted AS (
     DELETE FROM muon_broker_event e WHERE topic = subject AND position = ANY (ARRAY(TABLE old)) AND
@@ -86,7 +86,7 @@ END $$;`;
 /** Options of {@link Sweeper}. */
 export interface SweeperOptions {
   /** The dead letters, which each sweep counts again. */
-  readonly letters: PostgresLetters;
+  readonly letters: PostgresDeadLetters;
   /** The retention that this process has set, in ms. */
   readonly retention: number | undefined;
   /** The clock that schedules the sweeps. */
@@ -97,14 +97,14 @@ export interface SweeperOptions {
 
 /** Periodically deletes expired rows, in short transactions. It runs in each process that uses a topic. */
 export class Sweeper implements Disposable {
-  readonly #server: Server;
+  readonly #server: BrokerDatabase;
   readonly #options: SweeperOptions;
   readonly #mayDeleteQueues: () => boolean;
   readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
   readonly #stopped = new AbortController();
   #running: Promise<void> | undefined;
 
-  constructor(server: Server, options: SweeperOptions) {
+  constructor(server: BrokerDatabase, options: SweeperOptions) {
     this.#server = server;
     this.#options = options;
     this.#mayDeleteQueues = queueGrace(options.clock);

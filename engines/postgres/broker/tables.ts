@@ -5,26 +5,26 @@
  */
 
 /** The version of the format of the tables and functions. */
-export const VERSION = 1;
+export const BROKER_FORMAT_VERSION = 1;
 /** The notification channel on which new events are announced. The payload is the topic. */
-export const CHANNEL = "muon_broker";
+export const NOTIFY_CHANNEL = "muon_broker";
 /**
  * The prefix of a notification that names a truncated table. It cannot be mistaken for a topic, because topics contain
  * no spaces.
  */
-export const EMPTIED = "emptied ";
+export const TRUNCATED_PREFIX = "emptied ";
 /** The maximum number of rows that one statement of a long task works on. */
-export const STEP = 1_024;
+export const BATCH_ROWS = 1_024;
 /** The maximum total size of the bodies that one statement of a long task works on, in bytes, not counting its last row. */
-export const STEP_BYTES = 16 * 2 ** 20;
+export const BATCH_BYTES = 16 * 2 ** 20;
 
 /** Returns SQL that converts a timestamp to ms since the epoch. */
-export function msOf(time: string): string {
+export function epochMsSql(time: string): string {
   return `round(extract(epoch FROM ${time}) * 1000)::float8`;
 }
 
 /** Returns SQL for the time that is a number of ms from now. */
-export function inMs(ms: string | number): string {
+export function msFromNowSql(ms: string | number): string {
   return `(clock_timestamp() + (${ms}) * interval '1 ms')`;
 }
 
@@ -32,7 +32,7 @@ export function inMs(ms: string | number): string {
  * Returns the recursive query `found`, which lists the distinct values of an index's first column. It needs only one
  * index lookup for each value.
  */
-export function distinct(column: string, table: string): string {
+export function distinctValuesSql(column: string, table: string): string {
   return `found(value) AS (SELECT min(${column}) FROM ${table} UNION ALL
     SELECT (SELECT min(${column}) FROM ${table} WHERE ${column} > value) FROM found WHERE value IS NOT NULL)`;
 }
@@ -43,7 +43,7 @@ export function distinct(column: string, table: string): string {
  *
  * @param schema The quoted name of the tables' schema.
  */
-export function languageOf(schema: string): string {
+export function functionSettingsSql(schema: string): string {
   return `LANGUAGE plpgsql SET search_path = ${schema}, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off
     SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off SET plan_cache_mode = force_generic_plan`;
 }
@@ -103,10 +103,10 @@ CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL
 };
 
 /** The names of the tables and the view. */
-export const RELATIONS: readonly string[] = [...Object.keys(CREATE_TABLE_SQL), "muon_events"];
+export const BROKER_RELATIONS: readonly string[] = [...Object.keys(CREATE_TABLE_SQL), "muon_events"];
 /** Adds the row of `muon_broker`, if it is missing. */
-export const ADD_ORIGIN: string =
-  `INSERT INTO muon_broker SELECT ${VERSION}, gen_random_uuid() WHERE NOT EXISTS (TABLE muon_broker) ON CONFLICT DO NOTHING`;
+export const ADD_ORIGIN_SQL: string =
+  `INSERT INTO muon_broker SELECT ${BROKER_FORMAT_VERSION}, gen_random_uuid() WHERE NOT EXISTS (TABLE muon_broker) ON CONFLICT DO NOTHING`;
 
 /** Returns SQL for the OID of a table or view, which is NULL if the schema lacks it. */
 function relationIn(schema: string, name: string): string {
@@ -141,7 +141,7 @@ export function tablesSql(schema: string): string {
   const tables = Object.entries(CREATE_TABLE_SQL).map(([name, create]) =>
     onlyIf(`${relationIn(schema, name)} IS NULL`, create)
   );
-  return `${tables.join("\n")}\n${ADD_ORIGIN};`;
+  return `${tables.join("\n")}\n${ADD_ORIGIN_SQL};`;
 }
 
 /**
@@ -149,7 +149,7 @@ export function tablesSql(schema: string): string {
  *
  * @param schema The quoted name of the tables' schema.
  */
-export function emptiedSql(schema: string): string {
+export function truncateTriggersSql(schema: string): string {
   const name = "muon_broker_emptied";
   // The tables are listed in the order in which the functions lock them.
   const triggers = ["muon_broker_later", "muon_broker_event", "muon_broker_work", "muon_broker_dead"].map((
@@ -161,11 +161,11 @@ export function emptiedSql(schema: string): string {
     )
   );
   return `
-CREATE OR REPLACE FUNCTION ${name}() RETURNS trigger ${languageOf(schema)} AS $$
+CREATE OR REPLACE FUNCTION ${name}() RETURNS trigger ${functionSettingsSql(schema)} AS $$
 DECLARE has_rows bool;
 BEGIN
   EXECUTE format('SELECT EXISTS (TABLE %s)', TG_RELID::regclass) INTO has_rows;
-  IF has_rows THEN PERFORM pg_notify('${CHANNEL}', format('${EMPTIED}%I.%I', TG_TABLE_SCHEMA, TG_TABLE_NAME)); END IF;
+  IF has_rows THEN PERFORM pg_notify('${NOTIFY_CHANNEL}', format('${TRUNCATED_PREFIX}%I.%I', TG_TABLE_SCHEMA, TG_TABLE_NAME)); END IF;
   RETURN NULL;
 END $$;
 ${triggers.join("\n")}`;
@@ -181,7 +181,7 @@ ${triggers.join("\n")}`;
  * @param schema The quoted name of the schema of the functions and the view.
  */
 export function eventsSql(schema: string): string {
-  const language = languageOf(schema);
+  const language = functionSettingsSql(schema);
   const view = `
 CREATE VIEW muon_events AS SELECT topic, position, time, id, key, muon_broker_json(convert_to(header, 'UTF8')) AS header,
   muon_broker_json(body) AS event, body FROM muon_broker_event;`;

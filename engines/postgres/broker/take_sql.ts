@@ -8,8 +8,8 @@
  * @module
  */
 
-import { WITHOUT_DISK } from "./queue_sql.ts";
-import { inMs, languageOf, STEP } from "./tables.ts";
+import { ASYNC_COMMIT_SQL } from "./queue_sql.ts";
+import { BATCH_ROWS, functionSettingsSql, msFromNowSql } from "./tables.ts";
 
 /** The number of events that a consumer may always take at once, however many consumers share the queue. */
 const MIN_EVENTS_PER_TAKE = 8;
@@ -57,9 +57,11 @@ const DUE_CONDITIONS = { retries: "due BETWEEN 'epoch' AND now", unblocked: "due
 function takeDueSql(condition: string, count: string): string {
   return `SELECT array_agg(position), stalled || array_agg(position) FILTER (WHERE owner <> 0) INTO due_now, stalled
       FROM (SELECT * FROM muon_broker_work WHERE queue = q AND ${condition} ORDER BY due, position LIMIT ${count}) ready
-      WHERE tried <> me OR members < 2 OR due <= ${inMs(-RETAKE_DELAY.time)};
+      WHERE tried <> me OR members < 2 OR due <= ${msFromNowSql(-RETAKE_DELAY.time)};
     IF due_now IS NOT NULL THEN
-      UPDATE muon_broker_work SET due = ${inMs("lease")}, owner = me, attempt = attempt + (owner = 0)::int
+      UPDATE muon_broker_work SET due = ${
+    msFromNowSql("lease")
+  }, owner = me, attempt = attempt + (owner = 0)::int
         WHERE queue = q AND position = ANY (due_now);
       taken := taken || due_now;
     END IF;`;
@@ -79,7 +81,7 @@ function overloadSql(schema: string, { parameter, variable, column, value }: Ove
   return `
 CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint${parameter})
 RETURNS TABLE (wait float8, members int, "position" bigint, attempt int, interrupted bool, id text, key text, header text,
-  body bytea${column}) ${languageOf(schema)} AS $$
+  body bytea${column}) ${functionSettingsSql(schema)} AS $$
 #variable_conflict use_column
 DECLARE
   own muon_broker_queue; now timestamptz := clock_timestamp(); soonest timestamptz; page int; seen int; reached bigint;
@@ -95,12 +97,12 @@ BEGIN
     RETURN;
   END IF;
 
-  ${WITHOUT_DISK};
+  ${ASYNC_COMMIT_SQL};
   SELECT * INTO own FROM muon_broker_queue WHERE id = q FOR NO KEY UPDATE;
   IF NOT FOUND THEN RETURN; END IF;
   now := clock_timestamp();
   SELECT count(*) INTO members FROM muon_broker_member WHERE queue = q AND until > now;
-  most := least(most, ${STEP}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));
+  most := least(most, ${BATCH_ROWS}, greatest(${MIN_EVENTS_PER_TAKE}, most / greatest(members, 1)));
   IF soonest <= now THEN
     ${takeDueSql(DUE_CONDITIONS.retries, "(most + 1 - prefers_new::int) / 2")}
     retried := coalesce(cardinality(due_now), 0);
@@ -126,7 +128,7 @@ BEGIN
     IF FOUND THEN RETURN; END IF;
   END IF;
 
-  FOREACH page IN ARRAY ARRAY[most, ${STEP}] LOOP
+  FOREACH page IN ARRAY ARRAY[most, ${BATCH_ROWS}] LOOP
     EXIT WHEN cardinality(taken) = most;
     WITH events AS (
       SELECT position, hashtextextended(key, 0) AS lane FROM muon_broker_event
@@ -137,7 +139,7 @@ BEGIN
       FROM events
     ), added AS (
       INSERT INTO muon_broker_work
-      SELECT q, position, lane, CASE WHEN free THEN ${inMs("lease")} END, free::int, free::int * me
+      SELECT q, position, lane, CASE WHEN free THEN ${msFromNowSql("lease")} END, free::int, free::int * me
       FROM (SELECT *, sum(free::int) OVER (ORDER BY position) AS place FROM judged) counted
       WHERE place <= ${remainingCapacitySql} ON CONFLICT DO NOTHING RETURNING position, due
     )

@@ -28,7 +28,7 @@ const UNKNOWN_OID = 705;
 const BYTEA_OID = 17;
 
 /** The settings for connecting to one server. */
-export interface Login {
+export interface ConnectionSettings {
   /** The loaded package `postgres`. */
   readonly postgres: Postgres;
   /** The server, as `host:port`. */
@@ -59,10 +59,10 @@ export interface Statement {
 }
 
 /** The rows of a statement, with the process id that the server announced when the connection was opened. */
-export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
+export type QueryResult<Row> = Row[] & { readonly state: { readonly pid: number } };
 
-/** The row of {@link IDENTIFY}. */
-export interface Identity {
+/** The row of {@link IDENTIFY_STATEMENT}. */
+export interface SessionIdentity {
   /** The id of the server's backend process. */
   readonly pid: number;
   /** The setting `transaction_read_only`: `on` if the server accepts no writes. */
@@ -75,7 +75,7 @@ export interface Identity {
  * The first statement on each connection. It finds out the server's process id, whether the server is read-only, and
  * the search path.
  */
-export const IDENTIFY: Statement = {
+export const IDENTIFY_STATEMENT: Statement = {
   sql:
     "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only, current_setting('search_path') AS path",
   parameters: [],
@@ -83,7 +83,7 @@ export const IDENTIFY: Statement = {
 };
 
 /** A callback's subscription to a channel. */
-export interface Listening {
+export interface ChannelListening {
   /** Ends the subscription. The connection stays open. */
   unlisten(): Promise<void>;
 }
@@ -106,7 +106,7 @@ export class PostgresConnection {
 
   /** @param events `refused` is called when a login has failed and the driver is about to retry it. */
   constructor(
-    { postgres, settings, reload }: Login,
+    { postgres, settings, reload }: ConnectionSettings,
     { closed, refused }: Readonly<Record<"closed" | "refused", () => void>>,
   ) {
     this.#sockets = new PostgresSockets(reload);
@@ -126,13 +126,13 @@ export class PostgresConnection {
     });
   }
 
-  /** Connects, and returns the result of {@link IDENTIFY}. */
-  open(): Promise<Result<unknown>> {
-    return this.send(IDENTIFY);
+  /** Connects, and returns the result of {@link IDENTIFY_STATEMENT}. */
+  open(): Promise<QueryResult<unknown>> {
+    return this.send(IDENTIFY_STATEMENT);
   }
 
   /** Sends a statement, pipelined behind the statements that are running. */
-  send({ sql, parameters, prepare, lookups = 1 }: Statement): Promise<Result<unknown>> {
+  send({ sql, parameters, prepare, lookups = 1 }: Statement): Promise<QueryResult<unknown>> {
     if (prepare && (this.#planUses += lookups) >= MAX_PLAN_USES) {
       this.#planUses = 0;
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
@@ -143,14 +143,14 @@ export class PostgresConnection {
     );
     const query = this.#sql.unsafe(sql, typedParameters as never[], { prepare }).execute();
     this.drained = query.then(this.#markCompleted, this.#markCompleted);
-    return query as Promise<unknown> as Promise<Result<unknown>>;
+    return query as Promise<unknown> as Promise<QueryResult<unknown>>;
   }
 
   /**
    * Listens to a channel. Calls `notified` with the payload of each notification, and without a payload if
    * notifications may have been missed.
    */
-  listen(channel: string, notified: (payload?: string) => void): Promise<Listening> {
+  listen(channel: string, notified: (payload?: string) => void): Promise<ChannelListening> {
     return this.#sql.listen(channel, notified, () => notified());
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
-import type { Listening, PostgresConnection } from "./connection.ts";
+import type { ChannelListening, PostgresConnection } from "./connection.ts";
 
 /** The pause before the remaining channels are subscribed on a new connection, in ms. */
 const RETRY_DELAY = 200;
@@ -27,7 +27,7 @@ export class PostgresListener {
   /** Each subscription, with the connection on which it was made. */
   readonly #subscriptions = new Map<
     Subscription,
-    { readonly connection: PostgresConnection; readonly listening: Promise<Listening> }
+    { readonly connection: PostgresConnection; readonly listening: Promise<ChannelListening> }
   >();
   #connection: PostgresConnection | undefined;
   #retryTimer: Timer | undefined;

@@ -10,10 +10,16 @@
 
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
-import { IDENTIFY, type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
+import {
+  type ConnectionSettings,
+  IDENTIFY_STATEMENT,
+  PostgresConnection,
+  type QueryResult,
+  type Statement,
+} from "./connection.ts";
 import { PostgresListener } from "./listener.ts";
 import { type PoolSize, PoolSizing } from "./pool_sizing.ts";
-import { ROOM } from "./server_room.ts";
+import { CONNECTION_USAGE_STATEMENT } from "./server_capacity.ts";
 
 /** The error code of a login when the server, the database or the role has reached its connection limit. */
 export const TOO_MANY_CONNECTIONS = "53300";
@@ -30,7 +36,7 @@ const SPARE_IDLE_TIMEOUT = 1_000;
 /** Options of {@link PostgresPool}. */
 export interface PoolOptions {
   /** The server and the credentials for the pool's connections. */
-  readonly login: Login;
+  readonly login: ConnectionSettings;
   /** How many connections the pool may have. */
   readonly size: PoolSize;
   /** Called if the server refuses a connection that the pool cannot do without. */
@@ -42,7 +48,7 @@ export interface PoolOptions {
 /** A statement that waits for a connection. */
 interface QueuedStatement {
   readonly statement: Statement;
-  readonly resolve: (result: Result<never>) => void;
+  readonly resolve: (result: QueryResult<never>) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -100,7 +106,7 @@ export class PostgresPool {
       clock: login.clock,
       open: this.#openConnections,
       wanted: () => [...this.#borrowers].reduce((sum, { isSlow, max }) => isSlow ? sum : sum + max, 0),
-      askForRoom: () => this.run(this.#capacityCheckBorrower, ROOM),
+      askForRoom: () => this.run(this.#capacityCheckBorrower, CONNECTION_USAGE_STATEMENT),
       resized: () => this.#dispatch(),
     });
   }
@@ -111,7 +117,7 @@ export class PostgresPool {
   }
 
   /** Runs a statement. */
-  run<Row>(borrower: Borrower, statement: Statement): Promise<Result<Row>> {
+  run<Row>(borrower: Borrower, statement: Statement): Promise<QueryResult<Row>> {
     return new Promise((resolve, reject) => {
       borrower.queue.add({ statement, resolve, reject });
       this.#waiting.add(borrower);
@@ -127,7 +133,7 @@ export class PostgresPool {
     if (this.#borrowers.size === 1) return await this.leave(borrower);
     const { held } = borrower;
     this.#borrowers.delete(borrower);
-    this.#rejectQueued(borrower, notSent());
+    this.#rejectQueued(borrower, createNotSentError());
     if (held.size > 0 && !borrower.isSlow) {
       await waitAtMost(
         this.options.login.clock,
@@ -147,12 +153,12 @@ export class PostgresPool {
    */
   async leave(borrower: Borrower): Promise<void> {
     this.#borrowers.delete(borrower);
-    this.#rejectQueued(borrower, notSent());
+    this.#rejectQueued(borrower, createNotSentError());
     if (this.#borrowers.size === 0) {
       this.#stallTimer?.cancel();
       this.#spareTimer?.cancel();
       this.#sizing.close();
-      this.#rejectQueued(this.#capacityCheckBorrower, notSent());
+      this.#rejectQueued(this.#capacityCheckBorrower, createNotSentError());
       this.options.unused();
     }
     const opening = this.#opening;
@@ -169,7 +175,7 @@ export class PostgresPool {
    * Shrinks the pool to one connection for a while. This frees capacity, because a role's `CONNECTION LIMIT` also
    * counts the connections of other pools and of `LISTEN`.
    */
-  makeRoom(): void {
+  shrinkToOne(): void {
     if (this.#openConnections.size > 1) this.#sizing.limit(1, "forOthers");
   }
 
@@ -229,7 +235,7 @@ export class PostgresPool {
     const wantsConnection = (other: Borrower): boolean =>
       !(keepsSingleConnection && other === borrower) && this.#mayTake(other);
     for (const queued of queue) {
-      if (queued.statement.signal?.aborted) queued.reject(notSent());
+      if (queued.statement.signal?.aborted) queued.reject(createNotSentError());
       else if (this.#idle.length > 0 && this.#mayTake(borrower)) {
         this.#send(borrower, queued, this.#idle.pop()!);
       } // Do not pipeline on a connection from an earlier round while other borrowers wait: a connection that keeps getting statements never becomes free for them.
@@ -262,7 +268,7 @@ export class PostgresPool {
       else this.#idle.push(connection);
       this.#dispatch();
     };
-    (connection.send(statement) as Promise<Result<never>>).then(ended(resolve), ended(reject));
+    (connection.send(statement) as Promise<QueryResult<never>>).then(ended(resolve), ended(reject));
   }
 
   #growIfStalled(): Timer {
@@ -305,11 +311,11 @@ export class PostgresPool {
       this.#openConnections.add(connection);
       this.#idle.push(connection);
       this.#closeSpareLater();
-      // Resolve queued {@link IDENTIFY} statements without sending them: the new connection has just run that
+      // Resolve queued {@link IDENTIFY_STATEMENT} statements without sending them: the new connection has just run that
       // statement.
       for (const { queue } of this.#waiting) {
         for (const queued of queue) {
-          if (queued.statement === IDENTIFY && queue.delete(queued)) {
+          if (queued.statement === IDENTIFY_STATEMENT && queue.delete(queued)) {
             queued.resolve(outcome.identity as never);
           }
         }
@@ -336,7 +342,7 @@ export class PostgresPool {
     // borrowers then check the server first, and decide which statements are still needed.
     for (const borrower of this.#openConnections.size === 0 ? this.#borrowers : []) {
       borrower.onLoss();
-      this.#rejectQueued(borrower, notSent());
+      this.#rejectQueued(borrower, createNotSentError());
     }
     await connection.close();
   }
@@ -349,6 +355,6 @@ export class PostgresPool {
 }
 
 /** Returns the error with the code {@link NOT_SENT}. */
-export function notSent(): Error {
+export function createNotSentError(): Error {
   return Object.assign(new Error("the connection was closed"), { code: NOT_SENT });
 }

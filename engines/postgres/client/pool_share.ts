@@ -6,8 +6,8 @@
 
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { PostgresAddress } from "./address.ts";
-import type { Login, Result, Statement } from "./connection.ts";
-import { type Borrower, notSent, PostgresPool, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import type { ConnectionSettings, QueryResult, Statement } from "./connection.ts";
+import { type Borrower, createNotSentError, PostgresPool, TOO_MANY_CONNECTIONS } from "./pool.ts";
 import type { PoolSize } from "./pool_sizing.ts";
 
 /**
@@ -49,7 +49,10 @@ export class PoolShare implements Borrower {
   #pool: PostgresPool | undefined;
 
   /** Does not connect yet. */
-  constructor(login: Login, { max, isSlow, onLoss, size = { usual: max, most: max } }: PoolShareOptions) {
+  constructor(
+    login: ConnectionSettings,
+    { max, isSlow, onLoss, size = { usual: max, most: max } }: PoolShareOptions,
+  ) {
     this.max = max;
     this.isSlow = isSlow;
     this.onLoss = onLoss;
@@ -58,8 +61,8 @@ export class PoolShare implements Borrower {
   }
 
   /** Runs a statement. */
-  query<Row>(statement: Statement): Promise<Result<Row>> {
-    return this.#pool?.run<Row>(this, statement) ?? Promise.reject(notSent());
+  query<Row>(statement: Statement): Promise<QueryResult<Row>> {
+    return this.#pool?.run<Row>(this, statement) ?? Promise.reject(createNotSentError());
   }
 
   /**
@@ -67,7 +70,7 @@ export class PoolShare implements Borrower {
    * notifications may have been missed.
    */
   async listen(channel: string, notified: (payload?: string) => void): Promise<void> {
-    if (this.#pool === undefined) throw notSent();
+    if (this.#pool === undefined) throw createNotSentError();
     await this.#pool.listener.add({ owner: this, channel, notified }).catch((error) => {
       if (Object(error).code === TOO_MANY_CONNECTIONS) this.#pool?.options.needsRoom();
       throw error;
@@ -94,7 +97,7 @@ export class PoolShare implements Borrower {
   }
 }
 
-function poolOf(login: Login, size: PoolSize): PostgresPool {
+function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
   const pools = POOLS.get(login.clock) ?? new Map<PostgresPool, string>();
   POOLS.set(login.clock, pools);
   // Serialize functions too, because two settings are functions: the password, and the option that turns off the check
@@ -107,7 +110,7 @@ function poolOf(login: Login, size: PoolSize): PostgresPool {
     if (pool.options.size === size && poolIdentity === identity) return pool;
   }
   const onConnectionLimit = (): void => {
-    for (const other of pools.keys()) if (other.options.login.server === login.server) other.makeRoom();
+    for (const other of pools.keys()) if (other.options.login.server === login.server) other.shrinkToOne();
   };
   const pool: PostgresPool = new PostgresPool({
     login,

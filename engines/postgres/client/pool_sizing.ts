@@ -5,8 +5,8 @@
  */
 
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
-import type { Result } from "./connection.ts";
-import { type Room, sizeWithin } from "./server_room.ts";
+import type { QueryResult } from "./connection.ts";
+import { type ConnectionUsage, poolSizeForUsage } from "./server_capacity.ts";
 
 /** How often a busy pool checks whether the server has capacity for more connections, in ms. */
 const CAPACITY_CHECK_INTERVAL = 2_000;
@@ -30,7 +30,7 @@ interface SizedPool {
   readonly open: ReadonlySet<unknown>;
   /** Returns how many statements the pool's borrowers may run at once, not counting slow borrowers. */
   readonly wanted: () => number;
-  readonly askForRoom: () => Promise<Result<Room>>;
+  readonly askForRoom: () => Promise<QueryResult<ConnectionUsage>>;
   readonly resized: () => void;
 }
 
@@ -81,7 +81,8 @@ export class PoolSizing {
     const usage = await queryUsage().catch((): undefined => undefined);
     // Discard the result if the server has refused a connection in the meantime.
     if (this.#nextCapacityCheckAt !== Infinity) return;
-    const size = usage && sizeWithin(usage, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
+    const size = usage &&
+      poolSizeForUsage(usage, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
     this.#nextCapacityCheckAt = clock.now() +
       (size !== undefined && size > this.size ? 0 : CAPACITY_CHECK_INTERVAL);
     if (size !== undefined) this.#resize(size, RESIZE_DURATION.briefly);

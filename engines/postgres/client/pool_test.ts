@@ -5,9 +5,9 @@ import { test } from "node:test";
 import { saveStatements } from "../../../runtime/system/beat.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { IDENTIFY } from "./connection.ts";
+import { IDENTIFY_STATEMENT } from "./connection.ts";
 import { PoolShare, poolSizeOf } from "./pool_share.ts";
-import { ROOM } from "./server_room.ts";
+import { CONNECTION_USAGE_STATEMENT } from "./server_capacity.ts";
 
 const DEFAULT = poolSizeOf({ max: 3, hasMax: false }, 1);
 
@@ -24,7 +24,9 @@ function world() {
     let last = Promise.resolve(login);
     const unsafe = (sql, [ms] = []) => ({
       execute() {
-        if (sql === ROOM.sql) return last.then(() => Object.assign([{ ...server }], { state: { pid: 1 } }));
+        if (sql === CONNECTION_USAGE_STATEMENT.sql) {
+          return last.then(() => Object.assign([{ ...server }], { state: { pid: 1 } }));
+        }
         connection.sent.push(sql);
         last = last.then(() => ms && sleep(clock, ms)).then(() => ({ connection, at: clock.now() - began }));
         return Promise.race([last, ended.promise]);
@@ -312,7 +314,7 @@ test("a waiting statement is not sent after its signal", async () => {
   await clock.advance(1);
   abort.abort();
   await after(20, ...work);
-  assert.deepEqual([...server.open][0].sent, [IDENTIFY.sql, "10", "1"]);
+  assert.deepEqual([...server.open][0].sent, [IDENTIFY_STATEMENT.sql, "10", "1"]);
 });
 
 test("each connection discards its plans after 500 prepared statements", async () => {

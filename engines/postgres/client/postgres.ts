@@ -14,11 +14,11 @@ import { redact } from "../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
-import { IDENTIFY, type Identity, type Postgres } from "./connection.ts";
+import { IDENTIFY_STATEMENT, type Postgres, type SessionIdentity } from "./connection.ts";
 import { NOT_SENT, TOO_MANY_CONNECTIONS } from "./pool.ts";
 import type { PoolSize } from "./pool_sizing.ts";
 import { PoolShare } from "./pool_share.ts";
-import { type Contact, createSession, type PostgresSession } from "./session.ts";
+import { type ConnectedServer, createSession, type PostgresSession } from "./session.ts";
 
 export type { Postgres, PostgresSession };
 
@@ -41,15 +41,15 @@ const SILENCE_TIMEOUT = 10_000;
 const CONNECT_TIMEOUT_MARGIN = 500;
 
 /** The SQL condition that the server accepts no writes. */
-export const IS_READ_ONLY = "current_setting('transaction_read_only') = 'on'";
+export const IS_READ_ONLY_SQL = "current_setting('transaction_read_only') = 'on'";
 
 /** The servers that have refused a login with the search path of a namespace, as PgBouncer does. */
 const SERVERS_REFUSING_SEARCH_PATH = new WeakSet<PostgresServer>();
 
 /** A server that has accepted a login, with the result of `prepare` on that server. */
-export type Checked<State> = Contact & { readonly state: State };
+export type PreparedServer<State> = ConnectedServer & { readonly state: State };
 
-/** Options of {@link PostgresLink}. */
+/** Options of {@link PostgresClient}. */
 export interface PostgresOptions<State> {
   /** The loaded package `postgres`. */
   readonly postgres: Postgres;
@@ -78,15 +78,15 @@ export interface PostgresOptions<State> {
   /** Called when the client has connected to a server that accepts writes, before any work runs. @default {nothing} */
   readonly foundPrimary?: (server: string) => void;
   /** Called with each result of `prepare`. @default {nothing} */
-  readonly prepared?: (checked: Checked<State>) => void;
+  readonly prepared?: (checked: PreparedServer<State>) => void;
   /**
    * May return the result of a recent `prepare` by another client. The first work then starts without running `prepare`
    * itself. @default {nothing}
    */
-  readonly inherited?: () => Checked<State> | undefined;
+  readonly inherited?: () => PreparedServer<State> | undefined;
 }
 
-/** Options of {@link PostgresLink.run}. */
+/** Options of {@link PostgresClient.run}. */
 export interface RunOptions extends TransferOptions {
   /** Cancels waiting for the result. */
   readonly signal?: AbortSignal | undefined;
@@ -104,7 +104,7 @@ export interface RunOptions extends TransferOptions {
 interface OpenedSession {
   readonly client: PoolShare;
   readonly session: PostgresSession;
-  readonly contact: Contact;
+  readonly contact: ConnectedServer;
 }
 
 interface ConnectionSet<State> {
@@ -115,7 +115,7 @@ interface ConnectionSet<State> {
   session?: Promise<PostgresSession>;
   state?: Promise<State> | undefined;
   /** The server that the session uses, once there is a session. */
-  contact?: Contact;
+  contact?: ConnectedServer;
   /** Whether another server was found to accept writes since this server was last checked. */
   mayBeDemoted?: boolean;
 }
@@ -140,7 +140,7 @@ export async function loadPostgres(): Promise<Postgres> {
  * Runs one kind of work on a set of connections. After a connection fails, the whole set is replaced, so that no query
  * stays queued for an unreachable server.
  */
-export class PostgresLink<State> implements AsyncDisposable {
+export class PostgresClient<State> implements AsyncDisposable {
   readonly #options: PostgresOptions<State>;
   readonly #servers: string;
   #pool: ConnectionSet<State> | undefined;
@@ -298,7 +298,7 @@ export class PostgresLink<State> implements AsyncDisposable {
   }
 
   /** Creates a share of the pool for a login. */
-  #createShare(pool: ConnectionSet<State>, { server, login }: Omit<Contact, "identity">): PoolShare {
+  #createShare(pool: ConnectionSet<State>, { server, login }: Omit<ConnectedServer, "identity">): PoolShare {
     const { postgres, connections, clock, settings, shared: size, isSlow } = this.#options;
     const [firstAttempt] = server.attempts;
     const client: PoolShare = new PoolShare({
@@ -330,7 +330,7 @@ export class PostgresLink<State> implements AsyncDisposable {
       : { ...attemptOptions, connection: withoutPath };
     const client = this.#createShare(pool, { server, login });
     try {
-      const contact = { server, login, identity: await client.query<Identity>(IDENTIFY) };
+      const contact = { server, login, identity: await client.query<SessionIdentity>(IDENTIFY_STATEMENT) };
       const session = createSession(client, { ...contact, address, clock });
       const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
       if (wanted === (session.readOnly ? "primary" : "standby")) {
@@ -390,7 +390,7 @@ export class PostgresLink<State> implements AsyncDisposable {
 
 /** Queries whether the server of a session is currently read-only. */
 export async function isReadOnly(session: PostgresSession): Promise<boolean> {
-  return (await session.query(`SELECT 1 WHERE ${IS_READ_ONLY}`)).length > 0;
+  return (await session.query(`SELECT 1 WHERE ${IS_READ_ONLY_SQL}`)).length > 0;
 }
 
 /** The single error code that PgBouncer uses for all its errors. */

@@ -4,7 +4,7 @@ import { system } from "../../../mod.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { readPostgresAddress } from "./address.ts";
-import { type Postgres, PostgresLink } from "./postgres.ts";
+import { type Postgres, PostgresClient } from "./postgres.ts";
 
 /** A package that connects to nothing. */
 const postgres = (() => ({
@@ -20,7 +20,7 @@ test("work may wait long behind other work, and all work fails together when the
     "postgres://shop:secret@db.test/shop?sslmode=disable",
     await system(),
   );
-  await using link = new PostgresLink({
+  await using link = new PostgresClient({
     postgres,
     address,
     clock,

@@ -7,7 +7,7 @@
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
-import type { Identity, Result, Statement } from "./connection.ts";
+import type { QueryResult, SessionIdentity, Statement } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";
 import type { PoolShare } from "./pool_share.ts";
 import { qualifyNames } from "./qualified_names.ts";
@@ -64,17 +64,17 @@ export interface PostgresSession {
 }
 
 /** A server that has accepted a login. */
-export interface Contact {
+export interface ConnectedServer {
   /** The server. */
   readonly server: PostgresServer;
   /** The options of the package `postgres` with which the connections log in. */
   readonly login: Readonly<Record<string, unknown>>;
   /** The server's response to the first statement of a connection. */
-  readonly identity: Result<Identity>;
+  readonly identity: QueryResult<SessionIdentity>;
 }
 
 /** Options of {@link createSession}. */
-export interface SessionOptions extends Contact {
+export interface SessionOptions extends ConnectedServer {
   /** The address that names the server. */
   readonly address: Pick<PostgresAddress, "pooled" | "schema">;
   /** The clock that times the merging of polls. */

@@ -17,8 +17,8 @@ import { isName } from "../../../os/store/names.ts";
 import { sortableText } from "../../../os/store/sortable.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { sha256 } from "../../../runtime/util/sha256.ts";
-import type { Source } from "./index_walk.ts";
-import { ALIVE, withinBytes } from "./sql.ts";
+import type { RowSource } from "./index_walk.ts";
+import { IS_ALIVE_SQL, withinBytes } from "./sql.ts";
 
 /**
  * How many bytes of a text an index stores. `equal` applies to the fields that are only compared for equality, and
@@ -50,13 +50,13 @@ export function sortableFunctionSql(schema: string): string {
 }
 
 /** Returns the part of `CREATE INDEX` that follows the table's name. `schema` must be quoted. */
-export function compoundDefinition(table: string, fields: readonly string[], schema: string): string {
+export function compoundIndexDefinition(table: string, fields: readonly string[], schema: string): string {
   const columns = expressionsOf(fields).map((expression) => `${schema}.${expression}`);
   return `(${columns.join()}, key) WHERE value IS NOT NULL AND ${predicateOf(table, fields)}`;
 }
 
 /** Whether a value of an index's last field is short enough to be stored whole, so that the index sorts it correctly. */
-export function isWhole(value: DbValue): boolean {
+export function isFullyIndexed(value: DbValue): boolean {
   // UTF-8 needs at most 3 bytes for each UTF-16 code unit.
   return typeof value !== "string" || 3 * value.length <= INDEXED_BYTES.last ||
     utf8(value).length <= INDEXED_BYTES.last;
@@ -69,7 +69,7 @@ export function isWhole(value: DbValue): boolean {
 export function isInOrder(page: readonly KvEntry[], { order }: DbQuery): boolean {
   return order === undefined ||
     page.every((entry) =>
-      entry.value.length <= INDEXED_BYTES.last || isWhole(fieldValueOf(entry, order.field))
+      entry.value.length <= INDEXED_BYTES.last || isFullyIndexed(fieldValueOf(entry, order.field))
     );
 }
 
@@ -110,7 +110,7 @@ export async function readPage<Row extends { readonly value: Uint8Array | null }
 export function sourceOf(
   { fields, ranges, isOrdered, descending }: IndexPlan,
   { table, order }: DbFilter & Partial<DbQuery>,
-): Source {
+): RowSource {
   const expressions = expressionsOf(fields);
   const last = expressions.pop()!;
   const [beyondOperator, upToOperator, direction] = descending ? ["<", ">=", " DESC"] : [">", "<=", ""];
@@ -123,7 +123,7 @@ export function sourceOf(
   ]);
   /** Returns the `SELECT` for one range. `bound` returns the SQL for an item of that range's `bounds`. */
   const walk = (bound: (index: number, type: string) => string): string =>
-    `SELECT muon_kv.*${isOrdered ? `, ${last} AS sorted` : ""} FROM muon_kv WHERE ${ALIVE} AND ${
+    `SELECT muon_kv.*${isOrdered ? `, ${last} AS sorted` : ""} FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${
       predicateOf(table, fields)
     }
       AND ${

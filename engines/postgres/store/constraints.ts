@@ -11,12 +11,12 @@ import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import {
   buildIndex,
   explainLongTexts,
-  INDEXING,
-  type Link,
-  type Maintenance,
-  missingIndex,
+  findMissingIndex,
+  INDEX_BUILD_TIMEOUT,
+  type MaintenanceDependencies,
+  type PostgresStoreClient,
 } from "./schema.ts";
-import { ALIVE, DIALECT, dialectIn } from "./sql.ts";
+import { DIALECT, dialectIn, IS_ALIVE_SQL } from "./sql.ts";
 
 /** Lists the unique indexes. An index's name is a hash, so its table and field are extracted from its definition. */
 const LIST_UNIQUE_INDEXES_SQL = `SELECT relname AS name, indisvalid AS complete,
@@ -27,10 +27,10 @@ const LIST_UNIQUE_INDEXES_SQL = `SELECT relname AS name, indisvalid AS complete,
 
 /** Creates, lists and drops the unique constraints of one store. */
 export class PostgresConstraints implements UniqueConstraints {
-  readonly #reader: Link;
-  readonly #maintenance: Maintenance;
+  readonly #reader: PostgresStoreClient;
+  readonly #maintenance: MaintenanceDependencies;
 
-  constructor(reader: Link, maintenance: Maintenance) {
+  constructor(reader: PostgresStoreClient, maintenance: MaintenanceDependencies) {
     this.#reader = reader;
     this.#maintenance = maintenance;
   }
@@ -40,7 +40,7 @@ export class PostgresConstraints implements UniqueConstraints {
   }
 
   async create({ table, field }: DbField): Promise<boolean> {
-    const name = await missingIndex(this.#reader, table, `${field}/unique`);
+    const name = await findMissingIndex(this.#reader, table, `${field}/unique`);
     if (name === undefined) return true;
     const definition = (schema: string): string => {
       const [rank, text] = fieldExpressionsOf(dialectIn(schema), field);
@@ -66,7 +66,7 @@ export class PostgresConstraints implements UniqueConstraints {
     const { link: client } = this.#maintenance;
     const schema = await client.run((_, { schema }) => Promise.resolve(schema));
     const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
-    await client.run((session) => session.query(drop), { timeout: INDEXING }).catch((error) => {
+    await client.run((session) => session.query(drop), { timeout: INDEX_BUILD_TIMEOUT }).catch((error) => {
       if (failureOf(error) !== "denied") throw error;
       throw client.error("denied", `only the owner of muon_kv can drop an index. Run as the owner: ${drop}`);
     });
@@ -78,12 +78,12 @@ export class PostgresConstraints implements UniqueConstraints {
 
   async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
     const [rank, text] = fieldExpressionsOf(DIALECT, field);
-    const sql = `SELECT min(key) AS key FROM muon_kv WHERE ${ALIVE} AND ${
+    const sql = `SELECT min(key) AS key FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${
       keyInTableSql(table)
     } AND ${rank} > '-Infinity'
       GROUP BY ${rank}, ${text} HAVING count(*) > 1 LIMIT ${limit}`;
     const rows = await this.#maintenance.link.run((session) => session.query<{ key: string }>(sql), {
-      timeout: INDEXING,
+      timeout: INDEX_BUILD_TIMEOUT,
     });
     return rows.map(({ key }) => key);
   }

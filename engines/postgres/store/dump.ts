@@ -6,8 +6,8 @@
 
 import type { KvDumped, KvOptions } from "../../../os/store/kv.ts";
 import { PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
-import type { Link } from "./schema.ts";
-import { ALIVE, withinBytes } from "./sql.ts";
+import type { PostgresStoreClient } from "./schema.ts";
+import { IS_ALIVE_SQL, withinBytes } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
 
 /**
@@ -19,7 +19,7 @@ SELECT set_config(name, '0', true) FROM pg_settings
 WHERE name IN ('statement_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout')`;
 const PAGE_SQL = withinBytes(
   `SELECT key, value, revision, extract(epoch FROM expires - statement_timestamp())::float8 * 1000 AS ttl
-  FROM muon_kv WHERE ${ALIVE} AND key > $1 ORDER BY key LIMIT $2`,
+  FROM muon_kv WHERE ${IS_ALIVE_SQL} AND key > $1 ORDER BY key LIMIT $2`,
   PAGE_BYTES,
 );
 const IS_SNAPSHOT_OPEN_SQL = "SELECT WHERE current_setting('muon.dump', true) = 'open'";
@@ -29,7 +29,10 @@ const IS_SNAPSHOT_OPEN_SQL = "SELECT WHERE current_setting('muon.dump', true) = 
  *
  * @param client A client with one connection, which nothing else uses.
  */
-export async function* dumpEntries(client: Link, options?: KvOptions): AsyncGenerator<KvDumped, void> {
+export async function* dumpEntries(
+  client: PostgresStoreClient,
+  options?: KvOptions,
+): AsyncGenerator<KvDumped, void> {
   await client.run((session) => session.query(BEGIN_SNAPSHOT_SQL), options);
   yield* readInPages({}, (after, size) =>
     client.run(async (session) => {

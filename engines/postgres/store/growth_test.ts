@@ -10,7 +10,7 @@ import { without } from "../../../tools/programs.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { readPostgresAddress } from "../client/address.ts";
-import { ROOM } from "../client/server_room.ts";
+import { CONNECTION_USAGE_STATEMENT } from "../client/server_capacity.ts";
 import { busyNode } from "../test_support/growth.ts";
 import { testSlowSearches } from "../test_support/slow_searches.ts";
 import { PostgresKv } from "./postgres.ts";
@@ -48,7 +48,7 @@ describe("a grown system", { skip }, () => {
     await using stack = new AsyncDisposableStack();
     const open = (options) => stack.adopt(postgres(server.url, options), (sql) => sql.end());
     const guest = open({ user: "guest", pass: "guest", database: "guests" });
-    const used = async () => (await guest.unsafe(ROOM.sql))[0].used;
+    const used = async () => (await guest.unsafe(CONNECTION_USAGE_STATEMENT.sql))[0].used;
     for (let n = 0; n < 9; n++) await open({})`SELECT`;
     assert.ok(await used() >= 0.1 && await used() < 0.25);
     await psql(server, "ALTER DATABASE guests CONNECTION LIMIT 4");

@@ -13,7 +13,7 @@ import {
   searchSql,
   type SqlSearchDialect,
 } from "../../../os/store/sql_search.ts";
-import { ALIVE, DIALECT } from "./sql.ts";
+import { DIALECT, IS_ALIVE_SQL } from "./sql.ts";
 
 /**
  * The dialect for a field that is known to be a text. It compares only the text column, because a comparison of (rank,
@@ -26,18 +26,18 @@ const TEXT_FIELD_DIALECT: SqlSearchDialect = {
 };
 
 /** Describes an index scan: which rows to read, and in which order. */
-export interface Walk extends Pick<DbQuery, "table" | "order" | "after"> {
+export interface IndexScan extends Pick<DbQuery, "table" | "order" | "after"> {
   /** A condition on the sort field. If there is no order, the condition has a single value. */
   readonly condition: DbCondition | undefined;
 }
 
 /** Wraps a `SELECT`, so that it returns only a limited number of rows. */
-export type Limit = (select: string) => string;
+export type ApplyLimit = (select: string) => string;
 
 /** A query that reads rows of `muon_kv`, to which a limit can be applied. */
-export interface Source {
+export interface RowSource {
   /** Returns the `SELECT` of all columns. */
-  select(limit: Limit): string;
+  select(limit: ApplyLimit): string;
   /** The values of `$1`, `$2` and so on. */
   readonly parameters: readonly unknown[];
 }
@@ -51,7 +51,7 @@ export interface Source {
  * compile the statement (JIT), which takes 20 to 200 ms. The outer limit corrects that estimate. The constant `ORDER
  * BY` sorts nothing, and keeps the outer limit from affecting the inner plan.
  */
-export function limitOf(rows: number): Limit {
+export function limitOf(rows: number): ApplyLimit {
   return (select) =>
     `SELECT * FROM (${select} LIMIT (SELECT ${Number(rows)})) limited ORDER BY NULL::int LIMIT ${
       Number(rows)
@@ -59,7 +59,7 @@ export function limitOf(rows: number): Limit {
 }
 
 /** Returns the source that reads the live rows of a scan, in order. */
-export function walkOf(walk: Walk): Source {
+export function indexScanSourceOf(walk: IndexScan): RowSource {
   const { table, order, after, condition } = walk;
   if (order !== undefined && condition !== undefined && "in" in condition) {
     return scanByValues(walk, condition.in);
@@ -83,7 +83,7 @@ export function walkOf(walk: Walk): Source {
   const rank = isText ? `${fieldExpressionsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
   return {
     select: (limit) =>
-      limit(`SELECT * FROM muon_kv WHERE ${ALIVE} AND ${rank}${sql.replace(/LIMIT 0$/, "")}`),
+      limit(`SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${rank}${sql.replace(/LIMIT 0$/, "")}`),
     parameters,
   };
 }
@@ -92,8 +92,8 @@ export function walkOf(walk: Walk): Source {
  * Returns the source that scans a table in key order. Its bounds are hidden from the planner in subqueries, which rules
  * out the partial indexes of fields.
  */
-function scanByKeys({ table, after }: Walk): Source {
-  const select = `SELECT * FROM muon_kv WHERE ${ALIVE}
+function scanByKeys({ table, after }: IndexScan): RowSource {
+  const select = `SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL}
     AND key >= (SELECT $1::text) AND key < (SELECT $2::text) AND key > $3 ORDER BY key`;
   return { select: (limit) => limit(select), parameters: [`${table}/`, `${table}0`, after?.key ?? ""] };
 }
@@ -102,7 +102,7 @@ function scanByKeys({ table, after }: Walk): Source {
  * Returns the source that looks up one value after the other, because many other rows may lie between the values. The
  * join keeps the order of the list.
  */
-function scanByValues({ table, order, after }: Walk, values: readonly DbValue[]): Source {
+function scanByValues({ table, order, after }: IndexScan, values: readonly DbValue[]): RowSource {
   const { field, descending } = order!;
   const compareInOrder = (a: DbValue, b: DbValue): number =>
     descending ? compareDbValues(b, a) : compareDbValues(a, b);
@@ -117,7 +117,7 @@ function scanByValues({ table, order, after }: Walk, values: readonly DbValue[])
   const afterStartSql = descending
     ? "key < listed.start ORDER BY key DESC"
     : "key > listed.start ORDER BY key";
-  const rowsOfValueSql = `SELECT * FROM muon_kv WHERE ${ALIVE} AND ${keyInTableSql(table)}
+  const rowsOfValueSql = `SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${keyInTableSql(table)}
     AND (${fieldExpressionsOf(DIALECT, field).join()}) = (listed.rank, listed.text) AND ${afterStartSql}`;
   return {
     select: (limit) =>

@@ -8,13 +8,13 @@ import { SingleFlight } from "../../../os/store/drivers/rows.ts";
 import {
   loadPostgres,
   type Postgres,
-  PostgresLink,
+  PostgresClient,
   type PostgresOptions,
   type PostgresSession,
 } from "../client/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../client/address.ts";
-import { LinkGroup } from "../client/link_group.ts";
-import { schemaOf } from "../client/place.ts";
+import { PostgresClientGroup } from "../client/client_group.ts";
+import { schemaOf } from "../client/tables_location.ts";
 import type { Condition } from "../client/polls.ts";
 import { poolSizeOf } from "../client/pool_share.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
@@ -49,30 +49,30 @@ import {
 } from "../../../os/store/kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
-import { isInOrder, isWhole, readPage } from "./compound_index.ts";
+import { isFullyIndexed, isInOrder, readPage } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
 import {
   explainLongKey,
+  findMissingIndex,
   indexField,
-  type Link,
   migrate,
-  missingIndex,
+  type PostgresStoreClient,
   prepareTables,
   readOrigin,
-  type Tables,
+  type StoreTables,
 } from "./schema.ts";
 import { RunningSearches } from "./running_searches.ts";
-import { countRows, findRows, isInOneIndex, selectRows } from "./search.ts";
+import { countRows, findRows, isServedByOneIndex, selectRows } from "./search.ts";
 import { SharedGets } from "./shared_gets.ts";
-import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
+import { CANDIDATES_DIALECT, IS_ALIVE_SQL, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { type CommitOptions, PostgresWriter } from "./writer.ts";
 import { endOfRange, PAGE_BYTES, readInPages } from "../../../os/store/ranges.ts";
 import { type RecentWrites, type RecentWritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
 import { writtenSince } from "./written_since.ts";
 
-const SELECT_ALIVE_SQL = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
+const SELECT_ALIVE_SQL = `SELECT key, value, revision FROM muon_kv WHERE ${IS_ALIVE_SQL}`;
 /**
  * Lists a range of keys. The limit is hidden from the planner in a subquery, which makes it prefer an index scan. A
  * bitmap scan would visit removed rows again and again.
@@ -87,7 +87,7 @@ const HAS_KEY_SQL = `EXISTS (${SELECT_ALIVE_SQL} AND key = $1)`;
  * index.
  */
 const HAS_RANGE_SQL =
-  `(SELECT key FROM muon_kv WHERE ${ALIVE} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT 1) IS NOT NULL`;
+  `(SELECT key FROM muon_kv WHERE ${IS_ALIVE_SQL} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT 1) IS NOT NULL`;
 const HAS_OTHER_ORIGIN_SQL = "SELECT revision <> $1::text::bigint FROM muon_kv WHERE key = ''";
 /**
  * A query that uses one index and needs at most this many rows runs on the connections for ordinary reads, instead of
@@ -123,14 +123,14 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
   readonly #options: PostgresKvOptions;
-  readonly #clients = new LinkGroup<Tables>();
-  readonly #reader: Link;
+  readonly #clients = new PostgresClientGroup<StoreTables>();
+  readonly #reader: PostgresStoreClient;
   readonly #gets: SharedGets;
   /** Runs the queries that may be slow. */
   readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
   /** The client that builds indexes, which may take minutes. Its connection closes soon after a build. */
-  readonly #indexBuilder: Link;
+  readonly #indexBuilder: PostgresStoreClient;
   readonly #unique: SqlUniqueFields;
   readonly #watches: WatchRunner;
   readonly #changes: PostgresWatches;
@@ -227,7 +227,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   async isCreated(options?: KvOptions): Promise<boolean> {
     const { postgres, address, schema, system: { clock } } = this.#options;
-    await using client = new PostgresLink({
+    await using client = new PostgresClient({
       postgres,
       address,
       connections: 1,
@@ -240,7 +240,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    await using client = new PostgresLink({
+    await using client = new PostgresClient({
       ...this.#clientOptions(1),
       settings: { idle_timeout: 0, max_lifetime: null },
     });
@@ -258,7 +258,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
-    await using client = new PostgresLink(this.#clientOptions(1));
+    await using client = new PostgresClient(this.#clientOptions(1));
     return await migrate({ link: client, system: this.#options.system }, options);
   }
 
@@ -286,7 +286,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     const hasIndex = this.#hasIndex(query.table);
     // Run small indexed queries as ordinary reads. Readiness checks and writes with unique fields make such queries,
     // and must not wait behind searches.
-    const isSmallQuery = isInOneIndex(query, hasIndex) && offset + limit <= MAX_ROWS_OF_SMALL_QUERY;
+    const isSmallQuery = isServedByOneIndex(query, hasIndex) && offset + limit <= MAX_ROWS_OF_SMALL_QUERY;
     const rows = await findRows(this.#searcher(options, isSmallQuery), query, hasIndex);
     return withRowsRead(rows.map(entryOf), rowsReadFor(rows));
   }
@@ -348,7 +348,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     return async (query) =>
       this.#plans(query).length > 0
         ? await this.find({ ...query, has: undefined }, options)
-        : (await selectRows(this.#searcher(options), query, CANDIDATES)).map(entryOf);
+        : (await selectRows(this.#searcher(options), query, CANDIDATES_DIALECT)).map(entryOf);
   }
 
   #plans(
@@ -356,7 +356,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     { mayOrder = true }: { readonly mayOrder?: boolean } = {},
   ): IndexPlan[] {
     return indexPlansFor(this.#compoundIndexes.get(search.table)?.values() ?? [], search, {
-      isWhole,
+      isWhole: isFullyIndexed,
       mayOrder,
     });
   }
@@ -379,7 +379,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async #ensureIndex(table: string, field: string): Promise<void> {
-    const name = await missingIndex(this.#reader, table, field);
+    const name = await findMissingIndex(this.#reader, table, field);
     if (name !== undefined) {
       this.#indexedFields.delete(`${table}/${field}`);
       this.#compoundIndexes.get(table)?.delete(field);
@@ -390,7 +390,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     else this.#compoundIndexes.set(table, new Map(this.#compoundIndexes.get(table)).set(field, fields));
   }
 
-  #clientOptions(connections: number): PostgresOptions<Tables> {
+  #clientOptions(connections: number): PostgresOptions<StoreTables> {
     const { postgres, address, schema, system: { clock }, log } = this.#options;
     return {
       ...{ postgres, address, connections, clock },

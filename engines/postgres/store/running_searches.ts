@@ -14,7 +14,7 @@ import { sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { toHex } from "../../../runtime/util/bytes.ts";
-import type { Link } from "./schema.ts";
+import type { PostgresStoreClient } from "./schema.ts";
 
 /**
  * The time between two attempts to cancel a statement, in ms. It is also how long closing the store waits for the
@@ -36,9 +36,9 @@ const CANCEL_SQL = `SELECT pg_cancel_backend(pid) FROM pg_stat_activity
 /** Options of {@link RunningSearches}. */
 export interface RunningSearchesOptions {
   /** The client that runs the searches. */
-  readonly link: Link;
+  readonly link: PostgresStoreClient;
   /** The client that sends the cancellations. */
-  readonly reader: Link;
+  readonly reader: PostgresStoreClient;
   /** Provides the clock, and the randomness for the tags. */
   readonly system: Pick<System, "clock" | "entropy">;
   /** Receives a message when an attempt to cancel a search fails. */

@@ -4,8 +4,13 @@
  * @module
  */
 
-import type { PostgresLink, PostgresSession } from "../client/postgres.ts";
-import { explainDenial, findPlace, type PlaceOptions, SCHEMA_LOCK } from "../client/place.ts";
+import type { PostgresClient, PostgresSession } from "../client/postgres.ts";
+import {
+  explainDenial,
+  findTablesLocation,
+  SCHEMA_LOCK_SQL,
+  type TablesLocationOptions,
+} from "../client/tables_location.ts";
 import { creationAdvice } from "../../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
@@ -17,23 +22,23 @@ import { longTextsError, MAX_INDEXED_BYTES, MAX_REPORTED_KEYS } from "../../../o
 import { listFieldOf } from "../../../os/store/names.ts";
 import { fieldExpressionsOf, keyInTableSql } from "../../../os/store/sql_search.ts";
 import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
-import { compoundDefinition, sortableFunctionSql } from "./compound_index.ts";
+import { compoundIndexDefinition, sortableFunctionSql } from "./compound_index.ts";
 import {
-  ADD_HEAD,
-  APPLY,
+  ADD_HEAD_ROW_SQL,
+  CREATE_APPLY_FUNCTION_SQL,
   DIALECT,
   dialectIn,
-  END_OF_FORMAT_1,
+  LEAVE_FORMAT_1_SQL,
   listFunctionSql,
-  NOT_DELETED,
+  NOT_DELETED_SQL,
+  STORE_FORMAT_VERSION,
   storeSql,
-  VERSION,
-  writingSql,
-  WRITTEN,
+  writeFunctionsSql,
+  WRITTEN_COLUMN,
 } from "./sql.ts";
 
 /** How long the creation of an index may take, in ms. */
-export const INDEXING = 3_600_000;
+export const INDEX_BUILD_TIMEOUT = 3_600_000;
 /** The size of `muon_kv` up to which an index is built without `CONCURRENTLY`, which blocks writes meanwhile, in bytes. */
 const SMALL_TABLE_BYTES = 2 ** 19;
 /** The maximum pause between two checks of an index that another process is building, in ms. */
@@ -78,7 +83,7 @@ interface StoreState {
 }
 
 /** What a process has found out about the store's tables. */
-export interface Tables {
+export interface StoreTables {
   /** The version of the tables' format. */
   readonly version: number;
   /** The quoted name of the tables' schema. */
@@ -90,7 +95,7 @@ export interface Tables {
 }
 
 /** A client for the store's database. */
-export type Link = PostgresLink<Tables>;
+export type PostgresStoreClient = PostgresClient<StoreTables>;
 
 /**
  * Checks the tables, and creates them in the first schema of the search path if they are missing. Checking first means
@@ -98,16 +103,16 @@ export type Link = PostgresLink<Tables>;
  */
 export async function prepareTables(
   session: PostgresSession,
-  options: Pick<PlaceOptions, "schema" | "servers">,
-): Promise<Tables> {
-  const { schema, exists, warnings } = await findPlace(session, {
+  options: Pick<TablesLocationOptions, "schema" | "servers">,
+): Promise<StoreTables> {
+  const { schema, exists, warnings } = await findTablesLocation(session, {
     ...options,
     tables: ["muon_kv", "muon_kv_head"],
     what: "store",
     holds: "writes and locks",
   });
   const create = (): Promise<unknown> =>
-    session.script(`${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
+    session.script(`${SCHEMA_LOCK_SQL}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
       (error) => {
         throw explainDenial(session, error, { part: "store", schema });
       },
@@ -115,10 +120,10 @@ export async function prepareTables(
   if (!exists) await create();
   let [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   if (storeState === undefined) {
-    await session.query(`${SCHEMA_LOCK}; ${ADD_HEAD}`);
+    await session.query(`${SCHEMA_LOCK_SQL}; ${ADD_HEAD_ROW_SQL}`);
     [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   }
-  checkFormat("the table muon_kv", String(storeState?.version), VERSION);
+  checkFormat("the table muon_kv", String(storeState?.version), STORE_FORMAT_VERSION);
   const { version, writable, current, owner } = storeState!;
   if (version === 1) return { version, schema, canApply: false, warnings };
   if (!writable) await create();
@@ -143,7 +148,7 @@ async function updateFunctions(
   { schema, owner }: Readonly<Record<"schema" | "owner", string>>,
 ): Promise<void> {
   await session.script(
-    `SET LOCAL ROLE ${owner}; ${SET_LOCK_TIMEOUT_SQL}; ${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${APPLY}`,
+    `SET LOCAL ROLE ${owner}; ${SET_LOCK_TIMEOUT_SQL}; ${SCHEMA_LOCK_SQL}; SET LOCAL search_path = ${schema}; ${CREATE_APPLY_FUNCTION_SQL}`,
   )
     // Ignore a failure, because the store works without the update. The caller checks the functions again, and warns.
     .catch(() => {});
@@ -181,40 +186,49 @@ export async function readOrigin(session: PostgresSession, create: boolean): Pro
 }
 
 /** The dependencies of the functions that migrate the tables and build indexes. */
-export interface Maintenance {
+export interface MaintenanceDependencies {
   /** A client with one connection, which nothing else uses. */
-  readonly link: Link;
+  readonly link: PostgresStoreClient;
   /** Provides the clock and random numbers. */
   readonly system: Pick<System, "clock" | "random">;
 }
 
 /** Migrates the tables from format 1 to format 2. Writes are blocked only during two short transactions. */
 export async function migrate(
-  maintenance: Maintenance,
+  maintenance: MaintenanceDependencies,
   { signal, dryRun, progress }: KvMigrateOptions,
 ): Promise<KvMigration> {
   const { link: client } = maintenance;
   const { version, schema } = await client.run((_, tables) => Promise.resolve(tables), { signal });
-  if (dryRun) return { from: version, to: VERSION };
-  const run = (sql: string) => client.run((session) => session.script(sql), { signal, timeout: INDEXING });
-  if (version < VERSION) {
+  if (dryRun) return { from: version, to: STORE_FORMAT_VERSION };
+  const run = (sql: string) =>
+    client.run((session) => session.script(sql), { signal, timeout: INDEX_BUILD_TIMEOUT });
+  if (version < STORE_FORMAT_VERSION) {
     progress?.("adding a column and its index");
     await run(
-      `${SET_LOCK_TIMEOUT_SQL}; ALTER TABLE ${schema}.muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN.column}`,
+      `${SET_LOCK_TIMEOUT_SQL}; ALTER TABLE ${schema}.muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN_COLUMN.column}`,
     );
-    await buildIndex(maintenance, { name: "muon_kv_written", definition: () => WRITTEN.index, signal });
+    await buildIndex(maintenance, {
+      name: "muon_kv_written",
+      definition: () => WRITTEN_COLUMN.index,
+      signal,
+    });
     progress?.("replacing the function that writes");
     await run(
-      `${SCHEMA_LOCK}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
-      ${writingSql(schema)} ${END_OF_FORMAT_1}`,
+      `${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
+      ${writeFunctionsSql(schema)} ${LEAVE_FORMAT_1_SQL}`,
     );
   }
   await run(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.muon_kv_revision`);
-  return { from: version, to: VERSION };
+  return { from: version, to: STORE_FORMAT_VERSION };
 }
 
 /** Returns the name for a field's index if that index still has to be built, or `undefined` if it is complete. */
-export async function missingIndex(client: Link, table: string, field: string): Promise<string | undefined> {
+export async function findMissingIndex(
+  client: PostgresStoreClient,
+  table: string,
+  field: string,
+): Promise<string | undefined> {
   // Name the index by a hash, because a name may have only 63 bytes.
   const [missing] = await client.run((session) =>
     session.query<{ name: string }>(
@@ -234,7 +248,7 @@ export async function missingIndex(client: Link, table: string, field: string): 
  *   owner to run.
  */
 export async function indexField(
-  maintenance: Maintenance,
+  maintenance: MaintenanceDependencies,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
   const list = listFieldOf(field);
@@ -243,14 +257,14 @@ export async function indexField(
   if (fields !== undefined) {
     return await buildIndex(maintenance, {
       name,
-      definition: (schema) => compoundDefinition(table, fields, schema),
+      definition: (schema) => compoundIndexDefinition(table, fields, schema),
       needs: await createFunctionSqlIfMissing(maintenance, "muon_kv_sortable", sortableFunctionSql),
     });
   }
   const definition = (schema: string): string =>
     `(${fieldExpressionsOf(dialectIn(schema), field).join()}, key) WHERE ${
       keyInTableSql(table)
-    } AND ${NOT_DELETED}`;
+    } AND ${NOT_DELETED_SQL}`;
   await buildIndex(maintenance, { name, definition }).catch(async (error) => {
     throw await explainLongTexts(maintenance, error, { name, table, field });
   });
@@ -261,7 +275,7 @@ export async function indexField(
  * error lists their keys, and the invalid index is dropped.
  */
 export async function explainLongTexts(
-  { link: client }: Maintenance,
+  { link: client }: MaintenanceDependencies,
   error: unknown,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<unknown> {
@@ -277,7 +291,7 @@ export async function explainLongTexts(
       `SELECT key FROM muon_kv WHERE ${keyInTableSql(table)} AND octet_length(value) > ${MAX_INDEXED_BYTES}
         AND octet_length(${text}) > ${MAX_INDEXED_BYTES} ORDER BY key LIMIT ${MAX_REPORTED_KEYS + 1}`,
     );
-  }, { timeout: INDEXING });
+  }, { timeout: INDEX_BUILD_TIMEOUT });
   return rows.length === 0 ? error : longTextsError({ table, field }, rows.map(({ key }) => key));
 }
 
@@ -297,7 +311,7 @@ export function explainLongKey(error: unknown, steps: readonly KvStep[]): unknow
  * is off, because each search would have to read its list of pending entries.
  */
 async function indexList(
-  maintenance: Maintenance,
+  maintenance: MaintenanceDependencies,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
   const definition = (schema: string): string =>
@@ -310,7 +324,7 @@ async function indexList(
 
 /** Returns the statement that creates a function, or `undefined` if the function exists. */
 function createFunctionSqlIfMissing(
-  { link: client }: Maintenance,
+  { link: client }: MaintenanceDependencies,
   name: string,
   creation: (schema: string) => string,
 ): Promise<string | undefined> {
@@ -348,7 +362,7 @@ interface IndexState
  * concurrent builds would deadlock.
  */
 export async function buildIndex(
-  { link: client, system: { clock, random } }: Maintenance,
+  { link: client, system: { clock, random } }: MaintenanceDependencies,
   { name, kind = "INDEX", needs: prerequisiteSql, definition, signal }: {
     readonly name: string;
     readonly kind?: "INDEX" | "UNIQUE INDEX";
@@ -359,12 +373,12 @@ export async function buildIndex(
     readonly signal?: AbortSignal | undefined;
   },
 ): Promise<void> {
-  const tryBuild = async (session: PostgresSession, { schema }: Tables): Promise<boolean> => {
+  const tryBuild = async (session: PostgresSession, { schema }: StoreTables): Promise<boolean> => {
     // Name the schema explicitly, because errors show this statement to an operator, whose search path may lack the
     // schema.
     const index = `IF NOT EXISTS ${name} ON ${schema}.muon_kv${definition(schema)}`;
     const create = `CREATE ${kind} CONCURRENTLY ${index}`;
-    const blockingCreate = `${SCHEMA_LOCK}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
+    const blockingCreate = `${SCHEMA_LOCK_SQL}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
     const [state] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
     const {
       valid,
@@ -385,7 +399,7 @@ export async function buildIndex(
       );
     }
     if (prerequisiteSql !== undefined && !isBuildRunning) {
-      await session.script(`${SCHEMA_LOCK}; ${prerequisiteSql}`);
+      await session.script(`${SCHEMA_LOCK_SQL}; ${prerequisiteSql}`);
     }
     if (isSmall && valid === null && !isBuildRunning && await runUnlessTimedOut(session, blockingCreate)) {
       return false;
@@ -407,7 +421,7 @@ export async function buildIndex(
       `the server has canceled the build of an index. Run without timeouts: ${drop}; ${create}`,
     );
   };
-  while (!await client.run(tryBuild, { signal, timeout: INDEXING }));
+  while (!await client.run(tryBuild, { signal, timeout: INDEX_BUILD_TIMEOUT }));
 }
 
 /** Runs statements. Returns `false` if a timeout of the server has canceled them. */

@@ -23,8 +23,8 @@ import {
 } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { sourceOf } from "./compound_index.ts";
-import { limitOf, type Source, walkOf } from "./index_walk.ts";
-import { ALIVE, DIALECT, NARROW_RANGES, NOT_DELETED, withinBytes } from "./sql.ts";
+import { indexScanSourceOf, limitOf, type RowSource } from "./index_walk.ts";
+import { DIALECT, IS_ALIVE_SQL, NARROW_RANGES_DIALECT, NOT_DELETED_SQL, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
 /**
@@ -54,7 +54,7 @@ type IndexProbe = (
  * Whether a scan of a single index yields exactly the rows of a query, in the right order. In an index, rows with the
  * same value are ordered by key.
  */
-export function isInOneIndex({ where, has = [], order }: DbQuery, hasIndex: HasIndex): boolean {
+export function isServedByOneIndex({ where, has = [], order }: DbQuery, hasIndex: HasIndex): boolean {
   if (has.length > 0 || where.length > 1) return false;
   return order === undefined
     ? where.every((condition) => isSingleValueLookup(condition, hasIndex))
@@ -72,8 +72,8 @@ export async function findRows(
   hasIndex: HasIndex,
 ): Promise<readonly Row[]> {
   const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
-  if (isInOneIndex(query, hasIndex)) {
-    const { select, parameters } = walkOf({ ...query, condition: where[0] });
+  if (isServedByOneIndex(query, hasIndex)) {
+    const { select, parameters } = indexScanSourceOf({ ...query, condition: where[0] });
     const page = `SELECT ${COLUMNS} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${Number(offset)}`;
     return await session.query<Row>(withinBytes(page, bytes), parameters);
   }
@@ -104,14 +104,16 @@ export async function findRows(
     const probedRows = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
     if (probedRows[0]!.complete) return probedRows.filter(({ key }) => key !== null);
     return withRowsRead(
-      await selectRows(session, query, probes.length === 0 ? DIALECT : NARROW_RANGES, hasIndex),
+      await selectRows(session, query, probes.length === 0 ? DIALECT : NARROW_RANGES_DIALECT, hasIndex),
       rows,
     );
   }
   if ((probes.length === 0 && !filtersInOrder) || isSingleLookup) {
     return await selectRows(session, query, DIALECT);
   }
-  if (probes.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES, hasIndex);
+  if (probes.length === 1 && !isOrdered) {
+    return await selectRows(session, query, NARROW_RANGES_DIALECT, hasIndex);
+  }
   return await pageOf(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
 }
 
@@ -132,11 +134,11 @@ export async function countRows(session: Session, filter: Search, hasIndex: HasI
     return Number(row!.count);
   }
   const probes = conditionProbes(filter, hasIndex, "count(*)");
-  const { from, sql, parameters } = searchSqlWithSource(NARROW_RANGES, filter, hasIndex);
+  const { from, sql, parameters } = searchSqlWithSource(NARROW_RANGES_DIALECT, filter, hasIndex);
   const [row] = probes.length > 1 || bestPlan !== undefined
     ? (await runUntilComplete<{ count: string }>(session, probes)).results
     : await session.query<{ count: string }>(
-      `SELECT count(*) FROM ${from} WHERE ${ALIVE} AND ${sql}`,
+      `SELECT count(*) FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`,
       parameters,
     );
   return Number(row!.count);
@@ -150,7 +152,7 @@ export async function selectRows(
   hasIndex: HasIndex = () => false,
 ): Promise<readonly Row[]> {
   const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
-  const select = `SELECT ${COLUMNS} FROM ${from} WHERE ${ALIVE} AND ${sql}`;
+  const select = `SELECT ${COLUMNS} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
   return await session.query<Row>(withinBytes(select, query.bytes), parameters);
 }
 
@@ -178,7 +180,7 @@ function searchSqlWithSource(
   const from = `(SELECT one.* FROM json_to_recordset($${
     parameters.length + 1
   }::text::json) AS listed(rank float8, text text),
-    LATERAL (SELECT * FROM muon_kv WHERE ${NOT_DELETED} AND ${keyInTableSql(search.table)}
+    LATERAL (SELECT * FROM muon_kv WHERE ${NOT_DELETED_SQL} AND ${keyInTableSql(search.table)}
       AND (${
     fieldExpressionsOf(dialect, list.field).join()
   }) = (listed.rank, listed.text) OFFSET 0) one) looked_up`;
@@ -237,19 +239,22 @@ function conditionProbes(search: Search, hasIndex: HasIndex, columns: string): I
 }
 
 /** Returns the source of the rows that meet a condition on an indexed field. */
-function sourceMatching(filter: DbFilter): Source {
-  const { from, sql, parameters } = searchSqlWithSource(NARROW_RANGES, filter, () => true);
-  return { select: (limit) => limit(`SELECT * FROM ${from} WHERE ${NOT_DELETED} AND ${sql}`), parameters };
+function sourceMatching(filter: DbFilter): RowSource {
+  const { from, sql, parameters } = searchSqlWithSource(NARROW_RANGES_DIALECT, filter, () => true);
+  return {
+    select: (limit) => limit(`SELECT * FROM ${from} WHERE ${NOT_DELETED_SQL} AND ${sql}`),
+    parameters,
+  };
 }
 
 /**
  * Returns a probe that reads the rows of `source`, and applies the remaining conditions to them. The probe is complete
  * if `source` has fewer rows than the limit.
  */
-function probeAmongFew(source: Source, rest: Search, columns: string): IndexProbe {
+function probeAmongFew(source: RowSource, rest: Search, columns: string): IndexProbe {
   const { sql: filterSql, parameters } = filterOf(source, rest);
   const page = withinBytes(
-    `SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${filterSql}`,
+    `SELECT ${columns} FROM met WHERE complete AND ${IS_ALIVE_SQL} AND ${filterSql}`,
     rest.bytes,
   );
   return (rows) => ({
@@ -265,17 +270,20 @@ function probeAmongFew(source: Source, rest: Search, columns: string): IndexProb
 function probeSortIndex(query: DbQuery): IndexProbe {
   const condition = query.where.find((candidate) => narrowsOrder(candidate, query.order));
   const where = query.where.filter((other) => other !== condition);
-  return probeInOrder(walkOf({ ...query, condition }), { ...query, where });
+  return probeInOrder(indexScanSourceOf({ ...query, condition }), { ...query, where });
 }
 
 /**
  * Returns a probe that reads the next rows of a source that is already in the query's order. The probe is complete if
  * the matching rows fill the page, or the source has no more rows.
  */
-function probeInOrder(source: Source, { table, where, has, offset = 0, limit, bytes }: DbQuery): IndexProbe {
+function probeInOrder(
+  source: RowSource,
+  { table, where, has, offset = 0, limit, bytes }: DbQuery,
+): IndexProbe {
   const { sql: filterSql, parameters } = filterOf(source, { table, where, has });
   const page = withinBytes(
-    `SELECT ${COLUMNS} FROM next WHERE ${ALIVE} AND ${filterSql} LIMIT ${Number(limit)} OFFSET ${
+    `SELECT ${COLUMNS} FROM next WHERE ${IS_ALIVE_SQL} AND ${filterSql} LIMIT ${Number(limit)} OFFSET ${
       Number(offset)
     }`,
     bytes,
@@ -300,7 +308,10 @@ function probeInOrder(source: Source, { table, where, has, offset = 0, limit, by
  * Like {@link searchSql}, but for filtering the rows of a source. The returned parameters begin with the source's
  * parameters.
  */
-function filterOf(source: Source, search: Search): { readonly sql: string; readonly parameters: unknown[] } {
+function filterOf(
+  source: RowSource,
+  search: Search,
+): { readonly sql: string; readonly parameters: unknown[] } {
   const placeholder = (position: number) => `$${source.parameters.length + position}`;
   const { sql, parameters } = searchSql({ ...DIALECT, placeholder }, search);
   return { sql, parameters: [...source.parameters, ...parameters] };

@@ -8,8 +8,8 @@
 import { bucketOf, isUnavailable, type KvEntry, type KvOptions } from "../../../os/store/kv.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import type { Link } from "./schema.ts";
-import { ALIVE } from "./sql.ts";
+import type { PostgresStoreClient } from "./schema.ts";
+import { IS_ALIVE_SQL } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
 
 /**
@@ -21,7 +21,7 @@ const BATCH_LIMITS = { keys: 64, bytes: 16_384 } as const;
 const GET_MANY_SQL =
   `SELECT at::int, CASE WHEN octet_length(value) <= ${BATCH_LIMITS.bytes} THEN value END AS value, revision
   FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS wanted(key, at),
-  LATERAL (SELECT value, revision FROM muon_kv WHERE ${ALIVE} AND key = wanted.key OFFSET 0) found`;
+  LATERAL (SELECT value, revision FROM muon_kv WHERE ${IS_ALIVE_SQL} AND key = wanted.key OFFSET 0) found`;
 
 /** Reads one key with a statement of its own. */
 type GetAlone = (key: string, options: KvOptions | undefined) => Promise<KvEntry | undefined>;
@@ -38,7 +38,7 @@ interface PendingGet {
  * then miss a completed write.
  */
 export class SharedGets {
-  readonly #client: Link;
+  readonly #client: PostgresStoreClient;
   readonly #platform: Pick<Platform, "endOfTurn">;
   readonly #getAlone: GetAlone;
   /**
@@ -50,7 +50,7 @@ export class SharedGets {
   /** The number of reads that are in progress. */
   #running = 0;
 
-  constructor(client: Link, platform: Pick<Platform, "endOfTurn">, getAlone: GetAlone) {
+  constructor(client: PostgresStoreClient, platform: Pick<Platform, "endOfTurn">, getAlone: GetAlone) {
     this.#client = client;
     this.#platform = platform;
     this.#getAlone = getAlone;

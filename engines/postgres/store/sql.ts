@@ -14,25 +14,25 @@ import type { SqlSearchDialect } from "../../../os/store/sql_search.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 
 /** The newest version of the format of the tables and functions. */
-export const VERSION = 2;
+export const STORE_FORMAT_VERSION = 2;
 /** The notification channel on which each change is announced. The payload is the name of the bucket. */
-export const CHANNEL = "muon_kv";
+export const NOTIFY_CHANNEL = "muon_kv";
 /** How long a deleted entry is retained for watches, in ms. */
-export const REMEMBERED = 600_000;
+export const TOMBSTONE_RETENTION = 600_000;
 /** The maximum number of rows that one sweep removes or marks as deleted. */
-export const SWEPT = 1_000;
+export const MAX_SWEPT_ROWS = 1_000;
 /**
  * The predicate of each field's partial index. The planner uses such an index only for a statement that repeats this
  * condition.
  */
-export const NOT_DELETED = "value IS NOT NULL";
+export const NOT_DELETED_SQL = "value IS NOT NULL";
 /** The SQL condition for entries that are neither deleted nor expired. */
-export const ALIVE = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
+export const IS_ALIVE_SQL = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
 /**
  * The definitions of the column `written` and of its index. In format 2, this column holds the id of the transaction
  * that wrote the row.
  */
-export const WRITTEN = {
+export const WRITTEN_COLUMN = {
   column: "written bigint",
   index: "(written) WHERE written IS NOT NULL",
 } as const;
@@ -41,7 +41,7 @@ export const WRITTEN = {
  * SQL for the total size of the values in all preceding rows of a result. The server knows a value's size without
  * reading the value.
  */
-export const BYTES_BEFORE =
+export const BYTES_BEFORE_SQL =
   "coalesce(sum(octet_length(value)) OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0)";
 
 /**
@@ -50,7 +50,7 @@ export const BYTES_BEFORE =
  */
 export function withinBytes(select: string, bytes: number | `$${number}::bigint` | undefined): string {
   if (bytes === undefined) return select;
-  return `SELECT * FROM (SELECT *, ${BYTES_BEFORE} < ${bytes} AS fits FROM (${select}) found) sized WHERE fits`;
+  return `SELECT * FROM (SELECT *, ${BYTES_BEFORE_SQL} < ${bytes} AS fits FROM (${select}) found) sized WHERE fits`;
 }
 
 /** SQL for the wall clock, in µs since the epoch. */
@@ -59,8 +59,8 @@ const NOW_MICROS_SQL = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigin
 const MAX_REVISION_LAG = 100_000;
 
 /** Adds the row of `muon_kv_head`, if it is missing. The format's version is inferred from which functions exist. */
-export const ADD_HEAD: string = `INSERT INTO muon_kv_head
-  SELECT CASE WHEN to_regproc('muon_kv_write') IS NULL THEN 1 ELSE ${VERSION} END, (SELECT greatest(max(revision), 0) FROM muon_kv)
+export const ADD_HEAD_ROW_SQL: string = `INSERT INTO muon_kv_head
+  SELECT CASE WHEN to_regproc('muon_kv_write') IS NULL THEN 1 ELSE ${STORE_FORMAT_VERSION} END, (SELECT greatest(max(revision), 0) FROM muon_kv)
   WHERE NOT EXISTS (TABLE muon_kv_head)`;
 
 /**
@@ -68,11 +68,11 @@ export const ADD_HEAD: string = `INSERT INTO muon_kv_head
  * for a deleted row: existing indexes would no longer agree with their rows.
  */
 const CREATE_TABLES_SQL = `
-CREATE TABLE IF NOT EXISTS muon_kv_head AS SELECT ${VERSION} AS version, 0::bigint AS revision;
+CREATE TABLE IF NOT EXISTS muon_kv_head AS SELECT ${STORE_FORMAT_VERSION} AS version, 0::bigint AS revision;
 ALTER TABLE muon_kv_head REPLICA IDENTITY FULL;
 CREATE TABLE IF NOT EXISTS muon_kv(
-  key text COLLATE "C" PRIMARY KEY, revision bigint NOT NULL, expires timestamptz, value bytea, ${WRITTEN.column});
-CREATE INDEX IF NOT EXISTS muon_kv_written ON muon_kv${WRITTEN.index};
+  key text COLLATE "C" PRIMARY KEY, revision bigint NOT NULL, expires timestamptz, value bytea, ${WRITTEN_COLUMN.column});
+CREATE INDEX IF NOT EXISTS muon_kv_written ON muon_kv${WRITTEN_COLUMN.index};
 CREATE INDEX IF NOT EXISTS muon_kv_expires ON muon_kv(expires) WHERE expires IS NOT NULL;
 
 CREATE OR REPLACE FUNCTION muon_kv_rank(value bytea, field text) RETURNS float8 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -102,7 +102,7 @@ END $$;`;
  */
 const APPLY_COMMITS_SQL = `SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
-  own bigint := txid_current(); forget timestamptz := clock_timestamp() + interval '${REMEMBERED} ms';
+  own bigint := txid_current(); forget timestamptz := clock_timestamp() + interval '${TOMBSTONE_RETENTION} ms';
   latest bigint; moment timestamptz; steps jsonb; step record;
 BEGIN
   INSERT INTO muon_kv(key, revision, expires)
@@ -151,7 +151,7 @@ const SWEEP_ROW_SQL = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step
  * Earlier releases do not know this function, so they never replace it. It is not an overload of `muon_kv_write`,
  * because earlier releases look that function up by its name alone.
  */
-export const APPLY = `
+export const CREATE_APPLY_FUNCTION_SQL = `
 CREATE OR REPLACE FUNCTION muon_kv_apply(commits jsonb, sweep_from float8) RETURNS SETOF bigint LANGUAGE plpgsql
 ${APPLY_COMMITS_SQL}
   IF sweep_from IS NULL THEN RETURN; END IF;
@@ -159,10 +159,10 @@ ${APPLY_COMMITS_SQL}
   BEGIN
     FOR step IN SELECT key, value IS NULL AS deleted, expires FROM muon_kv
         WHERE expires BETWEEN to_timestamp(sweep_from / 1000) AND moment
-        ORDER BY expires LIMIT ${SWEPT} FOR UPDATE SKIP LOCKED LOOP
+        ORDER BY expires LIMIT ${MAX_SWEPT_ROWS} FOR UPDATE SKIP LOCKED LOOP
       ${SWEEP_ROW_SQL.replaceAll("\n", "\n  ")}
       swept := swept + 1;
-      IF swept = ${SWEPT} THEN reached := step.expires; END IF;
+      IF swept = ${MAX_SWEPT_ROWS} THEN reached := step.expires; END IF;
     END LOOP;
     RETURN NEXT swept;
     RETURN NEXT floor(extract(epoch FROM reached) * 1000);
@@ -175,7 +175,7 @@ END $$;`;
  * @param schema The quoted name of the schema, which must be the first of the search path.
  */
 export function storeSql(schema: string): string {
-  return `${CREATE_TABLES_SQL}\n${writingSql(schema)}`;
+  return `${CREATE_TABLES_SQL}\n${writeFunctionsSql(schema)}`;
 }
 
 /**
@@ -187,11 +187,11 @@ export function storeSql(schema: string): string {
  * undo the jump.
  *
  * `muon_kv_write` sweeps in each call. Earlier releases rely on that, and their roles may lack the privilege to call
- * `muon_kv_apply` (see {@link APPLY}).
+ * `muon_kv_apply` (see {@link CREATE_APPLY_FUNCTION_SQL}).
  *
  * @param schema The quoted name of the tables' schema.
  */
-export function writingSql(schema: string): string {
+export function writeFunctionsSql(schema: string): string {
   const sequence = `'${schema.replaceAll("'", "''")}.muon_kv_revisions'`;
   return `
 CREATE SEQUENCE IF NOT EXISTS muon_kv_revisions;
@@ -213,19 +213,19 @@ END $muon$;
 CREATE OR REPLACE FUNCTION muon_kv_write(commits jsonb) RETURNS SETOF bigint LANGUAGE plpgsql
 ${APPLY_COMMITS_SQL}
   FOR step IN SELECT key, value IS NULL AS deleted FROM muon_kv WHERE expires <= moment
-      ORDER BY expires LIMIT ${SWEPT} FOR UPDATE SKIP LOCKED LOOP
+      ORDER BY expires LIMIT ${MAX_SWEPT_ROWS} FOR UPDATE SKIP LOCKED LOOP
     ${SWEEP_ROW_SQL}
   END LOOP;
 END $$;
-${APPLY}`;
+${CREATE_APPLY_FUNCTION_SQL}`;
 }
 
 /**
  * The statements that switch a store away from format 1. A process that no longer finds its write function reconnects,
  * and then finds the new version. The trigger raises the same error in a call that has already begun.
  */
-export const END_OF_FORMAT_1: string = `
-UPDATE muon_kv_head SET version = ${VERSION} WHERE version = 1;
+export const LEAVE_FORMAT_1_SQL: string = `
+UPDATE muon_kv_head SET version = ${STORE_FORMAT_VERSION} WHERE version = 1;
 DROP FUNCTION IF EXISTS muon_kv_commit(jsonb);
 CREATE OR REPLACE FUNCTION muon_kv_refuse() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN RAISE undefined_function USING MESSAGE = 'the store has a newer format: update this program'; END $$;
@@ -247,7 +247,7 @@ const UPSERT_SQL = `INSERT INTO muon_kv VALUES ($1, muon_kv_next(), ${EXPIRY_SQL
  * The statements that write a single value in format 2, in half of the server time that `muon_kv_write` takes. The
  * parameters are the key $1, the value $2, and the TTL $3. They return no row if their condition does not hold.
  */
-export const WRITE_ONE = {
+export const WRITE_ONE_SQL = {
   always: `${UPSERT_SQL} RETURNING revision`,
   ifMissing: `${UPSERT_SQL} WHERE NOT (${EXISTING_ROW_IS_ALIVE_SQL}) RETURNING revision`,
   ifRevision:
@@ -256,7 +256,7 @@ export const WRITE_ONE = {
 } as const;
 
 /** The SQL that differs between the formats. */
-export interface Format {
+export interface FormatSql {
   /** The statement that performs the commits, which it gets as JSON in $1. */
   readonly write: string;
   /** SQL for the position of the statement's snapshot, as a text. It may refer to `muon_kv_head` as `head`. */
@@ -266,7 +266,7 @@ export interface Format {
 }
 
 /** The SQL for each format, by the format's version. */
-export const FORMATS: Readonly<Record<number, Format>> = {
+export const SQL_BY_FORMAT: Readonly<Record<number, FormatSql>> = {
   1: {
     write: "SELECT muon_kv_commit($1::text::jsonb) AS revision",
     position: "head.revision::text",
@@ -328,7 +328,7 @@ export const DIALECT: SqlSearchDialect = {
  * Like {@link DIALECT}, but the planner assumes that each range is narrow, and so chooses its index. Do not use it for
  * a search that continues after a position in that index: the server might begin at the start of the range.
  */
-export const NARROW_RANGES: SqlSearchDialect = {
+export const NARROW_RANGES_DIALECT: SqlSearchDialect = {
   ...DIALECT,
   range([rank, text], { from, to }, bind) {
     if (typeof from === "number") return `${rank} BETWEEN ${bind(from)} AND ${bind(to!)}`;
@@ -341,7 +341,7 @@ export const NARROW_RANGES: SqlSearchDialect = {
  * Like {@link DIALECT}, but `has` finds only candidates, which the caller must check. It avoids `muon_kv_list`, which
  * exists only once a list field has an index.
  */
-export const CANDIDATES: SqlSearchDialect = {
+export const CANDIDATES_DIALECT: SqlSearchDialect = {
   ...DIALECT,
   has: ({ item }, bind) =>
     jsonSubstringsOf(item).map((trace) =>

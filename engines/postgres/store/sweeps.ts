@@ -8,13 +8,13 @@
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
-import { SWEPT } from "./sql.ts";
+import { MAX_SWEPT_ROWS } from "./sql.ts";
 
 /**
  * A write also sweeps once `every` ms have passed, or after `steps` steps that may each leave a row to sweep. An
  * expired entry needs two sweeps: the first marks it as deleted, and the second removes it.
  */
-const SWEEP_THRESHOLDS = { every: 1_000, steps: SWEPT / 4 } as const;
+const SWEEP_THRESHOLDS = { every: 1_000, steps: MAX_SWEPT_ROWS / 4 } as const;
 /**
  * How far before the end of the previous sweep a sweep begins, in ms. The overlap is needed because a commit may become
  * visible after its rows have expired.
@@ -27,7 +27,7 @@ const SWEEP_OVERLAP = 1_000;
 const FULL_SWEEP_INTERVAL = 60_000;
 
 /** Schedules the sweeps of one writer. */
-export class Sweeps {
+export class SweepSchedule {
   readonly #clock: Clock;
   #dueAt = -Infinity;
   #nextFullSweepAt = -Infinity;
@@ -69,7 +69,7 @@ export class Sweeps {
 
   /** Records the result of a sweep. If the sweep has reached its row limit, the next write continues it. */
   end({ swept, reached }: Readonly<Record<"swept" | "reached", number>>): void {
-    const isBehind = swept >= SWEPT;
+    const isBehind = swept >= MAX_SWEPT_ROWS;
     this.#sweepFrom = isBehind ? reached : reached - SWEEP_OVERLAP;
     if (isBehind) this.#dueAt = -Infinity;
   }

@@ -13,18 +13,18 @@ import { idlePeriod, savesStatements, untilBeat } from "../../../runtime/system/
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import type { Link } from "./schema.ts";
-import { CHANNEL, FORMATS, REMEMBERED } from "./sql.ts";
+import type { PostgresStoreClient } from "./schema.ts";
+import { NOTIFY_CHANNEL, SQL_BY_FORMAT, TOMBSTONE_RETENTION } from "./sql.ts";
 import {
-  BY_KEYS,
+  type ChangePosition,
   changesSql,
-  hasChanged,
+  hasChangedCondition,
   type KeyRanges,
-  ORIGIN,
-  type Position,
+  LOW_TRAFFIC_MAX_POSITION_AGE,
+  MAX_POSITION_AGE,
   rangesOf,
-  SAME_POSITION,
-  SAVING_POSITION,
+  READ_BY_KEYS_SQL,
+  SERVER_ORIGIN_SQL,
 } from "./watch_sql.ts";
 import type { CommitOptions } from "./writer.ts";
 
@@ -51,7 +51,7 @@ export interface Row {
 }
 
 /** The first row of a read of changes, with the position, the server's time and the next expiry. */
-interface HeaderRow extends Position {
+interface HeaderRow extends ChangePosition {
   readonly now: number;
   readonly expiry: number | null;
 }
@@ -71,7 +71,7 @@ export class PostgresWatches {
   /** Runs the watches. */
   readonly shared: SharedWatches;
   readonly #store: Pick<Kv, "commit">;
-  readonly #client: Link;
+  readonly #client: PostgresStoreClient;
   readonly #clock: Clock;
   /** The maximum time between two reads of a bucket's changes, in ms. */
   readonly #longestWait: number;
@@ -80,12 +80,12 @@ export class PostgresWatches {
   readonly #followers = new Map<() => void, string>();
   #isPolling = false;
 
-  constructor(store: Pick<Kv, "get" | "list" | "commit">, client: Link, clock: Clock) {
+  constructor(store: Pick<Kv, "get" | "list" | "commit">, client: PostgresStoreClient, clock: Clock) {
     this.shared = new SharedWatches(store, clock, (feed) => this.#readChanges(feed));
     this.#store = store;
     this.#client = client;
     this.#clock = clock;
-    this.#longestWait = savesStatements(clock) ? SAVING_POSITION : SAME_POSITION;
+    this.#longestWait = savesStatements(clock) ? LOW_TRAFFIC_MAX_POSITION_AGE : MAX_POSITION_AGE;
     // Start listening early, so that the first watch does not have to wait a round trip for its notifications.
     if (savesStatements(clock)) void this.#listenIfDirect();
   }
@@ -133,7 +133,9 @@ export class PostgresWatches {
       const ranges = rangesOf(feed);
       const [head, ...found] = await this.#read(ranges, { seen, mayWrite, signal: feed.signal });
       if (head === undefined) return;
-      if (seen !== undefined && (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2)) return;
+      if (
+        seen !== undefined && (head.origin !== seen.origin || head.now - seen.now > TOMBSTONE_RETENTION / 2)
+      ) return;
       const rows: ChangedRow[] = found.filter(({ key }) => feed.wants(key));
       const unreportedRows = rows.filter(({ key, revision, alive }) =>
         alive ? readAheadRevisions.get(key) !== Number(revision) : expired.get(key)?.revision !== revision
@@ -168,14 +170,14 @@ export class PostgresWatches {
   }
 
   /** Waits until the feed is woken, `within` ms have passed, or a poll finds a change that was not announced. */
-  async #waitForChange(feed: BucketFeed, seen: Position, within: number): Promise<void> {
+  async #waitForChange(feed: BucketFeed, seen: ChangePosition, within: number): Promise<void> {
     const due = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
       const untilDue = due - this.#clock.now();
       const untilPoll = untilBeat(this.#clock, idlePeriod(this.#clock, FALLBACK_POLL_INTERVAL));
       await feed.wait(Math.min(untilDue, untilPoll));
       if (untilDue <= untilPoll || feed.isWoken) return;
-      const condition = hasChanged(seen, rangesOf(feed));
+      const condition = hasChangedCondition(seen, rangesOf(feed));
       mayHaveChanged = await this.#client.run(async (session) => {
         await this.#listen(session);
         return await session.mayHold(...condition);
@@ -200,7 +202,9 @@ export class PostgresWatches {
       const missing = batch.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
       const pages = readInPages({ limit: missing.length }, async (after, size) => {
         const parameters = [JSON.stringify(missing), after, size];
-        return (await this.#client.run((session) => session.query<Row>(BY_KEYS, parameters), { signal })).map(
+        return (await this.#client.run((session) => session.query<Row>(READ_BY_KEYS_SQL, parameters), {
+          signal,
+        })).map(
           entryOf,
         );
       });
@@ -249,7 +253,7 @@ export class PostgresWatches {
   async #listen(session: PostgresSession): Promise<void> {
     if (session.pooled || session.readOnly) return void (this.#isPolling || this.#poll());
     if (!this.#listening.has(session)) {
-      const listening = session.listen(CHANNEL, this.wake);
+      const listening = session.listen(NOTIFY_CHANNEL, this.wake);
       this.#listening.set(session, listening);
       listening.catch(() => this.#listening.delete(session));
     }
@@ -260,7 +264,7 @@ export class PostgresWatches {
   async #poll(): Promise<void> {
     this.#isPolling = true;
     const clock = this.#clock;
-    let seen: Position | undefined;
+    let seen: ChangePosition | undefined;
     let idleUntil = -Infinity;
     for (
       ;
@@ -268,13 +272,13 @@ export class PostgresWatches {
       await sleep(clock, untilBeat(clock, BUCKET_POLL_INTERVAL), { background: true })
     ) {
       const rows = await this.#client.run(async (session, { version }) => {
-        const { position, changed } = FORMATS[version]!;
+        const { position, changed } = SQL_BY_FORMAT[version]!;
         const hasPosition = seen?.version === version;
-        if (hasPosition && clock.now() < idleUntil && !await session.mayHold(...hasChanged(seen!))) {
+        if (hasPosition && clock.now() < idleUntil && !await session.mayHold(...hasChangedCondition(seen!))) {
           return undefined;
         }
-        return await session.query<Position & { bucket: string | null }>(
-          `SELECT DISTINCT head.version, ${ORIGIN} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
+        return await session.query<ChangePosition & { bucket: string | null }>(
+          `SELECT DISTINCT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
           FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${hasPosition ? changed : "false"}`,
           hasPosition ? [seen!.position] : [],
         ).then((rows) => rows.filter((row) => row.version === version));
@@ -283,7 +287,7 @@ export class PostgresWatches {
       if (seen === undefined) this.shared.wake();
       for (const { bucket } of rows) if (bucket !== null) this.shared.wake(bucket);
       seen = rows[0];
-      idleUntil = rows[0]?.bucket === null ? clock.now() + SAME_POSITION : -Infinity;
+      idleUntil = rows[0]?.bucket === null ? clock.now() + MAX_POSITION_AGE : -Infinity;
     }
     this.#isPolling = false;
   }

@@ -8,15 +8,15 @@ import type { BucketFeed } from "../../../os/store/bucket_feed.ts";
 import { MAX_CODE_POINT } from "../../../os/store/kv.ts";
 import { PAGE_BYTES } from "../../../os/store/ranges.ts";
 import type { Condition } from "../client/polls.ts";
-import { ALIVE, BYTES_BEFORE, FORMATS, withinBytes } from "./sql.ts";
+import { BYTES_BEFORE_SQL, IS_ALIVE_SQL, SQL_BY_FORMAT, withinBytes } from "./sql.ts";
 
 /**
  * How long polls may keep querying for the changes since the same position, in ms. The time is limited because the
  * server scans all of those changes at each poll.
  */
-export const SAME_POSITION = 20_000;
-/** Replaces {@link SAME_POSITION} in a process that minimizes SQL statements (see `savesStatements`), in ms. */
-export const SAVING_POSITION = 60_000;
+export const MAX_POSITION_AGE = 20_000;
+/** Replaces {@link MAX_POSITION_AGE} in a process that minimizes SQL statements (see `savesStatements`), in ms. */
+export const LOW_TRAFFIC_MAX_POSITION_AGE = 60_000;
 /**
  * How far back a read searches for expiries, in ms. This finds an expiry whose commit became visible only after the
  * time had passed.
@@ -26,20 +26,20 @@ const LATE_COMMIT_MARGIN = 10_000;
 const MAX_LISTED_RANGES = 16;
 
 /** SQL for a text that changes after a restart or a failover of the server, either of which may have lost writes. */
-export const ORIGIN = "pg_postmaster_start_time()::text || head.tableoid";
+export const SERVER_ORIGIN_SQL = "pg_postmaster_start_time()::text || head.tableoid";
 
 /** Reads up to $3 entries after the key $2, among the keys in the JSON array $1. */
-export const BY_KEYS: string = withinBytes(
+export const READ_BY_KEYS_SQL: string = withinBytes(
   `SELECT key, value, revision FROM muon_kv WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb)))
-    AND key > $2 AND ${ALIVE} ORDER BY key LIMIT $3`,
+    AND key > $2 AND ${IS_ALIVE_SQL} ORDER BY key LIMIT $3`,
   PAGE_BYTES,
 );
 
 /** A position in the store's history: how far the changes have been read. */
-export interface Position {
+export interface ChangePosition {
   /** The version of the store's format. */
   readonly version: number;
-  /** The value of {@link ORIGIN}. */
+  /** The value of {@link SERVER_ORIGIN_SQL}. */
   readonly origin: string;
   /** The snapshot of the read, or in format 1 its last revision. */
   readonly position: string;
@@ -70,12 +70,15 @@ export function rangesOf(feed: BucketFeed): KeyRanges {
  * Returns the SQL condition that something has changed since a position: in `ranges`, or in any key if there are no
  * ranges.
  */
-export function hasChanged({ position, version, origin }: Position, ranges?: KeyRanges): Condition {
+export function hasChangedCondition(
+  { position, version, origin }: ChangePosition,
+  ranges?: KeyRanges,
+): Condition {
   const changed = `${ranges === undefined ? "true" : inRangesSql(ranges, 4)} AND ${
-    FORMATS[version]!.changed
+    SQL_BY_FORMAT[version]!.changed
   }`;
   return [
-    `SELECT head.version <> $2 OR ${ORIGIN} <> $3 OR
+    `SELECT head.version <> $2 OR ${SERVER_ORIGIN_SQL} <> $3 OR
       (SELECT count(*) FROM muon_kv kv WHERE ${changed}) > 0 FROM muon_kv_head head`,
     [position, version, origin, ...ranges?.bounds.flat() ?? []],
   ];
@@ -94,7 +97,7 @@ export interface ChangesOptions {
   readonly sweeps: boolean;
   /** The time up to which the reader knows that no expired entry is left, in ms on the server's clock. @default {0} */
   readonly clearUntil?: number | undefined;
-  /** How far into the future to search for the next expiry, in ms. @default {SAME_POSITION} */
+  /** How far into the future to search for the next expiry, in ms. @default {MAX_POSITION_AGE} */
   readonly ahead?: number;
 }
 
@@ -104,26 +107,26 @@ export interface ChangesOptions {
  */
 export function changesSql(
   ranges: KeyRanges,
-  { version, since, sweeps, clearUntil = 0, ahead = SAME_POSITION }: ChangesOptions,
+  { version, since, sweeps, clearUntil = 0, ahead = MAX_POSITION_AGE }: ChangesOptions,
 ): [sql: string, parameters: string[]] {
-  const { position, changed } = FORMATS[version]!;
+  const { position, changed } = SQL_BY_FORMAT[version]!;
   const isInRanges = inRangesSql(ranges, 2);
   const isChanged = since === undefined ? "$1::text = '' AND false" : changed;
   const isExpired = sweeps ? "false" : "value IS NOT NULL AND expires <= statement_timestamp()";
   // Give the search for the next expiry a lower bound. The index on `expires` begins with dead entries for all rows
   // swept since the last vacuum.
   const earliestExpiryParameter = 2 + 2 * ranges.bounds.length;
-  const hasValue = ranges.hasOthers ? "false" : `${ALIVE} AND ${BYTES_BEFORE} < ${PAGE_BYTES}`;
+  const hasValue = ranges.hasOthers ? "false" : `${IS_ALIVE_SQL} AND ${BYTES_BEFORE_SQL} < ${PAGE_BYTES}`;
   const sql = `
 SELECT * FROM (
-  SELECT head.version, ${ORIGIN} AS origin, ${position} AS position,
+  SELECT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position,
     extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
     (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
       WHERE ${isInRanges} AND value IS NOT NULL AND NOT (${isExpired})
         AND expires >= to_timestamp($${earliestExpiryParameter}::text::float8 / 1000) AND expires < statement_timestamp() + interval '${ahead} ms') AS expiry
   FROM muon_kv_head head
 ) head FULL JOIN (
-  SELECT key, revision, ${ALIVE} AS alive, ${isExpired} AS expired, CASE WHEN ${hasValue} THEN value END AS value
+  SELECT key, revision, ${IS_ALIVE_SQL} AS alive, ${isExpired} AS expired, CASE WHEN ${hasValue} THEN value END AS value
   FROM muon_kv kv WHERE ${isInRanges} AND (${isChanged} OR ${isExpired})
 ) kv ON false ORDER BY revision NULLS FIRST`;
   return [sql, [since ?? "", ...ranges.bounds.flat(), String(Math.max(0, clearUntil - LATE_COMMIT_MARGIN))]];

@@ -13,9 +13,9 @@ import { type Clock, type Timer, waitAtMost } from "../../../runtime/system/cloc
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import type { Link, Tables } from "./schema.ts";
-import { CHANNEL, FORMATS, WRITE_ONE } from "./sql.ts";
-import { Sweeps } from "./sweeps.ts";
+import type { PostgresStoreClient, StoreTables } from "./schema.ts";
+import { NOTIFY_CHANNEL, SQL_BY_FORMAT, WRITE_ONE_SQL } from "./sql.ts";
+import { SweepSchedule } from "./sweeps.ts";
 
 /**
  * The limits for the commits that share a transaction: their number, and the total size of their keys and values in
@@ -26,7 +26,7 @@ const BATCH_LIMITS = { commits: 256, size: 2 ** 20 } as const;
 const ANNOUNCE_INTERVAL = 50;
 const CALL_APPLY_SQL = "SELECT muon_kv_apply($1::text::jsonb, $2::float8) AS revision";
 const NOTIFY_SQL =
-  `SELECT pg_notify('${CHANNEL}', left(bucket, 256)) FROM jsonb_array_elements_text($1::text::jsonb) bucket`;
+  `SELECT pg_notify('${NOTIFY_CHANNEL}', left(bucket, 256)) FROM jsonb_array_elements_text($1::text::jsonb) bucket`;
 /**
  * Removes the rows of deleted entries at once. It skips locked rows, so it cannot deadlock with a commit. It is not
  * prepared, because the table may be small at first.
@@ -60,9 +60,9 @@ interface PendingCommit {
 export class PostgresWriter implements AsyncDisposable {
   /** The tables that are known to have unique fields, or are suspected to because a write to them has deadlocked. */
   readonly uniqueTables = new Set<string>();
-  readonly #client: Link;
+  readonly #client: PostgresStoreClient;
   readonly #clock: Clock;
-  readonly #sweeps: Sweeps;
+  readonly #sweeps: SweepSchedule;
   readonly #waiting = new Set<PendingCommit>();
   /** The buckets with changes that are not announced yet. `#session` is the session that wrote those changes. */
   readonly #unannouncedBuckets = new Set<string>();
@@ -72,10 +72,10 @@ export class PostgresWriter implements AsyncDisposable {
   #isWriting = false;
 
   /** @param client A client with one connection, so that statements run in order. */
-  constructor(client: Link, clock: Clock) {
+  constructor(client: PostgresStoreClient, clock: Clock) {
     this.#client = client;
     this.#clock = clock;
-    this.#sweeps = new Sweeps(clock);
+    this.#sweeps = new SweepSchedule(clock);
   }
 
   /** Implements `Kv.commit`. */
@@ -155,7 +155,7 @@ export class PostgresWriter implements AsyncDisposable {
 
   async #write(
     commits: readonly PendingCommit[],
-    { session, version, canApply }: Pick<Tables, "version" | "canApply"> & {
+    { session, version, canApply }: Pick<StoreTables, "version" | "canApply"> & {
       readonly session: PostgresSession;
     },
   ): Promise<{ readonly revision: string | null }[]> {
@@ -165,8 +165,8 @@ export class PostgresWriter implements AsyncDisposable {
     if (version > 1 && singleStep?.value && !singleStep.keepTtl && !sweeps.isDue) {
       const { key, value, ttl = null, revision } = singleStep;
       if (ttl !== null) sweeps.count(1);
-      if (revision) return await session.prepared(WRITE_ONE.ifRevision, [key, value, ttl, revision]);
-      return await session.prepared(revision === 0 ? WRITE_ONE.ifMissing : WRITE_ONE.always, [
+      if (revision) return await session.prepared(WRITE_ONE_SQL.ifRevision, [key, value, ttl, revision]);
+      return await session.prepared(revision === 0 ? WRITE_ONE_SQL.ifMissing : WRITE_ONE_SQL.always, [
         key,
         value,
         ttl,
@@ -189,7 +189,7 @@ export class PostgresWriter implements AsyncDisposable {
       `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;
     const setupCalls = [needsBatchLock && UNIQUE_BATCH_LOCK_SQL, path].filter(Boolean).join();
     const from = setupCalls && ` FROM ${setupCalls}`;
-    if (!canApply) return await session.prepared(FORMATS[version]!.write + from, [json]);
+    if (!canApply) return await session.prepared(SQL_BY_FORMAT[version]!.write + from, [json]);
     const rows = await session.prepared<{ revision: string | null }>(CALL_APPLY_SQL + from, [
       json,
       sweepFrom,

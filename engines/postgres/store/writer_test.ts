@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { WRITE_ONE } from "./sql.ts";
+import { WRITE_ONE_SQL } from "./sql.ts";
 import { PostgresWriter } from "./writer.ts";
 
 const put = (key, more = {}) => [{ key, value: utf8("1"), ...more }];
@@ -94,9 +94,9 @@ test("a single write between two sweeps keeps its condition", async () => {
     assert.equal(await writer.commit(put("a", { revision })), undefined);
   }
   assert.deepEqual(statements, [
-    [WRITE_ONE.always, undefined],
-    [WRITE_ONE.ifMissing, undefined],
-    [WRITE_ONE.ifRevision, 5],
+    [WRITE_ONE_SQL.always, undefined],
+    [WRITE_ONE_SQL.ifMissing, undefined],
+    [WRITE_ONE_SQL.ifRevision, 5],
   ]);
 });
 

@@ -12,9 +12,9 @@ import {
   writePositionOf,
 } from "../../../os/store/written_since.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import { ALIVE, FORMATS } from "./sql.ts";
+import { IS_ALIVE_SQL, SQL_BY_FORMAT } from "./sql.ts";
 import { entryOf, type Row } from "./watch.ts";
-import { ORIGIN, type Position } from "./watch_sql.ts";
+import { type ChangePosition, SERVER_ORIGIN_SQL } from "./watch_sql.ts";
 
 /**
  * How soon the caller should query again, in ms. A position never expires, but a query scans the writes to all keys
@@ -28,9 +28,9 @@ export async function writtenSince(
   version: number,
   { prefix, since, limit }: RecentWritesQuery,
 ): Promise<RecentWrites> {
-  const { position, changed } = FORMATS[version]!;
-  const [head] = await session.prepared<Position>(
-    `SELECT head.version, ${ORIGIN} AS origin, ${position} AS position FROM muon_kv_head head`,
+  const { position, changed } = SQL_BY_FORMAT[version]!;
+  const [head] = await session.prepared<ChangePosition>(
+    `SELECT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position FROM muon_kv_head head`,
     [],
   );
   const origin = `postgres ${version} ${head!.origin}`;
@@ -38,7 +38,7 @@ export async function writtenSince(
   // Do not prepare this statement: its best plan depends on whether there are fewer keys or fewer changes since the
   // position. Without `ORDER BY`, the planner would expect to reach the limit early, and scan all keys.
   const rows = savedPosition === undefined ? undefined : await session.query<Row>(
-    `SELECT key, value, revision FROM muon_kv kv WHERE key >= $2 AND key < $3 AND ${ALIVE} AND ${changed}
+    `SELECT key, value, revision FROM muon_kv kv WHERE key >= $2 AND key < $3 AND ${IS_ALIVE_SQL} AND ${changed}
     ORDER BY revision LIMIT ${limit + 1}`,
     [savedPosition, prefix, prefix + MAX_CODE_POINT],
   );

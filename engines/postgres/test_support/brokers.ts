@@ -12,7 +12,7 @@ import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../test
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { createPostgresBroker, type PostgresBroker, type PostgresBrokerOptions } from "../broker/postgres.ts";
-import { schemaOf } from "../client/place.ts";
+import { schemaOf } from "../client/tables_location.ts";
 
 const system = await machine();
 

@@ -13,7 +13,7 @@ import { openStore } from "../../../tests/support/engines.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import { countRows, findRows, isInOneIndex } from "../store/search.ts";
+import { countRows, findRows, isServedByOneIndex } from "../store/search.ts";
 import { entryOf } from "../store/watch.ts";
 
 /** The server counts the rows that one process reads in its transaction. */
@@ -91,7 +91,7 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
         const read = await readSoFar() - before;
         measured.at(-1)!.push(read);
         assert.ok(
-          read <= (isInOneIndex(compiled, hasIndex) ? 100 : 3_200) + 1.1 * best,
+          read <= (isServedByOneIndex(compiled, hasIndex) ? 100 : 3_200) + 1.1 * best,
           `${JSON.stringify(query)} has read ${read} rows after ${prepare}`,
         );
       }

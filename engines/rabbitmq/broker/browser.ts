@@ -7,9 +7,9 @@
 import type { Channel, Message as AmqpMessage } from "amqplib";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import { closeChannel, codeOf, CODES } from "../client/rabbitmq.ts";
-import type { Outgoing } from "./message.ts";
-import { CLASSIC, type Site } from "./topology.ts";
+import { AMQP_REPLY_CODES, closeChannel, replyCodeOf } from "../client/rabbitmq.ts";
+import type { OutgoingAmqpMessage } from "./message.ts";
+import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext } from "./topology.ts";
 
 /** How long to wait for the lock while another process is reading the queues, in ms. */
 const LOCK_TIMEOUT = 30_000;
@@ -30,15 +30,15 @@ const REPLACE_BATCH_SIZE = 16;
 type TakenMessages = Map<AmqpMessage, string>;
 
 /** The queues to browse, and how to copy their messages. */
-export interface Browsed {
+export interface BrowseOptions {
   /** The queues, in the order in which they are read. */
   readonly queues: readonly string[];
   /** Returns a copy that can replace a message in its queue. */
-  readonly copy: (message: AmqpMessage) => Outgoing;
+  readonly copy: (message: AmqpMessage) => OutgoingAmqpMessage;
 }
 
 /** A cursor over the messages of the queues that are being browsed. */
-export interface Page {
+export interface BrowseCursor {
   /** The number of messages in the queues when browsing began. */
   readonly count: number;
   /** Returns the next message, or `undefined` after the last message. */
@@ -52,16 +52,16 @@ export interface Page {
  * do not see them in between. So only one process reads at a time. The lock is an exclusive consumer on an empty queue,
  * and is released when its connection ends.
  */
-export class Browser {
-  readonly #context: Site;
+export class QueueBrowser {
+  readonly #context: RabbitBrokerContext;
   #lastBrowse: Promise<unknown> = Promise.resolve();
 
-  constructor(context: Site) {
+  constructor(context: RabbitBrokerContext) {
     this.#context = context;
   }
 
   /** Calls `read` with a cursor over the messages of some queues. Returns `undefined` if none of the queues exists. */
-  browse<T>(options: Browsed, read: (cursor: Page) => Promise<T> | T): Promise<T | undefined> {
+  browse<T>(options: BrowseOptions, read: (cursor: BrowseCursor) => Promise<T> | T): Promise<T | undefined> {
     const result = this.#lastBrowse.then(() => this.#browse(options, read)).catch((error) => {
       throw this.#context.rabbit.error(`read the queue "${options.queues[0]}"`, error);
     });
@@ -70,8 +70,8 @@ export class Browser {
   }
 
   async #browse<T>(
-    { queues, copy }: Browsed,
-    read: (cursor: Page) => Promise<T> | T,
+    { queues, copy }: BrowseOptions,
+    read: (cursor: BrowseCursor) => Promise<T> | T,
   ): Promise<T | undefined> {
     const existingQueues: string[] = [];
     for (const queue of queues) {
@@ -95,7 +95,7 @@ export class Browser {
     }
   }
 
-  async #putBack(channel: Channel, taken: TakenMessages, copy: Browsed["copy"]): Promise<void> {
+  async #putBack(channel: Channel, taken: TakenMessages, copy: BrowseOptions["copy"]): Promise<void> {
     const { clock } = this.#context;
     // If the queue counts deliveries, replace the messages with copies. An operator may have created a quorum queue,
     // which drops a message that was requeued too often.
@@ -122,7 +122,11 @@ export class Browser {
     }
   }
 
-  async #replaceWithCopies(channel: Channel, taken: TakenMessages, copy: Browsed["copy"]): Promise<void> {
+  async #replaceWithCopies(
+    channel: Channel,
+    taken: TakenMessages,
+    copy: BrowseOptions["copy"],
+  ): Promise<void> {
     const { direct } = this.#context;
     const remaining = [...taken];
     while (remaining.length > 0) {
@@ -146,8 +150,9 @@ export class Browser {
         return channel;
       } catch (error) {
         if (clock.now() > deadline) throw error;
-        if (codeOf(error) === CODES.missing) await writer.ensure({ queue: lockQueue, options: CLASSIC });
-        else if (/in exclusive use/.test(messageOf(error))) await sleep(clock, POLL_INTERVAL);
+        if (replyCodeOf(error) === AMQP_REPLY_CODES.missing) {
+          await writer.ensure({ queue: lockQueue, options: CLASSIC_QUEUE_OPTIONS });
+        } else if (/in exclusive use/.test(messageOf(error))) await sleep(clock, POLL_INTERVAL);
         else throw error;
       }
     }

@@ -20,7 +20,7 @@ export function compressionOf(encoding: string | undefined): "gzip" | "deflate" 
 }
 
 /** Returns the message with its body decompressed, or the reason why that is impossible. */
-export async function decompressed(
+export async function decompressMessage(
   message: Message,
   options: Parameters<typeof decompress>[1],
 ): Promise<Message | string> {

@@ -10,24 +10,24 @@ import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts"
 import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
 import type { OwnReserved } from "../../../runtime/broker/member.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
-import { compressionOf, decompressed } from "./content_encoding.ts";
-import type { Feed } from "./feed.ts";
-import type { RabbitLetters } from "./letters.ts";
+import { compressionOf, decompressMessage } from "./content_encoding.ts";
+import type { ChannelConsumer } from "./feed.ts";
+import type { RabbitDeadLetters } from "./dead_letters.ts";
 import {
+  COPY_HEADERS,
   copyOf,
-  countIn,
-  deathsOf,
+  countHeaderOf,
+  deathRecordsOf,
   decodeEvent,
-  dueOf,
-  formerKeysOf,
-  NOTES,
-  type Outgoing,
+  formerRoutingKeysOf,
+  type OutgoingAmqpMessage,
+  retryDueTimeOf,
   topicOf,
-  withoutCopied,
+  withoutCopiedMetadata,
 } from "./message.ts";
 import type { RetryQueues } from "./retries.ts";
-import { type Tally, tallyOf } from "./tally.ts";
-import { type Site, STEPS } from "./topology.ts";
+import { type AttemptCounter, openAttemptCounter } from "./attempt_counter.ts";
+import { type RabbitBrokerContext, RETRY_QUEUE_DELAYS } from "./topology.ts";
 
 /**
  * The tolerated difference between the clocks of two processes, in ms. A retry counts as early only if it arrives more
@@ -36,21 +36,21 @@ import { type Site, STEPS } from "./topology.ts";
 const MAX_CLOCK_SKEW = 1_000;
 
 /** The channel that messages are delivered on, and the state that its deliveries share. */
-export interface Origin {
+export interface DeliveryChannel {
   /** The connections and settings of the broker. */
-  readonly site: Site;
+  readonly site: RabbitBrokerContext;
   /** The consumer of the channel. */
-  readonly feed: Feed;
+  readonly feed: ChannelConsumer;
   /** The dead-letter store. */
-  readonly letters: RabbitLetters;
+  readonly letters: RabbitDeadLetters;
   /** The name of the subscription's queue, or `undefined` for a subscription without a queue. */
   readonly queue: string | undefined;
   /** The retry queues. */
   readonly retries: RetryQueues;
   /** Passes a message to the subscription of its topic. */
-  readonly dispatch: (delivered: Delivered) => void;
+  readonly dispatch: (delivered: RabbitDelivery) => void;
   /** The messages that wait in this process and that no subscription holds, each with its timer. */
-  readonly waiting: Map<Delivered, Timer>;
+  readonly waiting: Map<RabbitDelivery, Timer>;
   /**
    * The pending operations that copy messages which no subscription holds. The channel must stay open until they
    * finish.
@@ -66,7 +66,7 @@ export interface Origin {
  * A message that a channel has delivered. Once the channel has ended, the server redelivers the message, no matter how
  * it is settled here.
  */
-export class Delivered implements OwnReserved {
+export class RabbitDelivery implements OwnReserved {
   topic!: string;
   message!: Message;
   unreadable: string | undefined;
@@ -76,23 +76,23 @@ export class Delivered implements OwnReserved {
   readonly #received: AmqpMessage;
   /** The AMQP message, without the headers that its producer has copied from another message. */
   #raw!: AmqpMessage;
-  readonly #origin: Origin;
+  readonly #origin: DeliveryChannel;
   /** Whether an earlier delivery of the message ended without a result, and `attempt` does not count that delivery yet. */
   #hasUncountedInterruption: boolean;
   #compression: ReturnType<typeof compressionOf>;
-  #attemptCounter: Tally | undefined;
+  #attemptCounter: AttemptCounter | undefined;
 
-  constructor(received: AmqpMessage, origin: Origin) {
+  constructor(received: AmqpMessage, origin: DeliveryChannel) {
     this.#received = received;
     this.#origin = origin;
     this.#decode(received);
     this.#hasUncountedInterruption = received.fields.redelivered;
-    this.attempt = countIn(this.#raw, NOTES.attempt) ?? 1;
+    this.attempt = countHeaderOf(this.#raw, COPY_HEADERS.attempt) ?? 1;
   }
 
   #decode(received: AmqpMessage): void {
     const { envelope } = this.#origin.site;
-    const raw = this.#raw = envelope === "external" ? withoutCopied(received) : received;
+    const raw = this.#raw = envelope === "external" ? withoutCopiedMetadata(received) : received;
     this.topic = topicOf(raw);
     this.message = decodeEvent(this.topic, raw, envelope);
     this.#compression = compressionOf(raw.properties.contentEncoding);
@@ -111,7 +111,7 @@ export class Delivered implements OwnReserved {
     return this.#origin.site.rejects === true && this.#origin.queue !== undefined;
   }
 
-  /** Whether the message can be passed to a handler without calling {@link Delivered.prepare} first. */
+  /** Whether the message can be passed to a handler without calling {@link RabbitDelivery.prepare} first. */
   get isPrepared(): boolean {
     return !this.#hasUncountedInterruption && this.#compression === undefined;
   }
@@ -149,8 +149,8 @@ export class Delivered implements OwnReserved {
    */
   restoreTopic(matches: (topic: string) => boolean): boolean {
     const received = this.#received;
-    const topic = formerKeysOf(received).find(matches);
-    const [keyInQueue] = formerKeysOf(received, this.#origin.feed.queue);
+    const topic = formerRoutingKeysOf(received).find(matches);
+    const [keyInQueue] = formerRoutingKeysOf(received, this.#origin.feed.queue);
     const hadNoTopic = keyInQueue !== undefined && !this.#isTopic(keyInQueue);
     const routingKey = topic ?? (hadNoTopic && this.hasTopic ? keyInQueue : undefined);
     if (routingKey === undefined) return false;
@@ -181,11 +181,11 @@ export class Delivered implements OwnReserved {
    * again instead.
    */
   arrive(): void {
-    const due = dueOf(this.#raw);
+    const due = retryDueTimeOf(this.#raw);
     const remainingDelay = due === undefined ? 0 : due - this.#origin.site.clock.wall();
     // Do not postpone a retry that a full retry queue has pushed out, because it would then push out the next retry.
-    if (remainingDelay > MAX_CLOCK_SKEW && deathsOf(this.#raw)[0]?.reason !== "maxlen") {
-      this.defer(Math.min(remainingDelay, STEPS.at(-1)!));
+    if (remainingDelay > MAX_CLOCK_SKEW && deathRecordsOf(this.#raw)[0]?.reason !== "maxlen") {
+      this.defer(Math.min(remainingDelay, RETRY_QUEUE_DELAYS.at(-1)!));
     } else this.#origin.dispatch(this);
   }
 
@@ -213,7 +213,7 @@ export class Delivered implements OwnReserved {
     const format = this.#compression;
     this.#compression = undefined;
     if (format === undefined || this.unreadable !== undefined) return;
-    const result = await decompressed(this.message, { format, limit: this.#origin.site.maxMessage });
+    const result = await decompressMessage(this.message, { format, limit: this.#origin.site.maxMessage });
     if (typeof result === "string") this.unreadable = result;
     else this.message = result;
   }
@@ -224,12 +224,12 @@ export class Delivered implements OwnReserved {
     this.#hasUncountedInterruption = false;
     const { site: context, feed } = this.#origin;
     const eventId = uniqueIdOf(this.topic, this.message);
-    const attemptCounter = this.#attemptCounter = await tallyOf(
+    const attemptCounter = this.#attemptCounter = await openAttemptCounter(
       context,
       `${feed.queue} ${this.attempt} ${eventId}`,
     );
     this.attempt += attemptCounter === undefined
-      ? countIn(this.#raw, "x-delivery-count") ?? 1
+      ? countHeaderOf(this.#raw, "x-delivery-count") ?? 1
       : 1 + attemptCounter.count;
     this.begin = attemptCounter?.add;
   }
@@ -340,8 +340,8 @@ export class Delivered implements OwnReserved {
     return deadLetters.bury(this.#raw, { topic: this.topic, queue, source: feed.queue, attempts, reason });
   }
 
-  #copy(attempt: number): Outgoing {
-    return copyOf(this.#raw, { [NOTES.topic]: this.topic, [NOTES.attempt]: attempt });
+  #copy(attempt: number): OutgoingAmqpMessage {
+    return copyOf(this.#raw, { [COPY_HEADERS.topic]: this.topic, [COPY_HEADERS.attempt]: attempt });
   }
 
   async #replaceWithCopy(storeCopy: () => Promise<unknown>): Promise<void> {

@@ -9,11 +9,11 @@ import type { Message as AmqpMessage } from "amqplib";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
 import type { ExternalQueueState } from "../../../runtime/broker/routes.ts";
 import { EMPTY } from "../../../runtime/util/bytes.ts";
-import type { Browsed, Browser } from "./browser.ts";
+import type { BrowseOptions, QueueBrowser } from "./browser.ts";
 import { copyOf } from "./message.ts";
 import { bindingKey } from "./names.ts";
-import type { Target } from "./queue_writer.ts";
-import { CLASSIC, type Site, STEPS } from "./topology.ts";
+import type { TargetQueue } from "./queue_writer.ts";
+import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext, RETRY_QUEUE_DELAYS } from "./topology.ts";
 
 /** An entry in the list of queues: a muon queue, and its name on the server. */
 export interface QueueEntry extends Pick<QueueState, "topic" | "queue"> {
@@ -32,15 +32,15 @@ export interface RetryEntry {
 type DirectoryEntry = QueueEntry | RetryEntry;
 
 /** The list of the queues that muon's subscribers have used. */
-export class Directory {
-  readonly #context: Site;
-  readonly #browser: Browser;
-  readonly #directoryQueue: Target;
+export class QueueDirectory {
+  readonly #context: RabbitBrokerContext;
+  readonly #browser: QueueBrowser;
+  readonly #directoryQueue: TargetQueue;
 
-  constructor(context: Site, browser: Browser) {
+  constructor(context: RabbitBrokerContext, browser: QueueBrowser) {
     this.#context = context;
     this.#browser = browser;
-    this.#directoryQueue = { queue: context.names.own("queues"), options: CLASSIC };
+    this.#directoryQueue = { queue: context.names.own("queues"), options: CLASSIC_QUEUE_OPTIONS };
   }
 
   /** Adds a queue to the list. Adding a queue that is already listed is harmless. */
@@ -122,7 +122,7 @@ export class Directory {
     }
     const namesToDelete = [...targetNames.difference(otherNames)].flatMap((
       name,
-    ) => [...STEPS.map((step) => names.retries(name, step)), name]);
+    ) => [...RETRY_QUEUE_DELAYS.map((step) => names.retries(name, step)), name]);
     for (const name of namesToDelete) await rabbit.use((channel) => channel.deleteQueue(name));
     await this.#scanEntries((entry) => !isTarget(entry) && !namesToDelete.includes(entry.name));
   }
@@ -132,7 +132,7 @@ export class Directory {
    * entries.
    */
   async #scanEntries(shouldKeep: (entry: DirectoryEntry) => Promise<boolean> | boolean): Promise<void> {
-    const browseOptions: Browsed = {
+    const browseOptions: BrowseOptions = {
       queues: [this.#directoryQueue.queue],
       copy: (message) => copyOf(message, {}),
     };

@@ -5,9 +5,9 @@
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { Delivered } from "./delivered.ts";
-import type { Feed } from "./feed.ts";
-import { matcherOf, overlap } from "./names.ts";
+import type { RabbitDelivery } from "./delivered.ts";
+import type { ChannelConsumer } from "./feed.ts";
+import { matcherOf, patternsOverlap } from "./names.ts";
 
 /**
  * The grace period after a subscription has started or stopped, in ms. During this time, the other subscriptions of its
@@ -37,21 +37,21 @@ export interface Recipient {
   /** Whether the subscription has stopped taking messages. */
   readonly stopped: boolean;
   /** Passes a message to the subscription. A stopped subscription returns the message to the queue. */
-  accept(delivered: Delivered): void;
+  accept(delivered: RabbitDelivery): void;
 }
 
 /**
  * Dispatches the messages of one queue on the server among this process's subscriptions. This is needed because a queue
  * can have several bindings, and the server sends any message to any consumer.
  */
-export class Dispatcher {
+export class QueueDispatcher {
   readonly #clock: Clock;
   readonly #queue: NamedQueue | undefined;
   readonly #recipients = new Set<Recipient>();
   /** A match function for each topic or pattern that has ever had a subscription here. */
   readonly #topicMatchers = new Map<string, (topic: string) => boolean>();
   /** The channels of ended subscriptions. They stay open while other subscriptions still handle their messages. */
-  readonly #lingeringFeeds = new Set<Feed>();
+  readonly #lingeringFeeds = new Set<ChannelConsumer>();
   #graceEndsAt = -Infinity;
 
   /** @param queue The queue, or `undefined` for a subscription without a queue. */
@@ -68,7 +68,7 @@ export class Dispatcher {
   add(recipient: Recipient): void {
     const { topic } = recipient;
     const conflicting = this.#recipients.values().find((other) =>
-      other.topic !== topic && overlap(other.topic, topic)
+      other.topic !== topic && patternsOverlap(other.topic, topic)
     );
     if (conflicting !== undefined) {
       throw new TypeError(
@@ -87,7 +87,7 @@ export class Dispatcher {
   }
 
   /** Removes a subscription. Its channel closes when no other subscription needs it to acknowledge a message. */
-  async remove(recipient: Recipient, feed: Feed | undefined): Promise<void> {
+  async remove(recipient: Recipient, feed: ChannelConsumer | undefined): Promise<void> {
     this.#recipients.delete(recipient);
     for (const lingering of this.#lingeringFeeds) {
       if (lingering.ended !== undefined) this.#lingeringFeeds.delete(lingering);
@@ -98,7 +98,7 @@ export class Dispatcher {
   }
 
   /** Passes a message that the channel of `receiver` has delivered to the subscription of its topic. */
-  dispatch(delivered: Delivered, receiver: Recipient): void {
+  dispatch(delivered: RabbitDelivery, receiver: Recipient): void {
     const acceptsMessage = ({ topic, stopped }: Recipient): boolean =>
       !stopped && delivered.claim(this.#topicMatchers.get(topic)!);
     const recipient = receiver.stopped || acceptsMessage(receiver)

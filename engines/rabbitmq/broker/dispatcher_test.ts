@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { VirtualClock } from "../../../testing.ts";
-import { Delivered } from "./delivered.ts";
-import { Dispatcher } from "./dispatcher.ts";
+import { RabbitDelivery } from "./delivered.ts";
+import { QueueDispatcher } from "./dispatcher.ts";
 
 /** Returns a function that delivers a message to the channel of the first topic, and tells who has got it. */
 function queueWith(topics) {
   const clock = new VirtualClock();
-  const dispatcher = new Dispatcher(clock, { name: "billing", isShared: false });
+  const dispatcher = new QueueDispatcher(clock, { name: "billing", isShared: false });
   let got;
   const recipients = topics.map((topic) => ({
     topic,
@@ -30,7 +30,7 @@ function queueWith(topics) {
       fields: { exchange: "sales", routingKey },
       properties: { headers: { ...headers, "x-death": passed.reverse() } },
     };
-    dispatcher.dispatch(new Delivered(message, origin), recipients[0]);
+    dispatcher.dispatch(new RabbitDelivery(message, origin), recipients[0]);
     return got;
   };
 }

@@ -10,13 +10,13 @@ import { MAX_REFUSED } from "../../../runtime/broker/refusals.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { closeChannel } from "../client/rabbitmq.ts";
-import type { Site } from "./topology.ts";
+import type { RabbitBrokerContext } from "./topology.ts";
 
 /** The largest prefetch count that AMQP allows. */
 const MAX_PREFETCH = 65_535;
 
-/** Options of {@link Feed}. */
-export interface FeedOptions {
+/** Options of {@link ChannelConsumer}. */
+export interface ChannelConsumerOptions {
   /** The server's name of the queue. */
   readonly queue: string;
   /** The maximum number of delivered messages that have no result yet. */
@@ -28,14 +28,14 @@ export interface FeedOptions {
 }
 
 /** Consumes one queue on one channel. When the channel ends, the server requeues all unacknowledged messages. */
-export class Feed {
+export class ChannelConsumer {
   /** The server's name of the queue. */
   readonly queue: string;
   /** The reason why the channel has ended, or `undefined` while it is open. */
   ended: Error | undefined;
   readonly #channel: Channel;
-  readonly #context: Site;
-  readonly #options: FeedOptions;
+  readonly #context: RabbitBrokerContext;
+  readonly #options: ChannelConsumerOptions;
   readonly #prefetch: number;
   /** The delivery tags of the messages that have no result yet, in ascending order. */
   readonly #unsettledTags = new Set<number>();
@@ -54,7 +54,7 @@ export class Feed {
   #isWithholdingAcks = false;
   #closesWhenIdle = false;
 
-  constructor(channel: Channel, context: Site, options: FeedOptions) {
+  constructor(channel: Channel, context: RabbitBrokerContext, options: ChannelConsumerOptions) {
     this.#context = context;
     this.#options = options;
     this.#prefetch = Math.min(options.prefetch, MAX_PREFETCH);

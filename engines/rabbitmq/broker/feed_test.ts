@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
-import { Feed } from "./feed.ts";
+import { ChannelConsumer } from "./feed.ts";
 
 /** Stops a consumer that has room for one message, and returns after how many ms it is canceled. */
 async function canceledAfter({ messageCount, deliveredAfter = 60_000 }) {
@@ -17,7 +17,7 @@ async function canceledAfter({ messageCount, deliveredAfter = 60_000 }) {
     cancel: () => Promise.resolve(canceled = clock.now() - began),
   };
   const site = { ...createVirtualSystem({ clock }), rabbit: { inTime: (result) => result } };
-  const feed = new Feed(channel, site, { queue: "q", prefetch: 1, receive() {}, ended() {} });
+  const feed = new ChannelConsumer(channel, site, { queue: "q", prefetch: 1, receive() {}, ended() {} });
   await feed.start();
   await Promise.all([feed.stop(), clock.advance(0).then(() => clock.advance(5_000))]);
   return canceled;

@@ -27,7 +27,7 @@ const REQUESTED_COLUMNS =
   "type,durable,auto_delete,arguments,policy,operator_policy,effective_policy_definition";
 
 /** A read-only client for the management API at the address in `?management=`. */
-export class Management {
+export class RabbitManagementApi {
   readonly #cluster: HttpCluster;
   readonly #apiPath: string;
   readonly #vhost: string;

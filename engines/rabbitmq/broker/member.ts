@@ -10,52 +10,59 @@ import type { JoinOptions } from "../../../runtime/broker/driver.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { isPattern } from "../../../runtime/model/definition.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
-import { Delivered, type Origin } from "./delivered.ts";
+import { type DeliveryChannel, RabbitDelivery } from "./delivered.ts";
 import type { QueueEntry } from "./directory.ts";
-import type { Dispatcher, Recipient } from "./dispatcher.ts";
-import { Feed } from "./feed.ts";
+import type { QueueDispatcher, Recipient } from "./dispatcher.ts";
+import { ChannelConsumer } from "./feed.ts";
 import { bindingKey } from "./names.ts";
-import { factsOf, rejectionRiskOf, UNSAFE_KINDS } from "./queue_kinds.ts";
+import { inspectQueue, rejectionRiskOf, UNSAFE_QUEUE_KINDS } from "./queue_kinds.ts";
 import type { QueueCounts } from "./queue_writer.ts";
 import { RetryQueues } from "./retries.ts";
-import { ensureExchange, exclusive, isDenied, isDirectExchange, quorum, type Site } from "./topology.ts";
-import type { CommonQueues, Kept, Upkeep } from "./upkeep.ts";
+import {
+  ensureExchange,
+  exclusiveQueueOptions,
+  isDenied,
+  isDirectExchange,
+  quorumQueueOptions,
+  type RabbitBrokerContext,
+} from "./topology.ts";
+import type { CommonQueues, MaintainedQueues, QueueMaintenance } from "./maintenance.ts";
 
 /** The longest time that `take` waits for a message, in ms. */
 const TAKE_TIMEOUT = 60_000;
 /** The maximum number of remaining events that become dead letters when a subscription without a queue ends. */
 const MAX_DEAD_LETTERS_ON_CLOSE = 1_000;
 
-/** Options of {@link RabbitMember}. */
-export interface MemberOptions extends JoinOptions, CommonQueues {
+/** Options of {@link RabbitConsumer}. */
+export interface RabbitConsumerOptions extends JoinOptions, CommonQueues {
   /** The subscription's topic or pattern. */
   readonly topic: string;
   /** How long the server waits for an unresponsive process before it redelivers its messages, in ms. */
   readonly lease: number;
   /** Dispatches the queue's messages among the subscriptions of this process. */
-  readonly dispatcher: Dispatcher;
+  readonly dispatcher: QueueDispatcher;
   /** Protects the subscription's queues from the server's policies. */
-  readonly upkeep: Upkeep;
+  readonly upkeep: QueueMaintenance;
 }
 
 /**
  * Consumes a queue, and opens the queue again after a failure. A subscription without a named queue gets an exclusive
  * queue.
  */
-export class RabbitMember implements Member, Recipient {
+export class RabbitConsumer implements Member, Recipient {
   readonly topic: string;
   stopped = false;
   readonly lease: number;
-  readonly #context: Site;
-  readonly #options: MemberOptions;
+  readonly #context: RabbitBrokerContext;
+  readonly #options: RabbitConsumerOptions;
   readonly #changes: Changes;
   /**
    * The messages for this subscription that {@link take} has not returned yet. Some may have arrived on the channels of
    * other subscriptions.
    */
-  readonly #readyMessages: Delivered[] = [];
-  #maintainedQueues: Kept | undefined;
-  #origin: Origin | undefined;
+  readonly #readyMessages: RabbitDelivery[] = [];
+  #maintainedQueues: MaintainedQueues | undefined;
+  #origin: DeliveryChannel | undefined;
   #signal: AbortSignal | undefined;
   #isDraining = false;
   #hasWarnedOfKind = false;
@@ -64,9 +71,9 @@ export class RabbitMember implements Member, Recipient {
   #nextBindAt = Infinity;
   #binding: Promise<unknown> | undefined;
   /** The last channel whose end was reported as an error. */
-  #reportedFeed: Feed | undefined;
+  #reportedFeed: ChannelConsumer | undefined;
 
-  constructor(context: Site, options: MemberOptions) {
+  constructor(context: RabbitBrokerContext, options: RabbitConsumerOptions) {
     this.topic = options.topic;
     this.lease = options.lease;
     this.#context = context;
@@ -92,7 +99,7 @@ export class RabbitMember implements Member, Recipient {
     }
   }
 
-  accept(delivered: Delivered): void {
+  accept(delivered: RabbitDelivery): void {
     if (this.#hasHandedOver) return void delivered.handOver();
     this.#readyMessages.push(delivered);
     this.#changes.wake();
@@ -143,7 +150,7 @@ export class RabbitMember implements Member, Recipient {
     }
     const counts = await writer.ensure({
       queue: name,
-      options: (queue === undefined ? exclusive : quorum)(deadLetters.queue),
+      options: (queue === undefined ? exclusiveQueueOptions : quorumQueueOptions)(deadLetters.queue),
     });
     await this.#bind(name).catch((error) => {
       // Tolerate a denied binding for an existing queue, because the operator who created the queue may reserve the
@@ -175,7 +182,7 @@ export class RabbitMember implements Member, Recipient {
     // Skip the check for muon's default queue names, because another program does not create a queue with such a name
     // by chance.
     if (!names.sharesQueues && !rejects) return;
-    const queueFacts = await factsOf(this.#context, name);
+    const queueFacts = await inspectQueue(this.#context, name);
     this.#warnOfKind(name, queueFacts.unsafeKind);
     const risk = rejects ? await rejectionRiskOf(this.#context, queueFacts) : undefined;
     if (risk === undefined) return;
@@ -214,7 +221,7 @@ export class RabbitMember implements Member, Recipient {
     );
   }
 
-  #startMaintenance(name: string, entry: QueueEntry | undefined): Kept {
+  #startMaintenance(name: string, entry: QueueEntry | undefined): MaintainedQueues {
     const { upkeep: maintenance, directory } = this.#options;
     if (this.#maintainedQueues?.name === name) return this.#maintainedQueues;
     if (this.#maintainedQueues !== undefined) maintenance.delete(this.#maintainedQueues);
@@ -228,23 +235,23 @@ export class RabbitMember implements Member, Recipient {
     return this.#maintainedQueues;
   }
 
-  async #consume({ name, retries }: Kept): Promise<void> {
+  async #consume({ name, retries }: MaintainedQueues): Promise<void> {
     const context = this.#context;
     const { queue, concurrency, letters: deadLetters, dispatcher } = this.#options;
-    const feed = new Feed(await context.rabbit.channel(), context, {
+    const feed = new ChannelConsumer(await context.rabbit.channel(), context, {
       queue: name,
       prefetch: concurrency,
       receive: (message) => {
         // Detect a stream from its messages, because an account without the configure permission cannot find out the
         // queue's type earlier.
         if (message.properties.headers?.["x-stream-offset"] !== undefined) {
-          this.#warnOfKind(name, UNSAFE_KINDS.stream);
+          this.#warnOfKind(name, UNSAFE_QUEUE_KINDS.stream);
         }
-        new Delivered(message, origin).arrive();
+        new RabbitDelivery(message, origin).arrive();
       },
       ended: () => this.#changes.wake(),
     });
-    const origin: Origin = {
+    const origin: DeliveryChannel = {
       site: context,
       feed,
       letters: deadLetters,
@@ -271,7 +278,7 @@ export class RabbitMember implements Member, Recipient {
     if (signal.aborted) return [];
     if (feed.ended !== undefined) return await this.#recover(feed).then((): never[] => []);
     const fetched = this.#isDraining && this.#readyMessages.length === 0 ? await feed.fetch() : undefined;
-    if (fetched !== undefined) origin.dispatch(new Delivered(fetched, origin));
+    if (fetched !== undefined) origin.dispatch(new RabbitDelivery(fetched, origin));
     const taken = this.#readyMessages.splice(0, count).filter(({ isLost }) => !isLost);
     if (taken.some(({ isPrepared }) => !isPrepared)) {
       await Promise.all(taken.map((delivered) => delivered.prepare()));
@@ -323,7 +330,9 @@ export class RabbitMember implements Member, Recipient {
         let message;
         remaining.length < MAX_DEAD_LETTERS_ON_CLOSE && (message = await origin.feed.fetch());
       ) remaining.push(message);
-      await Promise.all(remaining.map((message) => new Delivered(message, origin).release({ begun: false })));
+      await Promise.all(
+        remaining.map((message) => new RabbitDelivery(message, origin).release({ begun: false })),
+      );
     } finally {
       await origin.feed.close();
       origin.dropped += await this.#deleteExclusiveQueues(origin);
@@ -341,7 +350,7 @@ export class RabbitMember implements Member, Recipient {
    * Recovers from an ended channel. The first call throws, so that the reason is logged and a delay follows. The next
    * call opens a new channel.
    */
-  async #recover(feed: Feed): Promise<void> {
+  async #recover(feed: ChannelConsumer): Promise<void> {
     if (this.#isDraining) return;
     if (this.#reportedFeed === feed) return await this.#open();
     this.#reportedFeed = feed;
@@ -369,7 +378,7 @@ export class RabbitMember implements Member, Recipient {
    * Deletes the exclusive queue and the retry queues of a subscription without a named queue. Returns how many messages
    * they had.
    */
-  async #deleteExclusiveQueues({ feed, retries }: Origin): Promise<number> {
+  async #deleteExclusiveQueues({ feed, retries }: DeliveryChannel): Promise<number> {
     let count = 0;
     for (const name of [...retries.names, feed.queue]) {
       const deleted = await this.#context.rabbit.use((channel) => channel.deleteQueue(name)).catch(

@@ -24,13 +24,13 @@ import { fnv1a64 } from "../../../runtime/util/fnv.ts";
  */
 const MAX_HEADER_BYTES = 51_200;
 /** The maximum length of an AMQP short string, such as a header name, a routing key or a property, in bytes. */
-export const SHORT = 255;
+export const MAX_SHORT_STRING_BYTES = 255;
 
 /**
  * The names of the headers that muon adds to a copy of a message. A copy is a retry, an event that is put back into its
  * queue, or a dead letter.
  */
-export const NOTES = {
+export const COPY_HEADERS = {
   /** The header with the topic, which is needed because the routing key of a copy is a queue name. */
   topic: "Muon-Routing-Key",
   /** The header with the number of the next delivery. In a dead letter, it has the number of the last delivery. */
@@ -66,7 +66,7 @@ const NON_EVENT_HEADER_PATTERN =
   /^(Muon-(Routing-Key|Attempt|Letter|Original|Retry)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
 
 /** An encoded message that is ready to be sent to RabbitMQ. */
-export interface Outgoing {
+export interface OutgoingAmqpMessage {
   /** The message's body. */
   readonly body: Uint8Array;
   /** The message's headers and other AMQP properties. */
@@ -78,7 +78,7 @@ export interface Outgoing {
  *
  * @throws {RefusedMessage} If AMQP cannot carry the event's headers.
  */
-export function encodeEvent(topic: string, message: Message, format: MessageFormat): Outgoing {
+export function encodeEvent(topic: string, message: Message, format: MessageFormat): OutgoingAmqpMessage {
   const { header, body } = writeNative(topic, message, { format });
   const refuse = (reason: string): never => {
     throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${reason}`);
@@ -86,7 +86,7 @@ export function encodeEvent(topic: string, message: Message, format: MessageForm
   let size = 0;
   for (const name in header) {
     if (NON_EVENT_HEADER_PATTERN.test(name)) refuse(`the header "${name}" is reserved`);
-    if (!isShort(name)) refuse(`the name of a header has more than ${SHORT} bytes`);
+    if (!fitsShortString(name)) refuse(`the name of a header has more than ${MAX_SHORT_STRING_BYTES} bytes`);
     size += name.length + header[name]!.length + 6;
   }
   // Compute the exact size only if the limit could be exceeded. A UTF-16 code unit takes at most three bytes in UTF-8.
@@ -98,8 +98,8 @@ export function encodeEvent(topic: string, message: Message, format: MessageForm
   }
   const type = contentTypeOf(header) ?? "application/json";
   const properties: Options.Publish = { headers: header, persistent: true, mandatory: true };
-  if (isShort(message.id)) properties.messageId = message.id;
-  if (isShort(type)) properties.contentType = type;
+  if (fitsShortString(message.id)) properties.messageId = message.id;
+  if (fitsShortString(type)) properties.contentType = type;
   return { body, properties };
 }
 
@@ -111,10 +111,10 @@ export function encodeEvent(topic: string, message: Message, format: MessageForm
  * @param options `now` is the current time, in ms since the epoch.
  * @throws {RefusedMessage} If a header's value is not valid for its AMQP property.
  */
-export function withProperties(
-  { body, properties: original }: Outgoing,
+export function withAmqpProperties(
+  { body, properties: original }: OutgoingAmqpMessage,
   { topic, now }: { readonly topic: string; readonly now: number },
-): Outgoing {
+): OutgoingAmqpMessage {
   const headers: Readonly<Record<string, string | undefined>> = original.headers;
   const properties: Options.Publish = { ...original, timestamp: Math.floor(now / 1_000) };
   const refuse = (reason: string): never => {
@@ -123,7 +123,9 @@ export function withProperties(
   for (const [property, name] of PROPERTY_HEADER_NAMES) {
     const value = headers[name];
     if (value === undefined) continue;
-    properties[property] = isShort(value) ? value : refuse(`its ${name} has more than ${SHORT} bytes`);
+    properties[property] = fitsShortString(value)
+      ? value
+      : refuse(`its ${name} has more than ${MAX_SHORT_STRING_BYTES} bytes`);
   }
   const { priority } = headers;
   if (priority === undefined) return { body, properties };
@@ -138,10 +140,10 @@ export function withProperties(
  * muon's own headers, and the id of another topic's event. Only muon's own copies keep these headers. They are
  * recognized because they are sent directly to their queue.
  */
-export function withoutCopied(message: AmqpMessage): AmqpMessage {
+export function withoutCopiedMetadata(message: AmqpMessage): AmqpMessage {
   const { fields: { exchange, routingKey }, properties } = message;
   const { headers: original = {}, messageId } = properties;
-  if (exchange === "" && NOTES.topic in original) return message;
+  if (exchange === "" && COPY_HEADERS.topic in original) return message;
   const headers = withoutCopiedHeaders(routingKey, original);
   const isCopied = messageId === original["Micro-Id"] && headers["Micro-Id"] === undefined;
   return { ...message, properties: { ...properties, headers, messageId: isCopied ? undefined : messageId } };
@@ -149,7 +151,7 @@ export function withoutCopied(message: AmqpMessage): AmqpMessage {
 
 /** Returns the topic of a message that the server has delivered. */
 export function topicOf({ fields, properties: { headers } }: AmqpMessage): string {
-  const topic: unknown = headers?.[NOTES.topic];
+  const topic: unknown = headers?.[COPY_HEADERS.topic];
   return typeof topic === "string" ? topic : fields.routingKey;
 }
 
@@ -200,7 +202,7 @@ function occurrenceIn(
   { messageId, timestamp, correlationId, headers = {} }: AmqpMessage["properties"],
 ): string | undefined {
   if (messageId || headers["Micro-Id"]) return undefined;
-  const headerValue: unknown = headers[NOTES.occurrence];
+  const headerValue: unknown = headers[COPY_HEADERS.occurrence];
   if (typeof headerValue === "string") return headerValue;
   const names = Object.keys(headers).filter((name) => !NON_EVENT_HEADER_PATTERN.test(name)).sort();
   const fingerprint = JSON.stringify([timestamp, correlationId, names.map((name) => [name, headers[name]])]);
@@ -208,7 +210,7 @@ function occurrenceIn(
 }
 
 /** Returns the value of a header that holds a positive whole number, or `undefined` if the header is missing or invalid. */
-export function countIn({ properties: { headers } }: AmqpMessage, name: string): number | undefined {
+export function countHeaderOf({ properties: { headers } }: AmqpMessage, name: string): number | undefined {
   const count: unknown = headers?.[name];
   return Number.isSafeInteger(count) && (count as number) > 0 ? count as number : undefined;
 }
@@ -220,7 +222,7 @@ export function countIn({ properties: { headers } }: AmqpMessage, name: string):
 export function copyOf(
   { content, properties }: AmqpMessage,
   copyHeaders: Readonly<Record<string, unknown>>,
-): Outgoing {
+): OutgoingAmqpMessage {
   // Drop `userId`, which the server would check against this account, and `expiration`, after which the server would
   // delete the copy.
   const { userId: _user, expiration: _expiration, headers = {}, ...rest } = properties;
@@ -228,7 +230,7 @@ export function copyOf(
     Object.entries(headers).filter(([name]) => !NON_EVENT_HEADER_PATTERN.test(name)),
   );
   const occurrence = occurrenceIn(properties);
-  if (occurrence !== undefined) retainedHeaders[NOTES.occurrence] = occurrence;
+  if (occurrence !== undefined) retainedHeaders[COPY_HEADERS.occurrence] = occurrence;
   return {
     body: content,
     properties: {
@@ -241,21 +243,21 @@ export function copyOf(
 }
 
 /** Returns a copy that expires after `delay` ms. `now` is in ms since the epoch. */
-export function delayed(
-  { body, properties }: Outgoing,
+export function withRetryDelay(
+  { body, properties }: OutgoingAmqpMessage,
   { delay, now }: { readonly delay: number; readonly now: number },
-): Outgoing {
+): OutgoingAmqpMessage {
   const expiration = Math.ceil(delay);
   const headers = {
     ...properties.headers,
-    [NOTES.retry]: { due: Math.ceil(now + delay), delay: expiration },
+    [COPY_HEADERS.retry]: { due: Math.ceil(now + delay), delay: expiration },
   };
   return { body, properties: { ...properties, headers, expiration } };
 }
 
 /** Returns when a retry is due, in ms since the epoch, or `undefined` if the message has no valid due time. */
-export function dueOf({ properties: { headers, expiration } }: AmqpMessage): number | undefined {
-  const retryHeader = headers?.[NOTES.retry];
+export function retryDueTimeOf({ properties: { headers, expiration } }: AmqpMessage): number | undefined {
+  const retryHeader = headers?.[COPY_HEADERS.retry];
   if (!Number.isSafeInteger(retryHeader?.due)) return undefined;
   // Trust the header only if its delay matches the expiration. An earlier release copies the header into the next
   // retry, which has a different delay.
@@ -266,7 +268,7 @@ export function dueOf({ properties: { headers, expiration } }: AmqpMessage): num
  * Returns the entries of the `x-death` header, latest first. Each says from which queue and why the server has moved
  * the message to a dead letter exchange.
  */
-export function deathsOf({ properties: { headers } }: AmqpMessage): readonly Partial<XDeath>[] {
+export function deathRecordsOf({ properties: { headers } }: AmqpMessage): readonly Partial<XDeath>[] {
   const deaths = headers?.["x-death"];
   return Array.isArray(deaths) ? deaths.map(Object) : [];
 }
@@ -276,17 +278,19 @@ export function deathsOf({ properties: { headers } }: AmqpMessage): readonly Par
  *
  * @param queue If given, only the keys that the message had in this queue are returned.
  */
-export function formerKeysOf(message: AmqpMessage, queue?: string): readonly string[] {
-  const deaths = deathsOf(message).filter((death) => queue === undefined || death.queue === queue);
+export function formerRoutingKeysOf(message: AmqpMessage, queue?: string): readonly string[] {
+  const deaths = deathRecordsOf(message).filter((death) => queue === undefined || death.queue === queue);
   // Include the topic header, because a copy that muon has made has a queue name as its routing key, and its topic in
   // that header.
-  const headerValue: unknown = deaths.length > 0 ? message.properties.headers?.[NOTES.topic] : undefined;
+  const headerValue: unknown = deaths.length > 0
+    ? message.properties.headers?.[COPY_HEADERS.topic]
+    : undefined;
   // Use an empty key for the default exchange, where a routing key is a queue name and not a topic.
   const keys = deaths.reverse().flatMap((death) => death.exchange === "" ? "" : death["routing-keys"]);
   return [headerValue, ...keys].filter((key) => typeof key === "string");
 }
 
 /** Whether a text has at most `max` bytes in UTF-8. The default is the limit of an AMQP short string. */
-export function isShort(text: string, max: number = SHORT): boolean {
+export function fitsShortString(text: string, max: number = MAX_SHORT_STRING_BYTES): boolean {
   return text.length * 3 <= max || utf8(text).length <= max;
 }

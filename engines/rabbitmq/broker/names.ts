@@ -6,7 +6,7 @@
 
 import { isPattern } from "../../../runtime/model/definition.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { isShort } from "./message.ts";
+import { fitsShortString } from "./message.ts";
 
 /**
  * The maximum length of a queue name, in bytes. It is below AMQP's limit because the names of the queue's retry queues
@@ -15,7 +15,7 @@ import { isShort } from "./message.ts";
 const MAX_QUEUE_NAME_BYTES = 230;
 
 /** The settings from the address and the namespace that determine names on the server. */
-export interface Naming {
+export interface RabbitNamingOptions {
   /** The namespace. */
   readonly namespace: string | undefined;
   /** The name of the exchange to which events are published. @default {"muon"} */
@@ -27,19 +27,20 @@ export interface Naming {
 }
 
 /** Builds the exchange and queue names for one muon namespace. */
-export class Names {
+export class RabbitNames {
   /** The name of the exchange to which events are published. */
   readonly exchange: string;
   /** Whether subscriptions to different topics can have the same queue on the server. */
   readonly sharesQueues: boolean;
-  /** Whether the exchange and the queues belong to other programs. See {@link Naming.isExternal}. */
+  /** Whether the exchange and the queues belong to other programs. See {@link RabbitNamingOptions.isExternal}. */
   readonly isExternal: boolean;
   readonly #prefix: string;
   readonly #internalPrefix: string;
   readonly #queueTemplate: string | undefined;
 
   constructor(
-    { namespace, exchange = "muon", isExternal = false, queue = isExternal ? "{queue}" : undefined }: Naming,
+    { namespace, exchange = "muon", isExternal = false, queue = isExternal ? "{queue}" : undefined }:
+      RabbitNamingOptions,
   ) {
     this.isExternal = isExternal;
     this.#internalPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
@@ -67,7 +68,7 @@ export class Names {
    */
   queue(topic: string, queue: string): string {
     const name = this.#unprefixedQueueName(topic, queue);
-    if (!/^(amq|muon)\./.test(name) && isShort(this.#internalPrefix + name, MAX_QUEUE_NAME_BYTES)) {
+    if (!/^(amq|muon)\./.test(name) && fitsShortString(this.#internalPrefix + name, MAX_QUEUE_NAME_BYTES)) {
       return this.#prefix + name;
     }
     throw new TypeError(
@@ -100,7 +101,7 @@ function defaultQueueName(topic: string, queue: string): string {
 
 /** @throws {TypeError} If a topic is too long for a routing key. */
 export function checkRoutingKey(topic: string): void {
-  if (isShort(topic)) return;
+  if (fitsShortString(topic)) return;
   throw new TypeError(
     `On RabbitMQ, a topic must have at most 255 bytes: current value is ${JSON.stringify(topic)}`,
   );
@@ -142,7 +143,7 @@ export function matcherOf(pattern: string): (topic: string) => boolean {
 }
 
 /** Whether two topics or patterns overlap, which means that some topic matches both. */
-export function overlap(first: string, second: string): boolean {
+export function patternsOverlap(first: string, second: string): boolean {
   const left = bindingKey(first).split(".");
   const right = bindingKey(second).split(".");
   const overlapsFrom = (i: number, j: number): boolean => {

@@ -7,10 +7,10 @@
 
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { deadLetterExchangeIn, type QueueSettings } from "./policies.ts";
-import { isDenied, type Site } from "./topology.ts";
+import { isDenied, type RabbitBrokerContext } from "./topology.ts";
 
 /** For each unsafe kind of queue, the part of a warning that describes its effect on events. */
-export const UNSAFE_KINDS = {
+export const UNSAFE_QUEUE_KINDS = {
   stream:
     "is a stream: it keeps no position, so events are missed while no subscriber runs, and each reader gets muon's retries",
   transient: "is not durable: a restart of RabbitMQ deletes it with its events",
@@ -20,7 +20,7 @@ export const UNSAFE_KINDS = {
 /** The properties of an existing queue that muon can find out. */
 export interface QueueFacts {
   /**
-   * The description from {@link UNSAFE_KINDS} that applies to the queue.
+   * The description from {@link UNSAFE_QUEUE_KINDS} that applies to the queue.
    * @default {nothing is wrong, or the account cannot find that out}
    */
   readonly unsafeKind?: string | undefined;
@@ -29,7 +29,10 @@ export interface QueueFacts {
 }
 
 /** Queries the server for the kind and the dead letter exchange of an existing queue. */
-export async function factsOf({ rabbit, management }: Site, queue: string): Promise<QueueFacts> {
+export async function inspectQueue(
+  { rabbit, management }: RabbitBrokerContext,
+  queue: string,
+): Promise<QueueFacts> {
   const settings = await management?.queue(queue).catch((): undefined => undefined);
   if (settings !== undefined) return factsOfSettings(settings);
   try {
@@ -40,27 +43,27 @@ export async function factsOf({ rabbit, management }: Site, queue: string): Prom
     // Read the queue's kind from the error of the failed declaration, because AMQP reveals it nowhere else. The server
     // names only the first difference, and checks these arguments first.
     const [, name = "", rest = ""] = /inequivalent arg '([\w-]+)'(.*)/s.exec(messageOf(error)) ?? [];
-    if (name === "durable") return { unsafeKind: UNSAFE_KINDS.transient };
-    if (name === "auto_delete") return { unsafeKind: UNSAFE_KINDS.autoDelete };
+    if (name === "durable") return { unsafeKind: UNSAFE_QUEUE_KINDS.transient };
+    if (name === "auto_delete") return { unsafeKind: UNSAFE_QUEUE_KINDS.autoDelete };
     if (name === "x-dead-letter-exchange") {
       return { deadLetterExchange: /current is (?:the value )?'(.*?)'/.exec(rest)?.[1] };
     }
     const isStream = /^x-(max-age|stream-)/.test(name) ||
       name === "x-queue-type" && /current is.*'stream'/.test(rest);
-    return isStream ? { unsafeKind: UNSAFE_KINDS.stream } : {};
+    return isStream ? { unsafeKind: UNSAFE_QUEUE_KINDS.stream } : {};
   }
 }
 
 function factsOfSettings(settings: QueueSettings): QueueFacts {
-  if (settings.type === "stream") return { unsafeKind: UNSAFE_KINDS.stream };
+  if (settings.type === "stream") return { unsafeKind: UNSAFE_QUEUE_KINDS.stream };
   const deadLetterExchange = deadLetterExchangeIn(settings);
-  if (settings.durable === false) return { unsafeKind: UNSAFE_KINDS.transient, deadLetterExchange };
-  return { unsafeKind: settings.auto_delete ? UNSAFE_KINDS.autoDelete : undefined, deadLetterExchange };
+  if (settings.durable === false) return { unsafeKind: UNSAFE_QUEUE_KINDS.transient, deadLetterExchange };
+  return { unsafeKind: settings.auto_delete ? UNSAFE_QUEUE_KINDS.autoDelete : undefined, deadLetterExchange };
 }
 
 /** Returns why a queue may drop rejected messages, or `undefined` if the queue has a working dead letter exchange. */
 export async function rejectionRiskOf(
-  { rabbit, management }: Site,
+  { rabbit, management }: RabbitBrokerContext,
   { deadLetterExchange: name }: QueueFacts,
 ): Promise<string | undefined> {
   if (name === undefined) {

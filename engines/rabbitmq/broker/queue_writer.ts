@@ -9,9 +9,9 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { givenReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";
-import type { Outgoing } from "./message.ts";
-import type { Sender } from "./sender.ts";
+import { AMQP_REPLY_CODES, type RabbitMq, replyCodeOf } from "../client/rabbitmq.ts";
+import type { OutgoingAmqpMessage } from "./message.ts";
+import type { ExchangeSender } from "./sender.ts";
 
 /** How long further writes to a queue fail immediately after the queue has refused a message, in ms. */
 const REFUSAL_CACHE_TTL = 2_000;
@@ -20,7 +20,7 @@ const REFUSAL_CACHE_TTL = 2_000;
 export type QueueCounts = Replies.AssertQueue;
 
 /** A queue, and the options with which it is created if it is missing. */
-export interface Target {
+export interface TargetQueue {
   /** The server's name of the queue. */
   readonly queue: string;
   /** The options with which the queue is declared. */
@@ -32,7 +32,7 @@ export interface QueueWriterOptions {
   /** The connection that creates queues, and owns the exclusive ones. */
   readonly rabbit: RabbitMq;
   /** Sends a message directly to a queue, by the queue's name. */
-  readonly direct: Sender;
+  readonly direct: ExchangeSender;
   /** The clock for timeouts. */
   readonly clock: Clock;
 }
@@ -51,7 +51,7 @@ export class QueueWriter {
    * Creates a queue unless it exists. Returns the queue's counts of messages and consumers, or `undefined` if the queue
    * is new.
    */
-  ensure(target: Target): Promise<QueueCounts | undefined> {
+  ensure(target: TargetQueue): Promise<QueueCounts | undefined> {
     const { queue } = target;
     const ensuring = this.#pendingEnsures.get(queue) ??
       this.#ensure(target).finally(() => this.#pendingEnsures.delete(queue));
@@ -64,7 +64,7 @@ export class QueueWriter {
    *
    * @throws {RefusedMessage} If the message is too large.
    */
-  async store(message: Outgoing, target: Target): Promise<void> {
+  async store(message: OutgoingAmqpMessage, target: TargetQueue): Promise<void> {
     const { rabbit, direct, clock } = this.#options;
     const { queue } = target;
     if (this.#cachedRefusals.has(queue)) throw this.#cachedRefusals.get(queue);
@@ -84,7 +84,7 @@ export class QueueWriter {
     }
   }
 
-  async #ensure({ queue, options }: Target): Promise<QueueCounts | undefined> {
+  async #ensure({ queue, options }: TargetQueue): Promise<QueueCounts | undefined> {
     const { rabbit } = this.#options;
     const find = (): Promise<QueueCounts | undefined> => rabbit.find((channel) => channel.checkQueue(queue));
     const counts = await find();
@@ -93,7 +93,7 @@ export class QueueWriter {
       await rabbit.use((channel) => channel.assertQueue(queue, options));
     } catch (error) {
       // Accept a refusal if the queue exists, because another release may have just created it with different options.
-      if (codeOf(error) !== CODES.refused || await find() === undefined) throw error;
+      if (replyCodeOf(error) !== AMQP_REPLY_CODES.refused || await find() === undefined) throw error;
     }
     return undefined;
   }

@@ -26,19 +26,19 @@ import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { connectRabbitMq, parseRabbitMqAddress, silenceOf } from "../client/rabbitmq.ts";
-import { Browser } from "./browser.ts";
-import { Directory } from "./directory.ts";
-import { Dispatcher } from "./dispatcher.ts";
-import { RabbitLetters } from "./letters.ts";
-import { Management } from "./management.ts";
-import { RabbitMember } from "./member.ts";
-import { encodeEvent, withProperties } from "./message.ts";
-import { checkRoutingKey, Names } from "./names.ts";
+import { connectRabbitMq, heartbeatTimeoutOf, parseRabbitMqAddress } from "../client/rabbitmq.ts";
+import { QueueBrowser } from "./browser.ts";
+import { QueueDirectory } from "./directory.ts";
+import { QueueDispatcher } from "./dispatcher.ts";
+import { RabbitDeadLetters } from "./dead_letters.ts";
+import { RabbitManagementApi } from "./management.ts";
+import { RabbitConsumer } from "./member.ts";
+import { encodeEvent, withAmqpProperties } from "./message.ts";
+import { checkRoutingKey, RabbitNames } from "./names.ts";
 import { QueueWriter } from "./queue_writer.ts";
-import { Sender } from "./sender.ts";
-import { ensureExchange, isDenied, type Site } from "./topology.ts";
-import { Upkeep } from "./upkeep.ts";
+import { ExchangeSender } from "./sender.ts";
+import { ensureExchange, isDenied, type RabbitBrokerContext } from "./topology.ts";
+import { QueueMaintenance } from "./maintenance.ts";
 
 /** The options that a broker address may have, each with the pattern of its valid values. */
 const ADDRESS_OPTIONS = {
@@ -106,9 +106,9 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   const { clock, entropy, platform } = system;
   const address = parseRabbitMqAddress(options.address, ADDRESS_OPTIONS);
-  const lease = options.lease === undefined ? silenceOf(address) : checkLease(options.lease);
+  const lease = options.lease === undefined ? heartbeatTimeoutOf(address) : checkLease(options.lease);
   const management = address.options.has("management")
-    ? new Management(address, { fetch: fetchOf(platform, tls), clock })
+    ? new RabbitManagementApi(address, { fetch: fetchOf(platform, tls), clock })
     : undefined;
   const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
     address.options.get(name)
@@ -119,11 +119,11 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
       "The URL of an external topic on RabbitMQ must name its exchange: add ?exchange=NAME",
     );
   }
-  const names = new Names({ namespace, exchange, queue, isExternal: external !== undefined });
+  const names = new RabbitNames({ namespace, exchange, queue, isExternal: external !== undefined });
   const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
-  const direct = new Sender(publishing, { exchange: "", clock });
+  const direct = new ExchangeSender(publishing, { exchange: "", clock });
   const rabbit = publishing.another();
-  const context: Site = {
+  const context: RabbitBrokerContext = {
     rabbit,
     publishing,
     direct,
@@ -161,7 +161,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
 const EXTERNAL_DISPATCHERS = new WeakMap<External, Map<string, Dispatchers>>();
 
 /** The dispatcher of each queue, by the server's name of the queue. */
-type Dispatchers = Map<string, Dispatcher>;
+type Dispatchers = Map<string, QueueDispatcher>;
 
 function dispatchersOf(external: External | undefined, vhost: string): Dispatchers {
   if (external === undefined) return new Map();
@@ -171,7 +171,7 @@ function dispatchersOf(external: External | undefined, vhost: string): Dispatche
   return dispatchers;
 }
 
-async function checkServer(context: Site, servers: string): Promise<void> {
+async function checkServer(context: RabbitBrokerContext, servers: string): Promise<void> {
   const { rabbit, names } = context;
   const { version } = (await rabbit.connection()).connection.serverProperties;
   const [major = 0, minor = 0] = version.split(".").map(Number);
@@ -191,7 +191,7 @@ async function checkServer(context: Site, servers: string): Promise<void> {
 }
 
 function createRabbitDriver(
-  context: Site,
+  context: RabbitBrokerContext,
   { lease, format, dispatchers }: {
     readonly lease: number;
     readonly format: MessageFormat;
@@ -200,21 +200,21 @@ function createRabbitDriver(
 ): QueueDriver {
   const { rabbit, publishing, direct, names, clock } = context;
   const prepare = (): Promise<void> => ensureExchange({ ...context, rabbit: publishing });
-  const eventSender = new Sender(publishing, { exchange: names.exchange, prepare, clock });
+  const eventSender = new ExchangeSender(publishing, { exchange: names.exchange, prepare, clock });
   const { publish, publishAll } = pipeline((topic, message) => {
     const plain = encodeEvent(topic, message, format);
-    const encoded = names.isExternal ? withProperties(plain, { topic, now: clock.wall() }) : plain;
+    const encoded = names.isExternal ? withAmqpProperties(plain, { topic, now: clock.wall() }) : plain;
     return (signal) => eventSender.send(topic, encoded, signal).then(Number);
   });
-  const browser = new Browser(context);
-  const deadLetters = new RabbitLetters(context, browser);
-  const directory = new Directory(context, browser);
-  const maintenance = new Upkeep(context, { letters: deadLetters, directory });
-  const dispatcherOf = (topic: string, queue: string | undefined): Dispatcher => {
-    if (queue === undefined) return new Dispatcher(clock);
+  const browser = new QueueBrowser(context);
+  const deadLetters = new RabbitDeadLetters(context, browser);
+  const directory = new QueueDirectory(context, browser);
+  const maintenance = new QueueMaintenance(context, { letters: deadLetters, directory });
+  const dispatcherOf = (topic: string, queue: string | undefined): QueueDispatcher => {
+    if (queue === undefined) return new QueueDispatcher(clock);
     const name = names.queue(topic, queue);
     if (!dispatchers.has(name)) {
-      dispatchers.set(name, new Dispatcher(clock, { name, isShared: names.sharesQueues }));
+      dispatchers.set(name, new QueueDispatcher(clock, { name, isShared: names.sharesQueues }));
     }
     return dispatchers.get(name)!;
   };
@@ -232,7 +232,7 @@ function createRabbitDriver(
 
     async join(topic, options) {
       const dispatcher = dispatcherOf(topic, options.queue);
-      const consumer = new RabbitMember(context, {
+      const consumer = new RabbitConsumer(context, {
         ...options,
         topic,
         lease,

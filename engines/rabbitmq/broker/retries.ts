@@ -8,10 +8,24 @@
 import type { Channel } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import type { Directory } from "./directory.ts";
-import { copyOf, countIn, delayed, dueOf, NOTES, type Outgoing, topicOf } from "./message.ts";
-import { exclusive, isDenied, quorum, type Site, stepOf } from "./topology.ts";
-import { FIND_POLICY, Warnings } from "./warnings.ts";
+import type { QueueDirectory } from "./directory.ts";
+import {
+  COPY_HEADERS,
+  copyOf,
+  countHeaderOf,
+  type OutgoingAmqpMessage,
+  retryDueTimeOf,
+  topicOf,
+  withRetryDelay,
+} from "./message.ts";
+import {
+  exclusiveQueueOptions,
+  isDenied,
+  quorumQueueOptions,
+  type RabbitBrokerContext,
+  retryQueueDelayOf,
+} from "./topology.ts";
+import { ExpiringWarnings, FIND_POLICY_ADVICE } from "./warnings.ts";
 
 /** How long the warning about a refused retry remains after the retry's delay has passed, in ms. */
 const WARNING_EXTRA_DURATION = 60_000;
@@ -34,13 +48,13 @@ interface RetryQueueState {
 }
 
 /** Options of {@link RetryQueues}. */
-export interface RetryOptions {
+export interface RetryQueuesOptions {
   /** The server's name of the queue that the retries return to. */
   readonly source: string;
   /** Whether the source queue is exclusive, so that it is deleted when its connection ends. */
   readonly isExclusive: boolean;
   /** The list of queues, in which retry queues are recorded. */
-  readonly directory: Directory;
+  readonly directory: QueueDirectory;
 }
 
 /**
@@ -52,13 +66,13 @@ export class RetryQueues {
   /** The names of the retry queues that this process has used. */
   readonly names: Set<string> = new Set();
   /** Warnings about retries that were refused or lost. */
-  readonly warnings: Warnings;
-  readonly #context: Site;
-  readonly #options: RetryOptions;
+  readonly warnings: ExpiringWarnings;
+  readonly #context: RabbitBrokerContext;
+  readonly #options: RetryQueuesOptions;
   readonly #activeQueues = new Map<string, RetryQueueState>();
 
-  constructor(context: Site, options: RetryOptions) {
-    this.warnings = new Warnings(context.clock);
+  constructor(context: RabbitBrokerContext, options: RetryQueuesOptions) {
+    this.warnings = new ExpiringWarnings(context.clock);
     this.#context = context;
     this.#options = options;
   }
@@ -68,7 +82,7 @@ export class RetryQueues {
    *
    * @throws {RefusedMessage} If the message is too large. Any other error also becomes a warning.
    */
-  async store(message: Outgoing, delay: number): Promise<void> {
+  async store(message: OutgoingAmqpMessage, delay: number): Promise<void> {
     const queue = this.#nameFor(delay);
     try {
       await this.#storeIn(queue, message, delay);
@@ -101,25 +115,25 @@ export class RetryQueues {
   }
 
   #nameFor(delay: number): string {
-    return this.#context.names.retries(this.#options.source, stepOf(delay));
+    return this.#context.names.retries(this.#options.source, retryQueueDelayOf(delay));
   }
 
-  async #storeIn(queue: string, message: Outgoing, delay: number): Promise<void> {
+  async #storeIn(queue: string, message: OutgoingAmqpMessage, delay: number): Promise<void> {
     const { writer, clock } = this.#context;
     const { source, isExclusive, directory } = this.#options;
     const state = this.#trackQueue(queue);
     state.storing++;
     try {
       await state.ready;
-      const options = (isExclusive ? exclusive : quorum)(source);
-      await writer.store(delayed(message, { delay, now: clock.wall() }), { queue, options });
+      const options = (isExclusive ? exclusiveQueueOptions : quorumQueueOptions)(source);
+      await writer.store(withRetryDelay(message, { delay, now: clock.wall() }), { queue, options });
       state.lastDue = Math.max(state.lastDue, clock.now() + delay);
     } finally {
       state.storing--;
     }
     if (this.names.has(queue)) return;
     this.names.add(queue);
-    if (isExclusive || stepOf(delay) < MIN_LISTED_DELAY) return;
+    if (isExclusive || retryQueueDelayOf(delay) < MIN_LISTED_DELAY) return;
     // Ignore a failure, because the retry is already stored. If the list of queues cannot be written, that was logged
     // when the source queue was created.
     await directory.add({ name: queue, source }).catch(() => {});
@@ -159,7 +173,7 @@ export class RetryQueues {
       if (lastDue > clock.now()) {
         const text =
           `retries were lost, as an operator or a policy with "expires" has deleted the queue "${queue}"`;
-        this.warnings.set("lost", `${text}. ${FIND_POLICY}`);
+        this.warnings.set("lost", `${text}. ${FIND_POLICY_ADVICE}`);
       }
     }
     // Keep tracking an empty queue until its last retry is due, because a queue also appears empty while another
@@ -175,14 +189,14 @@ export class RetryQueues {
   async #renewFirstMessage(channel: Channel, queue: string): Promise<boolean> {
     const first = await channel.get(queue);
     if (first === false) return false;
-    const due = dueOf(first);
+    const due = retryDueTimeOf(first);
     const fullDelay = Number(first.properties.expiration ?? 0);
     const remainingDelay = due === undefined
       ? fullDelay
       : Math.max(0, Math.min(fullDelay, due - this.#context.clock.wall()));
     const copy = copyOf(first, {
-      [NOTES.topic]: topicOf(first),
-      [NOTES.attempt]: countIn(first, NOTES.attempt) ?? 1,
+      [COPY_HEADERS.topic]: topicOf(first),
+      [COPY_HEADERS.attempt]: countHeaderOf(first, COPY_HEADERS.attempt) ?? 1,
     });
     // If other messages wait, use the retry queue for the remaining delay. Behind messages with longer delays, the copy
     // would be late.

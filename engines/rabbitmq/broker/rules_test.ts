@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY } from "../../../runtime/util/bytes.ts";
 import { SteppedClock } from "../../../tests/support/stepped_time.ts";
-import { delayed, dueOf } from "./message.ts";
-import { matcherOf, overlap } from "./names.ts";
+import { retryDueTimeOf, withRetryDelay } from "./message.ts";
+import { matcherOf, patternsOverlap } from "./names.ts";
 import { policyWarning } from "./policies.ts";
 import { RetryQueues } from "./retries.ts";
-import { Sender } from "./sender.ts";
+import { ExchangeSender } from "./sender.ts";
 
 const MESSAGE = { body: EMPTY, properties: {} };
 
@@ -34,7 +34,11 @@ test("two patterns overlap exactly if a topic matches both", () => {
   const matched = new Map(patterns.map((pattern) => [pattern, new Set(topics.filter(matcherOf(pattern)))]));
   for (const [first, ofFirst] of matched) {
     for (const [second, ofSecond] of matched) {
-      assert.equal(overlap(first, second), !ofFirst.isDisjointFrom(ofSecond), `${first} and ${second}`);
+      assert.equal(
+        patternsOverlap(first, second),
+        !ofFirst.isDisjointFrom(ofSecond),
+        `${first} and ${second}`,
+      );
     }
   }
 });
@@ -70,9 +74,9 @@ test("a policy is reported only for the keys that can delete messages", () => {
 });
 
 test("the due time that an earlier release has copied into its next retry is ignored", () => {
-  const { properties } = delayed(MESSAGE, { delay: 100, now: 5_000 });
+  const { properties } = withRetryDelay(MESSAGE, { delay: 100, now: 5_000 });
   const dues = ["100", undefined, "200"].map((expiration) =>
-    dueOf({ properties: { ...properties, expiration } })
+    retryDueTimeOf({ properties: { ...properties, expiration } })
   );
   assert.deepEqual(dues, [5_100, 5_100, undefined]);
 });
@@ -82,7 +86,7 @@ test("a message waits as long as the server confirms earlier ones", async () => 
   const confirms = [];
   const channel = { publish: (...args) => confirms.push(args.at(-1)), on: () => channel };
   const rabbit = { confirmChannel: () => channel, error: (_doing, why) => why };
-  const sender = new Sender(rabbit, { exchange: "", clock });
+  const sender = new ExchangeSender(rabbit, { exchange: "", clock });
   const results = Promise.all([0, 1, 2, 3, 4].map(() => sender.send("q", MESSAGE).catch((why) => why)));
   for (const index of [0, 1, 3]) {
     await clock.advance(9_000);

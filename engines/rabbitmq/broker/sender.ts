@@ -9,8 +9,14 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
-import { codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../client/rabbitmq.ts";
-import type { Outgoing } from "./message.ts";
+import {
+  AMQP_REPLY_CODES,
+  classifyAmqpError,
+  type RabbitMq,
+  RABBITMQ_RECONNECT_DELAY,
+  replyCodeOf,
+} from "../client/rabbitmq.ts";
+import type { OutgoingAmqpMessage } from "./message.ts";
 
 /**
  * How long a message waits for its confirmation, in ms. The wait starts again as long as the server keeps confirming
@@ -25,8 +31,8 @@ const SIZE_LIMIT_TTL = 60_000;
 /** How long a queue is assumed to be full after it has refused a message, in ms. */
 const FULL_QUEUE_TTL = 60_000;
 
-/** Options of {@link Sender}. */
-export interface SenderOptions {
+/** Options of {@link ExchangeSender}. */
+export interface ExchangeSenderOptions {
   /**
    * The name of the exchange. `""` is the default exchange, which routes a message to the queue that its routing key
    * names.
@@ -53,7 +59,7 @@ interface ChannelState {
 /** A message that waits for the server's confirmation. */
 interface PendingSend {
   readonly key: string;
-  readonly message: Outgoing;
+  readonly message: OutgoingAmqpMessage;
   readonly signal: AbortSignal | undefined;
   readonly resolve: (routed: boolean) => void;
   readonly reject: (error: unknown) => void;
@@ -68,9 +74,9 @@ interface PendingSend {
  * Publishes messages to one exchange. If the channel ends before a message is confirmed, the message is sent again, so
  * it may arrive twice.
  */
-export class Sender {
+export class ExchangeSender {
   readonly #rabbit: RabbitMq;
-  readonly #options: SenderOptions;
+  readonly #options: ExchangeSenderOptions;
   #channelState: ChannelState | undefined;
   #opening: Promise<ChannelState> | undefined;
   /**
@@ -84,7 +90,7 @@ export class Sender {
   #fullUntil = -Infinity;
   #isClosed = false;
 
-  constructor(rabbit: RabbitMq, options: SenderOptions) {
+  constructor(rabbit: RabbitMq, options: ExchangeSenderOptions) {
     this.#rabbit = rabbit;
     this.#options = options;
   }
@@ -100,7 +106,7 @@ export class Sender {
    *
    * @throws {RefusedMessage} If the message is too large.
    */
-  send(key: string, message: Outgoing, signal?: AbortSignal): Promise<boolean> {
+  send(key: string, message: OutgoingAmqpMessage, signal?: AbortSignal): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const { clock } = this.#options;
       const sequence = ++this.#lastSequence;
@@ -178,11 +184,11 @@ export class Sender {
     try {
       await (this.#opening ??= this.#open().finally(() => this.#opening = undefined));
     } catch (error) {
-      if (this.#isClosed || failureIn(error) !== "unreachable") {
+      if (this.#isClosed || classifyAmqpError(error) !== "unreachable") {
         return pending.reject(this.#rabbit.error(describeSend(pending.key), error));
       }
       pending.obstacle = error;
-      await sleep(this.#options.clock, RECONNECT);
+      await sleep(this.#options.clock, RABBITMQ_RECONNECT_DELAY);
     }
     this.#trySend(pending);
   }
@@ -202,7 +208,9 @@ export class Sender {
     const topic = /access to topic '(.*)' in exchange/.exec(refusal?.message ?? "")?.[1];
     if (max !== undefined) {
       this.#sizeLimit = { bytes: Number(max), until: this.#options.clock.now() + SIZE_LIMIT_TTL };
-    } else if (refusal !== undefined && codeOf(refusal) !== CODES.missing && (topic ?? key) === key) {
+    } else if (
+      refusal !== undefined && replyCodeOf(refusal) !== AMQP_REPLY_CODES.missing && (topic ?? key) === key
+    ) {
       return pending.reject(this.#rabbit.error(describeSend(key), refusal));
     }
     this.#trySend(pending);

@@ -3,7 +3,7 @@ import { EventEmitter } from "node:events";
 import { test } from "node:test";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { Sender } from "./sender.ts";
+import { ExchangeSender } from "./sender.ts";
 
 test("the server's limit of size is remembered for a minute, so a raised limit needs no restart", async () => {
   let limit = 10;
@@ -19,7 +19,7 @@ test("the server's limit of size is remembered for a minute, so a raised limit n
     }
   }
   const clock = new VirtualClock();
-  const sender = new Sender({ confirmChannel: () => new Channel() }, { exchange: "", clock });
+  const sender = new ExchangeSender({ confirmChannel: () => new Channel() }, { exchange: "", clock });
   const send = () => sender.send("q", { body: new Uint8Array(11), properties: {} });
   await assert.rejects(send(), RefusedMessage);
   limit = 11;

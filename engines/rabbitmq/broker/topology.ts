@@ -10,13 +10,13 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Entropy } from "../../../runtime/system/entropy.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
-import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";
-import type { Management } from "./management.ts";
-import type { Names } from "./names.ts";
+import { AMQP_REPLY_CODES, type RabbitMq, replyCodeOf } from "../client/rabbitmq.ts";
+import type { RabbitManagementApi } from "./management.ts";
+import type { RabbitNames } from "./names.ts";
 import type { QueueWriter, QueueWriterOptions } from "./queue_writer.ts";
 
 /** The connections, settings and helpers that all components of a RabbitMQ broker share. */
-export interface Site extends QueueWriterOptions {
+export interface RabbitBrokerContext extends QueueWriterOptions {
   /**
    * The connection for everything except publishing. It is separate because a server that is low on memory blocks
    * connections that publish.
@@ -27,7 +27,7 @@ export interface Site extends QueueWriterOptions {
   /** Creates muon's queues, and stores messages in them. */
   readonly writer: QueueWriter;
   /** The client for the management API, if the address has `?management=`. */
-  readonly management: Management | undefined;
+  readonly management: RabbitManagementApi | undefined;
   /** The maximum size of a decompressed body, in bytes. */
   readonly maxMessage: number;
   /** The rule that decides which message bodies are decoded as a Go Micro envelope. */
@@ -40,7 +40,7 @@ export interface Site extends QueueWriterOptions {
   /** Whether an operator, and not muon, creates and binds the named queues. @default {false} */
   readonly leavesBindings?: boolean;
   /** Builds the names of exchanges and queues on the server. */
-  readonly names: Names;
+  readonly names: RabbitNames;
   /** Runs a callback at the end of the current tick of the event loop. */
   readonly platform: Pick<Platform, "endOfTurn">;
   /** The source of random ids. */
@@ -59,21 +59,24 @@ const GO_MICRO_EXCHANGE = "micro";
  * The maximum delay of each retry queue, in ms. A message expires only at the head of its queue, so the messages in one
  * queue must have similar delays.
  */
-export const STEPS: readonly number[] = Array.from({ length: 25 }, (_, i) => 2 ** (i + 7));
+export const RETRY_QUEUE_DELAYS: readonly number[] = Array.from({ length: 25 }, (_, i) => 2 ** (i + 7));
 
 /** Returns the maximum delay of the retry queue in which a retry with this delay waits. */
-export function stepOf(delay: number): number {
-  return STEPS.find((step) => step >= delay) ?? STEPS.at(-1)!;
+export function retryQueueDelayOf(delay: number): number {
+  return RETRY_QUEUE_DELAYS.find((step) => step >= delay) ?? RETRY_QUEUE_DELAYS.at(-1)!;
 }
 
 /** The options of a classic queue, which can be read without counting deliveries. */
-export const CLASSIC: Options.AssertQueue = { durable: true, arguments: { "x-queue-type": "classic" } };
+export const CLASSIC_QUEUE_OPTIONS: Options.AssertQueue = {
+  durable: true,
+  arguments: { "x-queue-type": "classic" },
+};
 
 /**
  * Returns the options of a replicated queue that dead-letters its messages to the queue `deadLetterQueue` without
  * losing any.
  */
-export function quorum(deadLetterQueue: string): Options.AssertQueue {
+export function quorumQueueOptions(deadLetterQueue: string): Options.AssertQueue {
   return {
     durable: true,
     deadLetterExchange: "",
@@ -87,9 +90,9 @@ export function quorum(deadLetterQueue: string): Options.AssertQueue {
 }
 
 /** Returns the options of an exclusive queue, which is deleted when its connection ends. */
-export function exclusive(deadLetterQueue: string): Options.AssertQueue {
+export function exclusiveQueueOptions(deadLetterQueue: string): Options.AssertQueue {
   return {
-    ...CLASSIC,
+    ...CLASSIC_QUEUE_OPTIONS,
     durable: false,
     exclusive: true,
     deadLetterExchange: "",
@@ -102,7 +105,7 @@ export function exclusive(deadLetterQueue: string): Options.AssertQueue {
  * is logged as an error.
  */
 export async function ensureExchange(
-  { rabbit, names: { exchange, isExternal }, log }: Omit<Site, "direct">,
+  { rabbit, names: { exchange, isExternal }, log }: Omit<RabbitBrokerContext, "direct">,
   { again: hasExistedBefore = true }: { readonly again?: boolean } = {},
 ): Promise<void> {
   if (await rabbit.find((channel) => channel.checkExchange(exchange))) return;
@@ -129,7 +132,9 @@ export async function ensureExchange(
 }
 
 /** Whether the exchange for events is known to have the type `direct`. */
-export async function isDirectExchange({ rabbit, names: { exchange }, management }: Site): Promise<boolean> {
+export async function isDirectExchange(
+  { rabbit, names: { exchange }, management }: RabbitBrokerContext,
+): Promise<boolean> {
   try {
     await rabbit.use((channel) =>
       channel.assertExchange(exchange, "topic", { durable: exchange !== GO_MICRO_EXCHANGE })
@@ -145,5 +150,6 @@ export async function isDirectExchange({ rabbit, names: { exchange }, management
 
 /** Whether an error means that the account lacks the permission for a request. */
 export function isDenied(error: unknown): boolean {
-  return codeOf(error) === CODES.denied || codeOf(Object(error).cause) === CODES.denied;
+  return replyCodeOf(error) === AMQP_REPLY_CODES.denied ||
+    replyCodeOf(Object(error).cause) === AMQP_REPLY_CODES.denied;
 }

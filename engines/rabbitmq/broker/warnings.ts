@@ -13,12 +13,12 @@ const DEFAULT_WARNING_TTL = 3_600_000;
  * The advice at the end of a warning about a policy. It explains how to find the policy, because AMQP does not report
  * the policy's name.
  */
-export const FIND_POLICY =
+export const FIND_POLICY_ADVICE =
   "`rabbitmqctl list_queues name policy operator_policy` names the policy, and so does muon " +
   "with ?management= in the address";
 
 /** A set of warnings that expire automatically, with one warning for each cause. */
-export class Warnings {
+export class ExpiringWarnings {
   readonly #clock: Clock;
   readonly #byCause = new Map<string, { readonly text: string; readonly until: number }>();
 

@@ -26,7 +26,7 @@ const RESPONSE_TIMEOUT = 15_000;
 /** How long a closing connection waits for an unresponsive server, in ms. */
 const CLOSE_TIMEOUT = 1_000;
 /** The delay before the next attempt to connect, in ms. */
-export const RECONNECT = 250;
+export const RABBITMQ_RECONNECT_DELAY = 250;
 
 /**
  * The maximum number of channels that are used for short requests at a time. Servers limit the channels of a connection
@@ -38,7 +38,7 @@ const MAX_CONCURRENT_REQUESTS = 4;
 const CONNECTION_OPTIONS = { heartbeat: /^[1-9]\d{0,3}$/, connection_timeout: /^[1-9]\d{0,6}$/ };
 
 /** AMQP's reply codes. */
-export const CODES = { denied: 403, missing: 404, locked: 405, refused: 406 } as const;
+export const AMQP_REPLY_CODES = { denied: 403, missing: 404, locked: 405, refused: 406 } as const;
 
 /**
  * The kind of failure for each known error message of the server or TLS. Any other error means that the server is
@@ -87,7 +87,7 @@ export function parseRabbitMqAddress(
  * Returns how long a connection may be silent before it is closed, in ms. This is two heartbeats. RabbitMQ advises
  * against heartbeats below 5 s.
  */
-export function silenceOf({ options }: Address): number {
+export function heartbeatTimeoutOf({ options }: Address): number {
   return 2_000 * Number(options.get("heartbeat") ?? 5);
 }
 
@@ -132,12 +132,12 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
   const { address, clock } = options;
   const library = await loadAmqp();
   const rabbit = new RabbitMq(library, options);
-  for (const deadline = clock.now() + STARTUP_TIMEOUT;; await sleep(clock, RECONNECT)) {
+  for (const deadline = clock.now() + STARTUP_TIMEOUT;; await sleep(clock, RABBITMQ_RECONNECT_DELAY)) {
     try {
       await rabbit.connection();
       return rabbit;
     } catch (cause) {
-      const failure = failureIn(cause);
+      const failure = classifyAmqpError(cause);
       if (failure === "unreachable" && clock.now() < deadline) continue;
       const reason = failure === "unreachable"
         ? `${
@@ -225,7 +225,7 @@ export class RabbitMq implements AsyncDisposable {
   /** Runs a passive declaration and returns its result, or `undefined` if the queue or exchange does not exist. */
   find<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
     return this.use(check).catch((error): undefined =>
-      codeOf(error) === CODES.missing ? undefined : rethrow(error)
+      replyCodeOf(error) === AMQP_REPLY_CODES.missing ? undefined : rethrow(error)
     );
   }
 
@@ -240,7 +240,7 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   /** Returns an error for a failed operation. `action` completes the message "cannot …". */
-  error(action: string, cause: unknown, failure: Failure = failureIn(cause)): MuonError {
+  error(action: string, cause: unknown, failure: Failure = classifyAmqpError(cause)): MuonError {
     if (cause instanceof MuonError) return cause;
     const message = messageOf(cause);
     const reason = /with message "(.*)"$/s.exec(message)?.[1] ??
@@ -300,7 +300,7 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   #dial({ host, port, secure }: Server): Promise<ChannelModel> {
-    const { address, tls, silence = silenceOf(address) } = this.#options;
+    const { address, tls, silence = heartbeatTimeoutOf(address) } = this.#options;
     const { user, password, path, options } = address;
     return this.#library.connect({
       protocol: secure ? "amqps" : "amqp",
@@ -340,7 +340,7 @@ export class RabbitMq implements AsyncDisposable {
 }
 
 /** Returns the reply code with which the server has refused a request. */
-export function codeOf(error: unknown): unknown {
+export function replyCodeOf(error: unknown): unknown {
   return Object(error).code;
 }
 
@@ -353,7 +353,7 @@ export function closeChannel(channel: Channel): Promise<void> {
 }
 
 /** Classifies the error of a failed request as a kind of failure. */
-export function failureIn(error: unknown): Failure {
+export function classifyAmqpError(error: unknown): Failure {
   return FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 

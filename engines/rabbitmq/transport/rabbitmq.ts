@@ -19,9 +19,9 @@ import {
   connectRabbitMq,
   parseRabbitMqAddress,
   type RabbitMq,
-  RECONNECT,
+  RABBITMQ_RECONNECT_DELAY,
 } from "../client/rabbitmq.ts";
-import { consumeExclusive, Switchboard } from "./switchboard.ts";
+import { consumeExclusive, QueueMultiplexer } from "./multiplexer.ts";
 
 /** The dependencies of the transport. */
 interface TransportDependencies {
@@ -33,11 +33,11 @@ interface TransportDependencies {
 
 function createRabbitSockets(context: TransportDependencies): SocketTransport {
   const { rabbit, clock, newQueue: newQueueName } = context;
-  let currentMultiplexer: Promise<Switchboard> | undefined;
+  let currentMultiplexer: Promise<QueueMultiplexer> | undefined;
   // Use a new reply queue after each lost connection. The server then returns the messages that peers send to the old
   // queue, which closes their sockets.
-  const getMultiplexer = (): Promise<Switchboard> =>
-    currentMultiplexer ??= Switchboard.open(rabbit, {
+  const getMultiplexer = (): Promise<QueueMultiplexer> =>
+    currentMultiplexer ??= QueueMultiplexer.open(rabbit, {
       queue: newQueueName("replies"),
       clock,
       lost: () => currentMultiplexer = undefined,
@@ -60,7 +60,7 @@ function createRabbitSockets(context: TransportDependencies): SocketTransport {
  */
 async function listen(
   { rabbit, clock, newQueue: newQueueName, switchboard: getMultiplexer }: TransportDependencies & {
-    readonly switchboard: () => Promise<Switchboard>;
+    readonly switchboard: () => Promise<QueueMultiplexer>;
   },
   accept: (socket: TransportSocket) => void,
 ): Promise<SocketListener> {
@@ -85,7 +85,7 @@ async function listen(
   // Retry until the queue can be created again, because the server keeps the old queue until it notices that the old
   // connection is gone.
   const reopen = async (): Promise<(() => Promise<void>) | undefined> => {
-    for (; !isClosed; await sleep(clock, RECONNECT)) {
+    for (; !isClosed; await sleep(clock, RABBITMQ_RECONNECT_DELAY)) {
       const stop = await open().catch((): undefined => undefined);
       if (stop !== undefined) return stop;
     }

@@ -6,10 +6,10 @@
 
 import type { QueueState } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { type Keyspace, timeOf } from "./keys.ts";
+import { type Keyspace, timeOfPosition } from "./keys.ts";
 
 /** Returns the state of each named queue. */
-export async function queuesOf(keyspace: Keyspace): Promise<QueueState[]> {
+export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]> {
   /** Counts the events after a position. Redis reports this number itself only since version 7, and not always. */
   async function countAfter(topic: string, after: Uint8Array): Promise<number> {
     for (let total = 0;;) {
@@ -42,7 +42,7 @@ export async function queuesOf(keyspace: Keyspace): Promise<QueueState[]> {
       queue,
       members: consumers,
       waiting,
-      oldest: oldestPosition.length === 0 ? undefined : timeOf(text(oldestPosition)),
+      oldest: oldestPosition.length === 0 ? undefined : timeOfPosition(text(oldestPosition)),
     }];
   }
 

@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { RedisLink } from "../client/redis.ts";
+import type { RedisConnection } from "../client/redis.ts";
 
 /**
  * Run options with a short retry timeout, for operations that are repeated anyway or whose state expires by itself. A
  * service that is stopping then does not wait long for an unreachable server.
  */
-export const BRIEF = { patience: 1_000 } as const;
+export const SHORT_RETRY_OPTIONS = { patience: 1_000 } as const;
 
 /** A value in a reply from Redis. */
 export type Reply = Uint8Array | number | null | readonly Reply[];
@@ -20,11 +20,11 @@ type Scripts = Readonly<Record<string, (...args: readonly unknown[]) => Promise<
 /** The keys of one namespace, and the connection to their server. */
 export class Keyspace {
   /** The connection to the server. */
-  readonly link: RedisLink;
+  readonly link: RedisConnection;
   readonly #prefix: string;
 
   /** @param prefix The first part of every key, before the first colon. */
-  constructor(connection: RedisLink, prefix: string) {
+  constructor(connection: RedisConnection, prefix: string) {
     this.link = connection;
     this.#prefix = prefix;
   }
@@ -46,13 +46,13 @@ export class Keyspace {
   call(
     script: string,
     args: readonly unknown[],
-    options?: Parameters<RedisLink["run"]>[1],
+    options?: Parameters<RedisConnection["run"]>[1],
   ): Promise<Reply> {
     return this.link.run((client) => (client as unknown as Scripts)[`${script}Buffer`]!(...args), options);
   }
 }
 
 /** Returns the publication time of an event, in ms since the epoch. It is the first part of the event's position. */
-export function timeOf(position: string): number {
+export function timeOfPosition(position: string): number {
   return Number(position.slice(0, position.indexOf("-")));
 }

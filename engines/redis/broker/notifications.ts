@@ -6,21 +6,21 @@
  */
 
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { RedisLink } from "../client/redis.ts";
-import { BRIEF, type Keyspace } from "./keys.ts";
+import type { RedisConnection } from "../client/redis.ts";
+import { type Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
 
 /** The minimum time between two checks of the connection, in ms. */
 const MIN_CHECK_INTERVAL = 1_000;
 
 /** Listens for changes of topics. A process that only publishes never opens this connection. */
 export class Notifications implements AsyncDisposable {
-  readonly #connection: RedisLink;
+  readonly #connection: RedisConnection;
   readonly #keyspace: Keyspace;
   readonly #clock: Clock;
   /** When the last check began, and how many times the connection for events had been opened by then. */
   #lastCheck = { at: -Infinity, connections: 0 };
 
-  constructor(connection: RedisLink, keyspace: Keyspace, clock: Clock) {
+  constructor(connection: RedisConnection, keyspace: Keyspace, clock: Clock) {
     this.#connection = connection;
     this.#keyspace = keyspace;
     this.#clock = clock;
@@ -38,7 +38,7 @@ export class Notifications implements AsyncDisposable {
     if (at - this.#lastCheck.at < MIN_CHECK_INTERVAL && connections === this.#lastCheck.connections) return;
     this.#lastCheck = { at, connections };
     // Send HELLO instead of PING, because every user is allowed to send HELLO.
-    this.#connection.run((client) => client.call("HELLO", "3"), BRIEF).catch(() => {});
+    this.#connection.run((client) => client.call("HELLO", "3"), SHORT_RETRY_OPTIONS).catch(() => {});
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -7,7 +7,7 @@
 import type { Platform } from "../../../runtime/system/platform.ts";
 import type { Message } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
-import { Batches, COUNT } from "../client/batches.ts";
+import { Batches, MAX_BATCH_ITEMS } from "../client/batches.ts";
 
 /**
  * Returns a function that publishes an event, and resolves with its number of receivers. The events of one tick of the
@@ -16,7 +16,7 @@ import { Batches, COUNT } from "../client/batches.ts";
  * A batch is sent again after a lost connection, so a later batch could overtake it. Therefore, once an event has a
  * key, each batch waits for the previous batch. Batches without keys do not wait.
  */
-export function outgoing(
+export function createTopicPublisher(
   send: (messages: readonly Message[]) => Promise<number>,
   platform: Pick<Platform, "endOfTurn">,
 ): (message: Message, signal: AbortSignal | undefined) => Promise<number> {
@@ -25,7 +25,7 @@ export function outgoing(
   const orderedBatches = new OrderedBatches<Message, number>({
     platform,
     sizeOf,
-    most: COUNT,
+    most: MAX_BATCH_ITEMS,
     send: (messages) => send(messages).then((receivers) => () => receivers),
   });
   return (message, signal) =>

@@ -7,7 +7,7 @@
 import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
 import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
 import type { RedisScript } from "../client/redis.ts";
-import { type Command, needs } from "./rights.ts";
+import { type CheckableCommand, requirePermissions } from "./rights.ts";
 
 /** The number of keys of a queue. `Keyspace.groupKeys` returns them in the order that the scripts expect. */
 const QUEUE_KEY_COUNT = 6;
@@ -17,11 +17,11 @@ const QUEUE_KEY_COUNT = 6;
  * requires. Redis refuses a command that needs memory only if the script has not written yet, and this write needs no
  * memory and changes nothing.
  */
-export const EVEN_IF_FULL = `
+export const RUN_EVEN_IF_FULL_LUA = `
 redis.pcall('PERSIST', KEYS[1])`;
 
 /** Lua that defines `sizeOf`, which returns the total size of the values of a stream entry, in bytes. */
-export const SIZE_OF = `
+export const SIZE_OF_LUA = `
 local function sizeOf(fields)
   local bytes = 0
   for i = 2, #fields, 2 do bytes = bytes + #fields[i] end
@@ -29,7 +29,7 @@ local function sizeOf(fields)
 end`;
 
 /** The commands that the Lua function `finish` below uses. */
-const FINISH_COMMANDS: readonly Command[] = [
+const FINISH_COMMANDS: readonly CheckableCommand[] = [
   "XACK",
   "SREM",
   "ZRANGEBYLEX",
@@ -43,13 +43,18 @@ const FINISH_COMMANDS: readonly Command[] = [
  * The additional commands whose permissions `muonTake` must check if events are due. Most calls find no due events, and
  * skip these checks to save time.
  */
-const TAKE_DUE_COMMANDS: readonly Command[] = [...FINISH_COMMANDS, "SISMEMBER", "HGETALL", "XREADGROUP"];
+const TAKE_DUE_COMMANDS: readonly CheckableCommand[] = [
+  ...FINISH_COMMANDS,
+  "SISMEMBER",
+  "HGETALL",
+  "XREADGROUP",
+];
 
 /**
  * The Lua code that the queue scripts begin with. In each consumer group, a pseudo-consumer named `waiting` holds the
  * events that wait for their next delivery.
  */
-const LUA_PRELUDE = `${EVEN_IF_FULL}
+const LUA_PRELUDE = `${RUN_EVEN_IF_FULL_LUA}
 local EVENTS, MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED = unpack(KEYS)
 local call = redis.call
 
@@ -153,7 +158,7 @@ export const QUEUE_SCRIPTS: Readonly<Record<string, RedisScript>> = {
     numberOfKeys: QUEUE_KEY_COUNT + 2,
     lua: `${LUA_PRELUDE}
 local topic, group, member, start, ttl, named = unpack(ARGV)
-${needs("TIME", "HSET", "ZADD", "SADD")}
+${requirePermissions("TIME", "HSET", "ZADD", "SADD")}
 local made = redis.pcall('XGROUP', 'CREATE', EVENTS, group, start, 'MKSTREAM')
 if type(made) == 'table' and made.err and not string.find(made.err, 'BUSYGROUP') then return made end
 local at = now()
@@ -179,13 +184,13 @@ return at`,
    */
   muonTake: {
     numberOfKeys: QUEUE_KEY_COUNT + 2,
-    lua: `${LUA_PRELUDE}${SIZE_OF}
+    lua: `${LUA_PRELUDE}${SIZE_OF_LUA}
 local group, member, count, share, lease, ttl, last, named, prefersNew = unpack(ARGV)
 local at = now()
-${needs("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
+${requirePermissions("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)) do
   if dead ~= member then
-    ${needs("SADD", "XGROUP DELCONSUMER", "ZCARD", "XLEN", ...TAKE_DUE_COMMANDS)}
+    ${requirePermissions("SADD", "XGROUP DELCONSUMER", "ZCARD", "XLEN", ...TAKE_DUE_COMMANDS)}
     free(group, dead, at)
     if #call('XPENDING', EVENTS, group, '-', '+', 1, dead) == 0 then
       call('ZREM', MEMBERS, dead)
@@ -227,7 +232,7 @@ end
 -- Retries get their share first, then new events, and then further retries.
 local hasDue = call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
 if hasDue then
-  ${needs(...TAKE_DUE_COMMANDS)}
+  ${requirePermissions(...TAKE_DUE_COMMANDS)}
   taken[5] = takeDue(0, at, math.floor((count + 1 - prefersNew) / 2))
   takeDue('-inf', -1, count)
 end
@@ -278,7 +283,7 @@ return taken`,
   muonRecover: {
     numberOfKeys: QUEUE_KEY_COUNT,
     lua: `${LUA_PRELUDE}
-${needs("TIME", "ZADD")}
+${requirePermissions("TIME", "ZADD")}
 local known = {}
 for i = 3, #ARGV do known[ARGV[i]] = true end
 for _, one in ipairs(call('XPENDING', EVENTS, ARGV[1], '-', '+', 2000, ARGV[2])) do
@@ -301,7 +306,7 @@ return 1`,
     numberOfKeys: QUEUE_KEY_COUNT + 1,
     lua: `${LUA_PRELUDE}
 local group, member, lease, ttl, named = unpack(ARGV)
-${needs("ZADD")}
+${requirePermissions("ZADD")}
 local at = now()
 seen(KEYS[7], group, at, ttl, named)
 return call('ZADD', MEMBERS, at + lease, member)`,
@@ -317,7 +322,7 @@ return call('ZADD', MEMBERS, at + lease, member)`,
     lua: `${LUA_PRELUDE}
 local group, member, id, attempt = unpack(ARGV)
 if not held(group, id, member) then return 0 end
-${needs("SREM")}
+${requirePermissions("SREM")}
 call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', attempt, 'JUSTID')
 return call('SREM', INTERRUPTED, id)`,
   },
@@ -332,7 +337,7 @@ return call('SREM', INTERRUPTED, id)`,
     lua: `${LUA_PRELUDE}
 local group, id, key = unpack(ARGV)
 if call('HGET', BUSY, key) ~= id then return 0 end
-${needs(...FINISH_COMMANDS)}
+${requirePermissions(...FINISH_COMMANDS)}
 call('ZREM', DUE, id)
 return finish(group, id, key)`,
   },
@@ -349,7 +354,7 @@ return finish(group, id, key)`,
 local group, member, id, delay, counts = unpack(ARGV)
 local deliveries = held(group, id, member)
 if not deliveries then return 0 end
-${needs("TIME", "ZADD", "PUBLISH")}
+${requirePermissions("TIME", "ZADD", "PUBLISH")}
 keep(group, id, counts == '1' and deliveries or deliveries - 1)
 call('ZADD', DUE, now() + delay, id)
 call('PUBLISH', EVENTS, '')
@@ -366,7 +371,7 @@ return 1`,
     numberOfKeys: QUEUE_KEY_COUNT + 1,
     lua: `${LUA_PRELUDE}
 local group, member, id, topic, queue, attempts, reason = unpack(ARGV)
-${needs(...FINISH_COMMANDS, "PUBLISH", "XLEN")}
+${requirePermissions(...FINISH_COMMANDS, "PUBLISH", "XLEN")}
 if held(group, id, member) then
   local event = call('XRANGE', EVENTS, id, id)[1]
   local key
@@ -403,14 +408,14 @@ return call('XLEN', KEYS[7])`,
     lua: `${LUA_PRELUDE}
 local group, member, named, last = unpack(ARGV)
 if named == '1' then
-  ${needs("ZADD", "SADD", "ZREM", "XGROUP DELCONSUMER", "PUBLISH")}
+  ${requirePermissions("ZADD", "SADD", "ZREM", "XGROUP DELCONSUMER", "PUBLISH")}
   free(group, member, now())
   call('ZREM', MEMBERS, member)
   call('XGROUP', 'DELCONSUMER', EVENTS, group, member)
   call('PUBLISH', EVENTS, '')
   return 0
 end
-${needs("XGROUP DESTROY", "UNLINK", "ZREM")}
+${requirePermissions("XGROUP DESTROY", "UNLINK", "ZREM")}
 local left = call('XPENDING', EVENTS, group)[1]
 local read = call('XREADGROUP', 'GROUP', group, member, 'COUNT', 1000, 'STREAMS', EVENTS, '>')
 for _, event in ipairs(read and read[1][2] or {}) do
@@ -451,7 +456,7 @@ return false`,
   muonDrop: {
     numberOfKeys: QUEUE_KEY_COUNT + 2,
     lua: `${LUA_PRELUDE}
-${needs("UNLINK", "HDEL", "ZREM")}
+${requirePermissions("UNLINK", "HDEL", "ZREM")}
 if call('EXISTS', EVENTS) == 1 then call('XGROUP', 'DESTROY', EVENTS, ARGV[1]) end
 call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED)
 call('HDEL', KEYS[7], ARGV[1])
@@ -489,7 +494,7 @@ for _, group in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
 end
 local gone = first ~= '0-0' and call('XREVRANGE', EVENTS, '(' .. first, '-', 'COUNT', 1)[1]
 if gone then
-  ${needs("XTRIM")}
+  ${requirePermissions("XTRIM")}
   call('HSET', DELETED, topic, gone[1])
   unused[3] = call('XTRIM', EVENTS, 'MINID', first)
 end

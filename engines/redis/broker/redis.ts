@@ -20,14 +20,14 @@ import type { DialTlsOptions, Platform, System } from "../../../runtime/system/p
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { RedisAddress } from "../client/address.ts";
-import { RedisLink } from "../client/redis.ts";
-import { queuesOf } from "./backlog.ts";
-import { BRIEF, Keyspace } from "./keys.ts";
-import { redisSchedule } from "./later.ts";
-import { joinRedis, LOOK } from "./member.ts";
+import { RedisConnection } from "../client/redis.ts";
+import { readQueueStates } from "./backlog.ts";
+import { Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
+import { redisSchedule } from "./delayed_events.ts";
+import { FALLBACK_POLL_INTERVAL, joinRedisQueue } from "./consumer.ts";
 import { Notifications } from "./notifications.ts";
-import { outgoing } from "./outgoing.ts";
-import { SCRIPTS } from "./scripts.ts";
+import { createTopicPublisher } from "./outgoing.ts";
+import { BROKER_SCRIPTS } from "./scripts.ts";
 import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
 import { RedisStore } from "./store.ts";
 import { Sweeper } from "./sweeper.ts";
@@ -106,15 +106,15 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
     address,
     tls,
     ...prefix !== "muon" && { slot: prefix },
-    scripts: SCRIPTS,
+    scripts: BROKER_SCRIPTS,
     rights: `~${prefix}:* &${prefix}:* +@all -@dangerous +info`,
     check,
     clock: system.clock,
   };
-  const keyspace = new Keyspace(await RedisLink.load({ ...settings, log }), prefix);
+  const keyspace = new Keyspace(await RedisConnection.load({ ...settings, log }), prefix);
   // This connection does not log, because the connection for events already reports an outage.
   const notifications = new Notifications(
-    await RedisLink.load({ ...settings, log: SILENT }),
+    await RedisConnection.load({ ...settings, log: SILENT }),
     keyspace,
     system.clock,
   );
@@ -143,7 +143,7 @@ function redisDriver(
   const sweeper = new Sweeper(keyspace, { retention, system, log });
   const eviction = new EvictionPolicy(keyspace.link, system.clock);
   const schedule = redisSchedule(keyspace);
-  const topics = new Map<string, ReturnType<typeof outgoing>>();
+  const topics = new Map<string, ReturnType<typeof createTopicPublisher>>();
 
   /** Waits for a write. The first write to a topic also stores the topic's retention. */
   async function awaitWrite<T>(topics: readonly string[], write: Promise<T>): Promise<T> {
@@ -207,7 +207,7 @@ function redisDriver(
     publish(topic, message, { signal }) {
       let send = topics.get(topic);
       if (send === undefined) {
-        send = outgoing(async (messages) => {
+        send = createTopicPublisher(async (messages) => {
           const [receivers] = await awaitWrite(
             [topic],
             store.publish(messages.map((message) => ({ topic, message }))),
@@ -227,7 +227,7 @@ function redisDriver(
       // Resolve `from` only for a new queue. An existing queue continues where it is, even if its original start has
       // been deleted.
       const isNew = from !== "new" && !await store.hasQueue(topic, queue);
-      const consumer = await joinRedis(store, {
+      const consumer = await joinRedisQueue(store, {
         place: consumerId,
         eviction,
         notifications,
@@ -240,7 +240,7 @@ function redisDriver(
     },
 
     async *read(topic, { from = "first", follow = false, signal }) {
-      const changes = new Changes(system.clock, LOOK);
+      const changes = new Changes(system.clock, FALLBACK_POLL_INTERVAL);
       using _listening = follow ? await notifications.listen(topic, () => changes.wake()) : undefined;
       let after = from === "new" ? await store.head(topic) : await startPositionOf(topic, from);
       // With "first", reading starts at the oldest event that still exists at the first read. After that, deleted
@@ -263,9 +263,9 @@ function redisDriver(
     storedId: () =>
       keyspace.link.run(
         (client) => storedIdOf(client, { key: keyspace.key("id"), fresh: uuid(system.entropy) }),
-        BRIEF,
+        SHORT_RETRY_OPTIONS,
       ),
-    queues: () => queuesOf(keyspace),
+    queues: () => readQueueStates(keyspace),
     deleteQueue: (topic, queue) => sweeper.drop(topic, queue),
 
     async [Symbol.asyncDispose]() {

@@ -40,13 +40,13 @@ const SAMPLE_ARGUMENTS = {
 } as const;
 
 /** A command whose permission a script can check. */
-export type Command = keyof typeof SAMPLE_ARGUMENTS;
+export type CheckableCommand = keyof typeof SAMPLE_ARGUMENTS;
 
 /**
  * Returns Lua that ends the script with an error unless the user may run all these commands. List each command that the
  * script might use for the first time after a write. On Redis 6, which cannot check permissions, the Lua does nothing.
  */
-export function needs(...commands: readonly Command[]): string {
+export function requirePermissions(...commands: readonly CheckableCommand[]): string {
   const checks = commands.map((command) => {
     const words = [...command.split(" ").map((word) => `'${word}'`), SAMPLE_ARGUMENTS[command]].filter(
       Boolean,

@@ -7,12 +7,12 @@ import { messageOf } from "../../../testing/conformance/broker.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { Keyspace } from "./keys.ts";
-import { SCRIPTS } from "./scripts.ts";
+import { BROKER_SCRIPTS } from "./scripts.ts";
 import { RedisStore } from "./store.ts";
 
 const READERS = ["muonCount", "muonLetters", "muonRead", "muonState", "muonLaterFind", "muonLaterNext"];
 const COMMANDS = new Set(
-  Object.values(SCRIPTS).flatMap(({ lua }) => lua.match(/(?<=call\(')[A-Z]+/g)),
+  Object.values(BROKER_SCRIPTS).flatMap(({ lua }) => lua.match(/(?<=call\(')[A-Z]+/g)),
 );
 
 /** Runs each script that writes, in states in which it has much to do. */
@@ -63,12 +63,12 @@ test("a script that lacks a right writes nothing", { skip: without("redis") }, a
   await using server = await startServer("redis", { args: ["--appendonly", "no", "--save", ""] });
   using stack = new DisposableStack();
   const open = (url) =>
-    stack.adopt(new Redis(url, { scripts: { ...SCRIPTS } }), (client) => client.disconnect());
+    stack.adopt(new Redis(url, { scripts: { ...BROKER_SCRIPTS } }), (client) => client.disconnect());
   const admin = open(server.url);
   await admin.acl("SETUSER", "app", "on", ">pw", "~*", "+@all");
   const app = open(`redis://app:pw@${server.address}`);
   const writes = async () => /rdb_changes_since_last_save:(\d+)/.exec(await admin.info("persistence"))[1];
-  const neverRefused = new Set(Object.keys(SCRIPTS));
+  const neverRefused = new Set(Object.keys(BROKER_SCRIPTS));
   const halfDone = new Set();
   for (const rule of ["resetchannels", ...Array.from(COMMANDS, (command) => `-${command}`)]) {
     await admin.flushall();

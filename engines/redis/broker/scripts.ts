@@ -30,15 +30,15 @@
 
 import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
 import type { RedisScript } from "../client/redis.ts";
-import { LATER_SCRIPTS } from "./later.ts";
-import { EVEN_IF_FULL, QUEUE_SCRIPTS, SIZE_OF } from "./queue_scripts.ts";
-import { needs } from "./rights.ts";
+import { DELAYED_EVENT_SCRIPTS } from "./delayed_events.ts";
+import { QUEUE_SCRIPTS, RUN_EVEN_IF_FULL_LUA, SIZE_OF_LUA } from "./queue_scripts.ts";
+import { requirePermissions } from "./rights.ts";
 
 /**
  * Lua that defines `page`, which returns the next entries of a stream, up to a size limit. `XRANGE` alone cannot stop
  * at a number of bytes.
  */
-const PAGE_LUA = `${SIZE_OF}
+const PAGE_LUA = `${SIZE_OF_LUA}
 local function page(stream, after, count)
   local found, bytes = {}, 0
   while #found < count and bytes < ${PAGE_BYTES} do
@@ -52,9 +52,9 @@ local function page(stream, after, count)
 end`;
 
 /** All Lua scripts of the broker, by name. */
-export const SCRIPTS: Readonly<Record<string, RedisScript>> = {
+export const BROKER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   ...QUEUE_SCRIPTS,
-  ...LATER_SCRIPTS,
+  ...DELAYED_EVENT_SCRIPTS,
 
   /**
    * Stores the retention of a topic. KEYS: retention. ARGV: topic, retention in ms. The value 0, which means the
@@ -62,7 +62,7 @@ export const SCRIPTS: Readonly<Record<string, RedisScript>> = {
    */
   muonRetain: {
     numberOfKeys: 1,
-    lua: `${EVEN_IF_FULL}
+    lua: `${RUN_EVEN_IF_FULL_LUA}
 return redis.call(ARGV[2] == '0' and 'HSETNX' or 'HSET', KEYS[1], ARGV[1], ARGV[2])`,
   },
 
@@ -73,7 +73,7 @@ return redis.call(ARGV[2] == '0' and 'HSETNX' or 'HSET', KEYS[1], ARGV[1], ARGV[
   muonTurn: {
     numberOfKeys: 1,
     lua: `
-if redis.call('EXISTS', KEYS[1]) == 1 then return false end${EVEN_IF_FULL}
+if redis.call('EXISTS', KEYS[1]) == 1 then return false end${RUN_EVEN_IF_FULL_LUA}
 return redis.call('SET', KEYS[1], 1, 'PX', ARGV[1])`,
   },
 
@@ -101,7 +101,7 @@ return { #found, found[1] and found[#found][1] or '' }`,
     lua: `
 local t = redis.call('TIME')
 local topics, receivers = (#KEYS - 1) / 3, {}
-${needs("SADD")}
+${requirePermissions("SADD")}
 for n = 1, topics do
   receivers[n] = redis.call('HLEN', KEYS[3 * n - 1]) + redis.call('ZCOUNT', KEYS[3 * n], t[1] * 1000, '+inf')
   -- Redis undoes nothing, so a user without the right to the channel must fail before an event is stored.
@@ -139,13 +139,13 @@ return { redis.call('XLEN', KEYS[1]), page(KEYS[1], ARGV[1], 64) }`,
    */
   muonRedrive: {
     numberOfKeys: 4,
-    lua: `${EVEN_IF_FULL}
+    lua: `${RUN_EVEN_IF_FULL_LUA}
 local letter = redis.call('XRANGE', KEYS[4], ARGV[1], ARGV[1])[1]
 if not letter then return -1 end
 -- The five fields of the letter come first. Another program's entry may have fields of the same names.
 local group, event = letter[2][4], { unpack(letter[2], 11) }
 if redis.call('HEXISTS', KEYS[2], group) == 0 and not redis.call('ZSCORE', KEYS[3], group) then return -2 end
-${needs("XDEL", "PUBLISH", "XLEN")}
+${requirePermissions("XDEL", "PUBLISH", "XLEN")}
 redis.call('XADD', KEYS[1], '*', 'to', group, unpack(event))
 redis.call('XDEL', KEYS[4], ARGV[1])
 redis.call('PUBLISH', KEYS[1], '')

@@ -5,12 +5,12 @@
  */
 
 import type { Redis } from "ioredis";
-import { infoOf, type RedisLink } from "../client/redis.ts";
+import { infoOf, type RedisConnection } from "../client/redis.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import { BRIEF } from "./keys.ts";
+import { SHORT_RETRY_OPTIONS } from "./keys.ts";
 
 const NOT_PERSISTED_WARNING = "Redis loses events when it ends: start it with --appendonly yes";
 /** The minimum time between two checks of the eviction policy, in ms. */
@@ -33,11 +33,11 @@ function evictionWarnings(info: string): string[] {
 export class EvictionPolicy {
   /** The warnings about the current policy, which say what an operator has to change. */
   warnings: readonly string[] = [];
-  readonly #connection: RedisLink;
+  readonly #connection: RedisConnection;
   readonly #clock: Clock;
   #checkedAt = -Infinity;
 
-  constructor(connection: RedisLink, clock: Clock) {
+  constructor(connection: RedisConnection, clock: Clock) {
     this.#connection = connection;
     this.#clock = clock;
   }
@@ -49,7 +49,7 @@ export class EvictionPolicy {
   refresh(): void {
     if (this.#clock.now() - this.#checkedAt < POLICY_CHECK_INTERVAL) return;
     this.#checkedAt = this.#clock.now();
-    this.#connection.run((client) => infoOf(client, "memory"), BRIEF).then((info) => {
+    this.#connection.run((client) => infoOf(client, "memory"), SHORT_RETRY_OPTIONS).then((info) => {
       this.warnings = evictionWarnings(info);
     }, () => {});
   }

@@ -11,19 +11,19 @@ import { storedHeader } from "../../../runtime/broker/stored_header.ts";
 import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/util/bytes.ts";
-import { argumentOf } from "../client/redis.ts";
-import { BRIEF, type Keyspace, type Reply, timeOf } from "./keys.ts";
+import { commandArgumentOf } from "../client/redis.ts";
+import { type Keyspace, type Reply, SHORT_RETRY_OPTIONS, timeOfPosition } from "./keys.ts";
 
 /**
  * How long a consumer that holds no events counts as alive, in ms. An idle consumer polls for events more often than
  * that.
  */
-export const MEMBER_TTL = 15_000;
+export const IDLE_CONSUMER_TTL = 15_000;
 /** The maximum number of events that a consumer takes at once while its queue has other consumers. */
 const MAX_TAKE_WHEN_SHARED = 16;
 
 /** Identifies a consumer of a queue, or a subscription without a queue. */
-export interface Place {
+export interface ConsumerId {
   /** The topic that the consumer subscribes to. */
   readonly topic: string;
   /** The name of the consumer's queue, or `undefined` if it has none. */
@@ -58,7 +58,7 @@ const NO_BODY_REASON =
   'the entry has no field "body", so it is no event of muon; its fields stay in this letter';
 
 /** Result of {@link RedisStore.take}. */
-export interface Taken {
+export interface TakeResult {
   /** The reserved events. */
   readonly claims: readonly Claim[];
   /** Whether the queue has other consumers. */
@@ -70,7 +70,7 @@ export interface Taken {
 }
 
 /** Result of {@link RedisStore.read}. */
-export interface Read {
+export interface ReadResult {
   /** The position of the last event that was deleted from the topic. @default {none was} */
   readonly deleted: string | undefined;
   /** The events. */
@@ -110,7 +110,13 @@ export class RedisStore implements LetterStore {
     let bytesToSend = 0;
     for (const { topic, message: { id, header, body, key } } of events) {
       const number = topics.indexOf(topic) + 1;
-      args.push(number, id, JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`);
+      args.push(
+        number,
+        id,
+        JSON.stringify(header),
+        commandArgumentOf(body),
+        key === undefined ? "" : `=${key}`,
+      );
       bytesToSend += body.length;
     }
     const receivers = await this.#keyspace.call("muonPublish", args, {
@@ -132,7 +138,7 @@ export class RedisStore implements LetterStore {
    * Adds a consumer. A new queue begins after the position `start`, or with new events if `start` is `$`. Returns a
    * position for the current time, after which events are new.
    */
-  async join(consumer: Place, start: string): Promise<string> {
+  async join(consumer: ConsumerId, start: string): Promise<string> {
     const time = await this.#keyspace.call("muonJoin", [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
@@ -141,7 +147,7 @@ export class RedisStore implements LetterStore {
       groupOf(consumer),
       consumer.id,
       start,
-      MEMBER_TTL,
+      IDLE_CONSUMER_TTL,
       isNamedFlag(consumer),
     ]);
     return `${time}-0`;
@@ -149,14 +155,14 @@ export class RedisStore implements LetterStore {
 
   /** Reserves up to `count` events, up to the position `last`. */
   async take(
-    consumer: Place,
+    consumer: ConsumerId,
     { count, share, last = "", signal }: {
       readonly count: number;
       readonly share: RetryShare;
       readonly last?: string | undefined;
       readonly signal?: AbortSignal;
     },
-  ): Promise<Taken> {
+  ): Promise<TakeResult> {
     const reply = await this.#keyspace.call("muonTake", [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
@@ -166,7 +172,7 @@ export class RedisStore implements LetterStore {
       count,
       MAX_TAKE_WHEN_SHARED,
       this.lease,
-      MEMBER_TTL,
+      IDLE_CONSUMER_TTL,
       last,
       isNamedFlag(consumer),
       share.prefersNew ? 1 : 0,
@@ -205,7 +211,7 @@ export class RedisStore implements LetterStore {
   }
 
   /** Makes the events due again that the consumer has reserved without knowing it, because the connection was lost. */
-  async recover(consumer: Place, heldPositions: Iterable<string>): Promise<void> {
+  async recover(consumer: ConsumerId, heldPositions: Iterable<string>): Promise<void> {
     await this.#keyspace.call("muonRecover", [
       ...this.#keysOf(consumer),
       groupOf(consumer),
@@ -215,75 +221,75 @@ export class RedisStore implements LetterStore {
   }
 
   /** Counts the new delivery of an event whose previous delivery was interrupted. */
-  async count(consumer: Place, { position, attempt }: Claim): Promise<void> {
+  async count(consumer: ConsumerId, { position, attempt }: Claim): Promise<void> {
     await this.#keyspace.call(
       "muonBegin",
       [...this.#keysOf(consumer), groupOf(consumer), consumer.id, position, attempt],
-      BRIEF,
+      SHORT_RETRY_OPTIONS,
     );
   }
 
   /** Renews a consumer's lease: other consumers take over its events only after `ms` ms from now. */
-  async renew(consumer: Place, ms: number): Promise<void> {
-    const args = [groupOf(consumer), consumer.id, ms, MEMBER_TTL, isNamedFlag(consumer)];
+  async renew(consumer: ConsumerId, ms: number): Promise<void> {
+    const args = [groupOf(consumer), consumer.id, ms, IDLE_CONSUMER_TTL, isNamedFlag(consumer)];
     await this.#keyspace.call("muonRenew", [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
       ...args,
-    ], BRIEF);
+    ], SHORT_RETRY_OPTIONS);
   }
 
   /** Acknowledges events without keys. */
-  async acknowledge(consumer: Place, positions: readonly string[]): Promise<void> {
+  async acknowledge(consumer: ConsumerId, positions: readonly string[]): Promise<void> {
     const { topic } = consumer;
     await this.#keyspace.link.run(
       (client) => client.xack(this.#keyspace.key("events", topic), groupOf(consumer), ...positions),
-      BRIEF,
+      SHORT_RETRY_OPTIONS,
     );
   }
 
   /** Acknowledges an event with a key. Returns whether another event can be delivered now. */
-  async done(consumer: Place, { position, storedKey }: Claim): Promise<boolean> {
-    const args = [...this.#keysOf(consumer), groupOf(consumer), position, argumentOf(storedKey!)];
-    return await this.#keyspace.call("muonDone", args, BRIEF) === 1;
+  async done(consumer: ConsumerId, { position, storedKey }: Claim): Promise<boolean> {
+    const args = [...this.#keysOf(consumer), groupOf(consumer), position, commandArgumentOf(storedKey!)];
+    return await this.#keyspace.call("muonDone", args, SHORT_RETRY_OPTIONS) === 1;
   }
 
   /** Delivers an event again after `delay` ms. With `uncounted`, the last delivery does not count as an attempt. */
   async retry(
-    consumer: Place,
+    consumer: ConsumerId,
     { position }: Claim,
     { delay, uncounted }: { readonly delay: number; readonly uncounted: boolean },
   ): Promise<void> {
     const args = [groupOf(consumer), consumer.id, position, Math.round(delay), uncounted ? 0 : 1];
-    await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args], BRIEF);
+    await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args], SHORT_RETRY_OPTIONS);
   }
 
   /** Turns an event into a dead letter. */
-  async bury(consumer: Place, { position, attempt }: Claim, reason: string): Promise<void> {
+  async bury(consumer: ConsumerId, { position, attempt }: Claim, reason: string): Promise<void> {
     const { topic, queue = "", id } = consumer;
     const args = [groupOf(consumer), id, position, topic, queue, attempt, reason];
     this.size = await this.#keyspace.call("muonBury", [
       ...this.#keysOf(consumer),
       this.#keyspace.key("dead"),
       ...args,
-    ], BRIEF) as number;
+    ], SHORT_RETRY_OPTIONS) as number;
   }
 
   /**
    * Stops counting a subscription without a queue as a receiver. Returns the position of the last event that the
    * subscription still gets.
    */
-  async retire(consumer: Place): Promise<string> {
+  async retire(consumer: ConsumerId): Promise<string> {
     const args = [
       this.#keyspace.key("events", consumer.topic),
       this.#queueListKeyOf(consumer),
       groupOf(consumer),
     ];
-    return text(await this.#keyspace.call("muonRetire", args, BRIEF) as Uint8Array);
+    return text(await this.#keyspace.call("muonRetire", args, SHORT_RETRY_OPTIONS) as Uint8Array);
   }
 
   /** Removes a consumer. For a subscription without a queue, returns how many events it had not handled. */
-  async leave(consumer: Place, last = ""): Promise<number> {
+  async leave(consumer: ConsumerId, last = ""): Promise<number> {
     const args = [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
@@ -292,11 +298,11 @@ export class RedisStore implements LetterStore {
       isNamedFlag(consumer),
       last,
     ];
-    return await this.#keyspace.call("muonLeave", args, BRIEF) as number;
+    return await this.#keyspace.call("muonLeave", args, SHORT_RETRY_OPTIONS) as number;
   }
 
   /** Returns the next events of a topic after a position. */
-  async read(topic: string, after: string, count = 256): Promise<Read> {
+  async read(topic: string, after: string, count = 256): Promise<ReadResult> {
     const args = [this.#keyspace.key("events", topic), this.#keyspace.key("deleted"), topic, after, count];
     const [deleted, found] = await this.#keyspace.call("muonRead", args) as [
       Uint8Array,
@@ -307,7 +313,7 @@ export class RedisStore implements LetterStore {
     for (const [id, fields] of found) {
       next = text(id);
       const { message, isRedriven } = messageOf(fields, next);
-      if (!isRedriven) events.push({ position: next, time: timeOf(next), message });
+      if (!isRedriven) events.push({ position: next, time: timeOfPosition(next), message });
     }
     return { deleted: deleted.length === 0 ? undefined : text(deleted), events, next };
   }
@@ -342,7 +348,7 @@ export class RedisStore implements LetterStore {
           field,
         ) => looseText(field));
         const deadLetter = { topic, queue: queue || undefined, message, attempts: Number(attempts), reason };
-        yield { id, letter: { ...deadLetter, time: timeOf(id) } };
+        yield { id, letter: { ...deadLetter, time: timeOfPosition(id) } };
       }
     }
   }
@@ -368,22 +374,22 @@ export class RedisStore implements LetterStore {
     return "delivered";
   }
 
-  #keysOf(consumer: Place): string[] {
+  #keysOf(consumer: ConsumerId): string[] {
     return this.#keyspace.groupKeys(consumer.topic, groupOf(consumer));
   }
 
   /** Returns the key that lists the consumer's queue: `queues` for a named queue, and otherwise `alone`. */
-  #queueListKeyOf({ topic, queue }: Place): string {
+  #queueListKeyOf({ topic, queue }: ConsumerId): string {
     return this.#keyspace.key(queue === undefined ? "alone" : "queues", topic);
   }
 }
 
 /** Returns the name of the Redis consumer group. Without a queue, it is `~` and a UUID, which no queue has as its name. */
-function groupOf({ queue, id }: Place): string {
+function groupOf({ queue, id }: ConsumerId): string {
   return queue ?? `~${id}`;
 }
 
-function isNamedFlag({ queue }: Place): number {
+function isNamedFlag({ queue }: ConsumerId): number {
   return queue === undefined ? 0 : 1;
 }
 

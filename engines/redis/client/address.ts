@@ -40,7 +40,7 @@ const ADDRESS_FORMAT: AddressForm = {
 };
 
 /** The network location of a server. */
-export interface Node extends Pick<Server, "host" | "port" | "socket"> {
+export interface RedisNode extends Pick<Server, "host" | "port" | "socket"> {
   /** The host name that a node of a cluster announces in addition to its IP address. @default {none} */
   readonly hostname?: string | undefined;
 }
@@ -48,7 +48,7 @@ export interface Node extends Pick<Server, "host" | "port" | "socket"> {
 /** A parsed address of Redis. */
 export class RedisAddress {
   /** The servers that the address names. */
-  readonly nodes: readonly Node[];
+  readonly nodes: readonly RedisNode[];
   /** The servers as text, for error and log messages. */
   readonly text: string;
   /** Number of the database. */
@@ -80,7 +80,7 @@ export class RedisAddress {
   }
 
   /** Returns the settings of `ioredis` for a server. Sentinels have a login of their own. */
-  settingsFor(node: Node, role: "data" | "sentinel"): RedisOptions {
+  settingsFor(node: RedisNode, role: "data" | "sentinel"): RedisOptions {
     const { host, port, socket } = node;
     const { options, secure, ...login } = this.#address;
     const username = role === "data"
@@ -112,7 +112,7 @@ export class RedisAddress {
    * Returns the names to accept in a server's certificate. Sentinels and clusters report IP addresses, while
    * certificates contain host names, such as those in the address.
    */
-  #serverNamesOf({ host, hostname }: Node): readonly string[] {
+  #serverNamesOf({ host, hostname }: RedisNode): readonly string[] {
     const configuredName = this.#address.options.get("servername");
     if (configuredName !== undefined) return [configuredName];
     if (!isIpHost(host)) return [];

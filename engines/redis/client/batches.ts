@@ -17,7 +17,7 @@ export interface BatchesOptions<T, R> {
 }
 
 /** The maximum number of items in a batch, so that a batch does not block the server. */
-export const COUNT = 1_024;
+export const MAX_BATCH_ITEMS = 1_024;
 /** The maximum total size of a batch, in bytes. A larger item is sent alone. */
 const MAX_BATCH_BYTES = 1_048_576;
 
@@ -41,7 +41,7 @@ export class Batches<T, R> {
     const size = this.#options.sizeOf(item);
     if (
       this.#batch !== undefined &&
-      (this.#batch.items.length === COUNT || this.#batch.size + size > MAX_BATCH_BYTES)
+      (this.#batch.items.length === MAX_BATCH_ITEMS || this.#batch.size + size > MAX_BATCH_BYTES)
     ) {
       this.#flush(this.#batch);
     }

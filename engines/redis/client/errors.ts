@@ -44,7 +44,7 @@ export function adviceFor(error: unknown): typeof KNOWN_ERRORS[number] | undefin
 }
 
 /** Whether the error is a reply from the server, rather than an error of the client or the network. */
-export function isReply(error: unknown): boolean {
+export function isReplyError(error: unknown): boolean {
   return isError(error) && error.name === "ReplyError";
 }
 
@@ -52,14 +52,14 @@ export function isReply(error: unknown): boolean {
  * Whether a later attempt may succeed, because the server is starting, has just become a replica, or is handing over
  * its cluster slot.
  */
-export function isTemporary(error: unknown): boolean {
+export function isTemporaryError(error: unknown): boolean {
   return /(^|-)(LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|MOVED|ASK) |non local key/.test(
     messageOf(error),
   );
 }
 
 /** Whether the error is permanent, so that another attempt would fail too. */
-export function isFinal(error: unknown): boolean {
+export function isPermanentError(error: unknown): boolean {
   return error instanceof MuonError || /certificate/i.test(messageOf(error)) ||
     ["login", "denied", "refused"].includes(adviceFor(error)?.[1] ?? "");
 }

@@ -12,7 +12,7 @@
 import type { Redis } from "ioredis";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import type { Node } from "./address.ts";
+import type { RedisNode } from "./address.ts";
 
 /** The time between two lookups of the primary, in ms. */
 const POLL_INTERVAL = 500;
@@ -23,18 +23,18 @@ const SERVERS_PER_LOOKUP = 3;
 
 /** One server's view of which node is the primary. */
 interface PrimaryReport {
-  readonly primary: Node;
+  readonly primary: RedisNode;
   /** The configuration epoch, which increases with each failover. */
   readonly epoch: number;
   /** Further servers that can be queried. */
-  readonly others: readonly Node[];
+  readonly others: readonly RedisNode[];
 }
 
 /** Queries one server for the primary. */
-export type Question = (client: Redis, queriedNode: Node) => Promise<PrimaryReport>;
+export type PrimaryQuery = (client: Redis, queriedNode: RedisNode) => Promise<PrimaryReport>;
 
 /** Returns the query that gets the primary with this name from a Sentinel. */
-export function askSentinel(name: string): Question {
+export function sentinelQueryFor(name: string): PrimaryQuery {
   return async (client) => {
     // Read the epoch before the address. A new epoch with an old address would override the servers that have the
     // correct address.
@@ -51,7 +51,7 @@ export function askSentinel(name: string): Question {
 }
 
 /** Returns the query that gets the primary that serves `key` from a node of a cluster. */
-export function askCluster(key: string): Question {
+export function clusterQueryFor(key: string): PrimaryQuery {
   type SlotRange = [
     first: number,
     last: number,
@@ -84,14 +84,14 @@ export function fieldsOf(reply: unknown): Readonly<Record<string, unknown>> {
   );
 }
 
-/** Options of {@link Primary}. */
-export interface PrimaryOptions {
+/** Options of {@link PrimaryTracker}. */
+export interface PrimaryTrackerOptions {
   /** The servers to query first. */
-  readonly nodes: readonly Node[];
+  readonly nodes: readonly RedisNode[];
   /** The query that is sent to the servers. */
-  readonly question: Question;
+  readonly question: PrimaryQuery;
   /** Connects to one of the servers. */
-  readonly connect: (node: Node) => Promise<Redis>;
+  readonly connect: (node: RedisNode) => Promise<Redis>;
   /** Called twice a second with the primary's current address, as `host:port`. */
   readonly found: (primary: string) => void;
   /** The clock for polling. */
@@ -102,16 +102,16 @@ export interface PrimaryOptions {
  * Tracks the primary by polling a few servers, and other servers if those fail. Its connections do not keep the process
  * alive.
  */
-export class Primary implements Disposable {
-  readonly #options: PrimaryOptions;
+export class PrimaryTracker implements Disposable {
+  readonly #options: PrimaryTrackerOptions;
   readonly #closing = new AbortController();
   /** The known servers, by `host:port`. Servers that have failed come last. */
-  readonly #nodes = new Map<string, Node>();
+  readonly #nodes = new Map<string, RedisNode>();
   readonly #clients = new Map<string, Promise<Redis>>();
   /** The running query for each server. A server is not queried again before it has responded. */
   readonly #runningQueries = new Map<string, Promise<PrimaryReport>>();
 
-  constructor(options: PrimaryOptions) {
+  constructor(options: PrimaryTrackerOptions) {
     this.#options = options;
     for (const node of options.nodes) this.#nodes.set(hostAndPort(node), node);
     void this.#pollPrimary();
@@ -122,7 +122,7 @@ export class Primary implements Disposable {
    *
    * @throws The error of the first server, if all queried servers fail.
    */
-  async find(): Promise<Node> {
+  async find(): Promise<RedisNode> {
     const { clock } = this.#options;
     const reports: PrimaryReport[] = [];
     const queries = [...this.#nodes].slice(0, SERVERS_PER_LOOKUP).map(async ([name, node]) => {
@@ -158,7 +158,7 @@ export class Primary implements Disposable {
     }
   }
 
-  async #queryNode(node: Node): Promise<PrimaryReport> {
+  async #queryNode(node: RedisNode): Promise<PrimaryReport> {
     this.#closing.signal.throwIfAborted();
     const name = hostAndPort(node);
     if (!this.#clients.has(name)) this.#clients.set(name, this.#options.connect(node));

@@ -15,8 +15,8 @@ import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { certificateAdvice, EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
 import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { RedisAddress } from "./address.ts";
-import { adviceFor, isFinal, isReply, isTemporary } from "./errors.ts";
-import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./primary.ts";
+import { adviceFor, isPermanentError, isReplyError, isTemporaryError } from "./errors.ts";
+import { clusterQueryFor, fieldsOf, type PrimaryQuery, PrimaryTracker, sentinelQueryFor } from "./primary.ts";
 import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
 import { Transfers } from "../../../runtime/engine_support/transfers.ts";
 
@@ -37,8 +37,8 @@ export interface RedisScript {
   readonly numberOfKeys?: number;
 }
 
-/** Options of {@link RedisLink}. */
-export interface RedisLinkOptions {
+/** Options of {@link RedisConnection}. */
+export interface RedisConnectionOptions {
   /**
    * The address of the server: `host:port`, or `redis://user:password@host:port/database`. Use `rediss://` for TLS.
    * With `?master_name=`, the servers are Sentinels. With `?wait=N`, each operation waits until N replicas have
@@ -74,7 +74,7 @@ export interface RedisLinkOptions {
   readonly log: Logger;
 }
 
-/** Options of {@link RedisLink.run}. */
+/** Options of {@link RedisConnection.run}. */
 export interface RunOptions extends TransferOptions {
   /** Cancels waiting for a connection. @default {none} */
   readonly signal?: AbortSignal | undefined;
@@ -114,31 +114,31 @@ interface IoredisPackage {
  *
  * @example
  * ```ts
- * await using link = await RedisLink.load({ address: "redis://10.0.0.2:6379", clock, log });
+ * await using link = await RedisConnection.load({ address: "redis://10.0.0.2:6379", clock, log });
  * await link.run((redis) => redis.get("greeting"));
  * ```
  */
-export class RedisLink implements AsyncDisposable {
+export class RedisConnection implements AsyncDisposable {
   /** The server's `host:port`, for error and log messages. */
   readonly server: string;
   /** How many times the connection has been opened. If this number has changed, responses may have been lost. */
   connections = 0;
   readonly #library: IoredisPackage;
-  readonly #options: RedisLinkOptions;
+  readonly #options: RedisConnectionOptions;
   readonly #address: RedisAddress;
   readonly #channels = new Map<string, Channel>();
   readonly #transfers: Transfers;
   #client: Redis | undefined;
   /** The newest connection, even while it is still being opened, and the `host:port` of its server. */
   #latest: { readonly client: Redis; readonly node: string } | undefined;
-  #primaryTracker: Primary | undefined;
+  #primaryTracker: PrimaryTracker | undefined;
   #hasWarnedOfFailover = false;
   #opening: Promise<Redis> | undefined;
   #running = 0;
   #wasLost = false;
   #isClosed = false;
 
-  private constructor(library: IoredisPackage, options: RedisLinkOptions) {
+  private constructor(library: IoredisPackage, options: RedisConnectionOptions) {
     this.#address = new RedisAddress(options.address ?? "127.0.0.1:6379", options.tls);
     this.server = this.#address.text;
     this.#library = library;
@@ -156,7 +156,7 @@ export class RedisLink implements AsyncDisposable {
    * @throws {StartError} If the package `ioredis` is not installed.
    * @throws {TypeError} If the address is invalid.
    */
-  static async load(options: RedisLinkOptions): Promise<RedisLink> {
+  static async load(options: RedisConnectionOptions): Promise<RedisConnection> {
     const library = await loadPackage<IoredisPackage>("ioredis", {
       neededBy: "Redis",
       load: async () => {
@@ -177,10 +177,10 @@ export class RedisLink implements AsyncDisposable {
           "and pass it in the option packages: { ioredis }",
       );
     }
-    return new RedisLink(library, options);
+    return new RedisConnection(library, options);
   }
 
-  /** Whether no other work is running. Only meaningful inside the work of {@link RedisLink.run}. */
+  /** Whether no other work is running. Only meaningful inside the work of {@link RedisConnection.run}. */
   get isAlone(): boolean {
     return this.#running === 1;
   }
@@ -210,12 +210,13 @@ export class RedisLink implements AsyncDisposable {
         return await this.#runOnClient(client, work, options);
       } catch (error) {
         throwIfAborted(caller);
-        if (once && wasSent && !isReply(error)) throw this.#error("unknown", messageOf(error), error);
+        if (once && wasSent && !isReplyError(error)) throw this.#error("unknown", messageOf(error), error);
         const isConnectionBroken = client === undefined || client !== this.#client ||
           client.status !== "ready" ||
-          isTemporary(error);
+          isTemporaryError(error);
         if (
-          !isConnectionBroken || isFinal(error) || this.#isClosed || clock.now() + RETRY_DELAY >= retryUntil
+          !isConnectionBroken || isPermanentError(error) || this.#isClosed ||
+          clock.now() + RETRY_DELAY >= retryUntil
         ) {
           throw this.#toMuonError(error);
         }
@@ -307,8 +308,8 @@ export class RedisLink implements AsyncDisposable {
     if (this.#isClosed) throw new Error("the connection was closed");
     const { nodes, masterName } = this.#address;
     const { scripts, batch = false, slot } = this.#options;
-    if (masterName !== undefined) this.#primaryTracker ??= this.#trackPrimary(askSentinel(masterName));
-    else if (nodes.length > 1) this.#primaryTracker ??= this.#trackPrimary(askCluster(slot!));
+    if (masterName !== undefined) this.#primaryTracker ??= this.#trackPrimary(sentinelQueryFor(masterName));
+    else if (nodes.length > 1) this.#primaryTracker ??= this.#trackPrimary(clusterQueryFor(slot!));
     const node = await this.#primaryTracker?.find() ?? nodes[0]!;
     const client = new this.#library.Redis({
       ...this.#address.settingsFor(node, "data"),
@@ -336,11 +337,11 @@ export class RedisLink implements AsyncDisposable {
       throw error;
     }
     client.disconnect();
-    this.#primaryTracker = this.#trackPrimary(askCluster(slot));
+    this.#primaryTracker = this.#trackPrimary(clusterQueryFor(slot));
     return await this.#connectPrimary();
   }
 
-  #trackPrimary(query: Question): Primary {
+  #trackPrimary(query: PrimaryQuery): PrimaryTracker {
     const { nodes, masterName } = this.#address;
     const role = masterName === undefined ? "data" : "sentinel";
     const limits = {
@@ -348,7 +349,7 @@ export class RedisLink implements AsyncDisposable {
       socketTimeout: SHORT_TIMEOUT,
       disconnectTimeout: 0,
     };
-    return new Primary({
+    return new PrimaryTracker({
       nodes,
       question: query,
       connect: (node) =>
@@ -378,7 +379,7 @@ export class RedisLink implements AsyncDisposable {
   async #waitForReplicas(client: Redis): Promise<void> {
     const requiredReplicas = this.#address.wait!;
     const count = await client.wait(requiredReplicas, SHORT_TIMEOUT).catch((error) =>
-      isFinal(error) ? Promise.reject(error) : 0
+      isPermanentError(error) ? Promise.reject(error) : 0
     );
     if (count >= requiredReplicas) return;
     this.#drop(client);
@@ -438,7 +439,7 @@ export class RedisLink implements AsyncDisposable {
 
 /** Returns a section of `INFO`, or `""` if this user may not run that command. */
 export function infoOf(client: Redis, section: string): Promise<string> {
-  return client.info(section).catch((error) => isReply(error) ? "" : Promise.reject(error));
+  return client.info(section).catch((error) => isReplyError(error) ? "" : Promise.reject(error));
 }
 
 function throwIfAborted(caller: Caller): void {
@@ -478,7 +479,7 @@ async function connectClient(client: Redis): Promise<Redis> {
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Converts bytes to an argument of a command. Valid UTF-8 becomes a string, which `ioredis` writes much faster. */
-export function argumentOf(bytes: Uint8Array): string | Uint8Array {
+export function commandArgumentOf(bytes: Uint8Array): string | Uint8Array {
   try {
     return UTF8.decode(bytes);
   } catch {

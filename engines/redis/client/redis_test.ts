@@ -9,13 +9,13 @@ import { SILENT } from "../../../runtime/system/log.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
-import { RedisLink } from "./redis.ts";
+import { RedisConnection } from "./redis.ts";
 
 const { clock } = await system();
 const skip = without("redis");
 
 async function ask(address, work = (redis) => redis.ping()) {
-  await using link = await RedisLink.load({ address, clock, log: SILENT, tls: { ca: CA_CERT } });
+  await using link = await RedisConnection.load({ address, clock, log: SILENT, tls: { ca: CA_CERT } });
   return await link.run(work);
 }
 

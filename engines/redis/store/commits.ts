@@ -9,8 +9,8 @@ import type { KvStep } from "../../../os/store/kv.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { Batches } from "../client/batches.ts";
-import { argumentOf } from "../client/redis.ts";
-import { type Client, type Layout, PLAIN } from "./scripts.ts";
+import { commandArgumentOf } from "../client/redis.ts";
+import { type ClientWithScripts, type KeyLayout, PLAIN_WRITES_MARKER } from "./scripts.ts";
 
 /**
  * How often a plain write is sent as an ordinary commit, in ms. This is needed because plain writes do not sweep
@@ -37,13 +37,17 @@ export class Commits {
    * The connection. A write is never moved to another connection, because only its caller knows whether it is still
    * wanted.
    */
-  readonly client: Client;
-  readonly #layout: Layout;
+  readonly client: ClientWithScripts;
+  readonly #layout: KeyLayout;
   readonly #clock: Clock;
   readonly #batches: Batches<PlainWrite, void>;
   #sweepAt = -Infinity;
 
-  constructor(client: Client, layout: Layout, { clock, platform }: Pick<System, "clock" | "platform">) {
+  constructor(
+    client: ClientWithScripts,
+    layout: KeyLayout,
+    { clock, platform }: Pick<System, "clock" | "platform">,
+  ) {
     this.client = client;
     this.#layout = layout;
     this.#clock = clock;
@@ -80,8 +84,8 @@ export class Commits {
 
   async #sendPlain(writes: readonly PlainWrite[]): Promise<void> {
     try {
-      const args: (string | Uint8Array)[] = [...this.#layout.keys, PLAIN];
-      for (const { key, value } of writes) args.push(key, argumentOf(value));
+      const args: (string | Uint8Array)[] = [...this.#layout.keys, PLAIN_WRITES_MARKER];
+      for (const { key, value } of writes) args.push(key, commandArgumentOf(value));
       const [firstRevision, ...failures] = await this.client.muonKvCommit<PlainReply>(...args);
       for (const [index, error] of failures) writes[index]!.reject(error);
       // Resolving has no effect on the writes that were just rejected.
@@ -98,7 +102,7 @@ export class Commits {
       key,
       revision === undefined ? "" : String(revision),
       ttl === undefined ? "" : String(Math.ceil(ttl)),
-      value === undefined || value === null ? "" : argumentOf(value),
+      value === undefined || value === null ? "" : commandArgumentOf(value),
     ]);
     try {
       const [revision, hasMoreToSweep] = await this.client.muonKvCommit<StepsReply>(

@@ -9,7 +9,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
-import { infoOf, RedisLink, type RunOptions } from "../client/redis.ts";
+import { infoOf, RedisConnection, type RunOptions } from "../client/redis.ts";
 import {
   bucketOf,
   byUtf8,
@@ -23,7 +23,7 @@ import {
   type KvWatchOptions,
 } from "../../../os/store/kv.ts";
 import { Commits } from "./commits.ts";
-import { type Client, type Layout, layoutOf } from "./scripts.ts";
+import { type ClientWithScripts, type KeyLayout, layoutOf } from "./scripts.ts";
 import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { WatchRunner } from "../../../os/store/watches.ts";
@@ -81,8 +81,8 @@ export class RedisKv implements Kv {
     keepTtl: true,
     ranges: true,
   };
-  readonly #connection: RedisLink;
-  readonly #layout: Layout;
+  readonly #connection: RedisConnection;
+  readonly #layout: KeyLayout;
   readonly #watches: WatchRunner;
   readonly #sharedWatches: SharedWatches;
   /** Estimates page sizes from earlier pages. A script could measure each page exactly, but would slow down every list. */
@@ -91,8 +91,8 @@ export class RedisKv implements Kv {
   #commits: Commits | undefined;
 
   constructor(
-    connection: RedisLink,
-    { layout, system }: { readonly layout: Layout; readonly system: System },
+    connection: RedisConnection,
+    { layout, system }: { readonly layout: KeyLayout; readonly system: System },
   ) {
     this.#layout = layout;
     this.#connection = connection;
@@ -108,7 +108,7 @@ export class RedisKv implements Kv {
   commit(steps: readonly KvStep[], caller: KvOptions = {}): Promise<number | undefined> {
     return this.#connection.run((client) => {
       if (this.#commits?.client !== client) {
-        this.#commits = new Commits(client as Client, this.#layout, this.#system);
+        this.#commits = new Commits(client as ClientWithScripts, this.#layout, this.#system);
       }
       return this.#commits.add(steps, { atOnce: this.#connection.isAlone });
     }, { caller, progressed: caller.progressed, sends: valueBytesOf(steps), once: true });
@@ -192,10 +192,10 @@ export class RedisKv implements Kv {
   }
 
   /** Runs commands, after first sending the plain writes that are waiting, so that the commands do not overtake them. */
-  #run<T>(work: (client: Client) => Promise<T>, options: RunOptions): Promise<T> {
+  #run<T>(work: (client: ClientWithScripts) => Promise<T>, options: RunOptions): Promise<T> {
     return this.#connection.run((client) => {
       this.#commits?.flush();
-      return work(client as Client);
+      return work(client as ClientWithScripts);
     }, options);
   }
 
@@ -282,7 +282,7 @@ export default definePlugin({
   async create({ address, namespace, system, tls, log }) {
     const layout = layoutOf(nameIn(namespace, "muon.kv"));
     const { scripts, entry: slot } = layout;
-    const connection = await RedisLink.load({
+    const connection = await RedisConnection.load({
       address,
       tls,
       scripts,

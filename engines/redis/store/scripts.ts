@@ -8,7 +8,7 @@ import type { Redis } from "ioredis";
 import type { RedisScript } from "../client/redis.ts";
 
 /** The keys and scripts of one store. All its keys have the same hash tag, so that a cluster keeps them on one node. */
-export interface Layout {
+export interface KeyLayout {
   /** The key prefix of the entries. Each entry is a hash with its value in `v` and its revision in `r`. */
   readonly entry: string;
   /**
@@ -27,13 +27,13 @@ export interface Layout {
 }
 
 /** A Redis client on which the store's scripts are defined. */
-export type Client = Redis & {
+export type ClientWithScripts = Redis & {
   muonKvCommit<Result>(...args: readonly (string | Uint8Array)[]): Promise<Result>;
   muonKvExpire(...keys: readonly string[]): Promise<number>;
 };
 
 /** The first argument of the commit script if the other arguments are plain writes, rather than the steps of one commit. */
-export const PLAIN = "plain";
+export const PLAIN_WRITES_MARKER = "plain";
 
 /** How long changes are retained for watches that have not seen them yet, in µs. */
 const CHANGE_RETENTION_MICROS = 600_000_000;
@@ -63,7 +63,7 @@ end
 /**
  * The part of the commit script that performs plain writes.
  *
- * ARGV: {@link PLAIN}, and then the name and the value of each write.
+ * ARGV: {@link PLAIN_WRITES_MARKER}, and then the name and the value of each write.
  *
  * Returns the revision of the first write, and each further write has the next revision. After that come the index and
  * the error of each write that has failed, and so changed nothing.
@@ -213,7 +213,7 @@ return refusal and redis.error_reply(refusal) or { next_revision, has_more and 1
  * scripts, a write would be sent again after a later write had run.
  */
 const COMMIT_SCRIPT = `${LUA_PRELUDE}
-if ARGV[1] == "${PLAIN}" then${PLAIN_WRITES_LUA}
+if ARGV[1] == "${PLAIN_WRITES_MARKER}" then${PLAIN_WRITES_LUA}
 end${WRITE_PLANNING_LUA}${COMMIT_STEPS_LUA}`;
 
 /**
@@ -227,7 +227,7 @@ local next = redis.call("ZRANGE", expires, 0, 0, "WITHSCORES")
 return next[2] and math.max(0, next[2] - now) or -1`;
 
 /** Returns the layout of the store with this name. The name becomes the hash tag of its keys. */
-export function layoutOf(name: string): Layout {
+export function layoutOf(name: string): KeyLayout {
   const tag = `{${name}}`;
   const keys = [`${tag}!head`, `${tag}!index`, `${tag}!changes`, `${tag}!expires`] as const;
   const scripts = {

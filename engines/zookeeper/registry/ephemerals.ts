@@ -26,8 +26,8 @@ const RECONNECT_DELAY = 250;
 /** The maximum number of attempts to write a path that other processes are writing too. */
 const MAX_WRITE_ATTEMPTS = 3;
 
-/** Options of {@link Ephemerals}. */
-export interface EphemeralsOptions {
+/** Options of {@link EphemeralNodeWriter}. */
+export interface EphemeralNodeWriterOptions {
   /** The ZooKeeper cluster. */
   readonly ensemble: Ensemble;
   /** The parent path of all services. */
@@ -49,9 +49,9 @@ interface RegisteredNode {
  * Writes records as ephemeral nodes. It has one session for each distinct time to live, because the session's timeout
  * serves as the time to live of its nodes.
  */
-export class Ephemerals implements RecordWriter {
+export class EphemeralNodeWriter implements RecordWriter {
   readonly attached = "a record lives as long as the session of its process";
-  readonly #options: EphemeralsOptions;
+  readonly #options: EphemeralNodeWriterOptions;
   readonly #sessions = new Map<number, ZooKeeperSession>();
   readonly #maintainedSessions = new Set<ZooKeeperSession>();
   readonly #registeredNodes = new Map<string, RegisteredNode>();
@@ -59,7 +59,7 @@ export class Ephemerals implements RecordWriter {
   #queue: Promise<unknown> = Promise.resolve();
   #hasWarnedOfSharedId = false;
 
-  constructor(options: EphemeralsOptions) {
+  constructor(options: EphemeralNodeWriterOptions) {
     this.#options = options;
   }
 

@@ -29,7 +29,7 @@ import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
 import { parseStored } from "../../../runtime/registry/registration.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
 import { Skipped } from "../../../runtime/registry/skipped.ts";
-import { Ephemerals } from "./ephemerals.ts";
+import { EphemeralNodeWriter } from "./ephemerals.ts";
 import { parseCurator, pathOfService } from "./format.ts";
 
 /** The timeout of the session that is used for reading, in ms. */
@@ -109,7 +109,7 @@ class ZooKeeperBackend implements FollowedBackend {
   readonly name = "zookeeper";
   readonly address: string;
   readonly writer: RecordWriter;
-  readonly #ephemerals: Ephemerals;
+  readonly #ephemerals: EphemeralNodeWriter;
   readonly #session: ZooKeeperSession;
   readonly #trees: readonly ServiceTree[];
   readonly #clock: Clock;
@@ -122,7 +122,7 @@ class ZooKeeperBackend implements FollowedBackend {
     const curator = address.options.get("curator");
     this.address = address.text + basePathOf(address);
     this.#session = new ZooKeeperSession(ensemble, READ_SESSION_TIMEOUT);
-    this.writer = this.#ephemerals = new Ephemerals({
+    this.writer = this.#ephemerals = new EphemeralNodeWriter({
       ensemble,
       root,
       connection: () => this.#session.connection(),

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseCassandraAddress } from "../../../engines/cassandra/store/client.ts";
 import {
-  columnsOf,
-  creation,
-  indexCells,
-  nameOf,
-  ownerOf,
+  cassandraTableNameOf,
+  createTableStatement,
+  indexAssignments,
+  indexColumnsOf,
   searchesOf,
+  tableIdentityOf,
 } from "../../../engines/cassandra/store/format.ts";
 import { parseElasticAddress } from "../../../engines/elasticsearch/store/client.ts";
 import {
@@ -72,21 +72,27 @@ test("no two tables share a name, and a name tells its table", () => {
     const namespace = pick(["", word([..."ab-"], 5)]);
     if (namespace !== "" && !isNamespace(namespace)) continue;
     const owner = { namespace, table: pick(["", word([..."abA_.-"], pick([4, 4, 60]))]) };
-    const [name, alias] = [nameOf(owner), aliasOf(`muon@${namespace}`, owner.table)];
+    const [name, alias] = [cassandraTableNameOf(owner), aliasOf(`muon@${namespace}`, owner.table)];
     assert.match(name, /^[a-z\d_]{1,48}$/);
     assert.equal(alias, alias.toLowerCase());
     assert.deepEqual([names.get(name) ?? owner, aliases.get(alias) ?? owner], [owner, owner]);
     names.set(name, owner);
     aliases.set(alias, owner);
-    assert.deepEqual(ownerOf(name, /comment = '(.*)'/.exec(creation("shop", owner))[1]), owner);
+    assert.deepEqual(
+      tableIdentityOf(name, /comment = '(.*)'/.exec(createTableStatement("shop", owner))[1]),
+      owner,
+    );
   }
-  assert.equal(ownerOf("orders", ""), undefined);
-  assert.equal(ownerOf(nameOf({ namespace: "", table: "A" }), "changed"), "unknown");
+  assert.equal(tableIdentityOf("orders", ""), undefined);
+  assert.equal(tableIdentityOf(cassandraTableNameOf({ namespace: "", table: "A" }), "changed"), "unknown");
 });
 
 test("the stored names and documents stay as they are", () => {
-  assert.equal(nameOf({ namespace: "eu-1", table: "orders" }), "muon_eu_1__orders");
-  assert.equal(nameOf({ namespace: "", table: "acme.Orders" }), "muon_acme_orders___7cd05d23890af0e3");
+  assert.equal(cassandraTableNameOf({ namespace: "eu-1", table: "orders" }), "muon_eu_1__orders");
+  assert.equal(
+    cassandraTableNameOf({ namespace: "", table: "acme.Orders" }),
+    "muon_acme_orders___7cd05d23890af0e3",
+  );
   assert.equal(aliasOf("muon", "acme.Orders"), "muon.acme.~orders");
   assert.deepEqual(documentOf(utf8('{"a":"x","b":true,"c":[1]}'), { key: "1" }), {
     ...{ a: "x", b: true, c: [1] },
@@ -132,9 +138,9 @@ test("the searches for a query in Cassandra find each row that matches", () => {
     });
     if (!where.every((one) => matchesCondition(toDbValue(row[one.field]), one))) continue;
     matched++;
-    const [, [, ...cells]] = indexCells(utf8(JSON.stringify(row)), ["a", "b"]);
+    const [, [, ...cells]] = indexAssignments(utf8(JSON.stringify(row)), ["a", "b"]);
     const holds = ([cql, from, to]) => {
-      const cell = cells[["a", "b"].flatMap(columnsOf).indexOf(cql.split('"')[1])];
+      const cell = cells[["a", "b"].flatMap(indexColumnsOf).indexOf(cql.split('"')[1])];
       return to === undefined ? Object.is(cell, from) : cell !== null && from <= cell && cell <= to;
     };
     assert.ok(searchesOf(where).some((search) => search.every(holds)), JSON.stringify([row, where]));

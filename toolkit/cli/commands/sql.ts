@@ -81,7 +81,7 @@ async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): P
   }
   switch (dialect) {
     case "postgres": {
-      const { schemaOf } = await import("../../../engines/postgres/client/place.ts");
+      const { schemaOf } = await import("../../../engines/postgres/client/tables_location.ts");
       const { storeSql } = await import("../../../engines/postgres/store/sql.ts");
       const { brokerSql } = await import("../../../engines/postgres/broker/schema.ts");
       return inSchema(schema ?? schemaOf(namespace) ?? "public", part === "store" ? storeSql : brokerSql);

@@ -27,26 +27,26 @@ import { definePlugin, type Plugin } from "../../../../runtime/plugin/plugin.ts"
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
 import { warnOfNames } from "../../../../runtime/util/unknown_options.ts";
-import { CODES, JetStreamApi } from "../../client/jetstream.ts";
+import { JETSTREAM_CODES, JetStreamApi } from "../../client/jetstream.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
-import { checkSize, checkSubject, type Outgoing, writeMessage } from "../message.ts";
-import { jetStreamSchedule } from "./later.ts";
-import { JetStreamLetters, type LetterSource } from "./letters.ts";
-import { JetStreamMember } from "./member.ts";
-import { Notes } from "./notes.ts";
-import { deleteConsumers, placeOf, queuesOf } from "./queues.ts";
-import { readStream, timeOf } from "./read.ts";
-import { StreamSettings } from "./settings.ts";
+import { checkSize, checkSubject, type OutgoingNatsMessage, writeMessage } from "../message.ts";
+import { jetStreamSchedule } from "./delayed_events.ts";
+import { JetStreamDeadLetters, type LetterSource } from "./dead_letters.ts";
+import { JetStreamSubscriber } from "./member.ts";
+import { EventMetadataStore } from "./event_metadata.ts";
+import { consumerLocationOf, deleteConsumers, listQueueStates } from "./queues.ts";
+import { readStream, storedTimeOf } from "./read.ts";
+import { StreamSettingsChecker } from "./settings.ts";
 import { readStored, readStoredExternal } from "./stored_message.ts";
 import {
-  checkStreams,
-  isCode,
+  checkStreamFormat,
+  encodeJetStreamName,
+  hasJetStreamCode,
   isRefusal,
   isTooLarge,
   type JetStream,
-  MAX_NAME,
-  nameOf,
-  NANOS,
+  MAX_JETSTREAM_NAME_LENGTH,
+  NANOS_PER_MS,
   openJetStream,
   storedIdOf,
   Streams,
@@ -125,7 +125,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
   try {
     const isExternal = externalIn(options) !== undefined;
     const jetstream = await openJetStream(options.nats, options.namespace, { isExternal });
-    await checkStreams(jetstream, options.nats);
+    await checkStreamFormat(jetstream, options.nats);
     const driver = createJetStreamDriver(jetstream, options);
     const { letters: deadLetters } = driver;
     const broker = createBroker(driver, options);
@@ -143,16 +143,23 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
 function createJetStreamDriver(
   jetstream: JetStream,
   options: JetStreamBrokerOptions,
-): QueueDriver & { readonly letters: JetStreamLetters } {
+): QueueDriver & { readonly letters: JetStreamDeadLetters } {
   const { nats, system: { clock }, log = SILENT, retention, replicas, lease } = options;
   const { prefix, isExternal } = jetstream.layout;
   checkLease(lease);
   if (retention !== undefined) checkRetention(retention);
   const api = new JetStreamApi(nats, { clock, log });
   const streams = new Streams(jetstream, api, { retention, replicas, log });
-  const metadataStore = new Notes({ nats, jetstream, streams, log });
-  const deadLetters = new JetStreamLetters({ nats, api, jetstream, streams, notes: metadataStore, clock });
-  const settings = new StreamSettings(jetstream, clock);
+  const metadataStore = new EventMetadataStore({ nats, jetstream, streams, log });
+  const deadLetters = new JetStreamDeadLetters({
+    nats,
+    api,
+    jetstream,
+    streams,
+    notes: metadataStore,
+    clock,
+  });
+  const settings = new StreamSettingsChecker(jetstream, clock);
   /** A unique prefix for message ids. With an id, the server stores a message only once even if it is sent twice. */
   const messageIdPrefix = nats.createInbox();
   let publishedCount = 0;
@@ -160,10 +167,13 @@ function createJetStreamDriver(
 
   async function publish(
     topic: string,
-    { data, headers, size = data.length, id, signal }: Pick<Outgoing, "data"> & Partial<Outgoing> & {
-      readonly id: string;
-      readonly signal?: AbortSignal | undefined;
-    },
+    { data, headers, size = data.length, id, signal }:
+      & Pick<OutgoingNatsMessage, "data">
+      & Partial<OutgoingNatsMessage>
+      & {
+        readonly id: string;
+        readonly signal?: AbortSignal | undefined;
+      },
   ): Promise<void> {
     checkSize(topic, size + ID_HEADER_BYTES + id.length, nats.connection);
     const timeout = PUBLISH_RESPONSE_TIMEOUT + timeToSend(data.length);
@@ -185,7 +195,7 @@ function createJetStreamDriver(
             cause: error,
           });
         }
-        if (isCode(error, CODES.accountFull)) throw api.explain("store the event", error);
+        if (hasJetStreamCode(error, JETSTREAM_CODES.accountFull)) throw api.explain("store the event", error);
         if (/maximum (bytes|messages) exceeded/.test(messageOf(error))) {
           throw api.error("full", `the stream of "${topic}" is full: ${messageOf(error)}`, error);
         }
@@ -207,7 +217,7 @@ function createJetStreamDriver(
   ): Promise<void> {
     if (typeof from !== "object") return;
     const { state, config } = await jetstream.manager.streams.info(stream);
-    const retentionMs = config.max_age > 0 ? config.max_age / NANOS : Infinity;
+    const retentionMs = config.max_age > 0 ? config.max_age / NANOS_PER_MS : Infinity;
     const wereEventsDeleted = "after" in from
       ? Number(from.after) + 1 < state.first_seq
       : state.first_seq > 1 && new Date(from.time).getTime() < clock.wall() - retentionMs;
@@ -251,7 +261,7 @@ function createJetStreamDriver(
       checkNameLength(prefix + topic, queue ?? messageIdPrefix);
       checkPattern(topic);
       if (isExternal && queue !== undefined) checkConsumerName(queue);
-      return JetStreamMember.join({
+      return JetStreamSubscriber.join({
         nats,
         jetstream,
         streams,
@@ -299,15 +309,18 @@ function createJetStreamDriver(
           if (!onlyLooks(options)) throw error;
           message = { id, header: {}, body: stored.data };
         }
-        yield { position, time: timeOf(stored), message };
+        yield { position, time: storedTimeOf(stored), message };
       }
     },
 
     storedId: () => storedIdOf(jetstream, streams).catch(throwAsFailureOf("read the stream of dead letters")),
-    queues: () => queuesOf(jetstream).catch(throwAsFailureOf("list the queues")),
+    queues: () => listQueueStates(jetstream).catch(throwAsFailureOf("list the queues")),
     deleteQueue: (topic, queue) =>
       streams.of(topic).then((stream) =>
-        deleteConsumers(jetstream, placeOf(stream, { subject: prefix + topic, queue, isExact: isExternal }))
+        deleteConsumers(
+          jetstream,
+          consumerLocationOf(stream, { subject: prefix + topic, queue, isExact: isExternal }),
+        )
       )
         .catch(throwAsFailureOf("delete the queue")),
 
@@ -324,11 +337,13 @@ function createJetStreamDriver(
  */
 function checkNameLength(topic: string, queue?: string): void {
   // Skip the encoding for short names, which are the common case and cannot exceed the limit.
-  if (topic.length + (queue?.length ?? 0) < MAX_NAME / 10) return;
-  const { length } = queue === undefined ? nameOf(topic) : `${nameOf(topic)}+${nameOf(queue)}`;
-  if (length <= MAX_NAME) return;
+  if (topic.length + (queue?.length ?? 0) < MAX_JETSTREAM_NAME_LENGTH / 10) return;
+  const { length } = queue === undefined
+    ? encodeJetStreamName(topic)
+    : `${encodeJetStreamName(topic)}+${encodeJetStreamName(queue)}`;
+  if (length <= MAX_JETSTREAM_NAME_LENGTH) return;
   throw new TypeError(
-    `On JetStream, topic and queue together may have ${MAX_NAME} characters, where each byte but a letter, digit, dot ` +
+    `On JetStream, topic and queue together may have ${MAX_JETSTREAM_NAME_LENGTH} characters, where each byte but a letter, digit, dot ` +
       `or hyphen counts as three: "${topic}" has ${length}`,
   );
 }

@@ -16,7 +16,7 @@ import { connectNats, type Nats } from "../../client/nats.ts";
 import { type Delivery, RefusedMessage } from "../../../../runtime/broker/broker.ts";
 import { uniqueIdOf } from "../../../../runtime/broker/event_identity.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
-import { type JetStream, nameOf, openJetStream, textOfName } from "./streams.ts";
+import { decodeJetStreamName, encodeJetStreamName, type JetStream, openJetStream } from "./streams.ts";
 
 const system = await machine();
 const { skip, address } = await serverOrSkip("nats");
@@ -29,9 +29,15 @@ testBuiltInBroker({
 });
 
 test("topics and queues with different names have different names on the server", () => {
-  const names = ["user.created", "user_created", "user=5Fcreated", "größe", "a b"].map(nameOf);
+  const names = ["user.created", "user_created", "user=5Fcreated", "größe", "a b"].map(encodeJetStreamName);
   assert.deepEqual(names, ["user_created", "user=5Fcreated", "user=3D5Fcreated", "gr=C3=B6=C3=9Fe", "a=20b"]);
-  assert.deepEqual(names.map(textOfName), ["user.created", "user_created", "user=5Fcreated", "größe", "a b"]);
+  assert.deepEqual(names.map(decodeJetStreamName), [
+    "user.created",
+    "user_created",
+    "user=5Fcreated",
+    "größe",
+    "a b",
+  ]);
 });
 
 test("a server without JetStream is recognized with another version of the client's core, too", async () => {

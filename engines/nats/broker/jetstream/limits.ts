@@ -6,8 +6,8 @@
 
 import type { ConsumerAPI, ConsumerConfig, ConsumerInfo } from "@nats-io/jetstream";
 import { messageOf } from "../../../../runtime/model/errors.ts";
-import { CODES } from "../../client/jetstream.ts";
-import { isCode } from "./streams.ts";
+import { JETSTREAM_CODES } from "../../client/jetstream.ts";
+import { hasJetStreamCode } from "./streams.ts";
 
 /**
  * The approximate number of bytes that one pull request asks for. The server closes a connection once 64 MB are waiting
@@ -20,7 +20,7 @@ const DEFAULT_MAX_PAYLOAD = 2 ** 20;
 const EXPECTED_SIZE_DECAY = 0.9;
 
 /** Chooses how many messages to request, based on the sizes of the latest messages. */
-export class PullSizes {
+export class PullSizeEstimator {
   #expectedBytes = DEFAULT_MAX_PAYLOAD;
 
   /** The number of messages whose expected total size is about {@link PULL_BYTES}. */
@@ -38,7 +38,7 @@ export class PullSizes {
  * Creates a JetStream consumer. If its `max_ack_pending` or `inactive_threshold` exceeds a limit on the server, the
  * consumer is created with that limit instead.
  */
-export async function addWithinLimits(
+export async function addConsumerWithinLimits(
   consumers: ConsumerAPI,
   stream: string,
   config: Partial<ConsumerConfig>,
@@ -46,19 +46,21 @@ export async function addWithinLimits(
   try {
     return await consumers.add(stream, config);
   } catch (error) {
-    if (isCode(error, CODES.workQueueFromFirst)) {
+    if (hasJetStreamCode(error, JETSTREAM_CODES.workQueueFromFirst)) {
       throw new Error(`the stream "${stream}" is a work queue: subscribe with from: "first"`, {
         cause: error,
       });
     }
     // Retry with `inactive_threshold` 0, for which the server chooses an allowed value.
-    if (isCode(error, CODES.inactiveTooLong) && config.inactive_threshold) {
-      return await addWithinLimits(consumers, stream, { ...config, inactive_threshold: 0 });
+    if (hasJetStreamCode(error, JETSTREAM_CODES.inactiveTooLong) && config.inactive_threshold) {
+      return await addConsumerWithinLimits(consumers, stream, { ...config, inactive_threshold: 0 });
     }
     // Read the limit of `max_ack_pending` from the error message, the only place where an account can see it. With a
     // setting of 0, the server would choose at most 1,000.
     const limit = Number(/\d+$/.exec(messageOf(error))?.[0] ?? 0);
-    if (!isCode(error, CODES.tooManyPending) || limit >= (config.max_ack_pending ?? 0)) throw error;
-    return await addWithinLimits(consumers, stream, { ...config, max_ack_pending: limit });
+    if (!hasJetStreamCode(error, JETSTREAM_CODES.tooManyPending) || limit >= (config.max_ack_pending ?? 0)) {
+      throw error;
+    }
+    return await addConsumerWithinLimits(consumers, stream, { ...config, max_ack_pending: limit });
   }
 }

@@ -12,9 +12,15 @@ import { LEASE, type Member } from "../../../../runtime/broker/member.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import { Puller, type PullerOptions } from "./puller.ts";
-import { addConsumers, type Consumers, deleteConsumers, hasOtherSubjects, placeOf } from "./queues.ts";
-import { Reservation, type Source } from "./reservation.ts";
-import { NANOS } from "./streams.ts";
+import {
+  addConsumers,
+  consumerLocationOf,
+  deleteConsumers,
+  hasOtherSubjects,
+  type QueueConsumers,
+} from "./queues.ts";
+import { type DeliverySource, Reservation } from "./reservation.ts";
+import { NANOS_PER_MS } from "./streams.ts";
 import { QueueWarnings, type QueueWarningsOptions } from "./warnings.ts";
 
 /** How often a subscriber checks that its queue still exists, and that retention is not deleting its events, in ms. */
@@ -29,9 +35,9 @@ const CREATION_TIME_TOLERANCE = 2_000;
 /** How long a pull request for redelivered events waits on the server, in ms. */
 const REDELIVERY_PULL_TIMEOUT = 30_000;
 
-/** Options of {@link JetStreamMember.join}. */
-export interface JetStreamMemberOptions
-  extends QueueWarningsOptions, Pick<Source, "streams" | "notes" | "letters"> {
+/** Options of {@link JetStreamSubscriber.join}. */
+export interface JetStreamSubscriberOptions
+  extends QueueWarningsOptions, Pick<DeliverySource, "streams" | "notes" | "letters"> {
   /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
   /** Where a new queue begins. */
@@ -45,7 +51,7 @@ export interface JetStreamMemberOptions
 
 /** The JetStream consumers that a subscriber pulls from, with their pullers. */
 interface ActivePullers {
-  readonly source: Source;
+  readonly source: DeliverySource;
   /**
    * The creation times of the stream and the consumer. A changed time means that the stream or consumer was deleted and
    * created again.
@@ -56,9 +62,9 @@ interface ActivePullers {
 }
 
 /** A subscriber that pulls events from the server, and creates its queue again if the queue has been deleted. */
-export class JetStreamMember implements Member<Reservation> {
+export class JetStreamSubscriber implements Member<Reservation> {
   lease = LEASE;
-  readonly #options: JetStreamMemberOptions;
+  readonly #options: JetStreamSubscriberOptions;
   /** The name of the subscriber's queue, or a unique name if it has no queue. */
   readonly #queueName: string;
   readonly #changes: Changes;
@@ -69,7 +75,7 @@ export class JetStreamMember implements Member<Reservation> {
   readonly #metadataReads = new Set<Promise<void>>();
   #activePullers: ActivePullers | undefined;
   /** The queue's JetStream consumers, as the last check found them. */
-  #consumers: Consumers | undefined;
+  #consumers: QueueConsumers | undefined;
   /** When to check next whether the JetStream consumers still exist, on the monotonic clock. */
   #nextCheckAt = 0;
   #watchedSignal: AbortSignal | undefined;
@@ -79,7 +85,7 @@ export class JetStreamMember implements Member<Reservation> {
   /** While the subscriber drains, events after this stream position are not delivered. */
   #drainEndPosition = Infinity;
 
-  private constructor(options: JetStreamMemberOptions) {
+  private constructor(options: JetStreamSubscriberOptions) {
     this.#options = options;
     this.#queueName = options.queue ?? options.nats.createInbox();
     this.#changes = new Changes(options.clock, QUEUE_CHECK_INTERVAL);
@@ -87,8 +93,8 @@ export class JetStreamMember implements Member<Reservation> {
   }
 
   /** Creates a subscriber, and creates its queue on the server if the queue is missing. */
-  static async join(options: JetStreamMemberOptions): Promise<JetStreamMember> {
-    const subscriber = new JetStreamMember(options);
+  static async join(options: JetStreamSubscriberOptions): Promise<JetStreamSubscriber> {
+    const subscriber = new JetStreamSubscriber(options);
     await subscriber.#ensureQueue().catch((error) => {
       subscriber.#warnings[Symbol.dispose]();
       throw error;
@@ -184,7 +190,7 @@ export class JetStreamMember implements Member<Reservation> {
       this.#nextCheckAt = clock.now() + QUEUE_CHECK_INTERVAL;
       if (previous !== undefined) streams.forget(topic, redelivery.name);
       const [name] = await Promise.all([streams.of(topic), streams.own(redelivery)]);
-      const location = placeOf(name, {
+      const location = consumerLocationOf(name, {
         subject: prefix + topic,
         queue: this.#queueName,
         isExact: isExternal && queue !== undefined,
@@ -218,7 +224,7 @@ export class JetStreamMember implements Member<Reservation> {
       ) {
         return;
       }
-      this.lease = (info.config.ack_wait ?? LEASE * NANOS) / NANOS;
+      this.lease = (info.config.ack_wait ?? LEASE * NANOS_PER_MS) / NANOS_PER_MS;
       this.#lastPosition = info.ack_floor.stream_seq;
       this.#activePullers = this.#createPullers({ ...this.#options, ...location, gone: false }, created);
     } catch (error) {
@@ -246,7 +252,7 @@ export class JetStreamMember implements Member<Reservation> {
     return isSameStream ? { after: `${this.#lastPosition}` } : "first";
   }
 
-  #createPullers(source: Source, created: ActivePullers["created"]): ActivePullers {
+  #createPullers(source: DeliverySource, created: ActivePullers["created"]): ActivePullers {
     const { nats, clock } = this.#options;
     const createPuller = (
       pullerOptions: Pick<PullerOptions, "consumer" | "expires">,
@@ -278,7 +284,7 @@ export class JetStreamMember implements Member<Reservation> {
     return { source, created, events, copies };
   }
 
-  #receive(raw: Msg, source: Source): void {
+  #receive(raw: Msg, source: DeliverySource): void {
     if (source.gone) return;
     const reservation = new Reservation(raw, source);
     const { sequence = 0 } = reservation;

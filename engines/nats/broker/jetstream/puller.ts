@@ -10,8 +10,8 @@ import { type Clock, sleep, type Timer } from "../../../../runtime/system/clock.
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
 import { SETTLE } from "../../../../runtime/broker/member.ts";
-import { PullSizes } from "./limits.ts";
-import { NANOS } from "./streams.ts";
+import { PullSizeEstimator } from "./limits.ts";
+import { NANOS_PER_MS } from "./streams.ts";
 
 /** A pull request counts as lost if the server has not ended it this long after its expiry, in ms. */
 const LOST_REQUEST_TIMEOUT = 3_000;
@@ -46,7 +46,7 @@ export class Puller {
   readonly #subject: string;
   readonly #subscription: Subscription;
   readonly #listenerRemovers: readonly (() => void)[];
-  readonly #sizeEstimator = new PullSizes();
+  readonly #sizeEstimator = new PullSizeEstimator();
   /** The number of messages that were requested and have not arrived yet. */
   #outstandingCount = 0;
   #lostRequestTimer: Timer | undefined;
@@ -79,12 +79,16 @@ export class Puller {
     const count = Math.min(wanted, this.#sizeEstimator.count, max_batch || Infinity);
     if (this.#outstandingCount > count / 2 || this.#isStopped) return;
     const { nats: { connection }, clock } = this.#options;
-    const expires = Math.min(this.#options.expires, (max_expires || Infinity) / NANOS);
+    const expires = Math.min(this.#options.expires, (max_expires || Infinity) / NANOS_PER_MS);
     const batch = count - this.#outstandingCount;
     this.#outstandingCount = count;
-    connection.publish(this.#subject, utf8(JSON.stringify({ batch, expires: Math.floor(expires) * NANOS })), {
-      reply: this.#inbox,
-    });
+    connection.publish(
+      this.#subject,
+      utf8(JSON.stringify({ batch, expires: Math.floor(expires) * NANOS_PER_MS })),
+      {
+        reply: this.#inbox,
+      },
+    );
     this.#lostRequestTimer?.cancel();
     this.#lostRequestTimer = clock.after(
       expires + LOST_REQUEST_TIMEOUT,

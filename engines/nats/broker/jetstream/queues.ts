@@ -7,9 +7,15 @@
 
 import type { ConsumerConfig, ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import type { QueueState, ReadFrom } from "../../../../runtime/broker/broker.ts";
-import { addWithinLimits } from "./limits.ts";
-import { startOf } from "./read.ts";
-import { isMissing, type JetStream, nameOf, NANOS, textOfName } from "./streams.ts";
+import { addConsumerWithinLimits } from "./limits.ts";
+import { deliverPolicyOf } from "./read.ts";
+import {
+  decodeJetStreamName,
+  encodeJetStreamName,
+  isMissing,
+  type JetStream,
+  NANOS_PER_MS,
+} from "./streams.ts";
 
 /** The server deletes a subscription without a queue after its process has been gone for this long, in ms. */
 const TEMPORARY_CONSUMER_TTL = 300_000;
@@ -17,7 +23,7 @@ const TEMPORARY_CONSUMER_TTL = 300_000;
 const MAX_ACK_PENDING = 100_000;
 
 /** The stream and the JetStream consumer that represent a queue on the server. */
-export interface Place {
+export interface ConsumerLocation {
   /** Name of the topic's stream. */
   readonly stream: string;
   /** Name of the queue's consumer on that stream. */
@@ -30,20 +36,24 @@ export interface Place {
  *
  * @param options `isExact` is whether the consumer has exactly the queue's name, as on an external topic.
  */
-export function placeOf(
+export function consumerLocationOf(
   stream: string,
   { subject, queue, isExact }: {
     readonly subject: string;
     readonly queue: string;
     readonly isExact: boolean;
   },
-): Place {
+): ConsumerLocation {
   if (isExact) return { stream, name: queue };
-  return { stream, name: nameOf(queue) + (stream === nameOf(subject) ? "" : `+${nameOf(subject)}`) };
+  return {
+    stream,
+    name: encodeJetStreamName(queue) +
+      (stream === encodeJetStreamName(subject) ? "" : `+${encodeJetStreamName(subject)}`),
+  };
 }
 
 /** Options of {@link addConsumers}. */
-export interface ConsumersOptions extends Place {
+export interface ConsumersOptions extends ConsumerLocation {
   /** The topic. */
   readonly topic: string;
   /** Whether the queue continues to exist while it has no subscribers. */
@@ -63,7 +73,7 @@ export interface ConsumersOptions extends Place {
 }
 
 /** The two JetStream consumers of a queue. */
-export interface Consumers {
+export interface QueueConsumers {
   /** The consumer on the topic's stream. */
   readonly info: ConsumerInfo;
   /** Whether the consumer on the topic's stream has just been created. */
@@ -79,7 +89,7 @@ const latestAddCalls = new WeakMap<JetStream, Map<string, Promise<unknown>>>();
  * Creates a queue's JetStream consumers if they are missing. Calls for the same queue run one after the other, so that
  * the second call finds the consumer of the first. Otherwise, NATS 2.9 would change that consumer's subject.
  */
-export function addConsumers(jetstream: JetStream, options: ConsumersOptions): Promise<Consumers> {
+export function addConsumers(jetstream: JetStream, options: ConsumersOptions): Promise<QueueConsumers> {
   const callsByQueue = latestAddCalls.get(jetstream) ?? new Map<string, Promise<unknown>>();
   latestAddCalls.set(jetstream, callsByQueue);
   const key = `${options.stream} ${options.name}`;
@@ -94,15 +104,15 @@ export function addConsumers(jetstream: JetStream, options: ConsumersOptions): P
 async function addMissingConsumers(
   { manager: { consumers }, layout: { prefix, redelivery } }: JetStream,
   { stream, name, topic, durable, from, lease, check }: ConsumersOptions,
-): Promise<Consumers> {
-  const ack_wait = Math.round(lease.ms) * NANOS;
+): Promise<QueueConsumers> {
+  const ack_wait = Math.round(lease.ms) * NANOS_PER_MS;
   const existing = await consumers.info(stream, name).catch(nullIfMissing);
   if (existing !== null) check(existing);
   const ensureConsumer = async (
     stream: string,
     config: Partial<ConsumerConfig> & { readonly name: string },
     knownInfo: ConsumerInfo | null = null,
-  ): Promise<Omit<Consumers, "copies">> => {
+  ): Promise<Omit<QueueConsumers, "copies">> => {
     const found = knownInfo ?? await consumers.info(stream, config.name).catch(nullIfMissing);
     if (found !== null) {
       const keepsLease = !lease.set || found.config.ack_wait === ack_wait;
@@ -111,9 +121,11 @@ async function addMissingConsumers(
         added: false,
       };
     }
-    const info = await addWithinLimits(consumers, stream, {
+    const info = await addConsumerWithinLimits(consumers, stream, {
       ...config,
-      ...(durable ? { durable_name: config.name } : { inactive_threshold: TEMPORARY_CONSUMER_TTL * NANOS }),
+      ...(durable
+        ? { durable_name: config.name }
+        : { inactive_threshold: TEMPORARY_CONSUMER_TTL * NANOS_PER_MS }),
       ack_policy: "explicit",
       ack_wait,
       max_deliver: -1,
@@ -129,7 +141,7 @@ async function addMissingConsumers(
   const topicConsumer = await ensureConsumer(stream, {
     name,
     filter_subject: prefix + topic,
-    ...startOf(from),
+    ...deliverPolicyOf(from),
   }, existing);
   // Check a consumer that another process has created in the meantime.
   if (existing === null && !topicConsumer.added) check(topicConsumer.info);
@@ -154,7 +166,7 @@ export function hasOtherSubjects(
 /** Deletes a queue's JetStream consumers, and its events that are waiting for redelivery. */
 export async function deleteConsumers(
   { manager, layout: { redelivery } }: JetStream,
-  { stream, name }: Place,
+  { stream, name }: ConsumerLocation,
 ): Promise<void> {
   await manager.consumers.delete(stream, name).catch(nullIfMissing);
   await manager.consumers.delete(redelivery.name, `${stream}+${name}`).catch(nullIfMissing);
@@ -164,7 +176,10 @@ export async function deleteConsumers(
 }
 
 /** Returns when a consumer's oldest unhandled event was stored, in ms since the epoch. */
-export async function oldestOf({ manager }: JetStream, info: ConsumerInfo): Promise<number | undefined> {
+export async function oldestUnhandledTimeOf(
+  { manager }: JetStream,
+  info: ConsumerInfo,
+): Promise<number | undefined> {
   const { stream_name, config, num_pending, num_ack_pending, ack_floor, delivered } = info;
   if (num_pending + num_ack_pending === 0) return undefined;
   // Compute the acknowledgement floor if it is 0. NATS 2.9 reports 0 until the first acknowledgement, even for a queue
@@ -179,7 +194,7 @@ export async function oldestOf({ manager }: JetStream, info: ConsumerInfo): Prom
  * Returns the state of all named queues. Subscribers are counted by their open pull requests: each has exactly one at
  * the queue's redelivery consumer.
  */
-export async function queuesOf(jetstream: JetStream): Promise<QueueState[]> {
+export async function listQueueStates(jetstream: JetStream): Promise<QueueState[]> {
   const { manager: { consumers }, layout: { prefix, redelivery, isExternal } } = jetstream;
   const redeliveryConsumers = await Array.fromAsync(consumers.list(redelivery.name)).catch(nullIfMissing) ??
     [];
@@ -192,16 +207,18 @@ export async function queuesOf(jetstream: JetStream): Promise<QueueState[]> {
       if (info === null) return [];
       const subject = isExternal
         ? await subjectOf(jetstream, info)
-        : info.config.filter_subject ?? textOfName(stream!);
+        : info.config.filter_subject ?? decodeJetStreamName(stream!);
       // Skip the queues of other namespaces. For external topics the prefix is empty, because their queues are in no
       // namespace.
       if (!subject.startsWith(prefix)) return [];
       const oldestTimes = await Promise.all(
-        [info, redeliveryConsumer].map(async (consumer) => await oldestOf(jetstream, consumer) ?? Infinity),
+        [info, redeliveryConsumer].map(async (consumer) =>
+          await oldestUnhandledTimeOf(jetstream, consumer) ?? Infinity
+        ),
       );
       return [{
         topic: subject.slice(prefix.length),
-        queue: isExternal ? name : textOfName(name.split("+")[0]!),
+        queue: isExternal ? name : decodeJetStreamName(name.split("+")[0]!),
         members: redeliveryConsumer.num_waiting,
         waiting: info.num_pending + info.num_ack_pending + redeliveryConsumer.num_pending +
           redeliveryConsumer.num_ack_pending,

@@ -9,7 +9,7 @@ import type { ReadFrom, ReadOptions } from "../../../../runtime/model/event.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import type { Nats } from "../../client/nats.ts";
 import { PULL_BYTES } from "./limits.ts";
-import { type JetStream, NANOS } from "./streams.ts";
+import { type JetStream, NANOS_PER_MS } from "./streams.ts";
 
 /** How many messages the package requests at a time when it is given a limit in bytes. */
 const PACKAGE_BATCH_SIZE = 100;
@@ -55,11 +55,11 @@ async function addReaderConsumer(
 ): Promise<Consumer> {
   const { consumer_limits } = (await manager.streams.info(stream)).config;
   return await client.consumers.get(stream, {
-    ...startOf(from),
+    ...deliverPolicyOf(from),
     ...(subject === undefined ? {} : { filter_subjects: subject }),
     inactive_threshold: Math.min(
       ABANDONED_READER_TTL,
-      (consumer_limits?.inactive_threshold || Infinity) / NANOS,
+      (consumer_limits?.inactive_threshold || Infinity) / NANOS_PER_MS,
     ),
   });
 }
@@ -75,12 +75,12 @@ function prefetchOptionsOf({ max_batch }: ConsumerConfig, nats: Nats): ConsumeOp
  * Returns when a message was stored, in ms since the epoch. The package's own `time` is not used, because it comes from
  * a float and may be rounded up: reading from that time would skip the message.
  */
-export function timeOf({ timestampNanos }: Pick<JsMsg, "timestampNanos">): number {
+export function storedTimeOf({ timestampNanos }: Pick<JsMsg, "timestampNanos">): number {
   return Number(timestampNanos / 1_000_000n);
 }
 
 /** Returns the consumer settings that make a JetStream consumer start at `from`. */
-export function startOf(
+export function deliverPolicyOf(
   from: ReadFrom = "new",
 ): Pick<ConsumerConfig, "deliver_policy" | "opt_start_seq" | "opt_start_time"> {
   if (from === "new") return { deliver_policy: "new" };

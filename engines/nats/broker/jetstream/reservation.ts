@@ -11,11 +11,11 @@ import { isPattern } from "../../../../runtime/model/definition.ts";
 import { messageOf } from "../../../../runtime/model/errors.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
-import type { JetStreamLetters } from "./letters.ts";
-import type { Notes } from "./notes.ts";
-import type { Place } from "./queues.ts";
+import type { JetStreamDeadLetters } from "./dead_letters.ts";
+import type { EventMetadataStore } from "./event_metadata.ts";
+import type { ConsumerLocation } from "./queues.ts";
 import { readStored, readStoredExternal } from "./stored_message.ts";
-import { isRefusal, NANOS, type Streams } from "./streams.ts";
+import { isRefusal, NANOS_PER_MS, type Streams } from "./streams.ts";
 
 /**
  * The delay before another subscriber gets an event whose handler was interrupted, in ms. The delay helps during a
@@ -28,7 +28,7 @@ const IN_PROGRESS_ACK = utf8("+WPI");
 const TERMINATE_ACK = utf8("+TERM");
 
 /** The queue that events are delivered from, and the stores that are needed to settle them. */
-export interface Source extends Place {
+export interface DeliverySource extends ConsumerLocation {
   /** The topic or pattern. */
   readonly topic: string;
   /** Name of the queue. */
@@ -38,9 +38,9 @@ export interface Source extends Place {
   /** Writes to the stream of redelivered events. */
   readonly streams: Streams;
   /** Stores the attempt counts of events. */
-  readonly notes: Notes;
+  readonly notes: EventMetadataStore;
   /** Stores dead letters. */
-  readonly letters: JetStreamLetters;
+  readonly letters: JetStreamDeadLetters;
   /**
    * Set when the JetStream consumers have been created again. No more acknowledgements are sent then, because they
    * would apply to a different event with the same position.
@@ -59,7 +59,7 @@ export class Reservation implements Reserved {
   unreadable: string | undefined;
   begin: (() => Promise<void>) | undefined;
   readonly #raw: Msg;
-  readonly #source: Source;
+  readonly #source: DeliverySource;
   /** The server's number of this delivery. */
   readonly #deliveryNumber: number;
   /** The positions of the event's chunks in the metadata stream. */
@@ -67,7 +67,7 @@ export class Reservation implements Reserved {
   #attemptRecordPosition: number | undefined;
   #isAttemptCounted = true;
 
-  constructor(raw: Msg, source: Source) {
+  constructor(raw: Msg, source: DeliverySource) {
     // The reply subject is `$JS.ACK.<stream>.<consumer>.<delivery>.<position>.<number>.<time>…`. Newer servers insert
     // the domain and the account before the stream.
     const tokens = raw.reply!.split(".");
@@ -217,5 +217,5 @@ export class Reservation implements Reserved {
 
 /** Returns the negative acknowledgement that makes the server redeliver a message after `delay` ms. */
 function encodeNak(delay: number): Uint8Array {
-  return utf8(delay < 1 ? "-NAK" : `-NAK ${JSON.stringify({ delay: Math.round(delay) * NANOS })}`);
+  return utf8(delay < 1 ? "-NAK" : `-NAK ${JSON.stringify({ delay: Math.round(delay) * NANOS_PER_MS })}`);
 }

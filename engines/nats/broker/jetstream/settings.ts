@@ -7,7 +7,7 @@
 
 import type { ConsumerInfo, StreamConfig } from "@nats-io/jetstream";
 import type { Clock } from "../../../../runtime/system/clock.ts";
-import { isMissing, isRefusal, type JetStream, NANOS, type OwnStream } from "./streams.ts";
+import { type InternalStream, isMissing, isRefusal, type JetStream, NANOS_PER_MS } from "./streams.ts";
 
 /** How long the result of checking the streams' settings is cached for all subscriptions of a process, in ms. */
 const SETTINGS_CACHE_TTL = 30_000;
@@ -46,7 +46,7 @@ export function consumerWarnings(consumer: ConsumerInfo): string[] {
 }
 
 /** Returns the settings that make one of muon's internal streams delete messages sooner than muon intends. */
-function harmfulSettings(actual: StreamConfig, wanted: OwnStream["config"]): string[] {
+function harmfulSettings(actual: StreamConfig, wanted: InternalStream["config"]): string[] {
   const settings: string[] = [];
   if (actual.max_age > 0 && actual.max_age < (wanted.max_age ?? Infinity)) {
     settings.push(`max_age ${formatSeconds(actual.max_age)}`);
@@ -61,18 +61,18 @@ function harmfulSettings(actual: StreamConfig, wanted: OwnStream["config"]): str
 }
 
 function formatSeconds(nanos: number): string {
-  return `${nanos / NANOS / 1_000}s`;
+  return `${nanos / NANOS_PER_MS / 1_000}s`;
 }
 
 /** Checks the settings of muon's internal streams, on behalf of all subscriptions of a broker. */
-export class StreamSettings {
+export class StreamSettingsChecker {
   readonly #jetstream: JetStream;
   readonly #clock: Clock;
   /**
    * The warnings of each stream that the account may inspect. A stream is removed once access is denied, because the
    * server logs each denied request.
    */
-  readonly #warningsByStream: Map<OwnStream, readonly string[]>;
+  readonly #warningsByStream: Map<InternalStream, readonly string[]>;
   #latestCheck: Promise<unknown> | undefined;
   #checkedAt = -Infinity;
 
@@ -81,7 +81,7 @@ export class StreamSettings {
     this.#jetstream = jetstream;
     this.#clock = clock;
     this.#warningsByStream = new Map(
-      [dead, redelivery, notes, later].map((stream): [OwnStream, string[]] => [stream, []]),
+      [dead, redelivery, notes, later].map((stream): [InternalStream, string[]] => [stream, []]),
     );
   }
 
@@ -97,7 +97,7 @@ export class StreamSettings {
     return [...this.#warningsByStream.values()].flat();
   }
 
-  async #checkStream(stream: OwnStream): Promise<void> {
+  async #checkStream(stream: InternalStream): Promise<void> {
     try {
       const { config } = await this.#jetstream.manager.streams.info(stream.name);
       const warnings = harmfulSettings(config, stream.config).map((setting) =>

@@ -12,7 +12,7 @@ import { occurrenceOf, withOccurrence } from "../../../../runtime/broker/event_i
 import { readExternal, readMessage } from "../message.ts";
 
 /** The bytes that are reserved for NATS headers, which count toward the size of a message. */
-export const HEADERS = 512;
+export const RESERVED_HEADER_BYTES = 512;
 
 /** A stored event. */
 export interface StoredContent {

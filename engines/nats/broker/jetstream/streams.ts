@@ -13,25 +13,25 @@ import { loadPackage, rethrow } from "../../../../runtime/system/packages.ts";
 import { StartError } from "../../../../runtime/system/start_error.ts";
 import { fromHex, text, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
 import { failureOf } from "../../../../runtime/engine_support/errors.ts";
-import { CODES, type JetStreamApi } from "../../client/jetstream.ts";
+import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import { type Nats } from "../../client/nats.ts";
 import { checkFormat, markerIn } from "../../../../runtime/model/stored_format.ts";
-import { prefixOf } from "../message.ts";
+import { subjectPrefixOf } from "../message.ts";
 import { DISK_RETENTION } from "../../../../runtime/broker/retention.ts";
 
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */
-export const NANOS = 1_000_000;
+export const NANOS_PER_MS = 1_000_000;
 
 /** How long dead letters, redelivered events and event metadata are retained, in ns: 30 days. */
-const INTERNAL_STREAM_RETENTION = 30 * 86_400_000 * NANOS;
+const INTERNAL_STREAM_RETENTION = 30 * 86_400_000 * NANOS_PER_MS;
 
 /** The shortest and the longest retention that the server accepts, in ms. A longer retention is treated as unlimited. */
 const [MIN_RETENTION, MAX_RETENTION] = [100, 200 * 365 * 86_400_000];
 /** The maximum length of the name of a stream or consumer. */
-export const MAX_NAME = 255;
+export const MAX_JETSTREAM_NAME_LENGTH = 255;
 
 /** One of muon's internal streams, such as the stream of dead letters. */
-export interface OwnStream {
+export interface InternalStream {
   /** The stream's name. */
   readonly name: string;
   /** The common prefix of the stream's subjects, including the final dot. */
@@ -41,7 +41,7 @@ export interface OwnStream {
 }
 
 /** The subject prefix and the internal streams of one namespace. */
-export interface Layout {
+export interface StreamLayout {
   /** The prefix that turns a topic into its NATS subject. */
   readonly prefix: string;
   /**
@@ -55,22 +55,22 @@ export interface Layout {
    */
   readonly marker: string;
   /** The stream that stores the dead letters of all queues, with one subject for each queue. */
-  readonly dead: OwnStream;
+  readonly dead: InternalStream;
   /** The stream that stores dead letters that are to be delivered again, until their queue has handled them. */
-  readonly redelivery: OwnStream;
+  readonly redelivery: InternalStream;
   /**
    * The stream that stores event metadata: the attempt counts of events that were delivered more than once, and the
    * chunks of dead letters that are too large.
    */
-  readonly notes: OwnStream;
+  readonly notes: InternalStream;
   /** The stream that stores delayed events until they are due. */
-  readonly later: OwnStream;
+  readonly later: InternalStream;
 }
 
-function layoutOf(namespace: string | undefined, isExternal: boolean): Layout {
-  const prefix = prefixOf(namespace);
-  const internalStream = (name: string, pattern: string, config: Partial<StreamConfig>): OwnStream => ({
-    name: nameOf(prefix) + name,
+function layoutOf(namespace: string | undefined, isExternal: boolean): StreamLayout {
+  const prefix = subjectPrefixOf(namespace);
+  const internalStream = (name: string, pattern: string, config: Partial<StreamConfig>): InternalStream => ({
+    name: encodeJetStreamName(prefix) + name,
     prefix: prefix + pattern.replace(/[*>].*/, ""),
     config: { ...config, subjects: [prefix + pattern] },
   });
@@ -95,7 +95,7 @@ function layoutOf(namespace: string | undefined, isExternal: boolean): Layout {
 }
 
 /** The settings with which new streams store events. */
-export interface Storage {
+export interface StreamStorageOptions {
   /** How long events are retained, in ms. If `undefined`, they are retained for 7 days. */
   readonly retention: number | undefined;
   /** Logs a warning if an existing stream has a different retention. */
@@ -111,7 +111,7 @@ export interface JetStream {
   /** The client that manages streams and consumers. */
   readonly manager: JetStreamManager;
   /** Names of the streams and subjects. */
-  readonly layout: Layout;
+  readonly layout: StreamLayout;
 }
 
 /** Loads the package `@nats-io/jetstream`. */
@@ -182,7 +182,7 @@ async function retryIfNoResponse<T>(request: () => Promise<T>): Promise<T> {
  *
  * @throws {MuonError} `failed_precondition`, if the stored format is newer than this release supports.
  */
-export async function checkStreams({ manager, layout }: JetStream, nats: Nats): Promise<void> {
+export async function checkStreamFormat({ manager, layout }: JetStream, nats: Nats): Promise<void> {
   const names = await retryIfNoResponse(() => manager.streams.names(layout.marker).next()).catch(
     (error): string[] => {
       if (/permissions violation/i.test(messageOf(error))) return [];
@@ -219,15 +219,15 @@ export async function storedIdOf(
  * nameOf("user_created"); // "user=5Fcreated"
  * ```
  */
-export function nameOf(text: string): string {
+export function encodeJetStreamName(text: string): string {
   return text.replace(
     /[^A-Za-z0-9-]/gu,
     (character) => character === "." ? "_" : toHex(utf8(character)).toUpperCase().replace(/../g, "=$&"),
   );
 }
 
-/** Decodes a name that {@link nameOf} has encoded. */
-export function textOfName(name: string): string {
+/** Decodes a name that {@link encodeJetStreamName} has encoded. */
+export function decodeJetStreamName(name: string): string {
   return name.replaceAll("_", ".").replace(
     /(?:=[0-9A-F]{2})+/g,
     (bytes) => text(fromHex(bytes.replaceAll("=", ""))),
@@ -235,7 +235,7 @@ export function textOfName(name: string): string {
 }
 
 /** A message for one of muon's internal streams. */
-export interface OwnMessage {
+export interface InternalStreamMessage {
   /** The message's subject, without the stream's prefix. */
   readonly subject: string;
   /** The message's payload. */
@@ -249,15 +249,15 @@ export interface OwnMessage {
 /** Finds the stream of each topic, and creates those that are missing. */
 export class Streams {
   /** Names of the streams and subjects. */
-  readonly layout: Layout;
+  readonly layout: StreamLayout;
   readonly #manager: JetStreamManager;
   readonly #client: JetStreamClient;
   readonly #api: JetStreamApi;
-  readonly #storage: Storage;
+  readonly #storage: StreamStorageOptions;
   readonly #retentionCheckedStreams = new Set<string>();
   readonly #streamNameCache = new Map<string, Promise<string>>();
 
-  constructor({ manager, client, layout }: JetStream, api: JetStreamApi, storage: Storage) {
+  constructor({ manager, client, layout }: JetStream, api: JetStreamApi, storage: StreamStorageOptions) {
     this.layout = layout;
     this.#api = api;
     this.#client = client;
@@ -276,9 +276,11 @@ export class Streams {
       const subject = this.layout.prefix + topic;
       const existing = await this.find(topic);
       const { retention = DISK_RETENTION } = this.#storage;
-      const max_age = retention > MAX_RETENTION ? 0 : Math.round(Math.max(MIN_RETENTION, retention)) * NANOS;
+      const max_age = retention > MAX_RETENTION
+        ? 0
+        : Math.round(Math.max(MIN_RETENTION, retention)) * NANOS_PER_MS;
       if (existing === undefined) {
-        return await this.#createStream({ name: nameOf(subject), subjects: [subject], max_age });
+        return await this.#createStream({ name: encodeJetStreamName(subject), subjects: [subject], max_age });
       }
       if (this.#storage.retention !== undefined) await this.#warnIfRetentionDiffers(existing, max_age);
       return existing;
@@ -313,7 +315,7 @@ export class Streams {
   }
 
   /** Returns the name of one of muon's internal streams, and creates the stream if it is missing. */
-  own({ name, config }: OwnStream): Promise<string> {
+  own({ name, config }: InternalStream): Promise<string> {
     return this.#cachedStreamName(name, async () => {
       // Look for the stream before creating it. An operator may have created it for an account that may not create
       // streams, or that has reached its limit of streams.
@@ -326,7 +328,7 @@ export class Streams {
    * Stores a message in one of muon's internal streams, and creates the stream if it is missing. Returns the message's
    * stream position.
    */
-  async send(stream: OwnStream, { subject, data, id, after }: OwnMessage): Promise<number> {
+  async send(stream: InternalStream, { subject, data, id, after }: InternalStreamMessage): Promise<number> {
     for (let isFirstAttempt = true;; isFirstAttempt = false) {
       // Create the dead-letter stream first, because an account may be limited to a few streams, and that stream is the
       // most important.
@@ -361,7 +363,7 @@ export class Streams {
     if (info === undefined || info.config.max_age === wantedMaxAge) return;
     this.#storage.log.warn(
       `--broker_retention applies to new topics only: change this one with "nats stream edit ${stream} --max-age"`,
-      { stream, ms: info.config.max_age / NANOS },
+      { stream, ms: info.config.max_age / NANOS_PER_MS },
     );
   }
 
@@ -391,12 +393,12 @@ export class Streams {
 /** Whether an error means that the stream, consumer or message does not exist. */
 export function isMissing(error: unknown): boolean {
   // The list includes the separate error code that some servers return for a deleted message.
-  return isCode(error, 10059, 10014, 10037, 10043, 10057);
+  return hasJetStreamCode(error, 10059, 10014, 10037, 10043, 10057);
 }
 
 /** Whether an error means that a message, or its header, is larger than its stream allows. */
 export function isTooLarge(error: unknown): boolean {
-  return isCode(error, 10054, 10097);
+  return hasJetStreamCode(error, 10054, 10097);
 }
 
 /** Whether JetStream has refused a request, such as an event for a full stream. A retry would fail too. */
@@ -405,11 +407,11 @@ export function isRefusal(error: unknown): boolean {
   if (failure !== undefined) return failure !== "unreachable" && failure !== "unknown";
   if (!isError(error)) return false;
   return error.name === "JetStreamApiError"
-    ? !isCode(error, CODES.unavailable, CODES.offline)
+    ? !hasJetStreamCode(error, JETSTREAM_CODES.unavailable, JETSTREAM_CODES.offline)
     : /permissions violation/i.test(error.message);
 }
 
 /** Whether an error is a JetStream error with one of the given codes. */
-export function isCode(error: unknown, ...codes: readonly number[]): boolean {
+export function hasJetStreamCode(error: unknown, ...codes: readonly number[]): boolean {
   return isError(error) && codes.includes((error as { readonly code?: unknown }).code as number);
 }

@@ -7,10 +7,10 @@
 import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
-import { oldestOf } from "./queues.ts";
-import type { Source } from "./reservation.ts";
-import { consumerWarnings, type StreamSettings } from "./settings.ts";
-import { type JetStream, nameOf, NANOS } from "./streams.ts";
+import { oldestUnhandledTimeOf } from "./queues.ts";
+import type { DeliverySource } from "./reservation.ts";
+import { consumerWarnings, type StreamSettingsChecker } from "./settings.ts";
+import { encodeJetStreamName, type JetStream, NANOS_PER_MS } from "./streams.ts";
 
 /**
  * How long a permission is assumed to be missing after the server has denied it, in ms. The warning must expire,
@@ -27,11 +27,11 @@ const DENIAL_EFFECT_BY_SUBJECT = {
 } as const;
 
 /** Options of {@link QueueWarnings}. */
-export interface QueueWarningsOptions extends Pick<Source, "topic" | "queue" | "nats"> {
+export interface QueueWarningsOptions extends Pick<DeliverySource, "topic" | "queue" | "nats"> {
   /** The JetStream clients of the connection. */
   readonly jetstream: JetStream;
   /** Checks the settings of muon's internal streams. */
-  readonly settings: StreamSettings;
+  readonly settings: StreamSettingsChecker;
   /** The clock for the age of events and the expiry of warnings. */
   readonly clock: Clock;
   /** Logs lost events. */
@@ -81,7 +81,7 @@ export class QueueWarnings implements Disposable {
     const { jetstream, topic, queue, log } = this.#options;
     const deletedCount = state.first_seq - 1 - delivered.stream_seq;
     // Do not warn for a stream with several topics, because the deleted events may belong to other topics.
-    if (deletedCount <= 0 || config.name !== nameOf(jetstream.layout.prefix + topic)) return;
+    if (deletedCount <= 0 || config.name !== encodeJetStreamName(jetstream.layout.prefix + topic)) return;
     log.warn(
       `retention has deleted events that the queue had not handled: ${retentionAdviceFor(config.name)}`,
       {
@@ -102,11 +102,11 @@ export class QueueWarnings implements Disposable {
    */
   async #retentionWarnings({ config, state }: StreamInfo, consumer: ConsumerInfo): Promise<string[]> {
     const { jetstream, clock } = this.#options;
-    const oldest = await oldestOf(jetstream, consumer).catch((): undefined => undefined);
+    const oldest = await oldestUnhandledTimeOf(jetstream, consumer).catch((): undefined => undefined);
     if (oldest === undefined) return [];
     const lagWarning = "the queue is so far behind that retention deletes events that it has not handled";
     const age = clock.wall() - oldest;
-    if (isNearLimit(age, config.max_age / NANOS)) {
+    if (isNearLimit(age, config.max_age / NANOS_PER_MS)) {
       return [`${lagWarning}: ${retentionAdviceFor(config.name)}`];
     }
     const isFull = isNearLimit(state.messages, config.max_msgs) || isNearLimit(state.bytes, config.max_bytes);

@@ -14,10 +14,10 @@ import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { Batches } from "../client/batches.ts";
 import type { Notifications } from "./notifications.ts";
 import type { EvictionPolicy } from "./server.ts";
-import { type Claim, MEMBER_TTL, type Place, type RedisStore, type Taken } from "./store.ts";
+import { type Claim, type ConsumerId, IDLE_CONSUMER_TTL, type RedisStore, type TakeResult } from "./store.ts";
 
 /** How often a subscription polls for events when no change is announced, in ms. */
-export const LOOK = 5_000;
+export const FALLBACK_POLL_INTERVAL = 5_000;
 /** How long the consumer that got the last event waits, so that other consumers can take the next events first, in ms. */
 const YIELD_DELAY = 2;
 /**
@@ -26,10 +26,10 @@ const YIELD_DELAY = 2;
  */
 const YIELD_DELAY_AFTER_FAILURE = 20;
 
-/** Options of {@link joinRedis}. */
-export interface RedisMemberOptions {
+/** Options of {@link joinRedisQueue}. */
+export interface RedisConsumerOptions {
   /** Identifies the subscription on the server. */
-  readonly place: Place;
+  readonly place: ConsumerId;
   /** The position after which a new queue begins, or `$` to begin with new events. */
   readonly start: string;
   /** Announces new events. */
@@ -43,10 +43,10 @@ export interface RedisMemberOptions {
 }
 
 /** Adds a subscription on the server. If its queue disappears later, the subscription recreates it. */
-export async function joinRedis(store: RedisStore, options: RedisMemberOptions): Promise<Member> {
+export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOptions): Promise<Member> {
   const { place: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
   const { topic, queue } = consumer;
-  const changes = new Changes(clock, LOOK);
+  const changes = new Changes(clock, FALLBACK_POLL_INTERVAL);
   const listening = await notifications.listen(topic, () => changes.wake());
   eviction.refresh();
   const joinPosition = await store.join(consumer, start).catch((error) => {
@@ -79,7 +79,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
   /** Whether this consumer has had events, so that the server counts it as alive only for the length of a lease. */
   let isOnLease = false;
 
-  async function requestEvents(count: number, signal: AbortSignal): Promise<Taken> {
+  async function requestEvents(count: number, signal: AbortSignal): Promise<TakeResult> {
     const currentConnections = store.connections;
     acknowledgements.flush();
     try {
@@ -178,7 +178,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
     async renew({ length }) {
       if (length === 0 && !isOnLease) return;
       isOnLease = length > 0;
-      await store.renew(consumer, isOnLease ? store.lease : MEMBER_TTL);
+      await store.renew(consumer, isOnLease ? store.lease : IDLE_CONSUMER_TTL);
     },
 
     async retire() {

@@ -7,12 +7,12 @@
 import { isOutage } from "../../../runtime/broker/refusals.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import type { Directory, QueueEntry } from "./directory.ts";
-import type { RabbitLetters } from "./letters.ts";
-import type { Management } from "./management.ts";
+import type { QueueDirectory, QueueEntry } from "./directory.ts";
+import type { RabbitDeadLetters } from "./dead_letters.ts";
+import type { RabbitManagementApi } from "./management.ts";
 import { policyWarning, type WatchedQueue } from "./policies.ts";
 import type { RetryQueues } from "./retries.ts";
-import type { Site } from "./topology.ts";
+import type { RabbitBrokerContext } from "./topology.ts";
 
 /**
  * How often queues without a consumer are accessed so that they do not expire, in ms. The other maintenance jobs start
@@ -35,7 +35,7 @@ const MAX_DIRECTORY_READ_INTERVAL = 300_000;
 const CLOSE_TIMEOUT = 1_000;
 
 /** The queues of one subscription that need maintenance. */
-export interface Kept {
+export interface MaintainedQueues {
   /** The server's name of the subscription's queue. */
   readonly name: string;
   /** The queue's entry in the list of queues, or `undefined` for a subscription without a named queue. */
@@ -47,32 +47,32 @@ export interface Kept {
 /** The queues that all subscriptions use. */
 export interface CommonQueues {
   /** The dead-letter store. */
-  readonly letters: RabbitLetters;
+  readonly letters: RabbitDeadLetters;
   /** The list of queues. */
-  readonly directory: Directory;
+  readonly directory: QueueDirectory;
 }
 
 /**
  * Runs the periodic maintenance jobs of a broker. Each job has its own loop, so that a slow job cannot cause a queue to
  * expire.
  */
-export class Upkeep implements AsyncDisposable {
-  readonly #context: Site;
+export class QueueMaintenance implements AsyncDisposable {
+  readonly #context: RabbitBrokerContext;
   readonly #commonQueues: CommonQueues;
-  readonly #subscriptions = new Set<Kept>();
+  readonly #subscriptions = new Set<MaintainedQueues>();
   readonly #runningJobs = new Set<Promise<unknown>>();
   #stopController = new AbortController();
   /** The warnings about policies, by the server's name of the queue. */
   #policyWarnings: ReadonlyMap<string, string | undefined> = new Map();
   #policyReadWarning: string | undefined;
 
-  constructor(context: Site, common: CommonQueues) {
+  constructor(context: RabbitBrokerContext, common: CommonQueues) {
     this.#context = context;
     this.#commonQueues = common;
   }
 
   /** Starts maintaining the queues of a subscription. */
-  add(subscription: Kept): void {
+  add(subscription: MaintainedQueues): void {
     if (this.#subscriptions.add(subscription).size > 1) return;
     const { management } = this.#context;
     const { letters: deadLetters, directory } = this.#commonQueues;
@@ -87,13 +87,13 @@ export class Upkeep implements AsyncDisposable {
   }
 
   /** Stops maintaining the queues of a subscription. */
-  delete(subscription: Kept): void {
+  delete(subscription: MaintainedQueues): void {
     this.#subscriptions.delete(subscription);
     if (this.#subscriptions.size === 0) this.#stopController.abort();
   }
 
   /** Returns warnings about what an operator has to change for a subscription. */
-  warningsOf(subscription: Kept): readonly string[] {
+  warningsOf(subscription: MaintainedQueues): readonly string[] {
     return [
       ...this.#queuesOf(subscription).map(({ name }) => this.#policyWarnings.get(name)),
       this.#policyReadWarning,
@@ -145,7 +145,7 @@ export class Upkeep implements AsyncDisposable {
     }
   }
 
-  async #readPolicies(management: Management): Promise<void> {
+  async #readPolicies(management: RabbitManagementApi): Promise<void> {
     const { exchange } = this.#context.names;
     const policies = new Map<string, string | undefined>();
     try {
@@ -167,7 +167,7 @@ export class Upkeep implements AsyncDisposable {
     }
   }
 
-  #queuesOf({ name, entry, retries }: Kept): readonly WatchedQueue[] {
+  #queuesOf({ name, entry, retries }: MaintainedQueues): readonly WatchedQueue[] {
     const deadLetters: WatchedQueue = { name: this.#commonQueues.letters.queue, holds: "dead letters" };
     if (entry === undefined) return [deadLetters];
     const retryQueues = Array.from(retries.names, (name): WatchedQueue => ({ name, holds: "retries" }));

@@ -5,15 +5,17 @@
  */
 
 import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
-import { messageOf, type MessageRow, type Server } from "./server.ts";
-import { msOf, STEP_BYTES } from "./tables.ts";
+import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
+import { BATCH_BYTES, epochMsSql } from "./tables.ts";
 
 const PAGE_SQL = `
 SELECT * FROM (
-  SELECT d.id AS number, topic, name, attempts, reason, ${msOf("d.time")} AS time, e.id, key, header, body,
+  SELECT d.id AS number, topic, name, attempts, reason, ${
+  epochMsSql("d.time")
+} AS time, e.id, key, header, body,
     sum(octet_length(body)) OVER (ORDER BY d.id) - octet_length(body) AS before
   FROM muon_broker_dead d JOIN muon_broker_event e USING (topic, position) WHERE d.id > $1::bigint ORDER BY d.id LIMIT 256
-) letters WHERE before < ${STEP_BYTES} ORDER BY number`;
+) letters WHERE before < ${BATCH_BYTES} ORDER BY number`;
 
 interface Row extends MessageRow, Readonly<Record<"number" | "topic" | "reason", string>> {
   readonly name: string | null;
@@ -22,11 +24,11 @@ interface Row extends MessageRow, Readonly<Record<"number" | "topic" | "reason",
 }
 
 /** Stores dead letters as rows that refer to their events. Retention does not delete an event that has a dead letter. */
-export class PostgresLetters implements LetterStore {
+export class PostgresDeadLetters implements LetterStore {
   size = 0;
-  readonly #server: Server;
+  readonly #server: BrokerDatabase;
 
-  constructor(server: Server) {
+  constructor(server: BrokerDatabase) {
     this.#server = server;
   }
 

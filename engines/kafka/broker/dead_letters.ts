@@ -16,9 +16,9 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { EMPTY } from "../../../runtime/util/bytes.ts";
 import { isRefusal, type KafkaError } from "./connections.ts";
-import type { Place } from "./names.ts";
-import { headerOf, type KafkaRecord } from "./records.ts";
-import type { Table } from "./table.ts";
+import type { KafkaQueueId } from "./names.ts";
+import { type KafkaRecord, recordHeaderOf } from "./records.ts";
+import type { CompactedTable } from "./table.ts";
 
 /** The header that holds a dead letter's topic, queue, attempts and reason, as JSON. */
 const DEAD_LETTER_HEADER = "Muon-Letter";
@@ -31,14 +31,18 @@ const REFUSAL_CACHE_TTL = 1_000;
 const WRITE_CHECK_KEY = "muon.write-check";
 
 /** The dead-letter store on Kafka, which all processes share. */
-export class KafkaLetters implements LetterStore {
-  readonly #table: Table;
-  readonly #resend: (queueId: Place, message: Message) => Promise<boolean>;
+export class KafkaDeadLetters implements LetterStore {
+  readonly #table: CompactedTable;
+  readonly #resend: (queueId: KafkaQueueId, message: Message) => Promise<boolean>;
   readonly #clock: Clock;
   #cachedRefusal: { readonly error: KafkaError; readonly until: number } | undefined;
 
   /** @param resend Sends a message to one queue. Returns `false` if the queue does not exist. */
-  constructor(table: Table, clock: Clock, resend: (queueId: Place, message: Message) => Promise<boolean>) {
+  constructor(
+    table: CompactedTable,
+    clock: Clock,
+    resend: (queueId: KafkaQueueId, message: Message) => Promise<boolean>,
+  ) {
     this.#table = table;
     this.#clock = clock;
     this.#resend = resend;
@@ -110,7 +114,7 @@ export class KafkaLetters implements LetterStore {
 
 /** Decodes a record as a dead letter. Returns `undefined` for a record that another program has written. */
 function deadLetterOf(record: KafkaRecord): DeadLetter | undefined {
-  const { [DEAD_LETTER_HEADER]: metadata = "", ...header } = headerOf(record);
+  const { [DEAD_LETTER_HEADER]: metadata = "", ...header } = recordHeaderOf(record);
   try {
     const { topic, queue, attempts, reason } = JSON.parse(metadata);
     if (typeof topic !== "string" || typeof reason !== "string") return undefined;

@@ -90,8 +90,8 @@ class VirtualConnection {
   }
 }
 
-/** Options of {@link Switchboard.open}. */
-export interface SwitchboardOptions {
+/** Options of {@link QueueMultiplexer.open}. */
+export interface QueueMultiplexerOptions {
   /** The name of the queue on which this process receives. */
   readonly queue: string;
   /** The clock for timeouts and probes. */
@@ -101,8 +101,8 @@ export interface SwitchboardOptions {
 }
 
 /** Multiplexes virtual connections over one AMQP channel. */
-export class Switchboard {
-  readonly #options: SwitchboardOptions;
+export class QueueMultiplexer {
+  readonly #options: QueueMultiplexerOptions;
   /** The open virtual connections, by {@link keyOf}. */
   readonly #connections = new Map<string, VirtualConnection>();
   #channel!: Channel;
@@ -110,13 +110,13 @@ export class Switchboard {
   #probeTimer: Timer | undefined;
   #drained: PromiseWithResolvers<void> | undefined;
 
-  private constructor(options: SwitchboardOptions) {
+  private constructor(options: QueueMultiplexerOptions) {
     this.#options = options;
   }
 
   /** Creates the queue, and starts to receive. */
-  static async open(rabbit: RabbitMq, options: SwitchboardOptions): Promise<Switchboard> {
-    const multiplexer = new Switchboard(options);
+  static async open(rabbit: RabbitMq, options: QueueMultiplexerOptions): Promise<QueueMultiplexer> {
+    const multiplexer = new QueueMultiplexer(options);
     const endAll = (error: Error): void => {
       for (const connection of multiplexer.#connections.values()) multiplexer.#end(connection, error);
       multiplexer.#resumeSending();

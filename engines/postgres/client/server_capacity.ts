@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Result, Statement } from "./connection.ts";
+import type { QueryResult, Statement } from "./connection.ts";
 
 /**
  * The fractions of the server's connection limit in use below which a pool grows (`low`), and above which it shrinks
@@ -13,8 +13,8 @@ import type { Result, Statement } from "./connection.ts";
  */
 const USAGE_THRESHOLDS = { low: 0.5, high: 0.7 };
 
-/** The row of {@link ROOM}. */
-export interface Room {
+/** The row of {@link CONNECTION_USAGE_STATEMENT}. */
+export interface ConnectionUsage {
   /** The id of the server's backend process. */
   readonly pid: number;
   /**
@@ -28,7 +28,7 @@ export interface Room {
  * The statement that measures how many of the allowed connections are in use. Every role may read these columns. A
  * limit of -1 means no limit, and gives a negative fraction.
  */
-export const ROOM: Statement = {
+export const CONNECTION_USAGE_STATEMENT: Statement = {
   sql: `SELECT pg_backend_pid() AS pid, greatest(
     count(datid) / current_setting('max_connections')::float8,
     count(*) FILTER (WHERE datname = current_database())
@@ -44,8 +44,8 @@ export const ROOM: Statement = {
  * Returns the size for a busy pool with `open` connections. The pool grows by only one connection at a time, because
  * other processes see the same free capacity.
  */
-export function sizeWithin(
-  usage: Result<Room>,
+export function poolSizeForUsage(
+  usage: QueryResult<ConnectionUsage>,
   { open, usual, wanted }: Readonly<Record<"open" | "usual" | "wanted", number>>,
 ): number {
   const { pid, used } = usage[0]!;

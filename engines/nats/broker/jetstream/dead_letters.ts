@@ -13,10 +13,10 @@ import {
 import { MuonError } from "../../../../runtime/model/errors.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
-import type { Notes, NotesOptions } from "./notes.ts";
+import type { EventMetadataStore, EventMetadataStoreOptions } from "./event_metadata.ts";
 import { readStream } from "./read.ts";
 import { readStored } from "./stored_message.ts";
-import { isMissing, isTooLarge, type Layout } from "./streams.ts";
+import { isMissing, isTooLarge, type StreamLayout } from "./streams.ts";
 
 /** The header that holds a dead letter's fields as JSON, without the message itself. */
 const DEAD_LETTER_HEADER = "Muon-Dead-Letter";
@@ -31,12 +31,12 @@ export interface LetterSource {
   readonly id: string;
 }
 
-/** Options of {@link JetStreamLetters}. */
-export interface JetStreamLettersOptions extends Omit<NotesOptions, "log"> {
+/** Options of {@link JetStreamDeadLetters}. */
+export interface JetStreamDeadLettersOptions extends Omit<EventMetadataStoreOptions, "log"> {
   /** Translates the server's refusals into muon's errors. */
   readonly api: JetStreamApi;
   /** Stores a dead letter in chunks if it is too large for one message. */
-  readonly notes: Notes;
+  readonly notes: EventMetadataStore;
   /** The clock for the time of a dead letter. */
   readonly clock: Clock;
 }
@@ -51,13 +51,13 @@ interface DeadLetterLocation {
 }
 
 /** The dead-letter store on JetStream. All processes that use the server see all dead letters. */
-export class JetStreamLetters implements LetterStore {
+export class JetStreamDeadLetters implements LetterStore {
   /** The number of dead letters when this process last read or changed them. */
   size = 0;
-  readonly #options: JetStreamLettersOptions;
-  readonly #layout: Layout;
+  readonly #options: JetStreamDeadLettersOptions;
+  readonly #layout: StreamLayout;
 
-  constructor(options: JetStreamLettersOptions) {
+  constructor(options: JetStreamDeadLettersOptions) {
     this.#options = options;
     this.#layout = options.jetstream.layout;
   }

@@ -14,11 +14,19 @@ import {
   type StoredLetter,
 } from "../../../runtime/broker/stored_letters.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
-import type { Browser, Page } from "./browser.ts";
-import { copyOf, countIn, deathsOf, decodeEvent, NOTES, type Outgoing, topicOf } from "./message.ts";
-import type { Target } from "./queue_writer.ts";
-import { CLASSIC, type Site } from "./topology.ts";
-import { FIND_POLICY, Warnings } from "./warnings.ts";
+import type { BrowseCursor, QueueBrowser } from "./browser.ts";
+import {
+  COPY_HEADERS,
+  copyOf,
+  countHeaderOf,
+  deathRecordsOf,
+  decodeEvent,
+  type OutgoingAmqpMessage,
+  topicOf,
+} from "./message.ts";
+import type { TargetQueue } from "./queue_writer.ts";
+import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext } from "./topology.ts";
+import { ExpiringWarnings, FIND_POLICY_ADVICE } from "./warnings.ts";
 
 /** How long the number of dead letters is cached, in ms. */
 const SIZE_CACHE_TTL = 5_000;
@@ -27,7 +35,7 @@ const SIZE_CACHE_TTL = 5_000;
 const REFUSAL_RETRY_DELAY = 300_000;
 
 /** Why a message became a dead letter, and which queue it came from. */
-export interface Burial extends Pick<DeadLetter, "topic" | "queue" | "attempts" | "reason"> {
+export interface DeadLetterDetails extends Pick<DeadLetter, "topic" | "queue" | "attempts" | "reason"> {
   /** The server's name of the queue that the message came from. */
   readonly source: string;
 }
@@ -36,15 +44,15 @@ export interface Burial extends Pick<DeadLetter, "topic" | "queue" | "attempts" 
  * The dead-letter store on RabbitMQ, which all processes share. No queue argument can override a policy's
  * `message-ttl`. So the server moves expired dead letters to a second queue, and subscribers move them back.
  */
-export class RabbitLetters implements LetterStore {
+export class RabbitDeadLetters implements LetterStore {
   /** The name of the dead-letter queue. */
   readonly queue: string;
   /** Warnings about policies that delete dead letters. */
-  readonly warnings: Warnings;
-  readonly #deadLetterQueue: Target;
-  readonly #expiredQueue: Target;
-  readonly #context: Site;
-  readonly #browser: Browser;
+  readonly warnings: ExpiringWarnings;
+  readonly #deadLetterQueue: TargetQueue;
+  readonly #expiredQueue: TargetQueue;
+  readonly #context: RabbitBrokerContext;
+  readonly #browser: QueueBrowser;
   #size = 0;
   /** Whether the dead-letter queue had messages at the last check. */
   #hadDeadLetters = false;
@@ -54,12 +62,15 @@ export class RabbitLetters implements LetterStore {
   /** How many writes of dead letters this process has begun, and how many of them have ended. */
   readonly #writeCounts = { begun: 0, ended: 0 };
 
-  constructor(context: Site, browser: Browser) {
+  constructor(context: RabbitBrokerContext, browser: QueueBrowser) {
     this.queue = context.names.own("dead");
-    this.warnings = new Warnings(context.clock);
+    this.warnings = new ExpiringWarnings(context.clock);
     // Set `x-overflow` to refuse new messages, because by default a queue at a policy's max-length drops its oldest
     // message.
-    const options = { ...CLASSIC, arguments: { ...CLASSIC.arguments, "x-overflow": "reject-publish" } };
+    const options = {
+      ...CLASSIC_QUEUE_OPTIONS,
+      arguments: { ...CLASSIC_QUEUE_OPTIONS.arguments, "x-overflow": "reject-publish" },
+    };
     this.#expiredQueue = { queue: context.names.own("expired"), options };
     this.#deadLetterQueue = {
       queue: this.queue,
@@ -91,7 +102,7 @@ export class RabbitLetters implements LetterStore {
     if (counts === undefined && this.#hadDeadLetters) {
       const text =
         `dead letters were lost, as an operator or a policy with "expires" has deleted the queue "${this.queue}"`;
-      this.warnings.set("lost", `${text}. ${FIND_POLICY}`);
+      this.warnings.set("lost", `${text}. ${FIND_POLICY_ADVICE}`);
     }
     this.#hadDeadLetters = counts !== undefined && counts.messageCount > 0;
     if (clock.now() < this.#expiredRefusedUntil) return 0;
@@ -114,7 +125,7 @@ export class RabbitLetters implements LetterStore {
         if (!this.#isDiscarded(message)) {
           const text =
             `a policy with "message-ttl" deletes the dead letters in "${this.queue}" while no subscriber runs`;
-          this.warnings.set("ttl", `${text}: exempt the queue. ${FIND_POLICY}`);
+          this.warnings.set("ttl", `${text}: exempt the queue. ${FIND_POLICY_ADVICE}`);
           await this.#context.writer.store(
             copyOfDeadLetter(message, this.queue, this.#context.envelope),
             this.#deadLetterQueue,
@@ -126,12 +137,12 @@ export class RabbitLetters implements LetterStore {
   }
 
   /** Stores a message as a dead letter. */
-  async bury(message: AmqpMessage, { topic, attempts, ...details }: Burial): Promise<void> {
+  async bury(message: AmqpMessage, { topic, attempts, ...details }: DeadLetterDetails): Promise<void> {
     const { clock, entropy } = this.#context;
     const copy = copyOf(message, {
-      [NOTES.topic]: topic,
-      [NOTES.attempt]: attempts,
-      [NOTES.letter]: { ...details, id: uuid(entropy), time: Math.floor(clock.wall()) },
+      [COPY_HEADERS.topic]: topic,
+      [COPY_HEADERS.attempt]: attempts,
+      [COPY_HEADERS.letter]: { ...details, id: uuid(entropy), time: Math.floor(clock.wall()) },
     });
     this.#writeCounts.begun++;
     try {
@@ -168,7 +179,7 @@ export class RabbitLetters implements LetterStore {
     const wasDeleted = await this.#findAndDelete(id, async (message) => {
       const { source, letter: { topic } } = deadLetterOf(message, this.queue);
       isSent = source !== "" &&
-        await this.#context.direct.send(source, copyOf(message, { [NOTES.topic]: topic }));
+        await this.#context.direct.send(source, copyOf(message, { [COPY_HEADERS.topic]: topic }));
       return isSent;
     }).catch((error) => {
       throw isSent ? new LetterNotRemoved(deadLetter.message.id, error) : error;
@@ -196,7 +207,7 @@ export class RabbitLetters implements LetterStore {
     return wasDeleted;
   }
 
-  #read<T>(read: (cursor: Page) => Promise<T> | T): Promise<T | undefined> {
+  #read<T>(read: (cursor: BrowseCursor) => Promise<T> | T): Promise<T | undefined> {
     const { ended } = this.#writeCounts;
     return this.#browse([this.queue, this.#expiredQueue.queue], (cursor) => {
       // Update the size only if no dead letter was being stored in the meantime, because the count may or may not
@@ -206,7 +217,10 @@ export class RabbitLetters implements LetterStore {
     });
   }
 
-  #browse<T>(queues: readonly string[], read: (cursor: Page) => Promise<T> | T): Promise<T | undefined> {
+  #browse<T>(
+    queues: readonly string[],
+    read: (cursor: BrowseCursor) => Promise<T> | T,
+  ): Promise<T | undefined> {
     return this.#browser.browse({
       queues,
       copy: (message) => copyOfDeadLetter(message, this.queue, this.#context.envelope),
@@ -218,7 +232,7 @@ export class RabbitLetters implements LetterStore {
    * dead letters.
    */
   #isDiscarded(message: AmqpMessage): boolean {
-    return deathsOf(message).some(({ queue, reason }) => queue === this.queue && reason === "rejected");
+    return deathRecordsOf(message).some(({ queue, reason }) => queue === this.queue && reason === "rejected");
   }
 }
 
@@ -230,16 +244,16 @@ function copyOfDeadLetter(
   stored: AmqpMessage,
   deadQueue: string,
   envelope: EnvelopeRule | undefined,
-): Outgoing {
+): OutgoingAmqpMessage {
   const { id, source, letter: { topic, queue, attempts, reason, time } } = deadLetterOf(
     stored,
     deadQueue,
     envelope,
   );
   return copyOf(stored, {
-    [NOTES.topic]: topic,
-    [NOTES.attempt]: attempts,
-    [NOTES.letter]: { id, queue, source, reason, time },
+    [COPY_HEADERS.topic]: topic,
+    [COPY_HEADERS.attempt]: attempts,
+    [COPY_HEADERS.letter]: { id, queue, source, reason, time },
   });
 }
 
@@ -253,16 +267,16 @@ function deadLetterOf(
   envelope?: EnvelopeRule,
 ): StoredLetter & { readonly source: string } {
   const { headers = {} } = stored.properties;
-  const death = Object(deathsOf(stored).find(({ queue }) => queue !== deadQueue));
-  const { id, queue, source = death.queue ?? "", reason, time } = Object(headers[NOTES.letter]);
-  const key: unknown = headers[NOTES.topic] ?? death["routing-keys"]?.[0];
+  const death = Object(deathRecordsOf(stored).find(({ queue }) => queue !== deadQueue));
+  const { id, queue, source = death.queue ?? "", reason, time } = Object(headers[COPY_HEADERS.letter]);
+  const key: unknown = headers[COPY_HEADERS.topic] ?? death["routing-keys"]?.[0];
   const topic = typeof key === "string" ? key : topicOf(stored);
   const message = decodeEvent(topic, stored, envelope);
   const deadLetter: DeadLetter = {
     topic,
     queue: id === undefined ? death.queue : queue,
     message,
-    attempts: countIn(stored, NOTES.attempt) ?? 1,
+    attempts: countHeaderOf(stored, COPY_HEADERS.attempt) ?? 1,
     reason: String(reason ?? `RabbitMQ has given it up: ${death.reason ?? "for no known reason"}`),
     time: Number(time ?? death.time?.value * 1_000) || 0,
   };

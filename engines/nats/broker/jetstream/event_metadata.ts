@@ -11,7 +11,7 @@ import type { Logger } from "../../../../runtime/system/log.ts";
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../../runtime/util/fnv.ts";
 import type { Nats } from "../../client/nats.ts";
-import { encodeStored, HEADERS, readStored } from "./stored_message.ts";
+import { encodeStored, readStored, RESERVED_HEADER_BYTES } from "./stored_message.ts";
 import { isMissing, type JetStream, type Streams } from "./streams.ts";
 
 /**
@@ -24,7 +24,7 @@ const CHUNKS_HEADER = "Muon-Parts";
  * The stored attempt count of an event. The server's own count is not enough: it includes deliveries that no handler
  * saw, and does not show whether the last delivery had a result.
  */
-export interface Attempts {
+export interface AttemptRecord {
   /** The server's number of the delivery during which this record was written. */
   readonly delivery: number;
   /** How many deliveries have counted as attempts. */
@@ -33,8 +33,8 @@ export interface Attempts {
   readonly open: boolean;
 }
 
-/** Options of {@link Notes}. */
-export interface NotesOptions {
+/** Options of {@link EventMetadataStore}. */
+export interface EventMetadataStoreOptions {
   /** The NATS connection. */
   readonly nats: Nats;
   /** The JetStream clients of the connection. */
@@ -46,12 +46,12 @@ export interface NotesOptions {
 }
 
 /** Reads and writes event metadata in the stream `muon_notes`, which retains only the last message of each subject. */
-export class Notes {
-  readonly #options: NotesOptions;
+export class EventMetadataStore {
+  readonly #options: EventMetadataStoreOptions;
   #isFailing = false;
   #isForbidden = false;
 
-  constructor(options: NotesOptions) {
+  constructor(options: EventMetadataStoreOptions) {
     this.#options = options;
   }
 
@@ -59,15 +59,15 @@ export class Notes {
    * Returns the stored attempt count of an event, with the record's stream position in `note`. Returns `null` if there
    * is no record, and `undefined` if the record cannot be read.
    */
-  attempts(eventKey: string): Promise<Attempts & { readonly note: number } | null | undefined> {
+  attempts(eventKey: string): Promise<AttemptRecord & { readonly note: number } | null | undefined> {
     return this.#tolerateFailure(async () => {
       const found = await this.#get(`attempts.${eventKey}`);
-      return found && { ...JSON.parse(text(found.data)) as Attempts, note: found.seq };
+      return found && { ...JSON.parse(text(found.data)) as AttemptRecord, note: found.seq };
     });
   }
 
   /** Stores the attempt count of an event. Returns the record's stream position, or `undefined` if the write has failed. */
-  noteAttempts(eventKey: string, attempts: Attempts): Promise<number | undefined> {
+  noteAttempts(eventKey: string, attempts: AttemptRecord): Promise<number | undefined> {
     return this.#tolerateFailure(() => this.#put(`attempts.${eventKey}`, utf8(JSON.stringify(attempts))));
   }
 
@@ -94,7 +94,7 @@ export class Notes {
     const { nats } = this.#options;
     const encode = (content: Message): Uint8Array =>
       encodeStored(topic, { message: { ...content, header: { ...content.header, ...header } }, before });
-    const maxPayloadBytes = (nats.connection.info?.max_payload ?? Infinity) - HEADERS;
+    const maxPayloadBytes = (nats.connection.info?.max_payload ?? Infinity) - RESERVED_HEADER_BYTES;
     const payload = encode(message);
     if (payload.length <= maxPayloadBytes) return payload;
     const encodedMessage = encodeStored(topic, { message, before: 0 });

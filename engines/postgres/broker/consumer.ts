@@ -14,11 +14,18 @@ import { sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import { deletedFrom, positionAt, startOf } from "./history.ts";
-import { headOf, MEMBER_TTL } from "./queue_sql.ts";
-import { type Result, storeResults } from "./results.ts";
-import { LOOK, messageOf, type MessageRow, type Origin, POLL, type Server } from "./server.ts";
-import { inMs, msOf, STEP } from "./tables.ts";
+import { createDeletedEventsError, positionAtTime, startArgumentsOf } from "./history.ts";
+import { CONSUMER_TTL, lastPositionSql } from "./queue_sql.ts";
+import { type EventResult, storeResults } from "./results.ts";
+import {
+  type BrokerDatabase,
+  FALLBACK_POLL_INTERVAL,
+  messageOf,
+  type MessageRow,
+  POOLER_POLL_INTERVAL,
+  type TablesOrigin,
+} from "./server.ts";
+import { BATCH_ROWS, epochMsSql, msFromNowSql } from "./tables.ts";
 
 /**
  * How long the consumer that took the last events waits, so that other idle consumers can take the next events first,
@@ -37,15 +44,17 @@ const LOW_TRAFFIC_CONSUMER_TTL = 180_000;
  * SQL that tests whether the queue $1 has new events, or events that are due within $2 ms. The result is NULL if the
  * queue no longer exists.
  */
-const HAS_WORK_SQL = `SELECT ${headOf("q.topic")} > q.next OR
+const HAS_WORK_SQL = `SELECT ${lastPositionSql("q.topic")} > q.next OR
   ((SELECT min(due) FROM muon_broker_work WHERE queue = q.id AND due IS NOT NULL) <= ${
-  inMs("$2::int")
+  msFromNowSql("$2::int")
 }) IS TRUE
 FROM muon_broker_queue q WHERE q.id = $1`;
 const TAKE_SQL = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5, $6)";
 const TAKE_WITHOUT_RETRY_SHARE_SQL = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)";
 const STOP_CONSUMING_SQL =
-  `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${headOf("$3")} AS last`;
+  `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${
+    lastPositionSql("$3")
+  } AS last`;
 /**
  * Removes a consumer, and its queue if that has no name. It deletes only one batch of the queue's unfinished events,
  * which may be many. The sweeper deletes the rest.
@@ -54,13 +63,13 @@ const LEAVE_QUEUE_SQL = `
 WITH member AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2),
   queue AS (DELETE FROM muon_broker_queue WHERE id = $1 AND name IS NULL RETURNING *),
   work AS (DELETE FROM muon_broker_work WHERE queue = $1 AND position = ANY (ARRAY(
-    SELECT position FROM muon_broker_work WHERE queue = (SELECT id FROM queue) LIMIT ${STEP})))
+    SELECT position FROM muon_broker_work WHERE queue = (SELECT id FROM queue) LIMIT ${BATCH_ROWS})))
 SELECT (SELECT count(*) FROM (SELECT FROM muon_broker_work WHERE queue = $1 LIMIT ${MAX_COUNTED_EVENTS}) begun) + (SELECT count(*)
   FROM (SELECT FROM muon_broker_event e WHERE e.topic = queue.topic AND position > next LIMIT ${MAX_COUNTED_EVENTS}) others) AS left
 FROM queue`;
 
 /** Options of {@link joinQueue}. */
-export interface PostgresMemberOptions extends JoinOptions {
+export interface PostgresConsumerOptions extends JoinOptions {
   /** Topic of the subscription. */
   readonly topic: string;
   /** How long an event stays reserved, in ms. */
@@ -92,11 +101,11 @@ interface TakenRow extends Omit<MessageRow, "header"> {
 interface Membership {
   readonly id: number;
   readonly queue: string;
-  readonly origin: Origin;
+  readonly origin: TablesOrigin;
   /** When the consumer joined the queue, in ms since the epoch by the server's clock. */
   readonly since: number;
   /** Sends the results of handlers in batches. Adding a result resolves with an error if the server refuses that result. */
-  readonly results: OrderedBatches<Result, MuonError | undefined>;
+  readonly results: OrderedBatches<EventResult, MuonError | undefined>;
   /** The position of the last event that the queue is known to have started processing. */
   next: number;
 }
@@ -108,8 +117,8 @@ interface ReservedEvent extends Reserved {
 
 /** Adds a consumer to a queue, and creates the queue if it is new. */
 export async function joinQueue(
-  server: Server,
-  options: PostgresMemberOptions,
+  server: BrokerDatabase,
+  options: PostgresConsumerOptions,
 ): Promise<Member<ReservedEvent>> {
   const { topic, queue, lease, log, system: { clock, random, platform } } = options;
   const changes = server.changesOf(topic);
@@ -117,7 +126,7 @@ export async function joinQueue(
     server.members.run((session) => session.prepared<Row>(statement, parameters));
   // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
   const idleLease = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
-  const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : MEMBER_TTL;
+  const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
   const retryShare = new RetryShare();
   let membership = await join(undefined);
   let joining: Promise<void> | undefined;
@@ -130,20 +139,20 @@ export async function joinQueue(
 
   async function join(previous: Membership | undefined): Promise<Membership> {
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
-    const start = startOf(options.from);
+    const start = startArgumentsOf(options.from);
     const joined = await server.members.run(async (session, origin) => {
       await server.listen(session);
       const from = previous === undefined ? start : ["resume", await resumeAfter(session, previous, origin)];
       const [row] = await session.query<{ id: string; next: string; since: number }>(
-        `SELECT id, next, ${msOf("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
+        `SELECT id, next, ${epochMsSql("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
         [topic, queue ?? null, id, idleLease, ...from],
       );
       return row && { id, queue: row.id, origin, since: row.since, next: Number(row.next) };
     });
-    if (joined === undefined) throw await deletedFrom(server, topic, options.from);
+    if (joined === undefined) throw await createDeletedEventsError(server, topic, options.from);
     return {
       ...joined,
-      results: new OrderedBatches({ platform, most: STEP, send: (results) => report(joined, results) }),
+      results: new OrderedBatches({ platform, most: BATCH_ROWS, send: (results) => report(joined, results) }),
     };
   }
 
@@ -151,14 +160,14 @@ export async function joinQueue(
   async function resumeAfter(
     session: PostgresSession,
     previous: Membership,
-    origin: Origin,
+    origin: TablesOrigin,
   ): Promise<number> {
     // If the tables are new, resume from the start: all their events were published after the loss.
     if (previous.origin.id !== origin.id) return 0;
     if (previous.origin.file === origin.file) return previous.next;
     // After a restore, go back to the time of joining, because new events get positions that the queue had already
     // passed.
-    return Math.min(previous.next, Number(await positionAt(session, topic, previous.since)));
+    return Math.min(previous.next, Number(await positionAtTime(session, topic, previous.since)));
   }
 
   function rejoin(lost: Membership): Promise<void> | undefined {
@@ -175,8 +184,8 @@ export async function joinQueue(
 
   async function report(
     { id, queue }: Pick<Membership, "id" | "queue">,
-    results: readonly Result[],
-  ): Promise<(result: Result) => MuonError | undefined> {
+    results: readonly EventResult[],
+  ): Promise<(result: EventResult) => MuonError | undefined> {
     const refused = await storeResults(server, { id, queue, buried: options.buried }, results);
     return (result) => refused.get(result);
   }
@@ -185,10 +194,10 @@ export async function joinQueue(
     const { attempt, interrupted } = row;
     const position = row.position!;
     const message = messageOf(row);
-    const sendResult = (result: Omit<Result, "position">): Promise<void> =>
+    const sendResult = (result: Omit<EventResult, "position">): Promise<void> =>
       takenUnder.results.add({ position, ...result }).then(throwRefusal);
     /** Reports a result and then wakes the consumers, because this event or the next event with its key may now be due. */
-    const sendResultAndWake = (result: Omit<Result, "position">): Promise<void> =>
+    const sendResultAndWake = (result: Omit<EventResult, "position">): Promise<void> =>
       sendResult(result).then(() => changes.wake());
     let isAttemptCounted = !interrupted;
     return {
@@ -238,12 +247,12 @@ export async function joinQueue(
     const due = clock.now() + within;
     // Poll often behind a pooler: another consumer may give its event back, and a pooler does not forward that
     // notification.
-    const pollIntervalWhileHeld = isPooled ? POLL : LOOK;
+    const pollIntervalWhileHeld = isPooled ? POOLER_POLL_INTERVAL : FALLBACK_POLL_INTERVAL;
     // Poll slowly only if a lease lasts until the next poll. Another consumer may die while it holds an event that this
     // consumer does not know about.
     const pollIntervalWhileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_BEAT
       ? SLOW_BEAT
-      : LOOK;
+      : FALLBACK_POLL_INTERVAL;
     const pollInterval = within <= lease ? pollIntervalWhileHeld : pollIntervalWhileIdle;
     for (let mayHaveWork = false; !mayHaveWork;) {
       const [untilDue, untilPoll] = [due - clock.now(), untilBeat(clock, pollInterval)];
@@ -276,7 +285,7 @@ export async function joinQueue(
           const parameters = [
             currentMembership.queue,
             currentMembership.id,
-            Math.min(count, STEP),
+            Math.min(count, BATCH_ROWS),
             lease,
             drainLimit ?? Number.MAX_SAFE_INTEGER,
           ];
@@ -317,7 +326,7 @@ export async function joinQueue(
           drainLimit === undefined,
         ],
       );
-      if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : MEMBER_TTL) / 3;
+      if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : CONSUMER_TTL) / 3;
       else changes.wake();
     },
 

@@ -16,12 +16,20 @@ import type { ScheduleStore } from "../../../../runtime/broker/scheduler.ts";
 import { failureOf } from "../../../../runtime/engine_support/errors.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
-import { CODES, type JetStreamApi } from "../../client/jetstream.ts";
+import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import type { Nats } from "../../client/nats.ts";
 import { checkSize } from "../message.ts";
-import { PullSizes } from "./limits.ts";
-import { encodeStored, HEADERS, readStored } from "./stored_message.ts";
-import { isCode, isMissing, type JetStream, nameOf, NANOS, type Streams, textOfName } from "./streams.ts";
+import { PullSizeEstimator } from "./limits.ts";
+import { encodeStored, readStored, RESERVED_HEADER_BYTES } from "./stored_message.ts";
+import {
+  decodeJetStreamName,
+  encodeJetStreamName,
+  hasJetStreamCode,
+  isMissing,
+  type JetStream,
+  NANOS_PER_MS,
+  type Streams,
+} from "./streams.ts";
 
 /**
  * A value that is stored instead of an event's due time. It means that the event is being published, and can no longer
@@ -80,14 +88,15 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     clock,
     publish,
   } = options;
-  const subjectOf = (topic: string, id: string): string => `${nameOf(topic)}.${nameOf(id) || "="}`;
+  const subjectOf = (topic: string, id: string): string =>
+    `${encodeJetStreamName(topic)}.${encodeJetStreamName(id) || "="}`;
 
   /**
    * For each topic to which this process may not publish: the time until which it leaves the topic's events to other
    * processes.
    */
   const deniedUntilByTopic = new Map<string, number>();
-  const receivedSizes = new PullSizes();
+  const receivedSizes = new PullSizeEstimator();
 
   function redeliverWithBackoff(message: JsMsg): void {
     if (nats.connected) message.nak(retryDelay(REFUSED_EVENT_BACKOFF, message.info.deliveryCount, 1));
@@ -112,7 +121,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
         data: encodeWithDueTime(DUE_NOW, data),
         after: seq,
       }).catch((error) => {
-        if (!isCode(error, CODES.wrongSequence)) throw error;
+        if (!hasJetStreamCode(error, JETSTREAM_CODES.wrongSequence)) throw error;
       });
     }
     message.ack();
@@ -122,7 +131,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     await manager.consumers.add(delayedStream.name, {
       durable_name: SHARED_CONSUMER_NAME,
       ack_policy: "explicit",
-      ack_wait: POLL_INTERVAL * NANOS,
+      ack_wait: POLL_INTERVAL * NANOS_PER_MS,
       max_deliver: -1,
       // Set no limit: each event is unacknowledged until it is due, so any limit would delay events. Accounts that have
       // a limit also accept -1.
@@ -149,12 +158,13 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
    * by due time.
    */
   async function* findMatchingEvents({ topic, id }: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
-    const filter = [topic, id].map((part) => part === undefined ? "*" : nameOf(part) || "=").join(".");
+    const filter = [topic, id].map((part) => part === undefined ? "*" : encodeJetStreamName(part) || "=")
+      .join(".");
     const { state } = await manager.streams.info(delayedStream.name, {
       subjects_filter: delayedStream.prefix + filter,
     });
     const subjects = Object.keys(state.subjects ?? {});
-    const sizes = new PullSizes();
+    const sizes = new PullSizeEstimator();
     while (subjects.length > 0) {
       const batch = subjects.splice(-Math.min(MAX_CONCURRENT_READS, sizes.count));
       for (const [index, found] of (await Promise.all(batch.map(findWaitingEvent))).entries()) {
@@ -168,13 +178,13 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
 
   return {
     async add(topic, message, { at: dueAt }) {
-      if (nameOf(message.id).length > MAX_ID_LENGTH) {
+      if (encodeJetStreamName(message.id).length > MAX_ID_LENGTH) {
         throw new RefusedMessage(
           `the id of an event for later is too long: use at most ${MAX_ID_LENGTH} letters and digits`,
         );
       }
       const data = encodeStored(topic, { message, before: 0 });
-      checkSize(topic, data.length + HEADERS, nats.connection);
+      checkSize(topic, data.length + RESERVED_HEADER_BYTES, nats.connection);
       try {
         // Create the topic's stream now, so that it gets the retention setting of the publishing process.
         await streams.of(topic);
@@ -188,7 +198,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     },
 
     async cancel(topic, id) {
-      if (nameOf(id).length > MAX_ID_LENGTH) return false;
+      if (encodeJetStreamName(id).length > MAX_ID_LENGTH) return false;
       try {
         const found = await findWaitingEvent(delayedStream.prefix + subjectOf(topic, id));
         return found !== undefined &&
@@ -218,7 +228,9 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
           });
           return true;
         } catch (error) {
-          if (!isCode(error, CODES.wrongSequence)) throw nats.error("deliver the event", error);
+          if (!hasJetStreamCode(error, JETSTREAM_CODES.wrongSequence)) {
+            throw nats.error("deliver the event", error);
+          }
         }
       }
     },
@@ -287,7 +299,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
 }
 
 function topicOf(subject: string): string {
-  return textOfName(subject.split(".").at(-2)!);
+  return decodeJetStreamName(subject.split(".").at(-2)!);
 }
 
 /** Prefixes an encoded event with a line that has its due time, in ms since the epoch. */

@@ -8,10 +8,10 @@ import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../../../
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
 import { storedHeader } from "../../../runtime/broker/stored_header.ts";
 import { plainBytes, text } from "../../../runtime/util/bytes.ts";
-import { argumentOf, type RedisScript } from "../client/redis.ts";
-import { BRIEF, type Keyspace } from "./keys.ts";
-import { EVEN_IF_FULL } from "./queue_scripts.ts";
-import { type Command, needs } from "./rights.ts";
+import { commandArgumentOf, type RedisScript } from "../client/redis.ts";
+import { type Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
+import { RUN_EVEN_IF_FULL_LUA } from "./queue_scripts.ts";
+import { type CheckableCommand, requirePermissions } from "./rights.ts";
 
 /** How often to poll for delayed events that other processes have added, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -20,7 +20,7 @@ const POLL_INTERVAL = 1_000;
 const REFUSED_TOPIC_DELAY = 5_000;
 
 /** The commands that the Lua function `index` below uses. */
-const INDEX_COMMANDS: readonly Command[] = ["ZRANGE", "ZADD", "ZREM", "DEL"];
+const INDEX_COMMANDS: readonly CheckableCommand[] = ["ZRANGE", "ZADD", "ZREM", "DEL"];
 
 /**
  * The Lua code that all scripts except `muonLaterNext` begin with. Their KEYS are: later, later-times, later-events,
@@ -49,7 +49,7 @@ end
 `;
 
 /** The Lua scripts for delayed events, by name. */
-export const LATER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
+export const DELAYED_EVENT_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   /**
    * Stores a delayed event. Events with the same time keep their order, through a sequence number.
    *
@@ -58,7 +58,7 @@ export const LATER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
   muonLaterAdd: {
     numberOfKeys: 5,
     lua: `${LUA_PRELUDE}
-${needs(...INDEX_COMMANDS, "HGET", "HDEL", "HSET", "TIME")}
+${requirePermissions(...INDEX_COMMANDS, "HGET", "HDEL", "HSET", "TIME")}
 local number = string.format('%016.0f', call('HINCRBY', STORED, 'count', 1))
 remove(ARGV[2])
 call('HSET', STORED, '=' .. ARGV[2], cmsgpack.pack({ number, ARGV[4], ARGV[5], ARGV[6] }))
@@ -74,8 +74,8 @@ return index()`,
   /** Cancels a delayed event. ARGV: topic, id. Returns 1 if the event existed. */
   muonLaterCancel: {
     numberOfKeys: 5,
-    lua: `${LUA_PRELUDE}${EVEN_IF_FULL}
-${needs(...INDEX_COMMANDS, "HDEL")}
+    lua: `${LUA_PRELUDE}${RUN_EVEN_IF_FULL_LUA}
+${requirePermissions(...INDEX_COMMANDS, "HDEL")}
 local found = remove(ARGV[2])
 index()
 return found and 1 or 0`,
@@ -113,10 +113,10 @@ return found`,
   /** Makes a delayed event due now. ARGV: topic, id. Returns 1 if the event existed. */
   muonLaterNow: {
     numberOfKeys: 5,
-    lua: `${LUA_PRELUDE}${EVEN_IF_FULL}
+    lua: `${LUA_PRELUDE}${RUN_EVEN_IF_FULL_LUA}
 local packed, t = call('HGET', STORED, '=' .. ARGV[2]), call('TIME')
 if not packed then return 0 end
-${needs(...INDEX_COMMANDS)}
+${requirePermissions(...INDEX_COMMANDS)}
 call('ZADD', TIMES, t[1] * 1000 + math.floor(t[2] / 1000), cmsgpack.unpack(packed)[1] .. ARGV[2])
 index()
 return 1`,
@@ -128,8 +128,8 @@ return 1`,
    */
   muonLaterRelease: {
     numberOfKeys: 5,
-    lua: `${LUA_PRELUDE}${EVEN_IF_FULL}
-${needs(...INDEX_COMMANDS, "HDEL", "SADD")}
+    lua: `${LUA_PRELUDE}${RUN_EVEN_IF_FULL_LUA}
+${requirePermissions(...INDEX_COMMANDS, "HDEL", "SADD")}
 local t, bytes = call('TIME'), 0
 local function refused(reply)
   call('ZADD', LATER, t[1] * 1000 + ${REFUSED_TOPIC_DELAY}, topic)
@@ -210,7 +210,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
 
   return {
     async add(topic, { id, header, body, key }, { at, delay, signal }) {
-      const event = [JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`];
+      const event = [JSON.stringify(header), commandArgumentOf(body), key === undefined ? "" : `=${key}`];
       await keyspace.call("muonLaterAdd", [...keysAndTopicOf(topic), id, at, ...event, delay ?? ""], {
         signal,
         sends: body.length,
@@ -225,7 +225,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
       await keyspace.call("muonLaterNow", [...keysAndTopicOf(topic), id]) === 1,
 
     async release(signal, refused) {
-      const runOptions = { ...BRIEF, signal };
+      const runOptions = { ...SHORT_RETRY_OPTIONS, signal };
       const [topic, ms = Infinity] = await keyspace.call(
         "muonLaterNext",
         [keyspace.key("later")],

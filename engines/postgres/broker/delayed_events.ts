@@ -12,8 +12,8 @@ import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import { columnsOf, messageOf, type MessageRow, type Server } from "./server.ts";
-import { CHANNEL, languageOf, msOf, STEP, STEP_BYTES } from "./tables.ts";
+import { type BrokerDatabase, messageColumnsOf, messageOf, type MessageRow } from "./server.ts";
+import { BATCH_BYTES, BATCH_ROWS, epochMsSql, functionSettingsSql, NOTIFY_CHANNEL } from "./tables.ts";
 
 /** How often to poll for delayed events that other processes have added, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -29,7 +29,9 @@ const LOCK_TOPICS_SQL =
   FROM json_array_elements_text($1::text::json) subject ORDER BY 1) locks) > 0`;
 const ADD_SQL = `
 INSERT INTO muon_broker_later(topic, id, at, key, header, body)
-SELECT topic, id, coalesce(${msOf("statement_timestamp()")} + delay, at), key, header, decode(body, 'base64')
+SELECT topic, id, coalesce(${
+  epochMsSql("statement_timestamp()")
+} + delay, at), key, header, decode(body, 'base64')
 FROM json_to_recordset($2::text::json) AS event(topic text, id text, at float8, delay float8, key text, header text, body text)
 WHERE ${LOCK_TOPICS_SQL}
 ON CONFLICT (topic, id) DO UPDATE
@@ -39,7 +41,7 @@ DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS e
 WHERE ${LOCK_TOPICS_SQL} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
 /** SQL that tests whether a delayed event is due within $1 ms. */
 const IS_DUE_SOON_SQL = `((SELECT min(at) FROM muon_broker_later) <= ${
-  msOf("clock_timestamp()")
+  epochMsSql("clock_timestamp()")
 } + $1::int) IS TRUE`;
 const MATCHING_EVENTS_SQL = `FROM muon_broker_later
 WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
@@ -47,12 +49,12 @@ const BODY_SIZES_SQL = `SELECT length(body) AS size ${MATCHING_EVENTS_SQL}`;
 const FIND_SQL = `SELECT topic, at, id, key, header, body ${MATCHING_EVENTS_SQL}`;
 const DELIVER_NOW_SQL = `
 UPDATE muon_broker_later SET at = least(at, ${
-  msOf("statement_timestamp()")
+  epochMsSql("statement_timestamp()")
 }) WHERE topic = $1 AND id = $2 RETURNING id`;
 
 /** Identifies a delayed event. */
 type DelayedEventId = Readonly<Record<"topic" | "id", string>>;
-type Addition = DelayedEventId & ReturnType<typeof columnsOf> & {
+type Addition = DelayedEventId & ReturnType<typeof messageColumnsOf> & {
   readonly at: number;
   readonly delay: number | undefined;
 };
@@ -65,11 +67,11 @@ type Change = Addition | DelayedEventId;
  *
  * @param schema The quoted name of the function's schema.
  */
-export function laterSql(schema: string): string {
+export function delayedEventsSql(schema: string): string {
   return `
-CREATE OR REPLACE FUNCTION muon_broker_release() RETURNS float8 ${languageOf(schema)} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_release() RETURNS float8 ${functionSettingsSql(schema)} AS $$
 DECLARE
-  now float8 := ${msOf("clock_timestamp()")}; soonest float8 := (SELECT min(at) FROM muon_broker_later);
+  now float8 := ${epochMsSql("clock_timestamp()")}; soonest float8 := (SELECT min(at) FROM muon_broker_later);
   places tid[]; topics text[];
 BEGIN
   IF (soonest <= now) IS NOT TRUE THEN RETURN soonest - now; END IF;
@@ -77,35 +79,35 @@ BEGIN
   SELECT array_agg(ctid), array_agg(DISTINCT topic) INTO places, topics FROM (
     SELECT *, sum(bytes) OVER (ORDER BY at, number) - bytes AS before FROM (
       SELECT ctid, topic, at, number, octet_length(body) AS bytes FROM muon_broker_later
-      WHERE at <= now ORDER BY at, number LIMIT ${STEP} FOR UPDATE SKIP LOCKED) due
-  ) counted WHERE before < ${STEP_BYTES};
+      WHERE at <= now ORDER BY at, number LIMIT ${BATCH_ROWS} FOR UPDATE SKIP LOCKED) due
+  ) counted WHERE before < ${BATCH_BYTES};
   IF places IS NULL THEN RETURN ${BUSY_RETRY_DELAY}; END IF;
   PERFORM muon_broker_lock(topics);
   WITH moved AS (DELETE FROM muon_broker_later WHERE ctid = ANY (places) RETURNING *)
     INSERT INTO muon_broker_event(topic, id, key, header, body)
     SELECT topic, id, key, header, body FROM moved ORDER BY at, number;
-  PERFORM pg_notify('${CHANNEL}', topic) FROM unnest(topics) topic;
+  PERFORM pg_notify('${NOTIFY_CHANNEL}', topic) FROM unnest(topics) topic;
   RETURN 0;
 END $$;`;
 }
 
 /** Returns the store for delayed events. They stay in a table of their own until they are due by the server's clock. */
 export function postgresSchedule(
-  server: Server,
+  server: BrokerDatabase,
   { clock, platform }: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
 ): ScheduleStore {
   const pollInterval = idlePeriod(clock, POLL_INTERVAL);
   let isIdle = false;
   const changes = new OrderedBatches<Change, boolean>({
     platform,
-    most: STEP,
+    most: BATCH_ROWS,
     sizeOf: (change) =>
       "at" in change ? (change.key?.length ?? 0) + change.header.length + change.body.length : 0,
     send: (batch) => applyChanges(server, batch),
   });
   return {
     async add(topic, message, { at, delay, signal }) {
-      await untilAborted(changes.add({ ...columnsOf(message), topic, at, delay }, signal), signal);
+      await untilAborted(changes.add({ ...messageColumnsOf(message), topic, at, delay }, signal), signal);
     },
 
     cancel: async (topic, id) => !id.includes("\0") && await changes.add({ topic, id: id.toWellFormed() }),
@@ -152,7 +154,7 @@ export function postgresSchedule(
  * found its event.
  */
 async function applyChanges(
-  server: Server,
+  server: BrokerDatabase,
   changes: readonly Change[],
 ): Promise<(change: Change) => boolean> {
   const keyOf = ({ topic, id }: DelayedEventId): string => `${topic} ${id}`;

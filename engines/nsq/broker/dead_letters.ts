@@ -8,8 +8,8 @@ import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { writeNative } from "../../../runtime/broker/native.ts";
 import { ImpossibleLetter } from "../../../runtime/broker/refusals.ts";
 import { EngineError, failureOf } from "../../../runtime/engine_support/errors.ts";
-import type { Access } from "./connection.ts";
-import type { Writer } from "./writer.ts";
+import type { NsqConnectOptions } from "./connection.ts";
+import type { NsqWriter } from "./writer.ts";
 
 /** The topic of dead letters. */
 const DEAD_LETTER_TOPIC = "muon.dead";
@@ -20,17 +20,17 @@ const REFUSAL_CACHE_TTL = 2_000;
  * Publishes dead letters. They use a separate connection and are sent one at a time, because nsqd closes the connection
  * on which it refuses a message.
  */
-export class NsqLetters implements AsyncDisposable {
-  readonly #connectOptions: Access;
-  readonly #writer: Writer;
+export class NsqDeadLetters implements AsyncDisposable {
+  readonly #connectOptions: NsqConnectOptions;
+  readonly #writer: NsqWriter;
   readonly #topic: string;
   #lastSend: Promise<unknown> = Promise.resolve();
   #cachedRefusal: { readonly error: EngineError; readonly until: number } | undefined;
 
   /** @param options `writer` must be used only for dead letters. `prefix` is the topic prefix of the namespace. */
   constructor(
-    connectOptions: Access,
-    { writer, prefix }: { readonly writer: Writer; readonly prefix: string },
+    connectOptions: NsqConnectOptions,
+    { writer, prefix }: { readonly writer: NsqWriter; readonly prefix: string },
   ) {
     this.#connectOptions = connectOptions;
     this.#writer = writer;

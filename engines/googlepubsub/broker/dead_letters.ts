@@ -16,9 +16,16 @@ import {
 import { EngineError } from "../../../runtime/engine_support/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { looseText, plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
-import type { Names } from "./address.ts";
-import { CODES, type PubSubLink, type Pulled, type Subscription, timeOf, unless } from "./link.ts";
-import { outgoing, type Publisher } from "./publisher.ts";
+import type { PubSubNames } from "./address.ts";
+import {
+  GRPC_CODES,
+  ignoreGrpcCodes,
+  publishTimeOf,
+  type PubSubApi,
+  type PulledMessage,
+  type Subscription,
+} from "./api.ts";
+import { type PubSubPublisher, toPubSubMessage } from "./publisher.ts";
 
 /** The maximum number of dead letters, and of their bytes, that one scan pulls. */
 const [MAX_SCAN_COUNT, MAX_SCAN_BYTES] = [10_000, 64 * 1_048_576];
@@ -29,16 +36,16 @@ const [MAX_SCAN_COUNT, MAX_SCAN_BYTES] = [10_000, 64 * 1_048_576];
 const DEAD_LETTER_ATTRIBUTE_PATTERN = /^(Muon-Letter-|CloudPubSubDeadLetter)/;
 
 /** Converts a pulled Pub/Sub delivery to a muon message. */
-export function messageOf(
+export function messageOfDelivery(
   topic: string,
-  pulled: Pulled,
+  pulled: PulledMessage,
   envelope: EnvelopeRule | undefined,
   header = pulled.message.attributes,
 ): Message {
   const { data, orderingKey, messageId: id } = pulled.message;
   // Add the publish time to identify the message: a message id is unique only within a topic, and the topic may be
   // deleted and created again.
-  const occurrence = occurrenceOf(timeOf(pulled));
+  const occurrence = occurrenceOf(publishTimeOf(pulled));
   return readNative(topic, {
     header,
     body: plainBytes(data),
@@ -50,16 +57,16 @@ export function messageOf(
 }
 
 /** The dead-letter store on Pub/Sub, which all processes share. */
-export class PubSubLetters implements LetterStore {
+export class PubSubDeadLetters implements LetterStore {
   /**
    * Warnings about subscription settings that can make Pub/Sub delete dead letters, from the last call of
    * {@link inspect}.
    */
   warnings: readonly string[] = [];
   readonly #log: Logger;
-  readonly #client: PubSubLink;
-  readonly #names: Names;
-  readonly #publisher: Publisher;
+  readonly #client: PubSubApi;
+  readonly #names: PubSubNames;
+  readonly #publisher: PubSubPublisher;
   readonly #envelope: EnvelopeRule | undefined;
   /** For each dead letter of the last listing, by its id: the subscription that dead-lettered the message. */
   #sourceSubscriptions = new Map<string, string>();
@@ -67,10 +74,10 @@ export class PubSubLetters implements LetterStore {
   #lastScan: Promise<unknown> = Promise.resolve();
 
   constructor(
-    client: PubSubLink,
+    client: PubSubApi,
     { names, publisher, log, envelope }: {
-      readonly names: Names;
-      readonly publisher: Publisher;
+      readonly names: PubSubNames;
+      readonly publisher: PubSubPublisher;
       readonly log: Logger;
       readonly envelope: EnvelopeRule | undefined;
     },
@@ -96,9 +103,11 @@ export class PubSubLetters implements LetterStore {
    */
   async inspect(): Promise<Subscription | "missing" | "unknown"> {
     const id = this.#names.letters;
-    const found =
-      await this.#client.find(id).then((found) => found ?? "missing" as const, unless(CODES.denied)) ??
-        "unknown";
+    const found = await this.#client.find(id).then(
+      (found) => found ?? "missing" as const,
+      ignoreGrpcCodes(GRPC_CODES.denied),
+    ) ??
+      "unknown";
     const settings = typeof found === "string" ? [] : harmfulSettings(found);
     this.warnings = settings.map((setting) =>
       `the subscription "${id}" has ${setting}, so Pub/Sub may delete dead letters: remove that setting`
@@ -116,7 +125,7 @@ export class PubSubLetters implements LetterStore {
     if (typeof found !== "string") return;
     // If the account may neither read nor create the subscription, assume that an operator has created it.
     await this.#client.subscribe(id, id, { ackDeadlineSeconds: 60 }).catch(
-      found === "unknown" ? unless(CODES.denied) : undefined,
+      found === "unknown" ? ignoreGrpcCodes(GRPC_CODES.denied) : undefined,
     );
   }
 
@@ -137,7 +146,7 @@ export class PubSubLetters implements LetterStore {
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    const oldestFirst = (await this.#scan()).toSorted((a, b) => timeOf(a) - timeOf(b));
+    const oldestFirst = (await this.#scan()).toSorted((a, b) => publishTimeOf(a) - publishTimeOf(b));
     for (const pulled of oldestFirst) {
       yield { id: pulled.message.messageId, letter: deadLetterOf(pulled, this.#envelope) };
     }
@@ -172,7 +181,7 @@ export class PubSubLetters implements LetterStore {
           deadLetterPolicy,
         });
       }
-      await this.#publisher.publish(redriveId, outgoing(topic, message));
+      await this.#publisher.publish(redriveId, toPubSubMessage(topic, message));
       isSent = true;
     };
     await this.#scan({ id, use }).catch((error) => {
@@ -185,7 +194,7 @@ export class PubSubLetters implements LetterStore {
    * Pulls the dead letters, and then returns them to the subscription. If the dead letter with the id `wanted.id` is
    * found, the scan calls `wanted.use` and then deletes that dead letter instead of returning it.
    */
-  #scan(wanted?: { readonly id: string; readonly use: () => Promise<void> }): Promise<Pulled[]> {
+  #scan(wanted?: { readonly id: string; readonly use: () => Promise<void> }): Promise<PulledMessage[]> {
     const client = this.#client;
     const { letters } = this.#names;
     const scan = this.#lastScan.then(async () => {
@@ -195,16 +204,19 @@ export class PubSubLetters implements LetterStore {
           `listing dead letters would use up their deliveries: remove the dead letter policy of the subscription "${letters}"`;
         throw new EngineError("refused", reason, { engine: "PubSub", servers: client.text });
       }
-      const pulledById = new Map<string, Pulled>();
+      const pulledById = new Map<string, PulledMessage>();
       let bytes = 0;
-      let removed: Pulled | undefined;
+      let removed: PulledMessage | undefined;
       try {
         for (
           let previousSize = -1;
           pulledById.size > previousSize && pulledById.size < MAX_SCAN_COUNT && bytes < MAX_SCAN_BYTES;
         ) {
           previousSize = pulledById.size;
-          for (const pulled of await client.pullPresent(letters, 1_000).catch(unless(CODES.missing)) ?? []) {
+          for (
+            const pulled
+              of await client.pullPresent(letters, 1_000).catch(ignoreGrpcCodes(GRPC_CODES.missing)) ?? []
+          ) {
             pulledById.set(pulled.message.messageId, pulled);
             bytes += pulled.message.data.length;
           }
@@ -250,12 +262,12 @@ function harmfulSettings({ expirationPolicy, deadLetterPolicy, filter }: Subscri
   ];
 }
 
-function sourceSubscriptionOf({ message: { attributes } }: Pulled): string {
+function sourceSubscriptionOf({ message: { attributes } }: PulledMessage): string {
   return attributes["Muon-Letter-Subscription"] ?? attributes.CloudPubSubDeadLetterSourceSubscription ??
     "unknown";
 }
 
-function deadLetterOf(pulled: Pulled, envelope: EnvelopeRule | undefined): DeadLetter {
+function deadLetterOf(pulled: PulledMessage, envelope: EnvelopeRule | undefined): DeadLetter {
   const { attributes } = pulled.message;
   const topic = attributes["Micro-Topic"] ?? "unknown";
   const header = Object.fromEntries(
@@ -264,11 +276,11 @@ function deadLetterOf(pulled: Pulled, envelope: EnvelopeRule | undefined): DeadL
   return {
     topic,
     queue: attributes["Muon-Letter-Queue"] ?? attributes.CloudPubSubDeadLetterSourceSubscription,
-    message: messageOf(topic, pulled, envelope, header),
+    message: messageOfDelivery(topic, pulled, envelope, header),
     attempts:
       Number(attributes["Muon-Letter-Attempts"] ?? attributes.CloudPubSubDeadLetterSourceDeliveryCount) || 0,
     reason: attributes["Muon-Letter-Reason"] ??
       "Pub/Sub has given it up, by the dead letter policy of its subscription",
-    time: timeOf(pulled),
+    time: publishTimeOf(pulled),
   };
 }

@@ -6,11 +6,11 @@
  */
 
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
-import type { Cluster, Topic } from "./cluster.ts";
-import { isRefusal, unlessDenied } from "./connections.ts";
+import type { KafkaCluster, KafkaTopic } from "./cluster.ts";
+import { ignoreAccessDenied, isRefusal } from "./connections.ts";
 import { readPosition, writePosition } from "./position.ts";
-import { headerOf } from "./records.ts";
-import type { Table } from "./table.ts";
+import { recordHeaderOf } from "./records.ts";
+import type { CompactedTable } from "./table.ts";
 
 /**
  * The record header that holds the id of the cluster. It shows whether a mirror has copied the record from another
@@ -22,7 +22,7 @@ const PENDING_HEADER = "Muon-Pending";
 const RECORD_KEY_PATTERN = /^(\S+) (\S+) (.*)$/s;
 
 /** The origin of a queue: the offsets at which the queue began. */
-export interface Birth {
+export interface QueueOrigin {
   /** The offset at which the queue began, for each partition. */
   readonly offsets: readonly number[];
   /**
@@ -36,11 +36,11 @@ export interface Birth {
  * Stores the origins of a namespace's queues in a compacted topic. If the server refuses access to that topic, no
  * origins are stored, and a warning is logged.
  */
-export class Births {
-  readonly #cluster: Cluster;
-  readonly #table: Table;
+export class QueueOrigins {
+  readonly #cluster: KafkaCluster;
+  readonly #table: CompactedTable;
 
-  constructor(cluster: Cluster, table: Table) {
+  constructor(cluster: KafkaCluster, table: CompactedTable) {
     this.#cluster = cluster;
     this.#table = table;
   }
@@ -49,10 +49,13 @@ export class Births {
    * Returns the origin of a queue. `namesCluster` is whether the record has the id of this cluster. Records written by
    * muon at commit 7c65f33 have no cluster id.
    */
-  async get(queue: string, topic: Topic): Promise<Birth & { readonly namesCluster: boolean } | undefined> {
+  async get(
+    queue: string,
+    topic: KafkaTopic,
+  ): Promise<QueueOrigin & { readonly namesCluster: boolean } | undefined> {
     const record = await this.#table.get(keyOf(queue, topic)).catch(this.#warnIfRefused);
     if (record === undefined) return undefined;
-    const header = headerOf(record);
+    const header = recordHeaderOf(record);
     return {
       offsets: readPosition(text(record.value!), topic.leaders.length),
       pending: PENDING_HEADER in header,
@@ -61,7 +64,7 @@ export class Births {
   }
 
   /** Stores the origin of a queue. */
-  put(queue: string, topic: Topic, { offsets, pending }: Birth): Promise<void> {
+  put(queue: string, topic: KafkaTopic, { offsets, pending }: QueueOrigin): Promise<void> {
     const header = { [CLUSTER_ID_HEADER]: this.#cluster.id, ...pending && { [PENDING_HEADER]: "true" } };
     return this.#table.put({ key: keyOf(queue, topic), header, body: utf8(writePosition(offsets)) }).catch(
       this.#warnIfRefused,
@@ -69,15 +72,15 @@ export class Births {
   }
 
   /** Deletes the stored origin of a queue. */
-  async delete(queue: string, topic: Topic): Promise<void> {
+  async delete(queue: string, topic: KafkaTopic): Promise<void> {
     const key = keyOf(queue, topic);
-    if (await this.#table.get(key).catch(unlessDenied) === undefined) return;
+    if (await this.#table.get(key).catch(ignoreAccessDenied) === undefined) return;
     await this.#table.put({ key, header: {}, body: undefined });
   }
 
   /** Returns each queue that has a stored origin, with the name and id of its topic. */
   async list(): Promise<{ readonly queue: string; readonly name: string; readonly id: string }[]> {
-    const keys = await this.#table.keys().catch(unlessDenied) ?? [];
+    const keys = await this.#table.keys().catch(ignoreAccessDenied) ?? [];
     return keys.map((key) => RECORD_KEY_PATTERN.exec(key)).filter((parts) => parts !== null)
       .map(([, name, id, queue]) => ({ name: name!, id: id!, queue: queue! }));
   }
@@ -86,12 +89,12 @@ export class Births {
    * Returns the ids of earlier topics that had the same name as `topic`, were read by the queue, and have been deleted
    * from this cluster.
    */
-  async deletedIds(queue: string, topic: Topic): Promise<string[]> {
+  async deletedIds(queue: string, topic: KafkaTopic): Promise<string[]> {
     const ids: string[] = [];
     for (const origin of await this.list()) {
       if (origin.queue !== queue || origin.name !== topic.name || origin.id === topic.id) continue;
       const record = await this.#table.get(keyOf(queue, origin));
-      const clusterId = record && headerOf(record)[CLUSTER_ID_HEADER];
+      const clusterId = record && recordHeaderOf(record)[CLUSTER_ID_HEADER];
       // If the record has no cluster id, treat the topic as deleted, because repeating events is better than skipping
       // them.
       if (clusterId === undefined || clusterId === this.#cluster.id) ids.push(origin.id);
@@ -105,6 +108,6 @@ export class Births {
   };
 }
 
-function keyOf(queue: string, { name, id }: Pick<Topic, "name" | "id">): string {
+function keyOf(queue: string, { name, id }: Pick<KafkaTopic, "name" | "id">): string {
   return `${name} ${id} ${queue}`;
 }

@@ -25,8 +25,8 @@ const SILENCE_CHECK_INTERVAL = 2_000;
 const TLS_ERROR_PATTERN = /certificate|altnames|\bSSL|InvalidContentType/i;
 const TOO_OLD_MESSAGE = "muon needs version 1.6.10 or later";
 
-/** Options of {@link MemcachedLink}. */
-export interface LinkOptions {
+/** Options of {@link MemcachedClient}. */
+export interface MemcachedClientOptions {
   /** The server: `host:port`. */
   readonly server: string;
   /** The TLS options, or `undefined` for plain TCP. */
@@ -64,15 +64,15 @@ interface PendingCommand {
  * A client for one memcached server. It connects when the first command is sent, and reconnects after the connection
  * was lost.
  */
-export class MemcachedLink implements Disposable {
+export class MemcachedClient implements Disposable {
   /** The server: `host:port`. */
   readonly server: string;
-  readonly #options: LinkOptions;
+  readonly #options: MemcachedClientOptions;
   readonly #closing = new AbortController();
   #connection: Connection | undefined;
   #connecting: Promise<Connection> | undefined;
 
-  constructor(options: LinkOptions) {
+  constructor(options: MemcachedClientOptions) {
     this.server = options.server;
     this.#options = options;
   }
@@ -177,7 +177,7 @@ class Connection {
   #silentFor = 0;
   #timer: Timer | undefined;
 
-  constructor(socket: ByteSocket, { system, maxValue }: LinkOptions, createError: ErrorFactory) {
+  constructor(socket: ByteSocket, { system, maxValue }: MemcachedClientOptions, createError: ErrorFactory) {
     this.#socket = socket;
     this.#system = system;
     this.#createError = createError;

@@ -14,11 +14,11 @@ import type { PostgresSession } from "./postgres.ts";
  * The second statement locks a catalog table, to refresh the session's catalog cache. A session caches the names that
  * it has not found, and sees new objects only after it locks a table. An advisory lock does not have that effect.
  */
-export const SCHEMA_LOCK =
+export const SCHEMA_LOCK_SQL =
   "SELECT pg_advisory_xact_lock(1836412782); SELECT FROM pg_catalog.pg_class LIMIT 0";
 
-/** Options of {@link findPlace}. */
-export interface PlaceOptions<ExtraColumns = unknown> {
+/** Options of {@link findTablesLocation}. */
+export interface TablesLocationOptions<ExtraColumns = unknown> {
   /** The schema of a namespace. The schema is created if it is missing. @default {the first of the search path} */
   readonly schema?: string | undefined;
   /** Two tables that must both exist. Any role that uses them is allowed to read the first. */
@@ -37,7 +37,7 @@ export interface PlaceOptions<ExtraColumns = unknown> {
 }
 
 /** The schema in which the tables are, or in which they should be created. */
-export interface Place<ExtraColumns = unknown> {
+export interface TablesLocation<ExtraColumns = unknown> {
   /** The quoted name of the schema. */
   readonly schema: string;
   /** Whether the tables exist in the schema. */
@@ -86,10 +86,10 @@ export function schemaOf(namespace: string | undefined): string | undefined {
  * @throws {MuonError} `failed_precondition` if the first schema of the search path is missing, or is not the schema of
  *   the namespace.
  */
-export async function findPlace<ExtraColumns>(
+export async function findTablesLocation<ExtraColumns>(
   session: PostgresSession,
-  options: PlaceOptions<ExtraColumns>,
-): Promise<Place<ExtraColumns>> {
+  options: TablesLocationOptions<ExtraColumns>,
+): Promise<TablesLocation<ExtraColumns>> {
   const { tables, servers, what: component, holds: contentDescription, more: extra } = options;
   const queryLocation = async (): Promise<LocationRow & ExtraColumns> => {
     const parameters = [...tables, options.schema ?? null];
@@ -104,7 +104,7 @@ export async function findPlace<ExtraColumns>(
   const wantedSchema = firstSchemaOf(path);
   if (options.schema !== undefined && wantedSchema !== options.schema) {
     const reason = `the namespace needs the schema ${options.schema}, and the search path is ${path}`;
-    throw refusal(session, `${reason}. Leave it out of the URL`);
+    throw createRefusalError(session, `${reason}. Leave it out of the URL`);
   }
   if (options.schema !== undefined && location.missing) {
     await createSchema(session, options.schema, component);
@@ -122,7 +122,7 @@ export async function findPlace<ExtraColumns>(
     // Refuse this, because PostgreSQL would fall back to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
     const advice = creationAdvice(component, "postgres", wantedSchema === "$user" ? "public" : wantedSchema);
-    throw refusal(session, `${reason}. ${advice}. The role also needs USAGE on the schema`);
+    throw createRefusalError(session, `${reason}. ${advice}. The role also needs USAGE on the schema`);
   }
   // With the default search path, prefer existing tables that the role may read. The role's own schema comes first only
   // by default, which does not mean that the operator wants new tables there.
@@ -143,7 +143,7 @@ export async function findPlace<ExtraColumns>(
 }
 
 /** Returns the error for a server whose configuration is unsuitable. */
-export function refusal({ server }: PostgresSession, reason: string): EngineError {
+export function createRefusalError({ server }: PostgresSession, reason: string): EngineError {
   return new EngineError("refused", reason, { engine: "PostgreSQL", servers: server });
 }
 
@@ -162,7 +162,7 @@ export function explainDenial(
 }
 
 async function createSchema(session: PostgresSession, schema: string, part: string): Promise<void> {
-  await session.script(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
+  await session.script(`${SCHEMA_LOCK_SQL}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
     if (error?.code !== "42501") throw error;
     throw new MissingTablesError(
       `${creationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,

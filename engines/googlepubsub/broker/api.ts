@@ -16,9 +16,9 @@ import type { PubSubAddress } from "./address.ts";
 import { PubSubClients } from "./clients.ts";
 
 /** How long a call may take, in ms. */
-export const TIMEOUT = 10_000;
+export const PUBSUB_CALL_TIMEOUT = 10_000;
 /** Status codes of gRPC. */
-export const CODES = { canceled: 1, invalid: 3, deadline: 4, missing: 5, exists: 6, denied: 7 } as const;
+export const GRPC_CODES = { canceled: 1, invalid: 3, deadline: 4, missing: 5, exists: 6, denied: 7 } as const;
 const FAILURE_BY_GRPC_CODE: Readonly<Record<number, Failure>> = {
   3: "refused",
   5: "refused",
@@ -31,7 +31,7 @@ const FAILURE_BY_GRPC_CODE: Readonly<Record<number, Failure>> = {
 };
 
 /** A message in the format in which it is sent to Pub/Sub. */
-export interface Outgoing {
+export interface OutgoingPubSubMessage {
   /** The body. */
   readonly data: Uint8Array;
   /** The headers. */
@@ -41,7 +41,7 @@ export interface Outgoing {
 }
 
 /** One delivery of a message, as a pull returns it. */
-export interface Pulled {
+export interface PulledMessage {
   /** Identifies this delivery. */
   readonly ackId: string;
   /**
@@ -50,7 +50,7 @@ export interface Pulled {
    */
   readonly deliveryAttempt: number;
   /** The message, with its id and its publish time. */
-  readonly message: Outgoing & {
+  readonly message: OutgoingPubSubMessage & {
     readonly messageId: string;
     readonly publishTime: { readonly seconds: string | number; readonly nanos: number };
   };
@@ -92,7 +92,7 @@ export class PubSubError extends EngineError {
  * Returns a `catch` handler that turns errors with the given gRPC status codes into `undefined`, and rethrows all other
  * errors.
  */
-export function unless(...codes: readonly number[]): (error: unknown) => undefined {
+export function ignoreGrpcCodes(...codes: readonly number[]): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof PubSubError && codes.includes(error.grpc))) throw error;
     return undefined;
@@ -100,12 +100,12 @@ export function unless(...codes: readonly number[]): (error: unknown) => undefin
 }
 
 /** Returns when a message was published, in ms since the epoch. */
-export function timeOf({ message: { publishTime } }: Pulled): number {
+export function publishTimeOf({ message: { publishTime } }: PulledMessage): number {
   return Number(publishTime.seconds) * 1_000 + Math.floor(publishTime.nanos / 1e6);
 }
 
 /** A client for the Pub/Sub API of one project. */
-export class PubSubLink implements AsyncDisposable {
+export class PubSubApi implements AsyncDisposable {
   /** Whether the server is an emulator. */
   readonly emulated: boolean;
   /** The endpoint and the project, as text for error messages. */
@@ -122,7 +122,7 @@ export class PubSubLink implements AsyncDisposable {
   static async open(
     { project, endpoint }: PubSubAddress,
     { clock, platform }: { readonly clock: Clock; readonly platform: Environment },
-  ): Promise<PubSubLink> {
+  ): Promise<PubSubApi> {
     const { PubSub, v1 } = await loadPackage<typeof Package>("@google-cloud/pubsub", {
       neededBy: "Google Cloud Pub/Sub",
       load: async () => {
@@ -142,7 +142,7 @@ export class PubSubLink implements AsyncDisposable {
       // because a global variable of Deno would make the clients choose HTTP/1.
       const config = { ...await client.getClientConfig(), fallback: false } as never;
       if (client.projectId === "") throw new Error("no project is set");
-      return new PubSubLink(client, await PubSubClients.open({ v1, config, platform }), clock);
+      return new PubSubApi(client, await PubSubClients.open({ v1, config, platform }), clock);
     } catch (cause) {
       throw new StartError(
         `Google Cloud Pub/Sub needs a project (--broker_address) and credentials (GOOGLE_APPLICATION_CREDENTIALS): ${
@@ -180,8 +180,10 @@ export class PubSubLink implements AsyncDisposable {
   async call<T>(
     method: ApiMethod,
     request: Readonly<Record<string, unknown>>,
-    { timeout = TIMEOUT, signal }: { readonly timeout?: number; readonly signal?: AbortSignal | undefined } =
-      {},
+    { timeout = PUBSUB_CALL_TIMEOUT, signal }: {
+      readonly timeout?: number;
+      readonly signal?: AbortSignal | undefined;
+    } = {},
   ): Promise<T> {
     await this.#renewClients();
     const { publisher, subscriber } = this.#clients.current;
@@ -216,7 +218,7 @@ export class PubSubLink implements AsyncDisposable {
     id: string,
     count: number,
     { wait, signal }: { readonly wait: number; readonly signal?: AbortSignal },
-  ): Promise<readonly Pulled[]> {
+  ): Promise<readonly PulledMessage[]> {
     const request = {
       subscription: this.subscription(id),
       maxMessages: count,
@@ -224,10 +226,10 @@ export class PubSubLink implements AsyncDisposable {
     };
     // Treat a canceled call like a timeout: if the server notices the deadline before the client does, it reports the
     // call as canceled.
-    const response = await this.call<{ receivedMessages: Pulled[] }>("pull", request, {
-      timeout: wait || TIMEOUT,
+    const response = await this.call<{ receivedMessages: PulledMessage[] }>("pull", request, {
+      timeout: wait || PUBSUB_CALL_TIMEOUT,
       signal,
-    }).catch(wait === 0 ? rethrow : unless(CODES.deadline, CODES.canceled));
+    }).catch(wait === 0 ? rethrow : ignoreGrpcCodes(GRPC_CODES.deadline, GRPC_CODES.canceled));
     return response?.receivedMessages ?? [];
   }
 
@@ -235,7 +237,7 @@ export class PubSubLink implements AsyncDisposable {
    * Pulls the messages that are available at this moment. The pull waits briefly, because Google's service may respond
    * to an immediate pull with no messages although it has some.
    */
-  pullPresent(id: string, count: number): Promise<readonly Pulled[]> {
+  pullPresent(id: string, count: number): Promise<readonly PulledMessage[]> {
     return this.pull(id, count, { wait: this.emulated ? 0 : 2_000 });
   }
 
@@ -255,13 +257,13 @@ export class PubSubLink implements AsyncDisposable {
 
   /** Creates a topic unless it exists. */
   async createTopic(id: string): Promise<void> {
-    await this.call("createTopic", { name: this.topic(id) }).catch(unless(CODES.exists));
+    await this.call("createTopic", { name: this.topic(id) }).catch(ignoreGrpcCodes(GRPC_CODES.exists));
   }
 
   /** Returns a subscription, or `undefined` if it does not exist. */
   find(id: string): Promise<Subscription | undefined> {
     return this.call<Subscription>("getSubscription", { subscription: this.subscription(id) })
-      .catch(unless(CODES.missing));
+      .catch(ignoreGrpcCodes(GRPC_CODES.missing));
   }
 
   /**
@@ -276,8 +278,8 @@ export class PubSubLink implements AsyncDisposable {
       ...settings,
     };
     const create = (): Promise<boolean> =>
-      this.call("createSubscription", request).catch(unless(CODES.exists)).then(() => true);
-    if (await create().catch(unless(CODES.missing))) return;
+      this.call("createSubscription", request).catch(ignoreGrpcCodes(GRPC_CODES.exists)).then(() => true);
+    if (await create().catch(ignoreGrpcCodes(GRPC_CODES.missing))) return;
     await this.createTopic(topic);
     await create();
   }

@@ -7,7 +7,13 @@
 
 import { savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import { type Checked, IS_READ_ONLY, isReadOnly, PostgresLink, type PostgresOptions } from "./postgres.ts";
+import {
+  IS_READ_ONLY_SQL,
+  isReadOnly,
+  PostgresClient,
+  type PostgresOptions,
+  type PreparedServer,
+} from "./postgres.ts";
 
 /** How often a group with several servers checks whether its server still accepts writes, in ms. */
 const PRIMARY_CHECK_INTERVAL = 5_000;
@@ -21,24 +27,24 @@ const CHECK_REUSE_TIME = 15_000;
  * A group of clients that all move to a new primary as soon as one of them has found it. While there is no primary,
  * they stay with their server.
  */
-export class LinkGroup<State> {
-  readonly #clients: Pick<PostgresLink<State>, "follow">[] = [];
+export class PostgresClientGroup<State> {
+  readonly #clients: Pick<PostgresClient<State>, "follow">[] = [];
   readonly #closing = new AbortController();
   /**
    * Whether any client has connected. The periodic check waits for that, because connecting would create the tables of
    * a store that is never used.
    */
   #hasConnected = false;
-  #lastCheck: { readonly checked: Checked<State>; readonly until: number } | undefined;
+  #lastCheck: { readonly checked: PreparedServer<State>; readonly until: number } | undefined;
 
   /**
    * Creates a client, which the caller must close. The first client also checks periodically that its server is still
    * the primary, because the process may never write.
    */
-  add(options: PostgresOptions<State>): PostgresLink<State> {
+  add(options: PostgresOptions<State>): PostgresClient<State> {
     const { clock, address: { servers, target } } = options;
     const mayReuseCheck = savesStatements(clock) && servers.length === 1;
-    const client = new PostgresLink({
+    const client = new PostgresClient({
       ...options,
       foundPrimary: this.#onPrimaryFound,
       prepared: (checked) => this.#lastCheck = { checked, until: clock.now() + CHECK_REUSE_TIME },
@@ -65,7 +71,7 @@ export class LinkGroup<State> {
   };
 
   async #watchForDemotion(
-    client: PostgresLink<State>,
+    client: PostgresClient<State>,
     { postgres, address, clock }: PostgresOptions<State>,
   ): Promise<void> {
     const { signal } = this.#closing;
@@ -78,11 +84,11 @@ export class LinkGroup<State> {
           routine: true,
         });
         const isDemoted = this.#hasConnected && await client.run(
-          async (session) => await session.mayHold(IS_READ_ONLY, []) && await isReadOnly(session),
+          async (session) => await session.mayHold(IS_READ_ONLY_SQL, []) && await isReadOnly(session),
           { signal },
         );
         if (!isDemoted) continue;
-        await using probe = new PostgresLink({
+        await using probe = new PostgresClient({
           postgres,
           address,
           clock,

@@ -6,17 +6,17 @@
  */
 
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
-import type { Pulled } from "./link.ts";
+import type { PulledMessage } from "./api.ts";
 
 /** A consumer stops pulling while it holds this many messages, or this many bytes of message bodies. */
 const HELD_LIMITS = { messages: 10_000, bytes: 256 * 2 ** 20 } as const;
 
 /** A pulled message that this process holds, and whose acknowledgement deadline it keeps extending. */
-export interface Item {
+export interface HeldMessage {
   /** The id of the subscription that the message was pulled from. */
   readonly source: string;
   /** The latest delivery of the message. */
-  pulled: Pulled;
+  pulled: PulledMessage;
   /** The number of the message's current attempt, or of its next attempt if no handler is running. */
   attempt: number;
   /** The earliest time at which the next attempt may begin, in ms on the monotonic clock. */
@@ -29,9 +29,9 @@ export interface Item {
  * The messages that a consumer holds. Pub/Sub sends several messages with the same key at once, so this class passes
  * only the oldest message of each key to a handler.
  */
-export class Held {
+export class HeldMessages {
   /** The held messages, in the order in which they arrived. */
-  readonly #items = new Map<string, Item>();
+  readonly #items = new Map<string, HeldMessage>();
   readonly #retryShare = new RetryShare();
 
   /** Whether the limit of held messages or bytes is reached, so that no more messages may be pulled. */
@@ -41,7 +41,7 @@ export class Held {
   }
 
   /** Returns all held messages. */
-  all(): Item[] {
+  all(): HeldMessage[] {
     return [...this.#items.values()];
   }
 
@@ -54,8 +54,8 @@ export class Held {
    */
   add(
     source: string,
-    deliveries: readonly Pulled[],
-    attemptOf: (pulled: Pulled, isBehindSameKey: boolean) => number,
+    deliveries: readonly PulledMessage[],
+    attemptOf: (pulled: PulledMessage, isBehindSameKey: boolean) => number,
   ): void {
     const seenKeys = new Set<string>();
     for (const pulled of deliveries) {
@@ -77,8 +77,8 @@ export class Held {
   take(
     count: number,
     now: number,
-  ): { readonly items: Item[]; readonly next: number; readonly hadNew: boolean } {
-    const ready: Item[] = [];
+  ): { readonly items: HeldMessage[]; readonly next: number; readonly hadNew: boolean } {
+    const ready: HeldMessage[] = [];
     const seenKeys = new Set<string>();
     let nextDueAt = Infinity;
     for (const item of this.#items.values()) {
@@ -89,10 +89,10 @@ export class Held {
       if (item.due > now) nextDueAt = Math.min(nextDueAt, item.due);
       else ready.push(item);
     }
-    const isRetry = ({ due }: Item): boolean => due > 0;
+    const isRetry = ({ due }: HeldMessage): boolean => due > 0;
     const readyNewCount = ready.filter((item) => !isRetry(item)).length;
     const maxRetries = Math.max(this.#retryShare.of(count), count - readyNewCount);
-    const items: Item[] = [];
+    const items: HeldMessage[] = [];
     let retryCount = 0;
     for (const item of ready) {
       if (items.length === count || isRetry(item) && retryCount === maxRetries) {
@@ -107,7 +107,7 @@ export class Held {
   }
 
   /** Stops tracking a message. */
-  delete({ source, pulled }: Item): void {
+  delete({ source, pulled }: HeldMessage): void {
     this.#items.delete(`${source} ${pulled.message.messageId}`);
   }
 }

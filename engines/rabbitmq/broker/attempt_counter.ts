@@ -6,7 +6,7 @@
 
 import { EMPTY, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
-import { CLASSIC, type Site } from "./topology.ts";
+import { CLASSIC_QUEUE_OPTIONS, type RabbitBrokerContext } from "./topology.ts";
 
 /** How long an attempt counter exists if it is not deleted, in ms. */
 const COUNTER_TTL = 86_400_000;
@@ -16,7 +16,7 @@ const COUNTER_TTL = 86_400_000;
  * another message crashed the process. So the attempts that really begin after a crash are counted separately, as the
  * messages of a small queue, which AMQP can look up by name.
  */
-export interface Tally {
+export interface AttemptCounter {
   /** The number of attempts that have begun since the first crash. */
   readonly count: number;
   /** Counts one more attempt. */
@@ -29,14 +29,14 @@ export interface Tally {
  * Returns the attempt counter of a message. Returns `undefined` if the account may not create the counter's queue, or
  * if that queue's node is unreachable.
  */
-export async function tallyOf(
-  { rabbit, direct, names }: Site,
+export async function openAttemptCounter(
+  { rabbit, direct, names }: RabbitBrokerContext,
   messageKey: string,
-): Promise<Tally | undefined> {
+): Promise<AttemptCounter | undefined> {
   const name = names.own(`attempts.${fnv1a64(utf8(messageKey))}`);
   try {
     const { messageCount } = await rabbit.use((channel) =>
-      channel.assertQueue(name, { ...CLASSIC, expires: COUNTER_TTL })
+      channel.assertQueue(name, { ...CLASSIC_QUEUE_OPTIONS, expires: COUNTER_TTL })
     );
     return {
       count: messageCount,
