@@ -10,7 +10,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { GuardDescription } from "../../runtime/model/guard_description.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
-import { wholeCall } from "../../runtime/server/copied_calls.ts";
+import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { recheck } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
@@ -139,7 +139,7 @@ function createGuard(
       );
     };
     return (invocation) => {
-      const call = wholeCall(invocation);
+      const call = completeInvocationOf(invocation);
       const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
       const account = proof === undefined ? authenticateByToken(call) : authenticateByOwnerProof(call, proof);
       return isPromise(account)

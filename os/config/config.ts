@@ -4,7 +4,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import {
   type AnyResource,
   type BuiltIn,
@@ -83,7 +83,7 @@ export function config<S extends StandardSchemaV1>(
         opened instanceof LiveConfig ? { config: name, count: opened.ignoredChanges.length } : undefined,
     },
     bind: (live: LiveConfig, call): Config<unknown> =>
-      counted({
+      withTrackedCalls({
         get: () => live.get(),
         sources: () => live.sources(),
         watch: ({ signal = call.signal } = {}) =>

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
 import { BucketCore, bucketCoreOf } from "../kv/bucket.ts";
@@ -77,7 +77,7 @@ export async function deleteMany(
   const core = bucketCoreOf(bucket, "deleteMany(ctx.use(bucket), { prefix })");
   const { where, prefix } = checkedSelection(which);
   const deleter = new Deleter(core);
-  const trackedDeleter = deleter.call === undefined ? deleter : counted(deleter, deleter.call);
+  const trackedDeleter = deleter.call === undefined ? deleter : withTrackedCalls(deleter, deleter.call);
   if (prefix !== undefined) return await trackedDeleter.byPrefix(prefix);
   if (core instanceof TableCore) return await trackedDeleter.byWhere(core, where as AnyQuery["where"]);
   throw new TypeError("Only a table can be searched with where. For a bucket, pass a prefix to deleteMany");

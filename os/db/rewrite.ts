@@ -4,7 +4,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -104,7 +104,9 @@ export async function rewrite<Stored = Record<string, unknown>>(
     convert,
     Boolean(options.dryRun),
   );
-  return await (rewriter.call === undefined ? rewriter : counted(rewriter, rewriter.call)).run(options);
+  return await (rewriter.call === undefined ? rewriter : withTrackedCalls(rewriter, rewriter.call)).run(
+    options,
+  );
 }
 
 /**

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, BuiltIn, Resource, ResourceFact } from "../../runtime/model/resource.ts";
@@ -131,7 +131,7 @@ export function table<T extends object>(
       return new TableCore({ name, schema, index: indexed, compound, unique, context, store, locks });
     },
     ready: (table) => table.ready(),
-    bind: (table, call) => counted(table.within(call), call),
+    bind: (table, call) => withTrackedCalls(table.within(call), call),
     report: (table) => table.report(),
   };
   declareBucket(resource, { kind: "table", name, schema });

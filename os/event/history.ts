@@ -5,7 +5,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { OsBroker } from "../../runtime/edge/os_link.ts";
 import type { Published } from "../../runtime/edge/system_broker.ts";
 import type { Client, Receipt } from "../../runtime/model/call.ts";
@@ -101,7 +101,8 @@ export const eventHistory: Resource<EventHistory> = {
       : new BrokerHistory(context.caller, context.system.clock),
   // Bind the history to the call, so that the events that a handler creates belong to the handler's trace.
   bind: (opened, ctx) =>
-    opened instanceof BrokerHistory
-      ? counted(historyOf(ctx), ctx)
-      : counted(remoteHistory(ctx.client(eventContract, { credentials: ctx.use(osCredentials) })), ctx),
+    opened instanceof BrokerHistory ? withTrackedCalls(historyOf(ctx), ctx) : withTrackedCalls(
+      remoteHistory(ctx.client(eventContract, { credentials: ctx.use(osCredentials) })),
+      ctx,
+    ),
 };

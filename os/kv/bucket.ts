@@ -4,7 +4,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import type { Topic } from "../../runtime/model/context.ts";
@@ -62,7 +62,7 @@ export function kv<S extends StandardSchemaV1>(
     open: ({ use }) =>
       new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS_BUCKET) }),
     ready: (bucket) => bucket.ready(),
-    bind: (bucket, context) => counted(bucket.within(context), context),
+    bind: (bucket, context) => withTrackedCalls(bucket.within(context), context),
     report: (bucket) => bucket.report(),
   };
   declareBucket(resource, { kind: "bucket", name, schema });

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import {
   ignoreAfterFailure,
@@ -88,7 +88,7 @@ export function transaction<R>(
     );
   }
   return attemptsByTx.get(caller)?.track(() => work(caller as Transaction)) ??
-    counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller, work);
+    withTrackedCalls({ runUntilCommitted }, caller as Context).runUntilCommitted(caller, work);
 }
 
 async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: TransactionWork<R>): Promise<R> {

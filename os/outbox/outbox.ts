@@ -7,7 +7,7 @@
  */
 
 import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { partsOf, serviceIn } from "../../runtime/mesh/own_parts.ts";
@@ -224,7 +224,7 @@ export function outbox(
       openDatabaseOutbox(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
-    bind: (events, context) => counted(events.forCall(context as ServerCall), context),
+    bind: (events, context) => withTrackedCalls(events.forCall(context as ServerCall), context),
     ...{
       [RELAY_DUE]: (opened: unknown) => opened instanceof DatabaseOutboxImpl ? opened.caughtUp() : undefined,
     },

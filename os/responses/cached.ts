@@ -12,7 +12,7 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/model/inter
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
-import type { Site } from "../../runtime/server/shortcuts.ts";
+import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
 import { CACHE_COMPARISON_RULES, CallerFields } from "./caller.ts";
@@ -127,7 +127,7 @@ export function cached(options: CacheOptions): Interceptor {
 }
 
 function partitionInMemory(
-  { endpoint }: Site,
+  { endpoint }: ShortcutTarget,
   limits: CachePartitionLimits,
 ): Resource<CachePartition> & BuiltIn {
   return {
@@ -138,7 +138,10 @@ function partitionInMemory(
   };
 }
 
-function partitionInStore({ endpoint }: Site, limits: CachePartitionLimits): Resource<CachePartition> {
+function partitionInStore(
+  { endpoint }: ShortcutTarget,
+  limits: CachePartitionLimits,
+): Resource<CachePartition> {
   return {
     name: `cache of ${endpoint.name}`,
     open: ({ use, system }) =>
@@ -216,7 +219,7 @@ class Cache {
    *   are not lost, because they wait in a queue.
    */
   constructor(
-    { definition, endpoint, edge, web = false }: Site,
+    { definition, endpoint, edge, web = false }: ShortcutTarget,
     { shelf: partition, by, ttl, missesEvents }: {
       shelf: Resource<CachePartition>;
       by: By | undefined;

@@ -19,7 +19,7 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/model/inter
 import { checkNames } from "../../runtime/model/policy.ts";
 import { asReply } from "../../runtime/server/reply_error.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import type { Site } from "../../runtime/server/shortcuts.ts";
+import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { refusedValueOf } from "../../runtime/model/schema/schema.ts";
 import { stableMetadataOf } from "./changing_fields.ts";
 import { type HandlerOutcome, idempotencyKeys, ONCE_ID } from "./claims.ts";
@@ -205,7 +205,11 @@ function ownerOf(context: Context, callerKey: string | undefined): { owner: unkn
   return { owner: [metadata.get("muon-account"), peer.identity], proof: stableMetadataOf(metadata) };
 }
 
-function outcomeOfError(thrown: unknown, { definition, endpoint }: Site, metadata: object): HandlerOutcome {
+function outcomeOfError(
+  thrown: unknown,
+  { definition, endpoint }: ShortcutTarget,
+  metadata: object,
+): HandlerOutcome {
   if (!(thrown instanceof MuonError)) return { failure: "internal" };
   const isFromInnerCall: boolean = isOfCall(thrown as unknown);
   const isInvalidInput = refusedValueOf(thrown) === `input of ${endpoint.name}`;

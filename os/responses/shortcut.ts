@@ -11,9 +11,9 @@ import { valueText } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
-import { wholeCall } from "../../runtime/server/copied_calls.ts";
+import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { withMembers } from "../../runtime/server/served.ts";
-import type { Shortcut, Site, WithOutermost } from "../../runtime/server/shortcuts.ts";
+import type { Shortcut, ShortcutTarget, WithOutermost } from "../../runtime/server/shortcuts.ts";
 import { isStream } from "../../runtime/util/async.ts";
 import { recordReads } from "./reads.ts";
 
@@ -42,7 +42,7 @@ export interface InstalledShortcut {
  */
 export function createShortcutInterceptor(
   name: string,
-  install: (site: Site) => InstalledShortcut,
+  install: (site: ShortcutTarget) => InstalledShortcut,
   unsetOptionRows: LeavesRows = {},
 ): Interceptor {
   const rule = "must be the last in the interceptors of a method, so that it bypasses no guard";
@@ -66,7 +66,7 @@ export function createShortcutInterceptor(
     };
     const interceptor: Interceptor = (next) => {
       const handler: Handler = async (call) => refuseStream(await next(call));
-      return (call) => (refuseStream(call.input), respond(wholeCall(call), handler));
+      return (call) => (refuseStream(call.input), respond(completeInvocationOf(call), handler));
     };
     const updatedEndpoint = {
       ...endpoint,
@@ -98,7 +98,7 @@ export function createShortcutInterceptor(
 }
 
 /** Returns the error for a method on which `once` or `cached` cannot work. */
-export function unsuitableMethodError({ definition, endpoint }: Site, problem: string): TypeError {
+export function unsuitableMethodError({ definition, endpoint }: ShortcutTarget, problem: string): TypeError {
   return new TypeError(`Cannot serve "${definition.name}": member "${endpoint.member}": ${problem}`);
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
+import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type {
   AnyResource,
@@ -76,7 +76,7 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
       return new DistributedLock(shared, { lock: name, ttl, node: `${hostname}:${pid}` });
     },
     ready: (lock) => lock.ready(),
-    bind: (lock, call) => counted(lock.within(call), call),
+    bind: (lock, call) => withTrackedCalls(lock.within(call), call),
     report: (lock) => lock.report(),
     close: (lock) => lock.close(),
   };

@@ -30,7 +30,7 @@ import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { pump } from "./inputs.ts";
 import type { PassedInput } from "./passed_input.ts";
 import type { Answers } from "./pending_call.ts";
-import { knowsAnother } from "./pick_node.ts";
+import { hasUntriedNode } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
 import { countUnanswered } from "./unanswered_calls.ts";
 
@@ -174,7 +174,7 @@ export class Attempt implements ReplySink, CalledMethod {
    * method options.
    */
   isReady(connection: Connection): boolean {
-    return this.#completeRoute(connection) && !this.#plan.client.methods.lineAt(connection)?.calls;
+    return this.#completeRoute(connection) && !this.#plan.client.methods.waitingCallsAt(connection)?.calls;
   }
 
   /**
@@ -197,7 +197,7 @@ export class Attempt implements ReplySink, CalledMethod {
     let connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
     for (let isReady = this.isReady(connection); !isReady; isReady = this.#completeRoute(connection)) {
       this.#throwIfSilent(connection);
-      const waitingCalls = this.#plan.client.methods.lineAt(connection)!;
+      const waitingCalls = this.#plan.client.methods.waitingCallsAt(connection)!;
       waitingCalls.calls++;
       try {
         await untilAborted(waitingCalls.answered, call.signal);
@@ -376,7 +376,7 @@ export class Attempt implements ReplySink, CalledMethod {
   #mayAbandonNode(): boolean {
     if (this.#plan.client.endsWhenGone) return true;
     const { tried = [] } = this.#call;
-    return knowsAnother(this.#plan, [...tried, this.node.id]);
+    return hasUntriedNode(this.#plan, [...tried, this.node.id]);
   }
 
   /**

@@ -26,7 +26,7 @@ import type { CallPlan } from "./client_core.ts";
 import type { MadeCall } from "./made_calls.ts";
 import type { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
-import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
+import { hasOneNode, hasUntriedNode, selectorOf, tryPickNode, waitAndPickNode } from "./pick_node.ts";
 import { isReopened, type ReopenedStream } from "./reopened_stream.ts";
 import { FailedAttempts, judgeRetry, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
@@ -160,7 +160,7 @@ export class CallAttempts implements AttemptedCall {
     this.current = this.movedFrom = this.#failedAttempts = undefined;
     this.#call.attempt = 1;
     try {
-      const pick = this.#canUseFastPath() ? pickNow(this.#plan, undefined) : undefined;
+      const pick = this.#canUseFastPath() ? tryPickNode(this.#plan, undefined) : undefined;
       if (pick !== undefined) {
         const attempt = this.#beginAttempt(pick, now);
         const { connection } = attempt;
@@ -192,7 +192,7 @@ export class CallAttempts implements AttemptedCall {
   async #runAttempt(): Promise<unknown> {
     const { aroundAttempt } = this.#plan.client;
     const attempt = this.current ?? this.#beginAttempt(
-      pickNow(this.#plan, this.tried) ?? await pickLater(this.#plan, this.tried, this),
+      tryPickNode(this.#plan, this.tried) ?? await waitAndPickNode(this.#plan, this.tried, this),
       this.#now(),
     );
     const output = await (aroundAttempt === undefined ? this.#call.send() : aroundAttempt(this.#call));
@@ -408,7 +408,7 @@ export class CallAttempts implements AttemptedCall {
     // Each node may refuse a call once without using up the call's retries.
     const isFreeRetry = attempt !== undefined && failed.add(attempt.node, error) && wasRefused &&
       !hasFixedNode &&
-      knowsAnother(this.#plan, failed.nodes);
+      hasUntriedNode(this.#plan, failed.nodes);
     const isAllowed = isFreeRetry || failed.retries < (options?.retries ?? retries);
     if (!isAllowed || !calls.retry(this.made, error, attempt?.isStranded || isReroutedAfter404)) {
       if (attempt !== undefined) failed.attempts.pop();
@@ -445,7 +445,7 @@ export class CallAttempts implements AttemptedCall {
     };
     const { filters = [], weights } = this.#plan.added ?? {};
     this.#plan.added = { filters: [...filters, filter], weights };
-    return knowsAnother(this.#plan, this.tried);
+    return hasUntriedNode(this.#plan, this.tried);
   }
 
   /** Returns the call's error after its last attempt has failed. */

@@ -43,7 +43,10 @@ export function expectedEncoding(plan: CallPlan): CallEncoding {
  * Whether an attempt with the first encoding can send, unchanged, bytes that were written with the second encoding.
  * Plain CBOR is also valid as packed CBOR.
  */
-export function carries({ contentType }: CallEncoding, { contentType: writtenType }: CallEncoding): boolean {
+export function canSendAsIs(
+  { contentType }: CallEncoding,
+  { contentType: writtenType }: CallEncoding,
+): boolean {
   return contentType === writtenType ||
     isPacked(contentType) && (writtenType === CBOR || isPacked(writtenType));
 }
@@ -52,7 +55,7 @@ export function carries({ contentType }: CallEncoding, { contentType: writtenTyp
  * Whether an attempt with the first encoding can send bytes of the second encoding after unpacking them, from packed
  * CBOR to plain CBOR.
  */
-export function carriesUnpacked(
+export function canSendUnpacked(
   { contentType }: CallEncoding,
   { contentType: writtenType }: CallEncoding,
 ): boolean {

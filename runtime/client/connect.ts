@@ -10,9 +10,9 @@ import type { Clock, Timer } from "../system/clock.ts";
 import type { Connection } from "../transport/transport.ts";
 
 /** Time after which connecting fails, in ms. Linux waits about as long for a TCP connection. */
-export const CONNECT_LIMIT = 120_000;
+export const CONNECT_TIME_LIMIT = 120_000;
 /** Interval at which a new connection attempt starts in parallel to the first attempt, in ms. */
-export const CONNECT_AGAIN = 4_000;
+export const CONNECT_RETRY_INTERVAL = 4_000;
 /**
  * Interval at which a {@link Connect} checks its time limits, in ms. Call {@link Connect.want} at least this often
  * while a call waits.
@@ -132,11 +132,13 @@ export class Connect {
   #tick(): void {
     const { clock, lingers, repeats } = this.#options;
     const elapsed = ++this.#ticks * CONNECT_TICK;
-    if (elapsed >= CONNECT_LIMIT || (!lingers && this.#ticks - this.#lastWantedTick >= MAX_UNWANTED_TICKS)) {
+    if (
+      elapsed >= CONNECT_TIME_LIMIT || (!lingers && this.#ticks - this.#lastWantedTick >= MAX_UNWANTED_TICKS)
+    ) {
       return this.abort(noConnectionWithin(elapsed));
     }
     this.#timer = clock.after(CONNECT_TICK, () => this.#tick());
-    if (elapsed % CONNECT_AGAIN !== 0 || !repeats()) return;
+    if (elapsed % CONNECT_RETRY_INTERVAL !== 0 || !repeats()) return;
     if (this.#latestAttempt !== undefined) this.#attempts.delete(this.#latestAttempt);
     this.#latestAttempt?.abort();
     this.#latestAttempt = this.#startAttempt(() => {});

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { Connect, CONNECT_AGAIN, CONNECT_LIMIT, CONNECT_TICK } from "./connect.ts";
+import { Connect, CONNECT_RETRY_INTERVAL, CONNECT_TICK, CONNECT_TIME_LIMIT } from "./connect.ts";
 
 function connecting({ lingers = true, repeats = () => true } = {}) {
   const clock = new VirtualClock();
@@ -21,9 +21,9 @@ function connecting({ lingers = true, repeats = () => true } = {}) {
 
 test("the first attempt stays beside the latest one, until the time limit", async () => {
   const { clock, connect, running } = connecting();
-  await clock.advance(3 * CONNECT_AGAIN);
+  await clock.advance(3 * CONNECT_RETRY_INTERVAL);
   assert.deepEqual(running(), [0, 3]);
-  await clock.advance(CONNECT_LIMIT - 3 * CONNECT_AGAIN);
+  await clock.advance(CONNECT_TIME_LIMIT - 3 * CONNECT_RETRY_INTERVAL);
   await assert.rejects(connect.connection, { detail: "No connection within 120000 ms", notProcessed: true });
   assert.deepEqual([running(), clock.pending], [[], 0]);
 });
@@ -31,7 +31,7 @@ test("the first attempt stays beside the latest one, until the time limit", asyn
 for (const winner of [0, 1]) {
   test(`if attempt ${winner} succeeds, the other one is aborted, and closed if it succeeds all the same`, async () => {
     const { clock, connect, attempts, running } = connecting();
-    await clock.advance(CONNECT_AGAIN);
+    await clock.advance(CONNECT_RETRY_INTERVAL);
     attempts[winner].succeed();
     attempts[1 - winner].succeed();
     assert.equal(await connect.connection, attempts[winner].connection);
@@ -43,7 +43,7 @@ for (const winner of [0, 1]) {
 
 test("only the failure of the first attempt counts, because a busy node may refuse a further one", async () => {
   const { clock, connect, attempts } = connecting();
-  await clock.advance(CONNECT_AGAIN);
+  await clock.advance(CONNECT_RETRY_INTERVAL);
   attempts[1].reject(new Error("too many connections"));
   await clock.advance(0);
   assert.equal(connect.isOver, false);

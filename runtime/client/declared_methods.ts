@@ -59,7 +59,7 @@ interface ServiceQueryState {
 }
 
 /** The first method queries on a connection, and the number of calls that wait for their responses. */
-export interface WaitingLine {
+export interface CallsAwaitingMethods {
   /** Resolves when all queries so far have their responses. */
   answered: Promise<unknown>;
   /** Number of waiting calls. While it is above 0, each new call waits too, so that calls stay in order. */
@@ -77,7 +77,7 @@ export class DeclaredMethods {
   readonly #results: DeclaredResults;
   readonly #outlivesConnections: boolean;
   readonly #statesByConnection = new WeakMap<Connection, Map<string, ServiceQueryState>>();
-  readonly #waitingCalls = new WeakMap<Connection, WaitingLine>();
+  readonly #waitingCalls = new WeakMap<Connection, CallsAwaitingMethods>();
 
   constructor(clock: Clock, { shared, namespacesFor }: DeclaredMethodsOptions = {}) {
     this.#namespacesFor = namespacesFor;
@@ -108,7 +108,7 @@ export class DeclaredMethods {
   }
 
   /** Returns the waiting calls of a connection, or `undefined` if no call has had to wait on that connection. */
-  lineAt(connection: Connection): WaitingLine | undefined {
+  waitingCallsAt(connection: Connection): CallsAwaitingMethods | undefined {
     return this.#waitingCalls.get(connection);
   }
 

@@ -14,7 +14,7 @@ import { SignalCalls } from "./signal_calls.ts";
 /** How long a detached context lasts by default, in ms. */
 export const DETACH_TIMEOUT = 5_000;
 
-/** The proxies that {@link counted} has returned. */
+/** The proxies that {@link withTrackedCalls} has returned. */
 const countedResources = new WeakSet<object>();
 
 /** Options of {@link Detachment}. */
@@ -103,7 +103,7 @@ export class Detachment extends SignalCalls {
 
   /**
    * Records the object that a resource's `bind` has returned. Its work is visible only if it comes from
-   * {@link counted}. For any other object, shutdown waits until the deadline.
+   * {@link withTrackedCalls}. For any other object, shutdown waits until the deadline.
    */
   handOut(bound: unknown): void {
     const isUntracked = Object(bound) === bound && !countedResources.has(bound as object);
@@ -149,7 +149,7 @@ export class Detachment extends SignalCalls {
  * the `bind` of muon's own resources: it calls `then` on whatever a method returns, which would start a user's lazy
  * query.
  */
-export function counted<T extends object>(bound: T, context: Context): T {
+export function withTrackedCalls<T extends object>(bound: T, context: Context): T {
   const { calls } = context as Context & { readonly calls?: SignalCalls };
   if (!(calls instanceof Detachment)) return bound;
   const proxy = new Proxy(bound, {

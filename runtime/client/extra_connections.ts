@@ -7,7 +7,7 @@
  */
 
 import type { Connection } from "../transport/transport.ts";
-import { waitsAt } from "./unanswered_calls.ts";
+import { shouldWaitOnConnection } from "./unanswered_calls.ts";
 
 /** Maximum number of extra connections to one node: for one method, and for all methods together. */
 export const EXTRA_CONNECTIONS: { readonly ofMethod: number; readonly inAll: number } = {
@@ -61,7 +61,7 @@ export function chooseConnection<T extends OwnedConnection>(
   );
   const connectionToWaitOn = method.streams
     ? undefined
-    : [first, ...methodConnections].find(({ connection }) => waitsAt(connection, method));
+    : [first, ...methodConnections].find(({ connection }) => shouldWaitOnConnection(connection, method));
   if (connectionToWaitOn !== undefined) return connectionToWaitOn;
   // The oldest connection is filled first, so that the later ones become idle when the load falls.
   const withCapacity = methodConnections.find((extra) => loadOf(extra) < 1);

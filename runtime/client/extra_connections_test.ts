@@ -5,7 +5,7 @@ import { VirtualClock } from "../../testing/virtual_clock.ts";
 import type { Connection, Transport } from "../transport/transport.ts";
 import { CONNECTION_IDLE, ConnectionPool, EXTRA_PAUSE } from "./connection_pool.ts";
 import { EXTRA_CONNECTIONS } from "./extra_connections.ts";
-import { countUnanswered, FLOW_CHECK } from "./unanswered_calls.ts";
+import { countUnanswered, PROGRESS_CHECK_INTERVAL } from "./unanswered_calls.ts";
 
 const NODE = { id: "a", address: "a:1", metadata: { muon: "muon.v1" } };
 /** Calls that a connection has room for. */
@@ -84,7 +84,7 @@ test("calls wait on the connection that the unanswered calls of their method hav
   await call("Hang", { times: ROOM });
   const answers = [count("Hang", 0), count("Hang", 0)];
   await call("Hang", { times: 2 });
-  await clock.advance(FLOW_CHECK);
+  await clock.advance(PROGRESS_CHECK_INTERVAL);
   await call("Other", { times: ROOM });
   count("Other", 1);
   await call("Other");
@@ -118,7 +118,7 @@ test("another method waits behind calls that are answered, and leaves calls that
       countUnanswered(connections[0], { service: "feed", endpoint: "Write" }, clock)
     );
     endings?.forEach((error) => ends.pop()(error));
-    if (endings !== undefined) await clock.advance(FLOW_CHECK);
+    if (endings !== undefined) await clock.advance(PROGRESS_CHECK_INTERVAL);
     await call("Commit");
     assert.deepEqual(calls(), waits ? [ROOM + 1] : [ROOM, 1], `case ${index}`);
   }
@@ -131,7 +131,7 @@ test("the answers of a method with few calls do not hide that the calls of anoth
   for (let i = 0; i < 10; i++) count("Hang");
   await call("Hang", { times: 6 });
   count("Ping")();
-  await clock.advance(FLOW_CHECK);
+  await clock.advance(PROGRESS_CHECK_INTERVAL);
   await call("Ping");
   assert.deepEqual(calls(), [10, 1]);
 });
@@ -153,7 +153,7 @@ test("the count of unanswered calls leaves no timer once they are answered", asy
   const ends = [1, 2].map(() => countUnanswered(connection, { service: "feed", endpoint: "Write" }, clock));
   for (const left of [1, 0]) {
     ends.pop()();
-    await clock.advance(FLOW_CHECK);
+    await clock.advance(PROGRESS_CHECK_INTERVAL);
     assert.equal(clock.pending, left);
   }
 });

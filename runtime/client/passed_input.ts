@@ -8,8 +8,8 @@ import { PassedValue } from "../model/passed_value.ts";
 import { hold, holdForGood, release } from "../util/message_buffer.ts";
 import {
   type CallEncoding,
-  carries,
-  carriesUnpacked,
+  canSendAsIs,
+  canSendUnpacked,
   expectedEncoding,
   inputReaderOf,
 } from "./call_encoding.ts";
@@ -44,11 +44,11 @@ export class PassedInput extends PassedValue<EncodedInput> {
    * @throws {MuonError} `invalid_argument` if the codec cannot encode the input.
    */
   bytesFor(encoding: CallEncoding): Uint8Array {
-    if (this.kept !== undefined && carriesUnpacked(encoding, this.kept.encoding)) {
+    if (this.kept !== undefined && canSendUnpacked(encoding, this.kept.encoding)) {
       const body = this.#plan.client.codecs.packer!.unpack(this.kept.body);
       this.forget();
       this.kept = { body, encoding, isSent: false };
-    } else if (this.kept !== undefined && !carries(encoding, this.kept.encoding)) {
+    } else if (this.kept !== undefined && !canSendAsIs(encoding, this.kept.encoding)) {
       this.value = this.current();
       this.forget();
     }

@@ -25,7 +25,7 @@ type TriedNodeIds = readonly string[] | undefined;
 const DEADLINE_MARGIN = { share: 0.1, most: 50 };
 
 /** Picks a node. Returns `undefined` if the call has to wait, for the registry or for the schemas of a version. */
-export function pickNow(plan: CallPlan, tried: TriedNodeIds): Pick | undefined {
+export function tryPickNode(plan: CallPlan, tried: TriedNodeIds): Pick | undefined {
   const { client: { selector, near }, options, target } = plan;
   if (options?.address !== undefined) {
     return hasOneNode(plan)
@@ -40,8 +40,8 @@ export function pickNow(plan: CallPlan, tried: TriedNodeIds): Pick | undefined {
   return pickFromKnownNodes(plan, tried);
 }
 
-/** Waits for what {@link pickNow} needs, then picks a node. Rejects if the signal is aborted. */
-export async function pickLater(
+/** Waits for what {@link tryPickNode} needs, then picks a node. Rejects if the signal is aborted. */
+export async function waitAndPickNode(
   plan: CallPlan,
   tried: TriedNodeIds,
   { signal, deadline }: { readonly signal: AbortSignal; readonly deadline: number | undefined },
@@ -95,7 +95,7 @@ export function missingError(plan: CallPlan): MuonError | undefined {
 }
 
 /** Whether the selector knows another node for the call. */
-export function knowsAnother(plan: CallPlan, tried: TriedNodeIds): boolean {
+export function hasUntriedNode(plan: CallPlan, tried: TriedNodeIds): boolean {
   const context = plan.options?.address === undefined
     ? contextOf(plan, tried)
     : contextAtAddress(plan, tried);
@@ -124,7 +124,7 @@ function pickLocalNode(plan: CallPlan): Pick | undefined {
 function pickFromKnownNodes(plan: CallPlan, tried: TriedNodeIds): Pick {
   // Exclude the failed nodes only if another node is known. If the process began to shut down during the call, its own
   // node may have failed only because its port is closed.
-  const nearby = plan.client.near?.(contextOf(plan, knowsAnother(plan, tried) ? tried : undefined));
+  const nearby = plan.client.near?.(contextOf(plan, hasUntriedNode(plan, tried) ? tried : undefined));
   if (nearby !== undefined) return nearby;
   const { service, versions } = plan.target;
   if (service.startsWith(DATABASES)) throwIfDatabase(plan);

@@ -19,7 +19,7 @@ const FILLING_FRACTION = 1 / 8;
  * Interval at which the counted calls are checked for progress, in ms. They make progress if, within an interval, at
  * least one gets a response and none times out or is refused.
  */
-export const FLOW_CHECK = 100;
+export const PROGRESS_CHECK_INTERVAL = 100;
 
 /** A method that is called. */
 interface Method {
@@ -40,10 +40,10 @@ class UnansweredCalls {
     const check = (): void => {
       this.isFlowing = this.outcome === "answered";
       this.outcome = "none";
-      if (this.counts.size > 0) clock.after(FLOW_CHECK, check, { routine: true });
+      if (this.counts.size > 0) clock.after(PROGRESS_CHECK_INTERVAL, check, { routine: true });
       else pendingByConnection.delete(connection);
     };
-    clock.after(FLOW_CHECK, check);
+    clock.after(PROGRESS_CHECK_INTERVAL, check);
   }
 }
 
@@ -80,7 +80,7 @@ export function countUnanswered(
  * Whether a unary call should wait on a connection even if the connection is full. It should if its own method fills
  * the connection, or if another method does and makes progress.
  */
-export function waitsAt(connection: Connection, method: Method): boolean {
+export function shouldWaitOnConnection(connection: Connection, method: Method): boolean {
   const calls = pendingByConnection.get(connection);
   if (calls === undefined) return false;
   const { counts, isFlowing } = calls;

@@ -24,7 +24,7 @@ import type { Http2Stream, StreamOwner } from "./stream.ts";
  * Interval at which a connection checks whether its peer is silent, in ms. Short keepalive settings shorten the
  * interval.
  */
-export const TICK = 5_000;
+export const KEEPALIVE_CHECK_INTERVAL = 5_000;
 /**
  * How long a peer with open streams may be silent before it gets a ping, in ms, by the kind of peer. The time is long
  * for a server, because gRPC servers disconnect clients that ping more often.
@@ -133,7 +133,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
       Array.from(this.streams.values(), (stream) => stream.unsentHolder())
     );
     const { keepaliveTime = Infinity, keepaliveTimeout = Infinity } = options.connectionTimes ?? {};
-    this.tickTime = Math.min(TICK, keepaliveTime / 4, keepaliveTimeout / 4);
+    this.tickTime = Math.min(KEEPALIVE_CHECK_INTERVAL, keepaliveTime / 4, keepaliveTimeout / 4);
     this.#timer = clock.after(this.tickTime, () => this.tick());
     socket.listen({
       data: (chunk) => this.receive(chunk),

@@ -7,7 +7,7 @@ import { MuonError, type Status } from "../model/errors.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
 import { jsonLogger } from "../system/log.ts";
 import { seeded } from "../system/random.ts";
-import { MAX_SLOW } from "./node_state.ts";
+import { MAX_TRACKED_TIMEOUT_METHODS } from "./node_state.ts";
 import { createSelector } from "./registry_selector.ts";
 
 const METHODS = ["Slow", "Later", "Healthy"];
@@ -109,7 +109,7 @@ test("the timeouts of a limited number of methods are remembered", async () => {
   await using nodes = await threeNodes();
   nodes.answer("Healthy");
   nodes.fail("Slow");
-  for (let i = 1; i < MAX_SLOW; i++) nodes.fail(`Other${i}`, { times: 1 });
+  for (let i = 1; i < MAX_TRACKED_TIMEOUT_METHODS; i++) nodes.fail(`Other${i}`, { times: 1 });
   assert.deepEqual(nodes.leftOutFor(), ["Slow"]);
   nodes.fail("Later", { times: 1 });
   assert.deepEqual(nodes.leftOutFor(), []);

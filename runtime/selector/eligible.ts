@@ -6,7 +6,7 @@
 
 import { calledNames, hasEndpoint, LACKS } from "../model/record/node_endpoints.ts";
 import type { Random } from "../system/random.ts";
-import { type NodeState, SILENCE_CHECK, type Version } from "./node_state.ts";
+import { type NodeState, SILENT_NODE_CHECK_INTERVAL, type Version } from "./node_state.ts";
 import type { Filter, PickContext, Weight } from "./selector.ts";
 import { weightOf } from "./weights.ts";
 
@@ -96,7 +96,7 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
       silentNodes.push({ node, score });
       // A silent node may only be busy, so it still comes before a node that is unreachable or not ready.
       score &= ~NOT_EJECTED;
-      expiresAt = Math.min(expiresAt, (time ??= now()) + SILENCE_CHECK);
+      expiresAt = Math.min(expiresAt, (time ??= now()) + SILENT_NODE_CHECK_INTERVAL);
     }
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;
     if (score < bestScore) continue;

@@ -14,7 +14,7 @@ import type { NodeState } from "./node_state.ts";
 import type { AskHealth } from "./readiness_probes.ts";
 
 /** Interval between health checks of a node that is retained without a record, in ms. */
-export const ASK_AGAIN = 5_000;
+export const RETAINED_NODE_CHECK_INTERVAL = 5_000;
 /**
  * Timeout of a health check, in ms. The last node of a service gets as long as muon.v1 keeps a connection to a blocked
  * node. Other nodes get less, because a pending check keeps the process alive.
@@ -128,7 +128,7 @@ export class MissingNodes {
   async #monitorRetainedNode(missing: NodeState, record: ServiceRecord): Promise<void> {
     const { clock, isAway, signal } = this.#options;
     for (let registeredReports = 0; registeredReports < 2;) {
-      await sleep(clock, ASK_AGAIN, { signal, background: true });
+      await sleep(clock, RETAINED_NODE_CHECK_INTERVAL, { signal, background: true });
       if (this.#retainedRecords.get(missing.node.address) !== record) return;
       const hasLostRegistry = await this.#hasLostRegistry(missing, HEALTH_CHECK_TIMEOUTS.usual).catch(
         (error) => {

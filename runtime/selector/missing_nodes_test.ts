@@ -5,7 +5,7 @@ import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { MuonError } from "../model/errors.ts";
 import { sleep } from "../system/clock.ts";
 import { SILENT } from "../system/log.ts";
-import { ASK_AGAIN, MissingNodes } from "./missing_nodes.ts";
+import { MissingNodes, RETAINED_NODE_CHECK_INTERVAL } from "./missing_nodes.ts";
 
 const LOST = { status: "ok", unregistered: true };
 const OWN_RECORD = { muon: "muon.v1", registry: "etcd" };
@@ -68,12 +68,12 @@ test("a kept node stays while it is busy, or while this process cannot see its r
   const { add, state, clock, isKept } = missing();
   await add();
   state.answer = () => Promise.reject(new MuonError("deadline_exceeded", "no answer"));
-  await clock.advance(3 * ASK_AGAIN);
+  await clock.advance(3 * RETAINED_NODE_CHECK_INTERVAL);
   Object.assign(state, { answer: () => ({ status: "ok" }), isAway: true });
-  await clock.advance(3 * ASK_AGAIN);
+  await clock.advance(3 * RETAINED_NODE_CHECK_INTERVAL);
   assert.equal(isKept(), true);
   state.isAway = false;
-  await clock.advance(2 * ASK_AGAIN);
+  await clock.advance(2 * RETAINED_NODE_CHECK_INTERVAL);
   assert.deepEqual([isKept(), clock.pending], [false, 0]);
 });
 
@@ -83,7 +83,7 @@ test("the questions end when the record is back, and when the selector is closed
     await add();
     if (isBack) assert.deepEqual(nodes.addTo([service]), [service]);
     else closing.abort();
-    await clock.advance(3 * ASK_AGAIN);
+    await clock.advance(3 * RETAINED_NODE_CHECK_INTERVAL);
     assert.deepEqual([state.timeouts.length, clock.pending], [1, 0]);
   }
 });

@@ -21,10 +21,10 @@ const MIN_SAMPLE_WEIGHT = 1 - Math.exp(-1 / LATENCY_WINDOW);
 /** The latency that is assumed for a node whose first calls fail in its handler, in ms. */
 const FAILING_NODE_LATENCY = 1_000;
 /** Maximum number of methods per node whose timeouts are counted. Beyond it, the oldest entry is dropped. */
-export const MAX_SLOW = 64;
+export const MAX_TRACKED_TIMEOUT_METHODS = 64;
 
 /** Time after which a silent node is checked again, in ms. */
-export const SILENCE_CHECK = 500;
+export const SILENT_NODE_CHECK_INTERVAL = 500;
 
 /** Checks whether a node is still silent. */
 export interface SilenceCheck {
@@ -309,7 +309,7 @@ export class NodeState implements Candidate {
     let failures = timeouts.get(endpoint);
     if (failures !== undefined) return failures;
     timeouts.set(endpoint, failures = new Failures(this.#group.ejection, since));
-    if (timeouts.size > MAX_SLOW) {
+    if (timeouts.size > MAX_TRACKED_TIMEOUT_METHODS) {
       timeouts.delete(timeouts.keys().next().value!);
       this.#ejectionChanged();
     }

@@ -15,7 +15,7 @@ import { asksForOptions, replyWithOptions } from "./method_options.ts";
 import type { ServerOptions } from "./server_options.ts";
 
 /** The components of a server that an {@link Admission} depends on. */
-export interface AdmissionParts {
+export interface ServerAdmissionDependencies {
   /** Finds the endpoint of a call. */
   readonly endpoints: EndpointLookup;
   /** Counts and logs the refused calls. */
@@ -27,11 +27,11 @@ export interface AdmissionParts {
 /** Passes each call of a server to its handler, or refuses the call. */
 export class Admission {
   readonly #options: ServerOptions;
-  readonly #dependencies: AdmissionParts;
+  readonly #dependencies: ServerAdmissionDependencies;
   readonly #maxConcurrentCalls: number;
 
   /** @throws {RangeError} If `maxConcurrentCalls` is less than 1. */
-  constructor(options: ServerOptions, dependencies: AdmissionParts) {
+  constructor(options: ServerOptions, dependencies: ServerAdmissionDependencies) {
     const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
     if (!(maxConcurrentCalls >= 1)) {
       throw new RangeError(`maxConcurrentCalls must be from 1: the current value is ${maxConcurrentCalls}`);

@@ -29,7 +29,7 @@ const HTTP_EXCEPTION_HINT =
  * A call counts as timed out this long before its deadline, in ms. The calls that its handler makes have the same
  * deadline, and may fail slightly earlier.
  */
-export const SLACK = 10;
+export const DEADLINE_TOLERANCE = 10;
 /** Maximum length of a caller's service or endpoint name in a log line, in characters. */
 const MAX_NAME_LENGTH = 200;
 
@@ -37,7 +37,7 @@ const MAX_NAME_LENGTH = 200;
 export type CallOutcomesOptions = Pick<ServerOptions, "clock" | "log" | "entropy" | "recorder">;
 
 /** Details of a successful call whose response is not a single output. */
-export interface Success {
+export interface CallSuccessDetails {
   /** The number of items, if the response is a stream. */
   readonly items?: number;
   /** The name of the declared error, if the handler responded with one. */
@@ -45,7 +45,7 @@ export interface Success {
 }
 
 /** A call whose handler has failed, or could not start. */
-export interface Failed {
+export interface FailedHandlerCall {
   /** What was thrown. */
   readonly error: unknown;
   /** When the call arrived, in ms on the steady clock. */
@@ -84,7 +84,12 @@ export class CallOutcomes {
   }
 
   /** Reports a successful call, unless the transport has already reported that it ended early. */
-  succeeded({ stats, internal }: TableEntry, context: ServerCall, started: number, success?: Success): void {
+  succeeded(
+    { stats, internal }: TableEntry,
+    context: ServerCall,
+    started: number,
+    success?: CallSuccessDetails,
+  ): void {
     if (context.counted) return;
     context.counted = true;
     const now = this.#clock.now();
@@ -117,7 +122,7 @@ export class CallOutcomes {
   failed(
     call: IncomingCall,
     entry: TableEntry,
-    failed: Failed & { readonly failure: MuonError; readonly errorId: string | undefined },
+    failed: FailedHandlerCall & { readonly failure: MuonError; readonly errorId: string | undefined },
   ): void {
     const { error, started, context, failure, errorId } = failed;
     const { status, detail } = failure;
@@ -171,7 +176,7 @@ export class CallOutcomes {
     const { service, endpoint, arrived = now, deadline = Infinity } = context;
     // Count a cancellation just before the deadline as a timeout. A gRPC client cancels at its deadline without giving
     // a reason, and that may arrive just before the server's deadline.
-    const status = reportedStatus === "canceled" && now >= deadline - SLACK
+    const status = reportedStatus === "canceled" && now >= deadline - DEADLINE_TOLERANCE
       ? "deadline_exceeded"
       : reportedStatus;
     const { stats, internal } = this.#endpoints.entry(service, endpoint)!;

@@ -18,12 +18,17 @@ import type { IncomingCall } from "../transport/transport.ts";
 import type { HttpCall } from "../transport/http/inbound.ts";
 import { EMPTY } from "../util/bytes.ts";
 import { isPromise, isStream } from "../util/async.ts";
-import { type CallOutcomes, type Failed, SLACK, type Success } from "./call_outcomes.ts";
+import {
+  type CallOutcomes,
+  type CallSuccessDetails,
+  DEADLINE_TOLERANCE,
+  type FailedHandlerCall,
+} from "./call_outcomes.ts";
 import { joinSpan, spanOf } from "./call_span.ts";
 import type { FoundEndpoint } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
-import { asReply, isOfInnerCall, typeDetails } from "./reply_error.ts";
+import { asReply, attachDetailTypes, isOfInnerCall } from "./reply_error.ts";
 import type { RunningStream, RunningStreams } from "./running_streams.ts";
 import { type Carrier, ServerCall, type ServerCallHost } from "./server_call.ts";
 import type { ServerOptions } from "./server_options.ts";
@@ -204,15 +209,21 @@ export class CallRunner {
     return checks;
   }
 
-  #finishSuccessfully(entry: TableEntry, context: ServerCall, started: number, success?: Success): void {
+  #finishSuccessfully(
+    entry: TableEntry,
+    context: ServerCall,
+    started: number,
+    success?: CallSuccessDetails,
+  ): void {
     this.#onHandlerEnded(entry);
     this.#outcomes.succeeded(entry, context, started, success);
   }
 
-  #fail(call: IncomingCall, entry: TableEntry, { error: thrown, started, context }: Failed): void {
+  #fail(call: IncomingCall, entry: TableEntry, { error: thrown, started, context }: FailedHandlerCall): void {
     this.#streams?.delete(call);
     const { clock, recorder, entropy } = this.#options;
-    const isOver = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
+    const isOver = call.over ||
+      (call.deadline !== undefined && clock.now() >= call.deadline - DEADLINE_TOLERANCE);
     const service = entry.service.name;
     const error = isOver && context !== undefined ? unwrapAbort(thrown, context.signal) : thrown;
     const failure = asReply(error, { entry, over: isOver });
@@ -238,7 +249,7 @@ export class CallRunner {
     this.#outcomes.failed(call, entry, { error, started, context, failure, errorId });
     context?.sendHeader(call);
     try {
-      typeDetails(reply, entry.definition);
+      attachDetailTypes(reply, entry.definition);
       call.fail(reply, context?.trailer);
     } catch (cause) {
       // The error's details throw when they are read: send the error without them.

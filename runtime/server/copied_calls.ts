@@ -23,7 +23,7 @@ export function interceptOnServer(interceptors: readonly Interceptor[], handler:
     next(call instanceof ServerCall ? call : restoreCopy(call));
   return intercept(
     interceptors.flatMap((interceptor) => [interceptor, restoreCopies]),
-    (call) => handler(wholeCall(call)),
+    (call) => handler(completeInvocationOf(call)),
   );
 }
 
@@ -31,7 +31,7 @@ export function interceptOnServer(interceptors: readonly Interceptor[], handler:
  * Returns a complete invocation: the given object, or a substitute if it is a copy that could not be restored in place,
  * such as a frozen copy.
  */
-export function wholeCall(call: Invocation): Invocation {
+export function completeInvocationOf(call: Invocation): Invocation {
   if (isComplete(call)) return call;
   // Read these fields explicitly, because a class instance or a proxy may have them as inherited properties, which a
   // spread does not copy.

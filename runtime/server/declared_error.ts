@@ -19,7 +19,7 @@ import { writeJson } from "../util/json.ts";
  * The `id` of an error that {@link declared} has created. It is replaced with the service's name when a method responds
  * with the error.
  */
-export const WITHOUT_METHOD = "muon.declared";
+export const UNBOUND_DECLARED_ERROR_ID = "muon.declared";
 
 /**
  * Creates a declared error in code that has no context. The method or workflow that the error reaches must declare the
@@ -38,7 +38,7 @@ export function declared<E extends ErrorDeclarations, K extends keyof E & string
   ...[data]: DataArgument<E[K]>
 ): MuonError {
   return declaredError({ type, data }, {
-    service: WITHOUT_METHOD,
+    service: UNBOUND_DECLARED_ERROR_ID,
     endpoint: { name: "declared(…)", errors },
   });
 }

@@ -10,7 +10,7 @@
 
 import { type Context, valueKey } from "../model/context.ts";
 import type { Interceptor } from "../model/interceptor.ts";
-import { wholeCall } from "./copied_calls.ts";
+import { completeInvocationOf } from "./copied_calls.ts";
 
 /** Name of the trailer. Its value is `true` or `false`. */
 export const HANDLER_STARTED = "muon-handler-started";
@@ -33,7 +33,10 @@ function createMarkerInterceptor(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
     // Fall back to the context's values, because an invocation that an interceptor has built by hand may have only a
     // context.
-    (call.values ?? wholeCall(call).values ?? call.context!.values).set(IS_BEFORE_HANDLER, isBeforeHandler);
+    (call.values ?? completeInvocationOf(call).values ?? call.context!.values).set(
+      IS_BEFORE_HANDLER,
+      isBeforeHandler,
+    );
     return next(call);
   };
 }

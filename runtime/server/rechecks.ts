@@ -17,7 +17,7 @@ import type { IncomingCall } from "../transport/transport.ts";
  */
 export const RECHECK_INTERVAL = 4_000;
 /** How long a call may continue while its checks fail or hang without a decision, in ms. */
-export const MAX_UNCHECKED = 60_000;
+export const MAX_UNCHECKED_TIME = 60_000;
 
 /**
  * The id of the errors that end a call. It is not `muon.auth`, because a gateway treats an error with that id and no
@@ -66,7 +66,7 @@ export function recheck({ values }: Pick<Context, "values">, check: () => unknow
 /**
  * Repeats a check at intervals, until `cancel` of the returned object is called.
  *
- * @param end Called at most once: with `unauthenticated` after a refusal, or with `unavailable` after {@link MAX_UNCHECKED}.
+ * @param end Called at most once: with `unauthenticated` after a refusal, or with `unavailable` after {@link MAX_UNCHECKED_TIME}.
  */
 export function repeatCheck(
   clock: Clock,
@@ -85,7 +85,7 @@ export function repeatCheck(
     end(new MuonError(status, detail, { id: ERROR_ID }));
   };
   const run = async (): Promise<void> => {
-    if (++undecidedChecks * RECHECK_INTERVAL >= MAX_UNCHECKED) {
+    if (++undecidedChecks * RECHECK_INTERVAL >= MAX_UNCHECKED_TIME) {
       return fail("unavailable", "The caller's permission can no longer be checked");
     }
     // Schedule the next check first, because this check may hang.

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
 import { MuonError } from "../model/errors.ts";
-import { MAX_UNCHECKED, RECHECK_INTERVAL, repeatCheck, stopCall } from "./rechecks.ts";
+import { MAX_UNCHECKED_TIME, RECHECK_INTERVAL, repeatCheck, stopCall } from "./rechecks.ts";
 
 function start(check) {
   const clock = new VirtualClock();
@@ -19,9 +19,9 @@ test("a call outlasts checks that fail or hang, but not for a minute", async () 
   for (const fault of [() => Promise.reject(new Error("away")), () => new Promise(() => {})]) {
     let check = () => {};
     const { after } = start(() => check());
-    assert.deepEqual(await after(2 * MAX_UNCHECKED), []);
+    assert.deepEqual(await after(2 * MAX_UNCHECKED_TIME), []);
     check = fault;
-    assert.deepEqual(await after(MAX_UNCHECKED - RECHECK_INTERVAL), []);
+    assert.deepEqual(await after(MAX_UNCHECKED_TIME - RECHECK_INTERVAL), []);
     assert.deepEqual(await after(RECHECK_INTERVAL), ["unavailable"]);
   }
 });
@@ -35,7 +35,7 @@ test("slow refusals end a call once, and not at all if it is over", async () => 
     if (isOver) cancel();
     decision.reject(new MuonError("permission_denied", "no"));
     await decision.promise.catch(() => {});
-    assert.deepEqual([await after(MAX_UNCHECKED), checks], [isOver ? [] : ["unauthenticated"], 2]);
+    assert.deepEqual([await after(MAX_UNCHECKED_TIME), checks], [isOver ? [] : ["unauthenticated"], 2]);
   }
 });
 

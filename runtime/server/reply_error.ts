@@ -11,7 +11,7 @@ import { declaredWithoutData, shortDetails } from "../model/declared_without_dat
 import { setDetailType } from "../model/detail_types.ts";
 import { errorReason, givenReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
 import { hasUnknownOutcome, ownError, standingFor } from "../model/own_errors.ts";
-import { declaredError, WITHOUT_METHOD } from "./declared_error.ts";
+import { declaredError, UNBOUND_DECLARED_ERROR_ID } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
 
 /**
@@ -93,7 +93,7 @@ export function asReply(
 }
 
 /** Lets transports send the details of an error as the messages that the endpoint's `.proto` files declare. */
-export function typeDetails(
+export function attachDetailTypes(
   { details = [] }: MuonError,
   { input, output }: ServedEndpoint["definition"],
 ): void {
@@ -118,7 +118,7 @@ function errorToPassOn(
   // mistake.
   if (
     declared !== undefined &&
-    (thrown.id === WITHOUT_METHOD || Object.hasOwn(endpoint.errors ?? {}, declared.type))
+    (thrown.id === UNBOUND_DECLARED_ERROR_ID || Object.hasOwn(endpoint.errors ?? {}, declared.type))
   ) {
     if (thrown.id === service && !isOfCall(thrown)) return thrown;
     try {

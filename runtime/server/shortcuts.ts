@@ -10,7 +10,7 @@ import type { Peer } from "../system/host.ts";
 import type { Handled } from "./served.ts";
 
 /** The service and method in whose interceptors a {@link Shortcut} is listed. */
-export interface Site extends Handled {
+export interface ShortcutTarget extends Handled {
   /** The method. */
   readonly endpoint: EndpointDefinition;
   /** Whether the node is on the edge, where it consists of isolates that share no memory. */
@@ -30,7 +30,7 @@ export interface Shortcut extends Interceptor {
    *
    * @throws {TypeError} If the shortcut cannot work for that method.
    */
-  installShortcut(site: Site): Handled;
+  installShortcut(site: ShortcutTarget): Handled;
 }
 
 /** The last interceptor of a method can have this member, if it must also see a call before the other interceptors do. */
@@ -83,7 +83,7 @@ export function destinationOf(
 }
 
 /** Installs the shortcuts of all methods of a service, and returns the resulting service. */
-export function withShortcuts(handled: Handled, environment: Pick<Site, "edge" | "web">): Handled {
+export function withShortcuts(handled: Handled, environment: Pick<ShortcutTarget, "edge" | "web">): Handled {
   for (const endpoint of handled.definition.endpoints) {
     // Tolerate an invalid list here. The server reports it later.
     for (const interceptor of [endpoint.interceptors].flat() as (Partial<Shortcut> | undefined)[]) {

@@ -9,7 +9,7 @@
  * A connection counts as silent when at least `calls` calls have timed out, and the first of them began at least `time`
  * ms ago.
  */
-export const SILENCE = { calls: 3, time: 1_000 } as const;
+export const SILENCE_THRESHOLD = { calls: 3, time: 1_000 } as const;
 
 /** Counts the calls of a connection that have timed out since the peer last sent something. */
 export class SilentTimeouts {
@@ -29,6 +29,7 @@ export class SilentTimeouts {
    */
   timedOut(timeout: number, now: number): boolean {
     if (this.#timeoutCount++ === 0) this.#firstCallStartedAt = now - timeout;
-    return this.#timeoutCount >= SILENCE.calls && now - this.#firstCallStartedAt >= SILENCE.time;
+    return this.#timeoutCount >= SILENCE_THRESHOLD.calls &&
+      now - this.#firstCallStartedAt >= SILENCE_THRESHOLD.time;
   }
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../mod.ts";
 import * as muon from "../../mod.ts";
-import { SILENCE } from "../../runtime/transport/silent_timeouts.ts";
+import { SILENCE_THRESHOLD } from "../../runtime/transport/silent_timeouts.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "../support/fakes/breakable_link.ts";
 import { createFeed, FeedState } from "../support/feed.ts";
@@ -20,7 +20,7 @@ async function behindLink(scheme: string) {
   const mesh = stack.use(await connect({ ...MEMORY, policy: { retries: 0 } }));
   const call = (method: string, timeout = realLimit(60_000)) =>
     mesh.call("feed", `Feed.${method}`, undefined, { address: `${scheme}://${link.address}`, timeout });
-  const isAnswered = () => call("Ping", SILENCE.time / 2).then(() => true, () => false);
+  const isAnswered = () => call("Ping", SILENCE_THRESHOLD.time / 2).then(() => true, () => false);
   return Object.assign(stack.move(), { state, link, call, isAnswered });
 }
 
@@ -33,7 +33,10 @@ test("http: a pool of forgotten connections costs a few calls, and not one for e
   await calls;
   link.forget();
   await until(feed.isAnswered);
-  assert.ok(link.wasted > 0 && link.wasted <= SILENCE.calls, `${link.wasted} connections were tried`);
+  assert.ok(
+    link.wasted > 0 && link.wasted <= SILENCE_THRESHOLD.calls,
+    `${link.wasted} connections were tried`,
+  );
 });
 
 test("gRPC: new calls use a new connection, and the old one closes after its last call", async () => {

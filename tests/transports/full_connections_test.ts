@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { system } from "../../mod.ts";
-import { FLOW_CHECK } from "../../runtime/client/unanswered_calls.ts";
+import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/unanswered_calls.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -34,7 +34,7 @@ test("calls that hang wait at the caller beyond the limit of a connection, and s
   await using feed = await startFeed("memory");
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
   await until(() => feed.state.hanging >= LIMITS.maxStreams);
-  await sleep(2 * FLOW_CHECK);
+  await sleep(2 * PROGRESS_CHECK_INTERVAL);
   assert.equal(await feed.call("Ping"), "pong");
   assert.equal(feed.state.mostHanging, LIMITS.maxStreams);
   feed.state.released.resolve();
@@ -66,7 +66,7 @@ test("if a node accepts no further connection, calls wait on the one that it has
   await using feed = await startFeed(transport);
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
   await until(() => feed.state.hanging === LIMITS.maxStreams);
-  await sleep(2 * FLOW_CHECK);
+  await sleep(2 * PROGRESS_CHECK_INTERVAL);
   const ping = feed.call("Ping");
   await sleep(100);
   feed.state.released.resolve();

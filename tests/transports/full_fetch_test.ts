@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { FLOW_CHECK } from "../../runtime/client/unanswered_calls.ts";
+import { PROGRESS_CHECK_INTERVAL } from "../../runtime/client/unanswered_calls.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 
@@ -22,7 +22,7 @@ for (const transport of ["http", "mucp"]) {
     await using feed = await startFeed(transport);
     const calls = Promise.all(Array.from({ length: LIMIT + 10 }, () => feed.call("Hang")));
     await until(() => feed.state.hanging >= LIMIT);
-    await sleep(2 * FLOW_CHECK);
+    await sleep(2 * PROGRESS_CHECK_INTERVAL);
     assert.equal(await feed.call("Ping"), "pong");
     feed.state.released.resolve();
     await calls;

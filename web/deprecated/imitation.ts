@@ -7,7 +7,7 @@
  */
 
 import { checkPathSpellings } from "../../runtime/rest/path_spelling.ts";
-import { isForEveryone, withVary } from "../../runtime/transport/http/vary.ts";
+import { isPubliclyCacheable, withVary } from "../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { type BodyLimits, readRequestBody } from "../../runtime/rest/body.ts";
@@ -94,7 +94,7 @@ async function imitateTypedCall(
     toEntryPoint: forEntryPoint,
     // Add `Vary` unless the response is for everyone. The entry point has responded to a POST, which no cache stores,
     // but a cache in the middleware has seen a GET.
-    fromEntryPoint: (response) => isForEveryone(response) ? response : withVary(response, method),
+    fromEntryPoint: (response) => isPubliclyCacheable(response) ? response : withVary(response, method),
     isCopy: async (other) =>
       other.url === shownRequest.url && (other.bodyUsed || await hasSameBody(other.clone())),
   };

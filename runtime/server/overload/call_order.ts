@@ -10,7 +10,7 @@
  */
 
 import { LinkedList } from "../../util/linked_list.ts";
-import { FEW_CONNECTIONS, LASTING, MANY_ORPHANS } from "./tuning.ts";
+import { MAX_CONNECTIONS_KEEPING_ORDER, MIN_ORPHANS_TO_OVERTAKE, SUSTAINED_OVERLOAD } from "./tuning.ts";
 import { isCanceled, type WaitingCall } from "./waiting_calls.ts";
 
 /** Keeps the order of the calls of one method, from their arrival until they start or are refused. */
@@ -31,11 +31,11 @@ export class CallOrder {
     if (peer !== undefined) {
       let calls = this.#callsByConnection.get(peer);
       if (calls === undefined) this.#callsByConnection.set(peer, calls = new LinkedList());
-      waiting.turn = calls.add(waiting);
+      waiting.connectionOrderLink = calls.add(waiting);
     }
     if (++this.#size <= this.#peakSize) return;
     this.#peakSize = this.#size;
-    if (now - this.#lastGrowthAt < LASTING.step) return;
+    if (now - this.#lastGrowthAt < SUSTAINED_OVERLOAD.step) return;
     this.#lastGrowthAt = now;
     this.#growthSteps++;
   }
@@ -45,15 +45,15 @@ export class CallOrder {
    * in the order.
    */
   delete(waiting: WaitingCall, starts: boolean): void {
-    if (waiting.turn !== undefined) {
+    if (waiting.connectionOrderLink !== undefined) {
       const peer = waiting.call.peer!;
       const calls = this.#callsByConnection.get(peer)!;
-      while (starts && calls.first !== waiting.turn) {
+      while (starts && calls.first !== waiting.connectionOrderLink) {
         const { value: earlier } = calls.first!;
-        calls.delete(earlier.turn!);
-        earlier.turn = undefined;
+        calls.delete(earlier.connectionOrderLink!);
+        earlier.connectionOrderLink = undefined;
       }
-      calls.delete(waiting.turn);
+      calls.delete(waiting.connectionOrderLink);
       if (calls.size === 0) this.#callsByConnection.delete(peer);
     }
     if (--this.#size > 0) return;
@@ -67,7 +67,7 @@ export class CallOrder {
    * order, returns the given call.
    */
   firstBefore(waiting: WaitingCall): WaitingCall {
-    return waiting.turn === undefined
+    return waiting.connectionOrderLink === undefined
       ? waiting
       : this.#callsByConnection.get(waiting.call.peer!)!.first!.value;
   }
@@ -78,20 +78,24 @@ export class CallOrder {
    *
    * @param method The method's orphans, and whether its calls miss their deadlines.
    */
-  takerOf(
+  chooseCallToStart(
     due: WaitingCall,
     { orphans, isOverloaded }: { readonly orphans: LinkedList<WaitingCall>; readonly isOverloaded: boolean },
   ): WaitingCall {
-    this.#overtakesOrphans ||= orphans.size >= MANY_ORPHANS &&
-      (isOverloaded || this.#growthSteps > LASTING.steps);
+    this.#overtakesOrphans ||= orphans.size >= MIN_ORPHANS_TO_OVERTAKE &&
+      (isOverloaded || this.#growthSteps > SUSTAINED_OVERLOAD.steps);
     if (!this.#overtakesOrphans && !isOverloaded) return this.firstBefore(due);
-    if (this.#callsByConnection.size <= FEW_CONNECTIONS && isOnlyLiveCall(due)) return this.firstBefore(due);
+    if (this.#callsByConnection.size <= MAX_CONNECTIONS_KEEPING_ORDER && isOnlyLiveCall(due)) {
+      return this.firstBefore(due);
+    }
     if (this.#overtakesOrphans) return due;
     // Under overload the newest calls start first, but the orphans of the same connection still go before them, because
     // a few orphans cause little delay.
     let callToStart = due;
     for (const orphan of orphans.values()) {
-      if (orphan.turn && orphan.call.peer === due.call.peer && orphan.number < callToStart.number) {
+      if (
+        orphan.connectionOrderLink && orphan.call.peer === due.call.peer && orphan.number < callToStart.number
+      ) {
         callToStart = orphan;
       }
     }
@@ -103,7 +107,7 @@ export class CallOrder {
  * Whether a call is the newest on its connection, and all earlier calls there are canceled. Running those calls first
  * then delays no other caller on that connection.
  */
-function isOnlyLiveCall({ turn }: WaitingCall): boolean {
+function isOnlyLiveCall({ connectionOrderLink: turn }: WaitingCall): boolean {
   if (turn === undefined || turn.next !== undefined) return false;
   for (let link = turn.previous; link !== undefined; link = link.previous) {
     if (!link.value.isOrphan && !isCanceled(link.value.call)) return false;

@@ -24,8 +24,19 @@ import { CallOrder } from "./call_order.ts";
 import { type LoopSample, LoopWatch } from "./loop_watch.ts";
 import { Pacer, type QueuedMethod } from "./pacer.ts";
 import { type SlicedWork, Slices } from "./slices.ts";
-import { BYTES_OF_CALL, MAX_WAITING_BYTES, SWEEP, WATCH } from "./tuning.ts";
-import { endingOf, mayRunLast, type QueuedCall, type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
+import {
+  CALL_OVERHEAD_BYTES,
+  FULL_SWEEP_INTERVAL,
+  LOOP_SAMPLING_DURATION,
+  MAX_WAITING_BYTES,
+} from "./tuning.ts";
+import {
+  endErrorOf,
+  mayRunAsOrphan,
+  type QueuedCall,
+  type WaitingCall,
+  WaitingCalls,
+} from "./waiting_calls.ts";
 
 /** Options of a {@link CallQueue}. */
 export interface CallQueueOptions {
@@ -111,11 +122,11 @@ export class CallQueue implements SlicedWork {
       call,
       arrived: call.arrived ?? now,
       number: ++this.added,
-      bytes: BYTES_OF_CALL + inputSizeOf(call),
+      bytes: CALL_OVERHEAD_BYTES + inputSizeOf(call),
       proceed: (refusal) => inContext(proceed, refusal),
-      place: undefined,
+      queueLink: undefined,
       isOrphan: false,
-      turn: undefined,
+      connectionOrderLink: undefined,
     });
   }
 
@@ -161,7 +172,7 @@ export class CallQueue implements SlicedWork {
 
   prepare(now: number): void {
     this.#loopWatch.catchUp(now);
-    const isFullSweep = now - this.#lastFullSweepAt >= SWEEP;
+    const isFullSweep = now - this.#lastFullSweepAt >= FULL_SWEEP_INTERVAL;
     if (isFullSweep) this.#lastFullSweepAt = now;
     for (const { waiting, pacer } of this.#lanesWithCalls) {
       waiting.sweep(now, isFullSweep ? "all" : "oldest");
@@ -177,8 +188,9 @@ export class CallQueue implements SlicedWork {
     this.#lastServedLane = lane;
     this.#isStarting = true;
     const { waiting, orphans, order } = lane;
-    const dueCall = waiting.nextTurn();
-    const callToStart = order?.takerOf(dueCall, { orphans, isOverloaded: waiting.isOverloaded }) ?? dueCall;
+    const dueCall = waiting.nextToStart();
+    const callToStart = order?.chooseCallToStart(dueCall, { orphans, isOverloaded: waiting.isOverloaded }) ??
+      dueCall;
     if (callToStart.isOrphan) {
       // An orphan runs in place of the due call, which keeps its position. Let the newest call and other methods go
       // next, so that the due call does not hold up other connections and methods.
@@ -242,7 +254,7 @@ export class CallQueue implements SlicedWork {
     // orphans would never get to run.
     if (waiting.number > (this.#catchUpWaiters[0]?.number ?? Infinity)) this.#orphanDeadline = -Infinity;
     if (!this.#mayKeepAsOrphan(waiting, this.#clock.now())) return this.#proceed(lane, waiting, refusal);
-    waiting.place = lane.orphans.add(waiting);
+    waiting.queueLink = lane.orphans.add(waiting);
     waiting.isOrphan = true;
     this.#lanesWithOrphans.add(lane);
   }
@@ -270,7 +282,7 @@ export class CallQueue implements SlicedWork {
 
   /** Whether a call that was removed from the waiting calls may stay in the queue as an orphan. */
   #mayKeepAsOrphan({ call }: WaitingCall, now: number): boolean {
-    return now < this.#orphanDeadline && mayRunLast(call, now);
+    return now < this.#orphanDeadline && mayRunAsOrphan(call, now);
   }
 
   #startNextOrphan(now: number): boolean {
@@ -308,9 +320,9 @@ export class CallQueue implements SlicedWork {
   }
 
   #releaseOrphan(lane: Lane, orphan: WaitingCall, shouldRun: boolean): void {
-    lane.orphans.delete(orphan.place!);
+    lane.orphans.delete(orphan.queueLink!);
     if (lane.orphans.size === 0) this.#lanesWithOrphans.delete(lane);
-    this.#proceed(lane, orphan, shouldRun ? undefined : endingOf(orphan.call));
+    this.#proceed(lane, orphan, shouldRun ? undefined : endErrorOf(orphan.call));
   }
 
   /** Returns the lane of the orphan that has waited longest. */
@@ -347,7 +359,7 @@ export class CallQueue implements SlicedWork {
       isRunning ||= method.inflight > 0;
     }
     this.#slices.wake();
-    return this.size > 0 || (isRunning && this.#clock.now() - this.#lastArrivalAt < WATCH);
+    return this.size > 0 || (isRunning && this.#clock.now() - this.#lastArrivalAt < LOOP_SAMPLING_DURATION);
   }
 
   /** Among the lanes whose calls may start, returns the lane that has used the least thread time. */

@@ -5,14 +5,14 @@ import { describe, test } from "node:test";
 import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/fakes/event_loop.ts";
 import { seeded } from "../../system/random.ts";
 import {
-  BYTES_OF_CALL,
-  LONGEST_SLICE,
-  LOOK,
+  CALL_OVERHEAD_BYTES,
+  LOOP_SAMPLE_INTERVAL,
+  LOOP_SAMPLING_DURATION,
+  MAX_OVERTAKING_CALLS,
+  MAX_SLICE_DURATION,
   MAX_WAITING_BYTES,
-  MOST_OVERTAKERS,
-  OVERTAKERS,
-  SLICE,
-  WATCH,
+  OVERTAKING_CALLS_PER_REFUSAL,
+  SLICE_DURATION,
 } from "./tuning.ts";
 
 const timeout = 2_000;
@@ -182,7 +182,7 @@ describe("a peak", () => {
       -patient.length,
     );
     assert.equal(answeredShare(results), 1);
-    assert.ok(slowest(results) < timeout + 10 * MOST_OVERTAKERS + 500, `slowest: ${slowest(results)}`);
+    assert.ok(slowest(results) < timeout + 10 * MAX_OVERTAKING_CALLS + 500, `slowest: ${slowest(results)}`);
   });
 
   for (const where of ["at once", "in microtasks", "after its I/O"]) {
@@ -253,7 +253,7 @@ describe("a burst", () => {
       const results = node.run(burst(1_000, { ...HANDLERS[where], at: 0, holds: 10, timeout }));
       assert.ok(results.filter(({ isAnswered }) => isAnswered).length >= 190);
       assert.ok(node.started.length <= 202);
-      assert.ok(longestTurn(node) < 200 + LONGEST_SLICE);
+      assert.ok(longestTurn(node) < 200 + MAX_SLICE_DURATION);
     });
   }
 
@@ -262,7 +262,7 @@ describe("a burst", () => {
     const results = node.run(steady({ until: 5_000, every: 1 }, { holds: 10 }));
     assert.equal(answeredShare(results), 1);
     assert.ok(node.started.every((call, i) => call === results[i]));
-    assert.ok(longestTurn(node) < 3 * SLICE);
+    assert.ok(longestTurn(node) < 3 * SLICE_DURATION);
   });
 
   test("of calls without a deadline gets short turns, if a handler works after its I/O", () => {
@@ -280,7 +280,7 @@ describe("a burst", () => {
     assert.deepEqual(results.filter(({ isAnswered }) => !isAnswered), [results[10]]);
     assert.equal(node.started.pop(), results[10]);
     const overtakers = node.started.filter((call, i) => node.started.slice(i).some(({ at }) => at < call.at));
-    assert.equal(overtakers.length, OVERTAKERS);
+    assert.equal(overtakers.length, OVERTAKING_CALLS_PER_REFUSAL);
   });
 
   test("of quick calls runs although its caller has exited at once", () => {
@@ -346,7 +346,7 @@ describe("a burst", () => {
     };
     node.at(0, work);
     assert.equal(answeredShare(node.run(burst(140, { at: 0, holds: 10, timeout: 2_500 }))), 1);
-    assert.ok(longestTurn(node) <= LONGEST_SLICE + 61);
+    assert.ok(longestTurn(node) <= MAX_SLICE_DURATION + 61);
   });
 });
 
@@ -403,8 +403,8 @@ describe("slow handlers", () => {
 });
 
 describe("the memory of waiting calls", () => {
-  const bytes = 4 * 1_048_576 - BYTES_OF_CALL;
-  const most = MAX_WAITING_BYTES / (bytes + BYTES_OF_CALL);
+  const bytes = 4 * 1_048_576 - CALL_OVERHEAD_BYTES;
+  const most = MAX_WAITING_BYTES / (bytes + CALL_OVERHEAD_BYTES);
 
   test("is limited by running the oldest calls, so that none without a deadline is refused", () => {
     const node = new ModelNode();
@@ -450,7 +450,7 @@ describe("the queue", () => {
       return node.timersSet;
     });
     assert.equal(quick, 1);
-    assert.ok(Math.abs(slow - WATCH / LOOK) <= 1);
+    assert.ok(Math.abs(slow - LOOP_SAMPLING_DURATION / LOOP_SAMPLE_INTERVAL) <= 1);
   });
 
   test("finds callers that pile up at a runtime which accepts one connection in a turn", () => {
@@ -476,7 +476,7 @@ describe("the queue", () => {
     const health = { at: 500, method: "other" };
     const node = new ModelNode({ turnsPerPoll: 61 });
     let read = 0;
-    node.at(health.at + 2 * SLICE + 5, () => read = node.queue.added);
+    node.at(health.at + 2 * SLICE_DURATION + 5, () => read = node.queue.added);
     node.run([...burst(100, { at: 0, holds: 10 }), health]);
     const without = new ModelNode({ turnsPerPoll: 61 });
     without.run(burst(100, { at: 0, holds: 10 }));

@@ -6,7 +6,7 @@
  */
 
 import type { Clock, Timer } from "../../system/clock.ts";
-import { LOOK } from "./tuning.ts";
+import { LOOP_SAMPLE_INTERVAL } from "./tuning.ts";
 
 /** How one method affected the event loop between two samples. All times are in ms. */
 export interface MethodSample {
@@ -62,7 +62,7 @@ export class LoopWatch<Method> {
     if (this.#timer === undefined) {
       const idle = now - this.#dueAt;
       this.#onSample(() => ({ blocked: 0, certain: 0, idle }));
-      if (idle > LOOK) this.#lastDelay = 0;
+      if (idle > LOOP_SAMPLE_INTERVAL) this.#lastDelay = 0;
       this.#scheduleSample(now);
     }
     return Math.max(now - this.#dueAt, this.#lastDelay);
@@ -73,7 +73,7 @@ export class LoopWatch<Method> {
    * started.
    */
   catchUp(now: number): void {
-    if (this.#timer === undefined || now - this.#dueAt < LOOK) return;
+    if (this.#timer === undefined || now - this.#dueAt < LOOP_SAMPLE_INTERVAL) return;
     this.#timer.cancel();
     this.#takeSample();
   }
@@ -105,8 +105,8 @@ export class LoopWatch<Method> {
   }
 
   #scheduleSample(now: number): void {
-    this.#dueAt = now + LOOK;
-    this.#timer = this.#clock.after(LOOK, () => this.#takeSample());
+    this.#dueAt = now + LOOP_SAMPLE_INTERVAL;
+    this.#timer = this.#clock.after(LOOP_SAMPLE_INTERVAL, () => this.#takeSample());
   }
 
   #takeSample(): void {
@@ -116,7 +116,7 @@ export class LoopWatch<Method> {
     for (const gaps of this.#gaps.values()) unexplained -= certainBlockedTime(gaps);
     const shouldContinue = this.#onSample((method) => {
       const certain = certainBlockedTime(this.#gaps.get(method));
-      return { blocked: unexplained + certain, certain, idle: LOOK };
+      return { blocked: unexplained + certain, certain, idle: LOOP_SAMPLE_INTERVAL };
     });
     this.#gaps.clear();
     this.#excusedTime = 0;

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { burst, ModelNode, steady } from "../../../tests/support/fakes/event_loop.ts";
-import { BYTES_OF_CALL, MAX_WAITING_BYTES } from "./tuning.ts";
+import { CALL_OVERHEAD_BYTES, MAX_WAITING_BYTES } from "./tuning.ts";
 
 const timeout = 2_000;
-const bytes = 4 * 1_048_576 - BYTES_OF_CALL;
-const most = MAX_WAITING_BYTES / (bytes + BYTES_OF_CALL);
+const bytes = 4 * 1_048_576 - CALL_OVERHEAD_BYTES;
+const most = MAX_WAITING_BYTES / (bytes + CALL_OVERHEAD_BYTES);
 
 test("a burst runs whole and in its order, although its callers leave", () => {
   for (const long of [undefined, 5_000]) {

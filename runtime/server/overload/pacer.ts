@@ -13,12 +13,12 @@ import type { MethodSample } from "./loop_watch.ts";
 import { ThreadCost } from "./thread_cost.ts";
 import {
   ASSUMED_TIMEOUT,
-  FIRST_BATCH,
-  GROWTH,
-  PAUSE_AFTER,
-  RECENT,
-  SHARE_OF_TIMEOUT,
-  WORK_AHEAD,
+  BATCH_GROWTH_FACTOR,
+  MAX_WORK_AHEAD_TIME,
+  MIN_BATCH_SIZE,
+  RECENT_CALL_TIMEOUT_FRACTION,
+  UNPROVEN_TIME_BEFORE_PAUSE,
+  WORK_AHEAD_TIMEOUT_FRACTION,
 } from "./tuning.ts";
 import type { WaitingCalls } from "./waiting_calls.ts";
 
@@ -35,7 +35,7 @@ export class Pacer {
   readonly #method: QueuedMethod;
   readonly #cost = new ThreadCost();
   #timeout = ASSUMED_TIMEOUT;
-  #batchLimit = FIRST_BATCH;
+  #batchLimit = MIN_BATCH_SIZE;
   /**
    * The number of calls that have started in the current period and in the previous period, and the age of the current
    * period.
@@ -77,9 +77,9 @@ export class Pacer {
    * show whether this method was the cause. If all waiting calls started, that tick could last many timeouts.
    */
   get #isWithinGrowthLimit(): boolean {
-    const { lastTurn, started } = this.#cost;
+    const { lastLongTick: lastTurn, started } = this.#cost;
     if (lastTurn === undefined) return true;
-    const limit = Math.max(FIRST_BATCH, GROWTH * lastTurn.calls);
+    const limit = Math.max(MIN_BATCH_SIZE, BATCH_GROWTH_FACTOR * lastTurn.calls);
     return Math.min(this.#recentRunningCalls, started + this.#startedCalls) < limit;
   }
 
@@ -88,8 +88,9 @@ export class Pacer {
     if (this.#workDoneAt === undefined) return this.#isWithinGrowthLimit;
     // Pause a method that is not proven to cause the long ticks. If the ticks stay long during the pause, other work
     // causes them, and pacing ends.
-    if (this.#cost.unproven >= PAUSE_AFTER) return false;
-    return this.#workDoneAt - now < Math.min(WORK_AHEAD, this.#timeout * SHARE_OF_TIMEOUT);
+    if (this.#cost.unprovenTime >= UNPROVEN_TIME_BEFORE_PAUSE) return false;
+    return this.#workDoneAt - now <
+      Math.min(MAX_WORK_AHEAD_TIME, this.#timeout * WORK_AHEAD_TIMEOUT_FRACTION);
   }
 
   /** Reports that a call has arrived. A timeout of 0 means that the call has none. */
@@ -140,8 +141,10 @@ export class Pacer {
     if (!this.#cost.isKnown || waiting.size === 0) this.#workDoneAt = undefined;
     const starts = this.#starts;
     starts.age += Math.max(0, loop.blocked) + loop.idle;
-    if (starts.age >= RECENT * this.#timeout) Object.assign(starts, { now: 0, before: starts.now, age: 0 });
-    this.#batchLimit = Math.max(FIRST_BATCH, 2 * Math.max(this.#peakRunning, this.#method.inflight));
+    if (starts.age >= RECENT_CALL_TIMEOUT_FRACTION * this.#timeout) {
+      Object.assign(starts, { now: 0, before: starts.now, age: 0 });
+    }
+    this.#batchLimit = Math.max(MIN_BATCH_SIZE, 2 * Math.max(this.#peakRunning, this.#method.inflight));
     this.#peakRunning = this.#recentRunningCalls;
     this.#startedCalls = this.#endedCalls = this.#longestTimeout = 0;
   }

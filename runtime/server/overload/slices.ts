@@ -11,14 +11,14 @@
 import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
 import {
-  CALLS_OF_TURN,
-  LONGEST_READING,
-  LONGEST_SLICE,
-  OTHER_WORK,
-  PROBE,
-  READING_TURNS,
-  SLICE,
-  SLICE_PER_WORK,
+  BACKLOG_PROBE_TIMES,
+  CALLS_PER_TICK,
+  MAX_SLICE_DURATION,
+  MAX_SOCKET_READING_TIME,
+  OTHER_WORK_THRESHOLD,
+  SLICE_DURATION,
+  SLICE_TO_OTHER_WORK_RATIO,
+  SOCKET_READING_TICKS,
 } from "./tuning.ts";
 
 /** The calls that {@link Slices} starts. All times are in ms, on the steady clock. */
@@ -59,7 +59,7 @@ export class Slices {
    * last slice.
    */
   #pause: { turnEnded: number; otherWork: number } | undefined;
-  #maxCallsPerTick = CALLS_OF_TURN.most;
+  #maxCallsPerTick = CALLS_PER_TICK.most;
   #arrivalCount = 0;
   #lastArrivalAt = -Infinity;
   #lastProbeAt = -Infinity;
@@ -75,10 +75,11 @@ export class Slices {
 
   /** Reports that a call has arrived, and returns whether it must wait. `delay`: how late the event loop is. */
   arrived(now: number, delay: number): boolean {
-    if (now - this.#lastArrivalAt > PROBE.gap) this.#lastProbeAt = now;
+    if (now - this.#lastArrivalAt > BACKLOG_PROBE_TIMES.gap) this.#lastProbeAt = now;
     this.#lastArrivalAt = now;
     this.#arrivalCount++;
-    return this.#state !== "idle" || delay >= SLICE || now - this.#lastProbeAt >= PROBE.every;
+    return this.#state !== "idle" || delay >= SLICE_DURATION ||
+      now - this.#lastProbeAt >= BACKLOG_PROBE_TIMES.every;
   }
 
   /**
@@ -100,7 +101,7 @@ export class Slices {
     this.#platform.endOfTurn(() => {
       const now = this.#clock.now();
       const ticksLeft = this.#arrivalCount > arrivals ? ticks : ticks - 1;
-      if (this.#measureOtherWork(now) < SLICE && ticksLeft > 0 && now < until) {
+      if (this.#measureOtherWork(now) < SLICE_DURATION && ticksLeft > 0 && now < until) {
         this.#yieldToSockets(ticksLeft, until);
       } else this.#scheduleTick();
     });
@@ -109,7 +110,7 @@ export class Slices {
   /** Records the end of a tick between two time slices. Returns how long other work has run since the last slice. */
   #measureOtherWork(now: number): number {
     const pause = this.#pause!;
-    if (now - pause.turnEnded >= OTHER_WORK) pause.otherWork += now - pause.turnEnded;
+    if (now - pause.turnEnded >= OTHER_WORK_THRESHOLD) pause.otherWork += now - pause.turnEnded;
     pause.turnEnded = now;
     return pause.otherWork;
   }
@@ -145,8 +146,8 @@ export class Slices {
     this.#work.prepare(now);
     if (this.#pause === undefined) return;
     const sliceLength = Math.min(
-      LONGEST_SLICE,
-      Math.max(SLICE, SLICE_PER_WORK * this.#measureOtherWork(now)),
+      MAX_SLICE_DURATION,
+      Math.max(SLICE_DURATION, SLICE_TO_OTHER_WORK_RATIO * this.#measureOtherWork(now)),
     );
     this.#sliceEndsAt = this.#clock.now() + sliceLength;
     this.#pause = undefined;
@@ -154,15 +155,15 @@ export class Slices {
 
   #finishTick({ began, started, isBlocked }: SliceTick, now: number): void {
     const { size } = this.#work;
-    const { fewest, most } = CALLS_OF_TURN;
+    const { fewest, most } = CALLS_PER_TICK;
     this.#maxCallsPerTick = size === 0 ? most : Math.min(most, Math.max(fewest, 2 * started));
-    const isProbe = now - this.#lastProbeAt >= PROBE.every;
+    const isProbe = now - this.#lastProbeAt >= BACKLOG_PROBE_TIMES.every;
     if (isProbe) this.#lastProbeAt = now;
     const hasMore = size > 0 && !isBlocked;
-    if (hasMore ? now >= this.#sliceEndsAt : isProbe && now - began! >= PROBE.costly) {
+    if (hasMore ? now >= this.#sliceEndsAt : isProbe && now - began! >= BACKLOG_PROBE_TIMES.costly) {
       this.#pause = { turnEnded: now, otherWork: 0 };
-      const slices = Math.max(1, Math.floor(Math.min(now - began!, LONGEST_SLICE) / SLICE));
-      this.#yieldToSockets(slices * READING_TURNS, now + LONGEST_READING);
+      const slices = Math.max(1, Math.floor(Math.min(now - began!, MAX_SLICE_DURATION) / SLICE_DURATION));
+      this.#yieldToSockets(slices * SOCKET_READING_TICKS, now + MAX_SOCKET_READING_TIME);
     } else if (hasMore) {
       this.#scheduleTick();
     } else {

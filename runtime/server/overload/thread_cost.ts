@@ -16,7 +16,14 @@
  */
 
 import type { MethodSample } from "./loop_watch.ts";
-import { CERTAIN_SHARE, ENDED_SHARE, HALF_LIFE, LONG_TURN, MEMORY, QUIET } from "./tuning.ts";
+import {
+  CERTAIN_CAUSE_FRACTION,
+  COST_HALF_LIFE,
+  COST_RESET_TIMEOUT_FRACTION,
+  LONG_TICK_RETENTION,
+  LONG_TICK_THRESHOLD,
+  MIN_ENDED_CALLS_RATIO,
+} from "./tuning.ts";
 
 /** What a method did between two samples of the event loop. All times are in ms. */
 export interface CostSample extends MethodSample {
@@ -33,7 +40,7 @@ export interface CostSample extends MethodSample {
 }
 
 /** A long tick of the event loop that a method may have caused. */
-export interface LongTurn {
+export interface LongLoopTick {
   /** The length of the tick without other work, in ms. */
   readonly blocked: number;
   /** Number of calls that may have done their work in the tick. */
@@ -43,11 +50,11 @@ export interface LongTurn {
 /** Estimates how long the calls of one method hold the thread. All times are in ms. */
 export class ThreadCost {
   /** The last long tick of the event loop; `undefined` if there was none, or the estimate has been reset. */
-  lastTurn: LongTurn | undefined = undefined;
+  lastLongTick: LongLoopTick | undefined = undefined;
   /** Number of calls that have started since the last long tick. */
   started = 0;
   /** How long the ticks of the event loop have been continuously long, without proof that this method is the cause. */
-  unproven = 0;
+  unprovenTime = 0;
   #endedSinceLongTick = 0;
   #isCertain = false;
   /** The upper bound for the thread time of one call, from the last two long ticks. */
@@ -70,7 +77,8 @@ export class ThreadCost {
 
   /** Whether there is an estimate: a long tick was seen, and enough calls have ended to explain it. */
   get isKnown(): boolean {
-    return this.lastTurn !== undefined && this.#recentEndedCalls >= ENDED_SHARE * this.#recentCalls;
+    return this.lastLongTick !== undefined &&
+      this.#recentEndedCalls >= MIN_ENDED_CALLS_RATIO * this.#recentCalls;
   }
 
   /**
@@ -79,7 +87,7 @@ export class ThreadCost {
    */
   timeFor(calls: number): number {
     if (!this.isKnown) return 0;
-    const lastLongTick = this.lastTurn!;
+    const lastLongTick = this.lastLongTick!;
     return Math.min(lastLongTick.blocked, lastLongTick.calls * this.#maxCostPerCall) +
       calls * this.#maxCostPerCall;
   }
@@ -87,7 +95,7 @@ export class ThreadCost {
   /** Updates the estimate with a sample. */
   observe(sample: CostSample): void {
     const { idle, running, started, ended, certain } = sample;
-    const isCertain = certain > 0 && certain >= CERTAIN_SHARE * sample.blocked;
+    const isCertain = certain > 0 && certain >= CERTAIN_CAUSE_FRACTION * sample.blocked;
     const totalBlocked = Math.max(0, sample.blocked);
     this.#otherWorkTime = isCertain
       ? 0
@@ -95,15 +103,15 @@ export class ThreadCost {
       ? totalBlocked
       : Math.min(this.#otherWorkTime, totalBlocked);
     const blocked = totalBlocked - this.#otherWorkTime;
-    const isLong = blocked >= LONG_TURN;
+    const isLong = blocked >= LONG_TICK_THRESHOLD;
     this.#isCertain ||= isLong && isCertain;
     this.started += started;
     this.#endedSinceLongTick += ended;
     this.#timeWithoutLongTick = isLong || running === 0 ? 0 : this.#timeWithoutLongTick + idle;
-    this.unproven = isLong && !this.#isCertain ? this.unproven + blocked + idle : 0;
+    this.unprovenTime = isLong && !this.#isCertain ? this.unprovenTime + blocked + idle : 0;
 
     const work = isLong ? blocked : 0;
-    const decay = 2 ** (-(work + idle) / HALF_LIFE);
+    const decay = 2 ** (-(work + idle) / COST_HALF_LIFE);
     this.#recentBlockedTime = this.#recentBlockedTime * decay + work;
     this.#recentEndedCalls = this.#recentEndedCalls * decay + ended;
     // Without proof that the method is the cause, count started calls too. Most calls may only be waiting, and dividing
@@ -111,8 +119,9 @@ export class ThreadCost {
     this.#recentCalls = this.#recentCalls * decay + (this.#isCertain ? ended : Math.max(started, ended));
 
     if (isLong) return this.#recordLongTick(blocked, isCertain ? ended : undefined, running);
-    const isCausedByOtherWork = running === 0 && totalBlocked >= LONG_TURN;
-    const isCheap = this.#timeWithoutLongTick >= QUIET * sample.timeout && !sample.isOverloaded;
+    const isCausedByOtherWork = running === 0 && totalBlocked >= LONG_TICK_THRESHOLD;
+    const isCheap = this.#timeWithoutLongTick >= COST_RESET_TIMEOUT_FRACTION * sample.timeout &&
+      !sample.isOverloaded;
     if (idle >= this.#idleTimeUntilReset || isCausedByOtherWork || isCheap) return this.#reset();
     // Lower the average, because the thread has idle time, so the average may be too high.
     this.#recentBlockedTime *= 2 ** (-idle / this.#idleTimeUntilReset);
@@ -121,7 +130,7 @@ export class ThreadCost {
 
   /** @param provenCalls Number of calls that certainly did the work of the tick, if that is known. */
   #recordLongTick(blocked: number, provenCalls: number | undefined, running: number): void {
-    const previousTick = this.lastTurn;
+    const previousTick = this.lastLongTick;
     // Count at most the running calls among those that ended. If more calls have ended than were running, the others
     // did their work in an earlier tick.
     const calls = provenCalls ?? Math.max(this.started, Math.min(this.#endedSinceLongTick, running), 1);
@@ -129,13 +138,16 @@ export class ThreadCost {
     this.#maxCostPerCall = provenCalls === undefined
       ? Math.min(blocked / calls, previousBound)
       : blocked / calls;
-    this.lastTurn = { blocked, calls };
+    this.lastLongTick = { blocked, calls };
     this.started = this.#endedSinceLongTick = 0;
-    this.#idleTimeUntilReset = Math.min(MEMORY.most, this.#idleTimeUntilReset + MEMORY.share * blocked);
+    this.#idleTimeUntilReset = Math.min(
+      LONG_TICK_RETENTION.most,
+      this.#idleTimeUntilReset + LONG_TICK_RETENTION.share * blocked,
+    );
   }
 
   #reset(): void {
-    this.lastTurn = undefined;
+    this.lastLongTick = undefined;
     this.#isCertain = false;
     this.started =
       this.#endedSinceLongTick =

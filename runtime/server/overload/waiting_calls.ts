@@ -15,7 +15,14 @@ import { MuonError } from "../../model/errors.ts";
 import type { PipeliningPeer } from "../../system/host.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
 import { type Link, LinkedList } from "../../util/linked_list.ts";
-import { HEAD_START, MOST_OVERTAKERS, OVERTAKERS, RESERVE, URGENT, WATCHED_AFTER } from "./tuning.ts";
+import {
+  CANCELLATION_CHECK_DELAY,
+  DEADLINE_MISS_FRACTION,
+  MAX_OVERTAKING_CALLS,
+  OVERTAKING_CALLS_PER_REFUSAL,
+  RETRY_RESERVE_FRACTION,
+  URGENT_WAIT_FRACTION,
+} from "./tuning.ts";
 
 /** What the queue needs to know about a call. */
 export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over"> {
@@ -45,30 +52,30 @@ export interface WaitingCall {
   /** Starts the call's handler, or, if `refusal` is given, ends the call with that error. */
   readonly proceed: (refusal?: MuonError) => void;
   /** The call's entry in its method's list of waiting calls, or in its list of orphans. */
-  place: Link<WaitingCall> | undefined;
+  queueLink: Link<WaitingCall> | undefined;
   /** Whether the call is an orphan: its caller has gone, but it may still run. */
   isOrphan: boolean;
   /**
    * The call's entry in the list that orders its method's calls on its connection; `undefined` once a later call has
    * overtaken it.
    */
-  turn: Link<WaitingCall> | undefined;
+  connectionOrderLink: Link<WaitingCall> | undefined;
 }
 
 /** Receives a call that leaves the waiting calls, with an error if its handler must not run. */
-export type Release = (waiting: WaitingCall, refusal: MuonError | undefined) => void;
+export type ReleaseWaitingCall = (waiting: WaitingCall, refusal: MuonError | undefined) => void;
 
 /** The waiting calls of one method. All times are in ms on the steady clock. */
 export class WaitingCalls {
   readonly #calls = new LinkedList<WaitingCall>();
-  readonly #release: Release;
+  readonly #release: ReleaseWaitingCall;
   /** The longest timeout of a call that has missed its deadline, in ms; 0 if the method is not overloaded. */
   #missedTimeout = 0;
   #newestFirstCount = 0;
   #lastReleased: WaitingCall | undefined;
   #lastReturnedAt = -Infinity;
 
-  constructor(release: Release) {
+  constructor(release: ReleaseWaitingCall) {
     this.#release = release;
   }
 
@@ -95,7 +102,7 @@ export class WaitingCalls {
   /** Whether the oldest call has used up much of its timeout. Call this only if a call is waiting. */
   isUrgent(now: number): boolean {
     const { arrived } = this.oldest!;
-    return now - arrived >= URGENT * (this.deadline - arrived);
+    return now - arrived >= URGENT_WAIT_FRACTION * (this.deadline - arrived);
   }
 
   /** Adds a call. */
@@ -104,14 +111,14 @@ export class WaitingCalls {
       this.#newestFirstCount = 0;
       // An empty queue ends the overload, unless this call has arrived late while the thread was busy. Large inputs
       // wait at their sender, so the queue can be empty during an overload.
-      const isFresh = now - waiting.arrived <= this.#missedTimeout * RESERVE;
+      const isFresh = now - waiting.arrived <= this.#missedTimeout * RETRY_RESERVE_FRACTION;
       if (isFresh || now - this.#lastReturnedAt > this.#missedTimeout) this.#missedTimeout = 0;
     }
-    waiting.place = this.#calls.add(waiting);
+    waiting.queueLink = this.#calls.add(waiting);
   }
 
   /** Returns the call that is to start next. Call this only if a call is waiting. */
-  nextTurn(): WaitingCall {
+  nextToStart(): WaitingCall {
     if (this.#newestFirstCount === 0) return this.#calls.first!.value;
     this.#newestFirstCount--;
     return this.#calls.last!.value;
@@ -124,7 +131,7 @@ export class WaitingCalls {
 
   /** Removes a call that is due to start, and passes it on, with an error if it must not run. */
   release(waiting: WaitingCall, now: number): void {
-    const link = waiting.place!;
+    const link = waiting.queueLink!;
     const refusal = this.#refusalFor(link, now);
     this.#lastReleased = refusal === undefined ? link.value : undefined;
     this.#remove(link, refusal);
@@ -140,7 +147,7 @@ export class WaitingCalls {
     this.#lastReleased = undefined;
     this.#lastReturnedAt = now;
     const timeout = deadline - arrived;
-    if (now >= deadline && deadline - began < timeout * RESERVE) {
+    if (now >= deadline && deadline - began < timeout * RETRY_RESERVE_FRACTION) {
       this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
     }
   }
@@ -174,22 +181,25 @@ export class WaitingCalls {
   /** Returns the error with which a call must be refused, or `undefined` if it may start. */
   #refusalFor(link: Link<WaitingCall>, now: number): MuonError | undefined {
     const { call, arrived } = link.value;
-    const isPastCheckDelay = now - arrived > WATCHED_AFTER;
+    const isPastCheckDelay = now - arrived > CANCELLATION_CHECK_DELAY;
     if (!isPastCheckDelay && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
     const timeout = deadline - arrived;
-    const endError = isPastCheckDelay ? endingOf(call) : undefined;
+    const endError = isPastCheckDelay ? endErrorOf(call) : undefined;
     const isOver = endError !== undefined;
-    const isLate = now >= deadline || (isOver && deadline - now < timeout * HEAD_START);
+    const isLate = now >= deadline || (isOver && deadline - now < timeout * DEADLINE_MISS_FRACTION);
     if (isLate || (endError?.status === "deadline_exceeded" && deadline !== Infinity)) {
       this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
-    } else if (!isOver && deadline - now >= Math.min(timeout, this.#missedTimeout) * RESERVE) {
+    } else if (!isOver && deadline - now >= Math.min(timeout, this.#missedTimeout) * RETRY_RESERVE_FRACTION) {
       return undefined;
     }
     // Let the newest calls start first whenever the oldest call is refused, even without a missed deadline. This also
     // helps callers that send no deadline and disconnect after their own timeout, as HTTP clients do.
     if (link === this.#calls.first) {
-      this.#newestFirstCount = Math.min(MOST_OVERTAKERS, this.#newestFirstCount + OVERTAKERS);
+      this.#newestFirstCount = Math.min(
+        MAX_OVERTAKING_CALLS,
+        this.#newestFirstCount + OVERTAKING_CALLS_PER_REFUSAL,
+      );
     }
     return endError ?? overloadedError();
   }
@@ -201,7 +211,7 @@ export class WaitingCalls {
 }
 
 /** Returns the error with which a call has ended, or `undefined` if the call is not over. */
-export function endingOf(call: QueuedCall): MuonError | undefined {
+export function endErrorOf(call: QueuedCall): MuonError | undefined {
   if (!call.over && !call.signal.aborted) return undefined;
   return MuonError.from(call.signal.reason, { status: "canceled" });
 }
@@ -211,7 +221,7 @@ export function endingOf(call: QueuedCall): MuonError | undefined {
  * rely on the call's effect, as the sender of a webhook does. A call that has missed its deadline, or whose input is
  * missing, never runs.
  */
-export function mayRunLast(call: QueuedCall, now: number): boolean {
+export function mayRunAsOrphan(call: QueuedCall, now: number): boolean {
   const { body, deadline = Infinity, isInTheWay } = call;
   if (body === undefined || now >= deadline || isInTheWay) return false;
   return isCanceled(call);
@@ -219,7 +229,7 @@ export function mayRunLast(call: QueuedCall, now: number): boolean {
 
 /** Whether the caller has canceled the call or disconnected, for a reason other than the deadline. */
 export function isCanceled(call: QueuedCall): boolean {
-  const endError = endingOf(call);
+  const endError = endErrorOf(call);
   return endError !== undefined && endError.status !== "deadline_exceeded";
 }
 

@@ -19,7 +19,7 @@ import { toHex } from "../../util/bytes.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { SilentTimeouts } from "../silent_timeouts.ts";
-import { type GrpcContext, ID } from "./context.ts";
+import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import { MIXED } from "../../model/trace.ts";
 import { TRACE_SEED } from "./headers.ts";
 import { MessageReader } from "./messages.ts";
@@ -135,9 +135,9 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   #closingError(): MuonError {
-    if (this.renewed || this.#isSilent) return renewalError(ID);
+    if (this.renewed || this.#isSilent) return renewalError(GRPC_ERROR_ID);
     return new MuonError("unavailable", "the connection accepts no more calls", {
-      id: ID,
+      id: GRPC_ERROR_ID,
       notProcessed: true,
     });
   }
@@ -168,7 +168,10 @@ export class GrpcConnection implements Connection, CallCarrier {
       const detail = `the headers have ${
         sizeOfList(fields)
       } bytes, and the server accepts ${maxHeaders}: send less metadata`;
-      failAsynchronously(call, new MuonError("resource_exhausted", detail, { id: ID, notProcessed: true }));
+      failAsynchronously(
+        call,
+        new MuonError("resource_exhausted", detail, { id: GRPC_ERROR_ID, notProcessed: true }),
+      );
     } catch (error) {
       failAsynchronously(call, MuonError.from(error));
     }
@@ -225,7 +228,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   #onClose(reason: string | undefined): void {
-    const options = { id: ID, where: this.peer };
+    const options = { id: GRPC_ERROR_ID, where: this.peer };
     if (this.#handshakeTimer !== undefined) {
       this.#handshakeTimer.cancel();
       const detail = `cannot start HTTP/2 with ${this.peer.address}: ${reason}. ` +

@@ -9,7 +9,7 @@ import type { System } from "../../system/platform.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
 
 /** Id of the errors that this transport creates. */
-export const ID = "muon.grpc";
+export const GRPC_ERROR_ID = "muon.grpc";
 
 /** The dependencies and settings of a transport. */
 export interface GrpcContext

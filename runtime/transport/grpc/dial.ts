@@ -12,7 +12,7 @@ import { createMucpTransport } from "../mucp/mucp.ts";
 import { tlsFor } from "../node_tls.ts";
 import type { Connection, DialOptions } from "../transport.ts";
 import { GrpcConnection } from "./connection.ts";
-import { type GrpcContext, ID } from "./context.ts";
+import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 
 /**
  * Connects to a node, and waits for its HTTP/2 settings.
@@ -30,7 +30,7 @@ export async function dialGrpc(
   const { secure, muon, protocol } = node.metadata;
   if (platform.dialSocket === undefined) {
     const detail = "gRPC needs sockets, which this runtime does not have: use the transport http";
-    throw new MuonError("unimplemented", detail, { id: ID, notProcessed: true });
+    throw new MuonError("unimplemented", detail, { id: GRPC_ERROR_ID, notProcessed: true });
   }
   const socket = await platform.dialSocket(authorityOf(node), {
     signal,

@@ -9,7 +9,7 @@ import type { MuonError } from "../../model/errors.ts";
 import type { Metadata } from "../../model/metadata.ts";
 import type { HeaderField } from "../../system/host.ts";
 import { headersRefusal } from "../metadata_limit.ts";
-import { ID } from "./context.ts";
+import { GRPC_ERROR_ID } from "./context.ts";
 import { type HeaderFields, metadataFields, reservedKeyError } from "./wire.ts";
 
 /**
@@ -71,5 +71,5 @@ export function metadataRefusal(
   if (metadata.size === 0) return undefined;
   const notProcessed = direction === "request";
   return reservedKeyError(metadata, notProcessed) ??
-    headersRefusal(metadata, { limit, id: ID, notProcessed });
+    headersRefusal(metadata, { limit, id: GRPC_ERROR_ID, notProcessed });
 }

@@ -15,7 +15,7 @@ import { WheelTimer } from "../../util/timer_wheel.ts";
 import { writeError } from "../mucp/errors.ts";
 import { withProtobufDetails } from "../protobuf_details.ts";
 import type { CallHandler, CallWatcher, IncomingCall } from "../transport.ts";
-import { type GrpcContext, ID } from "./context.ts";
+import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import { appendPairs, GZIP, metadataRefusal, withFields } from "./headers.ts";
 import {
   type Message,
@@ -143,7 +143,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     if (stream.available > size || (stream.ended && stream.available === 0)) {
       const inputCount = stream.available === 0 ? "none" : "several";
       throw new MuonError("unimplemented", `${endpoint} takes one input, and the caller sent ${inputCount}`, {
-        id: ID,
+        id: GRPC_ERROR_ID,
       });
     }
     // Do not wait for the end of the input from a Go Micro client, because it does not end the input of a
@@ -169,7 +169,9 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   readFailed(error: MuonError): MuonError {
     // Create a new error without `notProcessed`, because the handler is already running.
-    this.stop(withReason(new MuonError(error.status, error.detail, { id: ID }), givenReason(error)));
+    this.stop(
+      withReason(new MuonError(error.status, error.detail, { id: GRPC_ERROR_ID }), givenReason(error)),
+    );
     return this.#abortError ?? error;
   }
 
@@ -190,7 +192,9 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   send(body: Uint8Array): Promise<void> | undefined {
     if (this.over) {
-      return rejected(this.#abortError ?? new MuonError("canceled", "the call is over", { id: ID }));
+      return rejected(
+        this.#abortError ?? new MuonError("canceled", "the call is over", { id: GRPC_ERROR_ID }),
+      );
     }
     if (!this.#headersSent) {
       this.#sendHeaders(this.head.format.stream);
@@ -249,7 +253,9 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   /** Called when the deadline has passed. */
   fire(): void {
     this.stop(
-      new MuonError("deadline_exceeded", `the call did not end within ${this.head.timeout} ms`, { id: ID }),
+      new MuonError("deadline_exceeded", `the call did not end within ${this.head.timeout} ms`, {
+        id: GRPC_ERROR_ID,
+      }),
     );
   }
 
@@ -261,7 +267,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     const detail = code === ErrorCode.CANCEL ? "the caller has canceled the call" : reason;
     this.stop(
       new MuonError(code === ErrorCode.ENHANCE_YOUR_CALM ? "resource_exhausted" : "canceled", detail, {
-        id: ID,
+        id: GRPC_ERROR_ID,
       }),
     );
   }

@@ -11,10 +11,10 @@ import { type Reading, tooLarge } from "../../util/body.ts";
 import { EMPTY } from "../../util/bytes.ts";
 import { gunzip, gzip } from "../../util/compression.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
-import { ID } from "./context.ts";
+import { GRPC_ERROR_ID } from "./context.ts";
 
 /** Size of the prefix that precedes the content of each message, in bytes. */
-export const PREFIX = 5;
+export const MESSAGE_PREFIX_SIZE = 5;
 /** Minimum size of a message that is compressed, in bytes. For shorter messages, gzip would cost more than it saves. */
 const MIN_SIZE_TO_COMPRESS = 1_024;
 
@@ -35,7 +35,7 @@ export class MessageReader {
 
   /** @param limit Maximum size of a message, in bytes. */
   constructor(direction: "input" | "output", limit: number) {
-    this.#readOptions = { what: direction, limit, id: ID };
+    this.#readOptions = { what: direction, limit, id: GRPC_ERROR_ID };
   }
 
   /**
@@ -47,12 +47,14 @@ export class MessageReader {
   sizeOfNext(stream: HttpStream): number {
     const { available } = stream;
     let length = 0;
-    if (available >= PREFIX) { for (let at = 1; at < PREFIX; at++) length = length * 256 + stream.peek(at); }
+    if (available >= MESSAGE_PREFIX_SIZE) {
+      for (let at = 1; at < MESSAGE_PREFIX_SIZE; at++) length = length * 256 + stream.peek(at);
+    }
     if (length > this.#readOptions.limit) throw tooLarge(length, this.#readOptions);
-    if (stream.ended && available > 0 && available < PREFIX + length) {
+    if (stream.ended && available > 0 && available < MESSAGE_PREFIX_SIZE + length) {
       throw this.#malformed("ends within a message");
     }
-    return PREFIX + length;
+    return MESSAGE_PREFIX_SIZE + length;
   }
 
   /**
@@ -66,7 +68,7 @@ export class MessageReader {
     const size = this.sizeOfNext(stream);
     if (stream.available < size) return void stream.want(size);
     const flag = stream.peek(0);
-    const content = stream.read(size - PREFIX, PREFIX);
+    const content = stream.read(size - MESSAGE_PREFIX_SIZE, MESSAGE_PREFIX_SIZE);
     if (flag === 0) return content;
     if (flag !== 1) throw this.#malformed(`has a message with the unknown flag ${flag}`);
     if (!compressed) throw this.#malformed("has a compressed message, but no grpc-encoding");
@@ -76,7 +78,7 @@ export class MessageReader {
   }
 
   #malformed(problem: string): MuonError {
-    return new MuonError("internal", `the ${this.#readOptions.what} ${problem}`, { id: ID });
+    return new MuonError("internal", `the ${this.#readOptions.what} ${problem}`, { id: GRPC_ERROR_ID });
   }
 }
 
@@ -139,7 +141,7 @@ export class MessageIterator implements AsyncIterableIterator<Uint8Array, undefi
 }
 
 /** The buffer for the prefix of a message. All writers can share it, because a stream copies the prefix at once. */
-const prefixBuffer = new Uint8Array(PREFIX);
+const prefixBuffer = new Uint8Array(MESSAGE_PREFIX_SIZE);
 
 /** Writes the messages of one stream, in order. */
 export class MessageWriter {

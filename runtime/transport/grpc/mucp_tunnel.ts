@@ -12,7 +12,7 @@ import { concat, EMPTY } from "../../util/bytes.ts";
 import { bytesField, fieldsOf } from "../../util/protobuf_fields.ts";
 import { MucpServer } from "../mucp/server.ts";
 import type { CallHandler, Connection, IncomingCall, RequestHeader } from "../transport.ts";
-import { type GrpcContext, ID } from "./context.ts";
+import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import type { CallOwner, InboundCall } from "./inbound.ts";
 import type { MessageReader } from "./messages.ts";
 
@@ -49,7 +49,7 @@ export class TunnelServer implements CallOwner {
   readonly streaming: Set<InboundCall> = new Set();
   readonly accept: CallHandler = (call) => {
     this.#serve(call).catch((error) =>
-      call.fail(MuonError.from(error, { status: "invalid_argument", id: ID }))
+      call.fail(MuonError.from(error, { status: "invalid_argument", id: GRPC_ERROR_ID }))
     );
   };
   readonly #mucp: MucpServer;
@@ -82,7 +82,7 @@ export class TunnelServer implements CallOwner {
   async drain(signal: AbortSignal): Promise<void> {
     await this.#mucp.drain(signal);
     for (const call of this.streaming) {
-      call.stop(new MuonError("unavailable", "the service stops", { id: ID }));
+      call.stop(new MuonError("unavailable", "the service stops", { id: GRPC_ERROR_ID }));
     }
   }
 }
@@ -96,7 +96,9 @@ export function tunnelFetch(connection: Connection): typeof globalThis.fetch {
     await stream.send(message);
     const response = await stream.messages[Symbol.asyncIterator]().next();
     stream.end();
-    if (response.done) throw new MuonError("unavailable", "the stream ended without a response", { id: ID });
+    if (response.done) {
+      throw new MuonError("unavailable", "the stream ended without a response", { id: GRPC_ERROR_ID });
+    }
     const { headers, body } = decode(response.value);
     return new Response(body, { headers });
   };
@@ -129,7 +131,7 @@ function decode(message: Uint8Array): { readonly headers: Headers; readonly body
     if (key !== HEADER_TAG) continue;
     if ((size += value.length) > MAX_HEADER_BYTES) {
       throw new MuonError("resource_exhausted", `the headers have more than ${MAX_HEADER_BYTES} bytes`, {
-        id: ID,
+        id: GRPC_ERROR_ID,
       });
     }
     const entry = new Map(fieldsOf(value, "a header"));

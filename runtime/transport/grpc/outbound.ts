@@ -15,7 +15,7 @@ import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import { abortError } from "../muon_v1/errors.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
-import { type GrpcContext, ID } from "./context.ts";
+import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import {
   type Message,
   MessageIterator,
@@ -164,7 +164,7 @@ export class OutboundCall extends WheelTimer
   send(body: Uint8Array): Promise<void> | undefined {
     // The call may already be over, because a server may respond before it has read all of the input.
     if (this.#isOver) {
-      return rejected(this.#error ?? new MuonError("canceled", "the call is over", { id: ID }));
+      return rejected(this.#error ?? new MuonError("canceled", "the call is over", { id: GRPC_ERROR_ID }));
     }
     if (this.#writer !== undefined) return this.#writer.send(body);
     const sent = this.#results!.started.promise.then(() => this.send(body));
@@ -182,7 +182,7 @@ export class OutboundCall extends WheelTimer
     if (this.#isOver) return;
     this.#isCanceled = true;
     if (error?.status === "deadline_exceeded" && this.#stream !== undefined) this.#carrier.timedOut(this);
-    this.#fail(error ?? new MuonError("canceled", "the caller has canceled the call", { id: ID }));
+    this.#fail(error ?? new MuonError("canceled", "the caller has canceled the call", { id: GRPC_ERROR_ID }));
   }
 
   /** Called when the deadline has passed. */
@@ -191,7 +191,10 @@ export class OutboundCall extends WheelTimer
       ? `the call waited ${this.head.timeout} ms, because the server accepts no more concurrent streams`
       : `no response within ${this.head.timeout} ms`;
     this.cancel(
-      new MuonError("deadline_exceeded", detail, { id: ID, notProcessed: this.#stream === undefined }),
+      new MuonError("deadline_exceeded", detail, {
+        id: GRPC_ERROR_ID,
+        notProcessed: this.#stream === undefined,
+      }),
     );
   }
 
@@ -205,8 +208,9 @@ export class OutboundCall extends WheelTimer
     // before our timer fires.
     if (code === ErrorCode.CANCEL && this.#carrier.context.clock.now() >= (this.deadline ?? Infinity)) {
       this.fire();
-    } else if (code === ErrorCode.REFUSED_STREAM && this.#carrier.renewed) this.#fail(renewalError(ID));
-    else this.#fail(resetError(code, reason));
+    } else if (code === ErrorCode.REFUSED_STREAM && this.#carrier.renewed) {
+      this.#fail(renewalError(GRPC_ERROR_ID));
+    } else this.#fail(resetError(code, reason));
   }
 
   readable(): void {
@@ -257,7 +261,7 @@ export class OutboundCall extends WheelTimer
     return new MuonError(
       "unimplemented",
       `${this.head.endpoint} has one output, and the server sent ${outputCount}`,
-      { id: ID },
+      { id: GRPC_ERROR_ID },
     );
   }
 

@@ -11,7 +11,7 @@ import type { HeaderField } from "../../system/host.ts";
 import { routeOf } from "../http/paths.ts";
 import { countedBytes, tooMuchMetadata } from "../metadata_limit.ts";
 import type { RequestHeader } from "../transport.ts";
-import { ID } from "./context.ts";
+import { GRPC_ERROR_ID } from "./context.ts";
 import {
   ACCEPT_GZIP,
   FIRST_MESSAGE_TIMEOUT,
@@ -156,12 +156,12 @@ function checkedMetadata(pairs: readonly string[], limit: number): Metadata {
   for (const text of pairs) characters += text.length;
   // A character of a header has at most two bytes in UTF-8, so most metadata need not be measured.
   if (2 * characters <= limit || countedBytes(metadata) <= limit) return metadata;
-  throw tooMuchMetadata(countedBytes(metadata), { limit, id: ID, notProcessed: true });
+  throw tooMuchMetadata(countedBytes(metadata), { limit, id: GRPC_ERROR_ID, notProcessed: true });
 }
 
 function unknownEncodingError(encoding: string): MuonError {
   const detail = `grpc-encoding must be gzip or identity: current value is ${
     JSON.stringify(encoding.slice(0, 40))
   }`;
-  return new MuonError("unimplemented", detail, { id: ID, notProcessed: true });
+  return new MuonError("unimplemented", detail, { id: GRPC_ERROR_ID, notProcessed: true });
 }

@@ -13,7 +13,7 @@ import type { HeaderField } from "../../system/host.ts";
 import { pathOf } from "../http/paths.ts";
 import type { OutboundCall } from "./outbound.ts";
 import type { RequestHeader } from "../transport.ts";
-import { ID } from "./context.ts";
+import { GRPC_ERROR_ID } from "./context.ts";
 import {
   ACCEPT_GZIP,
   appendPairs,
@@ -114,7 +114,7 @@ export class RequestWriter {
     if (type === undefined) {
       const detail =
         `gRPC carries only content types that begin with application/: current value is "${contentType}"`;
-      throw new MuonError("invalid_argument", detail, { id: ID, notProcessed: true });
+      throw new MuonError("invalid_argument", detail, { id: GRPC_ERROR_ID, notProcessed: true });
     }
     const path = head.package === "" ? `/${endpoint.replace(".", "/")}` : pathOf(head);
     const endpointFields = [indexedField(":path", path), indexedField("content-type", type)];

@@ -11,7 +11,7 @@ import { Metadata } from "../../model/metadata.ts";
 import type { HeaderField } from "../../system/host.ts";
 import { MUON_ERROR, statusOfHttp } from "../error_fields.ts";
 import { readError } from "../mucp/errors.ts";
-import { ID } from "./context.ts";
+import { GRPC_ERROR_ID } from "./context.ts";
 import { OUTPUT_STREAM, pairsOf } from "./headers.ts";
 import { parseContentType, readMetadata, readStatus } from "./wire.ts";
 
@@ -50,18 +50,18 @@ export function readResponseHead(
     const detail = `the response is not gRPC: HTTP ${status}, content type ${
       JSON.stringify(type.slice(0, 100))
     }`;
-    throw new MuonError(statusOfHttp(status), detail, { id: ID });
+    throw new MuonError(statusOfHttp(status), detail, { id: GRPC_ERROR_ID });
   }
   // Also accept protobuf as the content type, because grpc-js and others report it whatever the codec is.
   if (parsed.contentType !== contentType && parsed.contentType !== "application/protobuf") {
     throw new MuonError("internal", `the response is ${parsed.contentType} instead of ${contentType}`, {
-      id: ID,
+      id: GRPC_ERROR_ID,
     });
   }
   const encoding = headerOf(fields, "grpc-encoding") ?? "identity";
   if (encoding !== "identity" && encoding !== "gzip") {
     const detail = `the response has the unsupported grpc-encoding ${JSON.stringify(encoding.slice(0, 40))}`;
-    throw new MuonError("internal", detail, { id: ID });
+    throw new MuonError("internal", detail, { id: GRPC_ERROR_ID });
   }
   const output = headerOf(fields, OUTPUT_STREAM.name);
   const metadata = readMetadata(pairsOf(fields));
@@ -92,7 +92,7 @@ export function readOutcome(trailers: readonly HeaderField[]): Outcome {
   let error = readStatus(pairs, {});
   // deno-lint-ignore muon/texts -- the text is Go Micro's
   if (error !== undefined && GO_MICRO_ERROR.test(error.detail) && headerOf(trailers, MUON_ERROR) === null) {
-    error = readError(error.detail, { id: ID, answered: true });
+    error = readError(error.detail, { id: GRPC_ERROR_ID, answered: true });
   }
   return { error, trailer: readMetadata(pairs) };
 }
@@ -111,5 +111,8 @@ const STATUS_OF_RESET: Readonly<Record<number, Status>> = {
 /** Returns the error for a stream that was reset. If `code` is `undefined`, returns the error for a lost connection. */
 export function resetError(code: number | undefined, reason: string): MuonError {
   const status = code === undefined ? "unavailable" : STATUS_OF_RESET[code] ?? "internal";
-  return new MuonError(status, reason, { id: ID, notProcessed: code === ErrorCode.REFUSED_STREAM });
+  return new MuonError(status, reason, {
+    id: GRPC_ERROR_ID,
+    notProcessed: code === ErrorCode.REFUSED_STREAM,
+  });
 }

@@ -11,7 +11,7 @@ import type { HttpStream, Peer } from "../../system/host.ts";
 import { untilAborted } from "../../util/async.ts";
 import { STOPPED } from "../muon_v1/errors.ts";
 import type { CallHandler } from "../transport.ts";
-import { type GrpcContext, ID } from "./context.ts";
+import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
 import { appendPairs } from "./headers.ts";
 import { type CallOwner, InboundCall } from "./inbound.ts";
 import { MessageReader } from "./messages.ts";
@@ -65,6 +65,8 @@ export class GrpcServer implements CallOwner {
       untilAborted(this.#idle.promise, signal).catch(() => {}),
       this.#tunnelServer?.drain(signal),
     ]);
-    for (const call of this.streaming) call.stop(new MuonError("unavailable", STOPPED, { id: ID }));
+    for (const call of this.streaming) {
+      call.stop(new MuonError("unavailable", STOPPED, { id: GRPC_ERROR_ID }));
+    }
   }
 }

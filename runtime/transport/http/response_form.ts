@@ -10,7 +10,7 @@ import { accepts, type CallHeaders } from "./headers.ts";
 import { envelopedType, type MediaType, mediaType, plainType } from "./media_type.ts";
 import { envelopeFormat, type StreamFormat } from "./stream_format.ts";
 import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
-import { textStreamOf, wantsEventsAlone } from "./text_stream.ts";
+import { acceptsOnlyServerSentEvents, textStreamOf } from "./text_stream.ts";
 
 /** The response formats that a caller can read. At least one of `plain` and `stream` is set. */
 export interface AnswerForm {
@@ -76,7 +76,7 @@ export function formOf({ protocol, form, other }: KnownType, accept: string | nu
   if (other !== undefined && accepts(accept, other.name)) return other.form;
   if (protocol !== undefined || form.stream === undefined) return form;
   const stream = textStreamOf(accept);
-  if (wantsEventsAlone(accept)) return { ...form, plain: undefined, stream };
+  if (acceptsOnlyServerSentEvents(accept)) return { ...form, plain: undefined, stream };
   return stream === form.stream ? form : { ...form, stream };
 }
 

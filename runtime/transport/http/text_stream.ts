@@ -60,6 +60,6 @@ export function textStreamOf(accept: string | null): StreamFormat {
 }
 
 /** Whether a client accepts only server-sent events, as `EventSource` does. */
-export function wantsEventsAlone(accept: string | null): boolean {
+export function acceptsOnlyServerSentEvents(accept: string | null): boolean {
   return accepts(accept, EVENT_STREAM_TYPE) && !/json|\*\/\*/i.test(accept!);
 }

@@ -19,7 +19,7 @@ export function joinVary(first: string | undefined, second: string): string {
 }
 
 /** Whether the `cache-control` of a response lets all callers share it. */
-export function isForEveryone({ headers }: BareAnswer): boolean {
+export function isPubliclyCacheable({ headers }: BareAnswer): boolean {
   return SHARED_CACHE_DIRECTIVE.test(headers["cache-control"] ?? "");
 }
 
@@ -32,7 +32,7 @@ export function isForEveryone({ headers }: BareAnswer): boolean {
 export function withVary(response: BareAnswer, method: string, hasOneFormat: boolean = false): BareAnswer {
   if (method !== "GET" && method !== "HEAD") return response;
   const { headers } = response;
-  const names = isForEveryone(response) ? VARY_BY_FORMAT : VARY_BY_FORMAT_AND_CALLER;
+  const names = isPubliclyCacheable(response) ? VARY_BY_FORMAT : VARY_BY_FORMAT_AND_CALLER;
   // Omit `Vary` where it is not needed, because some caches, such as Hono's, do not store any response that has this
   // header.
   if (hasOneFormat && names === VARY_BY_FORMAT && headers.vary === undefined) return response;

@@ -9,7 +9,7 @@ import { limitsCaller } from "../../model/policy.ts";
 import type { RequestHeader } from "../transport.ts";
 
 /** Number of methods that can each reach the limit of abandoned handlers before the calls of all methods must wait. */
-export const STUCK_METHODS = 4;
+export const MAX_STUCK_METHODS = 4;
 
 /**
  * Counts the abandoned handlers of a connection: handlers that still run although their call has ended early. They must
@@ -68,6 +68,7 @@ export class Abandoned {
     const limit = this.#limit;
     if (limitsCaller(limit)) return running + this.size >= limit;
     if (this.size < limit) return false;
-    return this.size >= STUCK_METHODS * limit || (this.#countsByGroup!.get(this.groupOf(head)) ?? 0) >= limit;
+    return this.size >= MAX_STUCK_METHODS * limit ||
+      (this.#countsByGroup!.get(this.groupOf(head)) ?? 0) >= limit;
   }
 }

@@ -4,7 +4,7 @@ import { testHead, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 import { MuonError } from "../../model/errors.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { EMPTY } from "../../util/bytes.ts";
-import { Abandoned, STUCK_METHODS } from "./abandoned.ts";
+import { Abandoned, MAX_STUCK_METHODS } from "./abandoned.ts";
 
 const ENOUGH = new MuonError("canceled", "enough");
 
@@ -34,8 +34,8 @@ test("handlers that outlive their calls make only calls of the same method wait"
 
 test("such handlers are limited over all methods, too", async () => {
   const pair = new TestPair();
-  for (let n = 0; n < STUCK_METHODS; n++) await abandon(pair, `Feed.Hang${n}`);
-  assert.equal(pair.listener.session.abandoned, STUCK_METHODS * LIMITS.maxStreams);
+  for (let n = 0; n < MAX_STUCK_METHODS; n++) await abandon(pair, `Feed.Hang${n}`);
+  assert.equal(pair.listener.session.abandoned, MAX_STUCK_METHODS * LIMITS.maxStreams);
   assert.equal(await runs(pair, "Feed.Ping"), false);
 });
 

@@ -27,7 +27,7 @@ interface WaitingMessage {
 const MEDIUM_SIZE_DIVISOR = 16;
 
 /** For each old message that misses its deadline, `each` of the newest messages start first, up to a total of `most`. */
-export const OVERTAKERS: { readonly each: number; readonly most: number } = { each: 8, most: 128 };
+export const OVERTAKING_MESSAGES: { readonly each: number; readonly most: number } = { each: 8, most: 128 };
 
 /**
  * A queue for messages of similar size. It is first come, first served until a message misses its deadline. The
@@ -35,7 +35,7 @@ export const OVERTAKERS: { readonly each: number; readonly most: number } = { ea
  * first for a while.
  */
 class Lane {
-  room = 0;
+  capacity = 0;
   readonly #waiting = new LinkedList<WaitingMessage>();
   readonly #links = new Map<Large, Link<WaitingMessage>>();
   /** The messages that are being sent, and that had waited and were the oldest in the queue when they started. */
@@ -46,7 +46,7 @@ class Lane {
   enter(message: Large, bytes: number): boolean {
     if (this.#waiting.size === 0) {
       this.#newestFirstCount = 0;
-      if (this.#usedBytes + bytes <= this.room) {
+      if (this.#usedBytes + bytes <= this.capacity) {
         this.#usedBytes += bytes;
         return true;
       }
@@ -63,7 +63,10 @@ class Lane {
       ? this.#startedInOrder.delete(message)
       : link === this.#waiting.first;
     if (isLate && wasOldest) {
-      this.#newestFirstCount = Math.min(OVERTAKERS.most, this.#newestFirstCount + OVERTAKERS.each);
+      this.#newestFirstCount = Math.min(
+        OVERTAKING_MESSAGES.most,
+        this.#newestFirstCount + OVERTAKING_MESSAGES.each,
+      );
     }
     if (link === undefined) this.#usedBytes -= bytes;
     else this.#remove(link);
@@ -74,7 +77,7 @@ class Lane {
     while (this.#waiting.size > 0) {
       const link = this.#newestFirstCount > 0 ? this.#waiting.last! : this.#waiting.first!;
       const { message, bytes } = link.value;
-      if (this.#usedBytes + bytes > this.room) return;
+      if (this.#usedBytes + bytes > this.capacity) return;
       if (this.#newestFirstCount > 0) this.#newestFirstCount--;
       else this.#startedInOrder.add(message);
       this.#remove(link);
@@ -104,8 +107,8 @@ export class Admission {
    */
   open(capacity: number): void {
     this.#capacity = capacity;
-    this.#mediumLane.room = Math.floor(capacity / 4);
-    this.#largeLane.room = capacity - this.#mediumLane.room;
+    this.#mediumLane.capacity = Math.floor(capacity / 4);
+    this.#largeLane.capacity = capacity - this.#mediumLane.capacity;
     for (const [message, bytes] of this.#waitingForHello) {
       this.#waitingForHello.delete(message);
       if (this.enter(message, bytes)) message.admitted();

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../model/errors.ts";
 import { TestPair } from "../../../tests/support/worlds/muon_v1.ts";
-import { Admission, OVERTAKERS } from "./admission.ts";
+import { Admission, OVERTAKING_MESSAGES } from "./admission.ts";
 
 /** The receiver has room for one message of this size. */
 const SIZE = 600;
@@ -38,8 +38,8 @@ test("messages start in their order, also if one is dropped before its deadline"
 test("after the oldest waiting message was too late, the newest go first for a while", () => {
   const { started, leave, finish } = enter(20);
   leave(1, true);
-  finish(OVERTAKERS.each + 2);
-  assert.deepEqual(started, [0, ...downFrom(19, OVERTAKERS.each), 2, 3]);
+  finish(OVERTAKING_MESSAGES.each + 2);
+  assert.deepEqual(started, [0, ...downFrom(19, OVERTAKING_MESSAGES.each), 2, 3]);
 });
 
 test("so they do after a message that had waited was too late while it was sent", () => {
@@ -54,15 +54,15 @@ test("newer messages that are too late do not keep the oldest message waiting", 
   const { started, leave, finish } = enter(30);
   leave(1, true);
   leave(5, true);
-  finish(OVERTAKERS.each + 1, true);
-  assert.deepEqual(started, [0, ...downFrom(29, OVERTAKERS.each), 2]);
+  finish(OVERTAKING_MESSAGES.each + 1, true);
+  assert.deepEqual(started, [0, ...downFrom(29, OVERTAKING_MESSAGES.each), 2]);
 });
 
 test("a limited number of messages passes the oldest, however many were too late", () => {
   const { started, leave, finish } = enter(500);
   for (let number = 1; number < 100; number++) leave(number, true);
-  finish(OVERTAKERS.most + 1);
-  assert.deepEqual(started, [0, ...downFrom(499, OVERTAKERS.most), 100]);
+  finish(OVERTAKING_MESSAGES.most + 1);
+  assert.deepEqual(started, [0, ...downFrom(499, OVERTAKING_MESSAGES.most), 100]);
 });
 
 test("the order holds again once no message waits", () => {

@@ -12,7 +12,7 @@ import type { MuonConnection } from "./connection.ts";
 import type { IdleContext } from "./idle.ts";
 
 /** How long calls are still accepted after the first GOAWAY, in ms. A busy caller may read the GOAWAY late. */
-export const GRACE = 30_000;
+export const RENEWAL_GRACE_PERIOD = 30_000;
 
 /** The timer that renews one accepted connection at its maximum age. */
 export class Renewal extends WheelTimer {
@@ -40,7 +40,7 @@ export class Renewal extends WheelTimer {
     }
     this.#isAnnounced = true;
     connection.announceRenewal();
-    this.#fireAfter(GRACE);
+    this.#fireAfter(RENEWAL_GRACE_PERIOD);
   }
 
   #fireAfter(ms: number): void {

@@ -5,7 +5,7 @@ import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { testHead, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 import { isRenewal } from "../../model/renewal.ts";
 import { createMemoryTransport, MemoryNetwork } from "../memory/memory.ts";
-import { GRACE } from "./renewal.ts";
+import { RENEWAL_GRACE_PERIOD } from "./renewal.ts";
 
 test("at a renewal, a sent call continues, and a waiting call moves", async () => {
   const pair = new TestPair({ listener: { maxStreams: 1 } });
@@ -37,7 +37,7 @@ test("connections are renewed at different ages, and each closes after its last 
   assert.ok(accepting() > 0 && accepting() < 20);
   await clock.advance(10_002);
   assert.deepEqual([accepting(), closed.size], [0, 0]);
-  await clock.advance(GRACE);
+  await clock.advance(RENEWAL_GRACE_PERIOD);
   assert.deepEqual(closed, new Set(connections.slice(1)));
   served[0].end();
   await clock.advance(1);

@@ -13,14 +13,14 @@ import type { Outgoing } from "./client_calls.ts";
 import type { InboxContext } from "./receive_stream.ts";
 
 /** How long calls wait without any message from the peer before a PING is sent, in ms. One round trip is added. */
-export const QUIET = 500;
+export const SILENCE_BEFORE_PING = 500;
 /**
  * The wait before a PING is at least this fraction of the time since the last call, so that a call that takes hours
  * needs few PINGs.
  */
 const PING_DELAY_FRACTION = 1 / 16;
 /** How long the peer has to respond to a PING, in ms. Two round trips are added. */
-export const ANSWER = 250;
+export const PING_RESPONSE_TIMEOUT = 250;
 /**
  * The lowest network speed that is assumed, in bytes per ms. A message that could still be in transit at this speed
  * does not count as lost.
@@ -85,7 +85,7 @@ export class SilenceWatch extends WheelTimer {
     if (this.#receivedAtLastCall === received) return;
     this.#receivedAtLastCall = received;
     this.#calledAt = clock.now();
-    const dueAt = this.#calledAt + QUIET + this.#session.fastest;
+    const dueAt = this.#calledAt + SILENCE_BEFORE_PING + this.#session.fastest;
     if (!this.#isWatching || this.at > dueAt) this.#checkAt(dueAt);
   }
 
@@ -94,7 +94,7 @@ export class SilenceWatch extends WheelTimer {
     if (this.#silence === undefined) return;
     this.#silence.abort();
     this.#silence = undefined;
-    this.#checkAt(this.#session.now + QUIET);
+    this.#checkAt(this.#session.now + SILENCE_BEFORE_PING);
   }
 
   /** Called when the connection is over. */
@@ -111,7 +111,7 @@ export class SilenceWatch extends WheelTimer {
     // A response is still owed for a call that has timed out. Otherwise calls with short timeouts would never detect
     // the silence.
     const isResponseOwed = this.#receivedAtLastCall === received;
-    const pingDelay = Math.max(QUIET, (heardAt - this.#calledAt) * PING_DELAY_FRACTION);
+    const pingDelay = Math.max(SILENCE_BEFORE_PING, (heardAt - this.#calledAt) * PING_DELAY_FRACTION);
     const dueAt = Math.max(heardAt, this.#calledAt) + pingDelay + this.#session.fastest;
     const now = clock.now();
     if (now < dueAt && (isResponseOwed || outgoing.size > 0)) return this.#checkAt(dueAt);
@@ -125,7 +125,7 @@ export class SilenceWatch extends WheelTimer {
   }
 
   get #responseTimeout(): number {
-    return ANSWER + 2 * this.#session.fastest;
+    return PING_RESPONSE_TIMEOUT + 2 * this.#session.fastest;
   }
 
   #checkAt(time: number): void {

@@ -7,7 +7,7 @@ import type { Connection, Silence } from "../transport.ts";
 import * as frames from "./frames.ts";
 import { Progress } from "./progress.ts";
 import { Reader } from "./reader.ts";
-import { ANSWER, QUIET } from "./silence_watch.ts";
+import { PING_RESPONSE_TIMEOUT, SILENCE_BEFORE_PING } from "./silence_watch.ts";
 
 /** A greeted pair whose dialler is watched. The listener's count of messages arrives over no real connection. */
 async function watched() {
@@ -55,7 +55,7 @@ test("a call that waits costs two PINGs a second, and a quiet stream or an idle 
   const { pair, silences, call, pass, both } = await watched();
   call();
   await pair.settle();
-  assert.equal(await pass(6_000, both), 6_000 / QUIET);
+  assert.equal(await pass(6_000, both), 6_000 / SILENCE_BEFORE_PING);
   void pair.listener.calls[0].send(new Uint8Array(1));
   await pair.settle();
   assert.equal(await pass(4_000, both), 0);
@@ -71,7 +71,7 @@ test("the PINGs of a call that takes long become rare, until the next call is ma
   await pass(64_000, both);
   assert.ok(await pass(14_000, both) <= 5);
   call();
-  await pass(QUIET + ANSWER + 50);
+  await pass(SILENCE_BEFORE_PING + PING_RESPONSE_TIMEOUT + 50);
   assert.equal(watch.isSilent, true);
 });
 
@@ -79,7 +79,7 @@ test("a silence holds no call back, and any message ends it", async () => {
   const { pair, watch, silences, call, pass } = await watched();
   const held: Uint8Array[] = [];
   call();
-  await pass(QUIET + ANSWER - 50, (_, sent) => held.push(...sent));
+  await pass(SILENCE_BEFORE_PING + PING_RESPONSE_TIMEOUT - 50, (_, sent) => held.push(...sent));
   assert.equal(watch.isSilent, false);
   await pass(50, (_, sent) => held.push(...sent));
   call();
@@ -87,30 +87,30 @@ test("a silence holds no call back, and any message ends it", async () => {
   up(pair.listener, held);
   await pair.settle();
   assert.deepEqual([watch.isSilent, silences[0].ended.aborted, pair.listener.calls.length], [false, true, 2]);
-  await pass(QUIET + ANSWER);
+  await pass(SILENCE_BEFORE_PING + PING_RESPONSE_TIMEOUT);
   assert.equal(silences.length, 2, "the calls still wait, so the next silence is noticed, too");
 });
 
 test("a connection from which the node reads nothing is cut off", async () => {
   const { call, pass, examine } = await watched();
   call();
-  await pass(QUIET + ANSWER);
+  await pass(SILENCE_BEFORE_PING + PING_RESPONSE_TIMEOUT);
   const found = examine();
-  await pass(2 * ANSWER - 50);
+  await pass(2 * PING_RESPONSE_TIMEOUT - 50);
   assert.equal(found.finding, "none");
-  await pass(ANSWER + 100);
+  await pass(PING_RESPONSE_TIMEOUT + 100);
   assert.equal(found.finding, "cut_off");
 });
 
 test("a connection is not cut off while a large response crosses a slow link", async () => {
   const { pair, call, pass, examine } = await watched();
   call();
-  await pass(QUIET + ANSWER, up);
+  await pass(SILENCE_BEFORE_PING + PING_RESPONSE_TIMEOUT, up);
   const found = examine();
   await pass(10_000, up);
   assert.equal(found.finding, "none");
   await pair.settle();
-  await pass(ANSWER);
+  await pass(PING_RESPONSE_TIMEOUT);
   assert.equal(found.finding, "ended");
 });
 
@@ -119,7 +119,7 @@ test("a large input gets the time that a slow link needs for it, until the peer 
     const { pair, call, pass, examine } = await watched();
     call(new Uint8Array(16_000));
     if (isRead) await pair.settle();
-    await pass(QUIET + ANSWER);
+    await pass(SILENCE_BEFORE_PING + PING_RESPONSE_TIMEOUT);
     const found = examine();
     await pass(time - 50);
     assert.equal(found.finding, "none");
