@@ -9,7 +9,7 @@ import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { GuardDescription } from "../../runtime/model/guard_description.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
+import { ACCOUNT, CARRIED_ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { completeInvocationOf } from "../../runtime/server/copied_calls.ts";
 import { recheck } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
@@ -162,7 +162,7 @@ function addRecheck(admittedAccount: Account | undefined, call: Invocation, auth
 }
 
 function authenticateByToken(call: Invocation): Account | Promise<Account> | undefined {
-  const publisherAccount = call.kind === "event" ? call.values.get(CARRIED) : undefined;
+  const publisherAccount = call.kind === "event" ? call.values.get(CARRIED_ACCOUNT) : undefined;
   if (publisherAccount !== undefined) {
     return call.use(authenticator).accountOfPublisher(publisherAccount.account);
   }

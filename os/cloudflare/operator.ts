@@ -6,8 +6,8 @@
 
 import type { Broker, DeadLetters } from "../../runtime/broker/broker.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
-import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
-import { deliverNow, listLater, scheduledQueryOf } from "../../runtime/events/later_events.ts";
+import { listDeadLetters, redriveDeadLetters, removeDeadLetters } from "../../runtime/events/dead_letters.ts";
+import { deliverNow, listDelayedEvents, scheduledQueryOf } from "../../runtime/events/delayed_events.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import { EdgeKey } from "../../runtime/system/edge_key.ts";
@@ -45,7 +45,9 @@ export async function manageDelayedEvents({ method, url }: Request, broker: Brok
   const delayedEventStores = [{ name: "broker", messages: broker }];
   try {
     if (method === "GET") {
-      return Response.json(await listLater(delayedEventStores, scheduledQueryOf({ topic, id, limit: 100 })));
+      return Response.json(
+        await listDelayedEvents(delayedEventStores, scheduledQueryOf({ topic, id, limit: 100 })),
+      );
     }
     if (method === "POST") {
       return Response.json({ delivered: await deliverNow(delayedEventStores, { topic, id }) });
@@ -69,9 +71,11 @@ export async function manageDeadLetters(
   deadLetters: DeadLetters,
 ): Promise<Response> {
   const id = new URL(url).searchParams.get("id");
-  if (method === "GET") return Response.json(await listLetters(deadLetters));
-  if (method === "POST" && id) return Response.json(await redriveLetters(deadLetters, { id }));
-  if (method === "DELETE" && id) return Response.json({ removed: await removeLetters(deadLetters, { id }) });
+  if (method === "GET") return Response.json(await listDeadLetters(deadLetters));
+  if (method === "POST" && id) return Response.json(await redriveDeadLetters(deadLetters, { id }));
+  if (method === "DELETE" && id) {
+    return Response.json({ removed: await removeDeadLetters(deadLetters, { id }) });
+  }
   const message =
     "GET lists dead letters. POST delivers them again, and DELETE deletes them, with ?id=EVENT or ?id=all";
   return Response.json({ code: "invalid_argument", message }, { status: 400 });

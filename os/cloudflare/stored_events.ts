@@ -11,7 +11,11 @@
  */
 
 import type { DeadLetter, Message, ScheduledState } from "../../runtime/broker/broker.ts";
-import { matches, type ScheduledMessage, type ScheduledQuery } from "../../runtime/broker/scheduled.ts";
+import {
+  matchesScheduledQuery,
+  type ScheduledMessage,
+  type ScheduledQuery,
+} from "../../runtime/broker/scheduled.ts";
 import type { ScheduleStore } from "../../runtime/broker/scheduler.ts";
 import type { LetterStore, StoredLetter } from "../../runtime/broker/stored_letters.ts";
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
@@ -83,7 +87,7 @@ export class ObjectDelayedEventStore implements ScheduleStore {
     let size = 0;
     for await (const { key, value } of this.#openKv().list(DELAYED_EVENT_PREFIX)) {
       const queuedEvent = tryDecodeQueuedEvent(value);
-      if (queuedEvent === undefined || !matches(queuedEvent, { topic, id })) continue;
+      if (queuedEvent === undefined || !matchesScheduledQuery(queuedEvent, { topic, id })) continue;
       const at = Number(key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS));
       scheduledMessages.push({ topic: queuedEvent.topic, message: queuedEvent.message, at });
       size += queuedEvent.message.body.length;

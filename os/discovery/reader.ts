@@ -8,7 +8,7 @@ import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
-import { DISCOVERY } from "../../runtime/registry/muon/snapshot.ts";
+import { DISCOVERY_SERVICE } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import type { Service } from "../../runtime/service/service.ts";
 import { sleep } from "../../runtime/system/clock.ts";
@@ -61,7 +61,7 @@ export function serveDiscoveryReader(service: Service, source: Registry): Servic
     Promise.reject(
       ownError(
         "unimplemented",
-        `This ${DISCOVERY} is read-only: name the writer in --registry_address, and this one in --discovery_readers`,
+        `This ${DISCOVERY_SERVICE} is read-only: name the writer in --registry_address, and this one in --discovery_readers`,
       ),
     );
   const reads = readMethods((context) => context.use(registryCopy));

@@ -11,8 +11,8 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { isObject, type ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import {
-  DISCOVERY,
-  MOST_NAMES,
+  DISCOVERY_SERVICE,
+  MAX_SNAPSHOT_SERVICES,
   type Snapshot,
   type SnapshotRequest,
 } from "../../runtime/registry/muon/snapshot.ts";
@@ -64,9 +64,10 @@ const RECORD_FIELD: Field = {
   accepts: isObject,
 };
 const NAMES_FIELD: Field = {
-  expected: `a list of up to ${MOST_NAMES} names`,
+  expected: `a list of up to ${MAX_SNAPSHOT_SERVICES} names`,
   json: { type: "array", items: TEXT.json },
-  accepts: (names) => Array.isArray(names) && names.length <= MOST_NAMES && names.every(TEXT.accepts),
+  accepts: (names) =>
+    Array.isArray(names) && names.length <= MAX_SNAPSHOT_SERVICES && names.every(TEXT.accepts),
 };
 const writeEndpoint = { readOnly: false, idempotent: true };
 const namespace = optional(TEXT);
@@ -77,7 +78,7 @@ const registerEndpoint = {
 
 /** Definition of the service `muon.discovery`. */
 export const discoveryDefinition: ServiceDefinition<DiscoveryMethods> = defineService<DiscoveryMethods>(
-  DISCOVERY,
+  DISCOVERY_SERVICE,
   {
     handler: "Registry",
     endpoints: {
@@ -171,7 +172,7 @@ function checkSameNamespace(
   );
   throw ownError(
     "invalid_argument",
-    `${DISCOVERY} has ${service}, and the caller ${caller}: start both with the same --namespace`,
+    `${DISCOVERY_SERVICE} has ${service}, and the caller ${caller}: start both with the same --namespace`,
   );
 }
 

@@ -13,7 +13,7 @@ import type {
   Subscription,
 } from "../../runtime/broker/broker.ts";
 import { brokerOf } from "../../runtime/broker/routes.ts";
-import { HELD_BACK } from "../../runtime/broker/member.ts";
+import { MESSAGES_AWAITING_FORWARD } from "../../runtime/broker/member.ts";
 import {
   type Announced,
   type Announcement,
@@ -287,11 +287,11 @@ class Pusher implements EdgePusher {
         const response = await site.push(event, {
           timeout: announced.timeout,
           signal,
-          sending: () => void HELD_BACK.delete(message),
+          sending: () => void MESSAGES_AWAITING_FORWARD.delete(message),
         });
         if (response !== undefined && response.result !== "unknown") return resultOf(response);
       }
-      HELD_BACK.add(message);
+      MESSAGES_AWAITING_FORWARD.add(message);
       await sleep(this.#context.system.clock, delay, { signal, background: true });
     }
   }

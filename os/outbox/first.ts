@@ -5,7 +5,7 @@
  * @module
  */
 
-import { FURTHER_METHODS } from "../../runtime/events/queue_handlers.ts";
+import { ADDITIONAL_QUEUE_METHODS } from "../../runtime/events/queue_handlers.ts";
 import { partsOf, serviceIn } from "../../runtime/mesh/own_parts.ts";
 import { isPattern } from "../../runtime/model/definition.ts";
 import { applies } from "../../runtime/model/edition.ts";
@@ -206,7 +206,9 @@ function commonHandlerOf(call: ServerCall | undefined): string {
   if (subscription?.queue === undefined) return `${service}.${subscription?.member ?? ""}`;
   // Only additional methods of a queue have their own name appended. So the first method keeps its records when a
   // second method joins the queue.
-  return `queue ${subscription.queue}${FURTHER_METHODS.has(subscription) ? ` ${subscription.member}` : ""}`;
+  return `queue ${subscription.queue}${
+    ADDITIONAL_QUEUE_METHODS.has(subscription) ? ` ${subscription.member}` : ""
+  }`;
 }
 
 /** Returns the names of the owners under which a key without a scope is recorded. */

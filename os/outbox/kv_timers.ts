@@ -9,7 +9,7 @@
  */
 
 import {
-  matches,
+  matchesScheduledQuery,
   type ScheduledMessage,
   type ScheduledQuery,
   soonestOf,
@@ -167,7 +167,7 @@ export class KvTimers {
   async deliverNow(topic: string, id: string): Promise<boolean> {
     let found = false;
     for await (const timer of this.#listAll()) {
-      if (!matches(timer, { topic, id })) continue;
+      if (!matchesScheduledQuery(timer, { topic, id })) continue;
       if (await this.#removeTimer(timer.broker, { topic, id }, { publishes: true })) found = true;
     }
     return found;

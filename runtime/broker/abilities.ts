@@ -127,10 +127,10 @@ export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): b
  *
  * @example
  * ```ts
- * brokersThat("replay"); // "; these brokers can: sqlite (--broker sqlite)"
+ * suggestBrokersWith("replay"); // "; these brokers can: sqlite (--broker sqlite)"
  * ```
  */
-export function brokersThat(
+export function suggestBrokersWith(
   ability: keyof BrokerAbilities,
   others: readonly string[] = [],
   part?: object,
@@ -145,9 +145,9 @@ export function brokersThat(
 }
 
 /**
- * Like {@link brokersThat}, but returns an empty string if the current broker is Cloudflare's, because a Worker has
+ * Like {@link suggestBrokersWith}, but returns an empty string if the current broker is Cloudflare's, because a Worker has
  * neither flags nor files.
  */
 export function brokersInsteadOf(broker: Pick<Broker, "name">, ability: keyof BrokerAbilities): string {
-  return broker.name === "cloudflare" ? "" : brokersThat(ability, [], broker);
+  return broker.name === "cloudflare" ? "" : suggestBrokersWith(ability, [], broker);
 }

@@ -16,7 +16,7 @@ import type { Clock } from "../system/clock.ts";
  * if (!await look()) await changes.after(seen, { signal });
  * ```
  */
-export class Changes {
+export class ChangeNotifier {
   /**
    * Number of changes so far. Read this count before you poll, and pass it to {@link after}, so that no change is
    * missed.

@@ -8,7 +8,7 @@
  *
  * | state | means | leads to | when |
  * | --- | --- | --- | --- |
- * | `waiting` | `#accept` has the delivery. It waits in the `Pacer`, or among the `Suspects` | `running` | The wait is over (`#deliver`). |
+ * | `waiting` | `#accept` has the delivery. It waits in the `Pacer`, or among the `CrashSuspects` | `running` | The wait is over (`#deliver`). |
  * | | | `succeeded` | At once, if it repeats a delivery that is `succeeded`, or whose position is in `#lateSuccesses`. |
  * | | | `returning` | The consumer takes no more, or the reservation may have expired (`#release`). It is unreadable, or past its last attempt (`#deadLetter`). |
  * | `running` | `begin` is reported, and then the handler runs | `succeeded` | The handler returns no verdict (`#succeed`). |
@@ -55,14 +55,20 @@ import {
   verdictOf,
 } from "./broker.ts";
 import { retryDelay, STORED_RETRY } from "./delivery_policy.ts";
-import { HELD_BACK, LEASE, type Member, type OwnReserved, type Reserved } from "./member.ts";
+import {
+  DEFAULT_BROKER_LEASE,
+  type InternalReserved,
+  type Member,
+  MESSAGES_AWAITING_FORWARD,
+  type Reserved,
+} from "./member.ts";
 import { Pacer } from "./pacer.ts";
-import { ImpossibleLetter, isOutage, type Outcome, Refusals } from "./refusals.ts";
+import { type FailureOutcome, ImpossibleLetter, isOutage, Refusals } from "./refusals.ts";
 import { Renewals } from "./renewals.ts";
-import { Suspects } from "./suspects.ts";
+import { CrashSuspects } from "./suspects.ts";
 
 /** Default number of deliveries that a subscription handles at the same time. */
-export const CONCURRENCY = 64;
+export const DEFAULT_CONCURRENCY = 64;
 /**
  * Delay before a request is repeated after the broker's server or file has failed, in ms. The delay starts at `backoff`
  * and doubles up to `maxBackoff`.
@@ -182,7 +188,8 @@ export class Consumer implements Subscription {
   #closing: Promise<void> | undefined;
 
   constructor(options: ConsumerOptions) {
-    const { topic, subscribe, renew, lease = LEASE, system: { clock, platform }, log } = options;
+    const { topic, subscribe, renew, lease = DEFAULT_BROKER_LEASE, system: { clock, platform }, log } =
+      options;
     const logFields = this.#logFields = { topic, queue: subscribe.queue };
     const held = (): Reserved[] => this.#held.values().map(({ reserved }) => reserved);
     this.#options = options;
@@ -283,7 +290,7 @@ export class Consumer implements Subscription {
 
   async #run(): Promise<void> {
     const { signal } = this.#stopTakingController;
-    const { take, subscribe: { concurrency = CONCURRENCY }, pipelined, system: { platform }, log } =
+    const { take, subscribe: { concurrency = DEFAULT_CONCURRENCY }, pipelined, system: { platform }, log } =
       this.#options;
     for (let failureCount = 0; !signal.aborted;) {
       const activeCount = this.#activeCount;
@@ -327,7 +334,7 @@ export class Consumer implements Subscription {
       return void Object.assign(duplicate, { reserved, lapses });
     }
     const held: HeldMessage = { reserved, state: "waiting", lapses };
-    if (this.#held.size === 0) this.#renewals?.hold();
+    if (this.#held.size === 0) this.#renewals?.markHoldingStarted();
     held.link = this.#held.add(held);
     if (duplicate !== undefined || (attempt > 1 && this.#lateSuccesses.delete(position!))) {
       return void this.#succeed(held);
@@ -336,7 +343,7 @@ export class Consumer implements Subscription {
     if (begin === undefined || attempt < Math.min(FIRST_SUSPECT_ATTEMPT, attempts) || attempt > attempts) {
       return this.#pacer.add(() => void this.#deliver(held));
     }
-    sharedBy(this.#options.system.clock, "suspects", () => new Suspects()).add({
+    sharedBy(this.#options.system.clock, "suspects", () => new CrashSuspects()).add({
       attempt,
       last: attempt === attempts,
       run: () => untilAborted(this.#deliver(held), this.#cancelHandlersController.signal).catch(ignore),
@@ -419,13 +426,13 @@ export class Consumer implements Subscription {
   }
 
   #release(held: HeldMessage): Promise<void> {
-    const begun = held.state === "running" && !HELD_BACK.has(held.reserved.message);
+    const begun = held.state === "running" && !MESSAGES_AWAITING_FORWARD.has(held.reserved.message);
     return this.#reportAndRemove(held, "returning", () => held.reserved.release({ begun }));
   }
 
   #deadLetter(held: HeldMessage, rawReason: string): Promise<void> {
     const { log, buried } = this.#options;
-    const reserved: OwnReserved = held.reserved;
+    const reserved: InternalReserved = held.reserved;
     const { message, attempt } = reserved;
     const attempts = Math.min(attempt, this.#retry.attempts);
     const reason = redactError(rawReason).slice(0, MAX_REASON_LENGTH).toWellFormed();
@@ -443,7 +450,7 @@ export class Consumer implements Subscription {
           error,
         });
       }
-      this.#refusals.buried(held);
+      this.#refusals.recordDeadLetter(held);
       buried?.();
       if (!reserved.wasRejected) return log.error("event became a dead letter", logFields);
       log.error(
@@ -459,7 +466,7 @@ export class Consumer implements Subscription {
    */
   async #storeOutcome(
     held: HeldMessage,
-    outcome: Outcome,
+    outcome: FailureOutcome,
     request: () => Promise<void> | void,
   ): Promise<void> {
     const { reserved } = held;

@@ -8,7 +8,7 @@ import { lineLogger } from "../system/log.ts";
 import { seeded } from "../system/random.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
 import { RefusedMessage } from "./broker.ts";
-import { Changes } from "./changes.ts";
+import { ChangeNotifier } from "./changes.ts";
 import { createBroker } from "./create_broker.ts";
 
 const turn = () => new Promise((resolve) => setImmediate(resolve));
@@ -22,7 +22,7 @@ function scripted({ pipelined = false } = {}) {
     wall: () => timers.wall() + blocked,
     after: (ms, callback) => timers.after(ms, callback),
   };
-  const changes = new Changes(timers, 1_000);
+  const changes = new ChangeNotifier(timers, 1_000);
   const [waiting, results, renewals, lines] = [[], [], [], []];
   const server = {
     results,

@@ -8,7 +8,7 @@ import { checkTopicName } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
-import { brokersThat } from "./abilities.ts";
+import { suggestBrokersWith } from "./abilities.ts";
 import {
   type Broker,
   type BrokerAbilities,
@@ -25,16 +25,16 @@ import {
   type SubscribeOptions,
   type Subscription,
 } from "./broker.ts";
-import { CONCURRENCY, Consumer } from "./consumer.ts";
+import { Consumer, DEFAULT_CONCURRENCY } from "./consumer.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
-import type { BrokerDriver, JoinOptions, ListenDriver, OwnJoinOptions, QueueDriver } from "./driver.ts";
+import type { BrokerDriver, InternalJoinOptions, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
 import { fitHeaders } from "./native.ts";
-import { onlyLooks } from "./routes.ts";
+import { isInspectOnly } from "./routes.ts";
 import { Scheduler } from "./scheduler.ts";
-import { Sequence } from "./sequence.ts";
-import { StoredLetters } from "./stored_letters.ts";
+import { PublishSequence } from "./sequence.ts";
+import { StoredDeadLetters } from "./stored_letters.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
 const MAX_DATE_TIME = 8.64e15;
@@ -107,7 +107,7 @@ class DriverBroker implements Broker {
   readonly #policy: DeliveryPolicy;
   readonly #scheduler: Scheduler | undefined;
   readonly #subscriptions = new Set<Subscription>();
-  readonly #sequences = new WeakMap<object, Sequence>();
+  readonly #sequences = new WeakMap<object, PublishSequence>();
   readonly #closed = new AbortController();
   #listenerCount = 0;
   #publishingCount = 0;
@@ -125,7 +125,7 @@ class DriverBroker implements Broker {
     this.#log = log;
     this.#policy = deliveryPolicyOf(context.policy);
     if ("listen" in driver) this.deadLetters = new MemoryDeadLetters({ clock, log });
-    else if (driver.letters !== undefined) this.deadLetters = new StoredLetters(driver.letters);
+    else if (driver.letters !== undefined) this.deadLetters = new StoredDeadLetters(driver.letters);
     if (driver.read !== undefined) this.read = (topic, options) => this.#read(topic, options);
     if (driver.queues !== undefined) this.queues = () => this.#runIfOpen("queues", () => driver.queues!());
     if (driver.deleteQueue !== undefined) {
@@ -181,7 +181,7 @@ class DriverBroker implements Broker {
     if (inSequence === undefined || this.#driver.publishAll === undefined || platform === undefined) {
       return this.#driver.publish(topic, message, options);
     }
-    const sequence = this.#sequences.get(inSequence.sequence) ?? new Sequence(this.#driver, platform);
+    const sequence = this.#sequences.get(inSequence.sequence) ?? new PublishSequence(this.#driver, platform);
     this.#sequences.set(inSequence.sequence, sequence);
     const stored = sequence.add({ topic, message, signal });
     inSequence.queued();
@@ -196,7 +196,7 @@ class DriverBroker implements Broker {
     const { schedule } = this.#driver;
     if (schedule === undefined) {
       const detail = `the ${this.name} broker cannot keep an event for later${
-        brokersThat("schedule", [], this)
+        suggestBrokersWith("schedule", [], this)
       }`;
       throw new MuonError("unimplemented", detail, { id: "muon.broker", notProcessed: true });
     }
@@ -217,7 +217,7 @@ class DriverBroker implements Broker {
 
   async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     this.#checkTopicAndOpen("read", topic);
-    if (options.follow && !onlyLooks(options)) this.#scheduler?.start();
+    if (options.follow && !isInspectOnly(options)) this.#scheduler?.start();
     const closed = this.#closed.signal;
     const signal = options.signal === undefined ? closed : AbortSignal.any([options.signal, closed]);
     for await (const stored of this.#driver.read!(topic, { ...options, signal })) {
@@ -250,8 +250,8 @@ class DriverBroker implements Broker {
   ): Promise<Subscription> {
     checkSubscribe(this, { ...options, topic });
     this.#checkTopicAndOpen("subscribe", topic);
-    const { queue, from = "new", concurrency = CONCURRENCY } = options;
-    const join: OwnJoinOptions = {
+    const { queue, from = "new", concurrency = DEFAULT_CONCURRENCY } = options;
+    const join: InternalJoinOptions = {
       queue,
       from,
       concurrency,
@@ -305,7 +305,7 @@ class DriverBroker implements Broker {
       warnings: () => member.warnings,
       ...(member.renew && { renew: member.renew.bind(member) }),
       ...(member.retire && { retire: member.retire.bind(member) }),
-      buried: () => void (this.deadLetters instanceof StoredLetters && this.deadLetters.total++),
+      buried: () => void (this.deadLetters instanceof StoredDeadLetters && this.deadLetters.total++),
       ended,
     });
   }

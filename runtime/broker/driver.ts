@@ -21,7 +21,7 @@ export interface JoinOptions {
 }
 
 /** {@link JoinOptions}, plus options that only muon's built-in drivers read. */
-export interface OwnJoinOptions extends JoinOptions {
+export interface InternalJoinOptions extends JoinOptions {
   /** Whether the subscriber has passed `from: "new"` explicitly. @default {`"new"` is only the default} */
   readonly asksForNew?: boolean;
 }

@@ -21,7 +21,7 @@ const ATTEMPT_HEADER = "Muon-Attempt";
  */
 const TRIED_HEADER = "Muon-Tried";
 /** Header with the message key, for servers that have no message keys of their own. Go Micro ignores this header. */
-export const KEY = "Muon-Key";
+export const MESSAGE_KEY_HEADER = "Muon-Key";
 /** Headers that the broker sets itself. Values from publishers are dropped. */
 const RESERVED_HEADERS: ReadonlySet<string> = new Set([
   "micro-topic",
@@ -40,7 +40,7 @@ export function encodeMessage(
   for (const [name, value] of Object.entries(message.header)) {
     if (!RESERVED_HEADERS.has(name.toLowerCase())) header[name] = value;
   }
-  if (message.key !== undefined) header[KEY] = message.key;
+  if (message.key !== undefined) header[MESSAGE_KEY_HEADER] = message.key;
   header["Micro-Topic"] = topic;
   header["Micro-Id"] = message.id;
   if (attempt > 1) header[ATTEMPT_HEADER] = `${attempt}`;
@@ -49,7 +49,7 @@ export function encodeMessage(
 }
 
 /** A decoded delivery. */
-export interface Delivered {
+export interface DecodedDelivery {
   /**
    * The message. Its id comes from the `Micro-Id` header (`Micro-ID` in Go Micro), and is empty if the header is
    * missing.
@@ -64,7 +64,7 @@ export interface Delivered {
  *
  * @throws {MuonError} `invalid_argument`, if the body is not a delivery.
  */
-export function decodeMessage(body: Uint8Array): Delivered {
+export function decodeMessage(body: Uint8Array): DecodedDelivery {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text(withoutBom(body)));
@@ -86,10 +86,12 @@ export function decodeMessage(body: Uint8Array): Delivered {
     const key = name.toLowerCase();
     if (key === "muon-attempt") attempt = /^[1-9]\d{0,5}$/.test(value) ? Number(value) : 1;
     else if (key === "muon-tried") tried = value.split(" ").filter((subscriptionId) => subscriptionId !== "");
-    else if (name !== "__proto__" && name !== KEY) header[name] = value;
+    else if (name !== "__proto__" && name !== MESSAGE_KEY_HEADER) header[name] = value;
     if (key === "micro-id") id = value;
   }
-  const keyField = receivedHeaders[KEY] === undefined ? {} : { key: receivedHeaders[KEY] as string };
+  const keyField = receivedHeaders[MESSAGE_KEY_HEADER] === undefined
+    ? {}
+    : { key: receivedHeaders[MESSAGE_KEY_HEADER] as string };
   return { message: { id, header, body: bodyOf(Body), ...keyField }, history: { attempt, tried } };
 }
 

@@ -50,11 +50,11 @@ export interface InboxOptions {
    *
    * @default {the queue has no other members}
    */
-  readonly pass?: ((message: Message, options: Passing) => Promise<Handed> | Handed) | undefined;
+  readonly pass?: ((message: Message, options: PassOptions) => Promise<Handed> | Handed) | undefined;
 }
 
 /** Options for passing a message to another consumer of its queue. */
-export interface Passing {
+export interface PassOptions {
   /** The delivery history of the message, including this subscription. */
   readonly history: History;
   /** Aborted when the time for passing the message has run out. */

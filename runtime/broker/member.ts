@@ -7,7 +7,7 @@
 import type { Message } from "./broker.ts";
 
 /** Default time for which a message stays reserved unless it is renewed, in ms. */
-export const LEASE = 5_000;
+export const DEFAULT_BROKER_LEASE = 5_000;
 
 /** The definition of the `--broker_lease` flag, which sets how long a message stays reserved. */
 export const LEASE_FLAG = {
@@ -20,14 +20,14 @@ export const LEASE_FLAG = {
  * How a consumer waits for messages in transit before it stops receiving, in ms. It waits until no message has arrived
  * for `quiet`, but no longer than `most`. Some servers would count a message in transit as an attempt.
  */
-export const SETTLE = { quiet: 20, most: 1_000 } as const;
+export const IN_TRANSIT_WAIT = { quiet: 20, most: 1_000 } as const;
 
 /**
  * Validates the duration of a lease, in ms, and returns it.
  *
  * @throws {RangeError} If the lease is not between 100 ms and an hour.
  */
-export function checkLease(lease: number = LEASE): number {
+export function checkLease(lease: number = DEFAULT_BROKER_LEASE): number {
   if (lease >= 100 && lease <= 3_600_000) return lease;
   throw new RangeError(`lease (--broker_lease) must be from 100 ms to an hour: current value is ${lease} ms`);
 }
@@ -88,7 +88,7 @@ export interface Reserved {
 }
 
 /** {@link Reserved}, plus information that only muon's built-in drivers provide. */
-export interface OwnReserved extends Reserved {
+export interface InternalReserved extends Reserved {
   /**
    * Whether `giveUp` has rejected the message to the server instead of storing a dead letter. The server's own rules
    * then decide what happens to the message. @default {false}
@@ -150,4 +150,4 @@ export interface Member<R extends Reserved = Reserved> {
  * Messages whose handler is only waiting for the service that it forwards them to. If such a handler is interrupted,
  * the delivery does not count as an attempt.
  */
-export const HELD_BACK: WeakSet<Message> = new WeakSet();
+export const MESSAGES_AWAITING_FORWARD: WeakSet<Message> = new WeakSet();

@@ -8,7 +8,7 @@
 import { fromBase64, hasAt, text, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
 import { type Message, RefusedMessage, TOMBSTONE_HEADER } from "./broker.ts";
-import { decodeMessage, encodeMessage, KEY } from "./envelope.ts";
+import { decodeMessage, encodeMessage, MESSAGE_KEY_HEADER } from "./envelope.ts";
 import { OCCURRENCE_HEADER } from "./event_identity.ts";
 import { TIME_HEADER, withoutCopiedHeaders } from "./headers.ts";
 
@@ -19,7 +19,7 @@ import { TIME_HEADER, withoutCopiedHeaders } from "./headers.ts";
 export type MessageFormat = "native" | "micro";
 
 /** Matches the valid values of `?format=` in an address. */
-export const MESSAGE_FORMAT = /^(native|micro)$/;
+export const MESSAGE_FORMAT_PATTERN = /^(native|micro)$/;
 
 /**
  * Decides which bodies that look like `{"Header":…,"Body":…}` are unwrapped as Go Micro's envelope. `any`: all of them.
@@ -29,7 +29,7 @@ export const MESSAGE_FORMAT = /^(native|micro)$/;
 export type EnvelopeRule = "any" | "marked" | "external";
 
 /** Matches the valid values of `?envelope=` in an address. */
-export const ENVELOPE_RULE = /^(any|marked)$/;
+export const ENVELOPE_RULE_PATTERN = /^(any|marked)$/;
 
 /** Returns the envelope rule from the validated options of an address. */
 export function envelopeRuleOf(options: ReadonlyMap<string, string>): EnvelopeRule {
@@ -54,7 +54,7 @@ export interface NativeMessage {
 }
 
 /** A message that the server has delivered. */
-export interface Received extends NativeMessage {
+export interface ReceivedNativeMessage extends NativeMessage {
   /** The server's own key of the message. @default {none} */
   readonly key?: string | undefined;
   /**
@@ -90,7 +90,7 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
   for (const name of Object.keys(message.header)) {
     if (!RESERVED_HEADER_NAME.test(name)) header[name] = message.header[name]!;
   }
-  if (message.key !== undefined && !options.hasKeys) header[KEY] = message.key;
+  if (message.key !== undefined && !options.hasKeys) header[MESSAGE_KEY_HEADER] = message.key;
   if (options.format === "micro") {
     return { header: {}, body: encodeMessage(topic, { ...message, header, key: undefined }) };
   }
@@ -103,7 +103,7 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
  * Reads a message from any publisher, in either format. A message without a content type is treated as JSON. This
  * function never throws.
  */
-export function readNative(topic: string, received: Received): Message {
+export function readNative(topic: string, received: ReceivedNativeMessage): Message {
   const { header: receivedHeaders, body, key: wrappedKey } = received.envelope === "external"
     ? readExternal(topic, received)
     : unwrap(received);
@@ -127,7 +127,7 @@ export function readNative(topic: string, received: Received): Message {
   return key === undefined ? { id, header, body } : { id, header, body, key };
 }
 
-function readExternal(topic: string, received: Received): Received {
+function readExternal(topic: string, received: ReceivedNativeMessage): ReceivedNativeMessage {
   const header = withoutCopiedHeaders(topic, received.header);
   if (received.time !== undefined) header[TIME_HEADER] = String(received.time);
   return { header, body: received.body };
@@ -137,7 +137,7 @@ function readExternal(topic: string, received: Received): Received {
  * Unwraps Go Micro's envelope, if the body is one. An ordinary event may look like an envelope, so a body is left
  * unchanged if the message has a native `Micro-Topic` header, or if the body has fields besides `Header` and `Body`.
  */
-function unwrap(received: Received): Received {
+function unwrap(received: ReceivedNativeMessage): ReceivedNativeMessage {
   const { header, body } = received;
   if (!hasAt(body, 0, ENVELOPE_PREFIX, ENVELOPE_PREFIX.length) || header["Micro-Topic"] !== undefined) {
     return received;

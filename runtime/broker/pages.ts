@@ -14,7 +14,7 @@ export const PAGE_BYTES: number = 4 * 2 ** 20;
  * Returns how many events, counted from the first, are needed for their sizes to add up to `bytes`. Returns the number
  * of all events if their total size is smaller.
  */
-export function countUpTo(sizes: readonly number[], bytes: number = Infinity): number {
+export function countToReachBytes(sizes: readonly number[], bytes: number = Infinity): number {
   let total = 0;
   const last = sizes.findIndex((size) => (total += size) >= bytes);
   return last < 0 ? sizes.length : last + 1;

@@ -5,7 +5,7 @@
  */
 
 /** Whether a pattern matches a topic, or all topics of another pattern. */
-export function covers(pattern: string, topic: string): boolean {
+export function patternCovers(pattern: string, topic: string): boolean {
   const [patternParts, parts] = [pattern.split("."), topic.split(".")];
   const hasMatchingLength = patternParts.at(-1) === ">"
     ? parts.length >= patternParts.length
@@ -17,7 +17,7 @@ export function covers(pattern: string, topic: string): boolean {
 }
 
 /** Whether some topic could match both arguments. Each argument is a topic or a pattern. */
-export function overlap(first: string, second: string): boolean {
+export function patternsOverlap(first: string, second: string): boolean {
   const [left, right] = [first.split("."), second.split(".")];
   for (const [at, part] of left.entries()) {
     const other = right[at];

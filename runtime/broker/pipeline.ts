@@ -16,7 +16,7 @@ import type { DriverBase } from "./driver.ts";
  * Sends one message after all previously sent messages, and returns the number of its receivers. If the message has to
  * wait for an earlier message or for a connection, and the signal is aborted meanwhile, the message must not be sent.
  */
-export type Send = (signal: AbortSignal | undefined) => Promise<number>;
+export type PipelinedSend = (signal: AbortSignal | undefined) => Promise<number>;
 
 /**
  * Returns a driver's `publish` and `publishAll`. A batch is sent without waiting for responses, and its first failure aborts
@@ -24,8 +24,8 @@ export type Send = (signal: AbortSignal | undefined) => Promise<number>;
  *
  * @param prepare Encodes a message. If this function throws, no message of the batch is sent.
  */
-export function pipeline(
-  prepare: (topic: string, message: Message) => Send,
+export function createPipelinedPublishers(
+  prepare: (topic: string, message: Message) => PipelinedSend,
 ): Required<Pick<DriverBase, "publish" | "publishAll">> {
   return {
     publish: async (topic, message, { signal }) =>

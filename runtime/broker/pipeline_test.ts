@@ -3,20 +3,20 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { messageOf } from "../../testing/conformance/broker.ts";
 import { RefusedMessage } from "./broker.ts";
-import { pipeline } from "./pipeline.ts";
-import { Sequence } from "./sequence.ts";
+import { createPipelinedPublishers } from "./pipeline.ts";
+import { PublishSequence } from "./sequence.ts";
 
 /** Adds messages to a sequence. Each send waits in `sends` until the test settles it. */
 async function begin(ids: string, signal?: AbortSignal) {
   const sends = [];
-  const driver = pipeline((_topic, { id }) => {
+  const driver = createPipelinedPublishers((_topic, { id }) => {
     if (id === "!") throw new RefusedMessage("it cannot be encoded");
     return (signal) => {
       sends.push({ id, signal, ...Promise.withResolvers() });
       return sends.at(-1).promise;
     };
   });
-  const sequence = new Sequence(driver, { endOfTurn: (work) => queueMicrotask(work) });
+  const sequence = new PublishSequence(driver, { endOfTurn: (work) => queueMicrotask(work) });
   const results = Promise.all(
     [...ids].map((id) =>
       sequence.add({ topic: "t", message: messageOf(id), signal }).catch((error) => error.status ?? error)

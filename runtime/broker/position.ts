@@ -7,7 +7,7 @@
 import type { ReadFrom } from "../model/event.ts";
 
 /** @throws {TypeError} If `from` has a position that is not a sequence number. */
-export function checkSequence(from: ReadFrom | undefined, broker: string): void {
+export function checkSequencePosition(from: ReadFrom | undefined, broker: string): void {
   if (typeof from !== "object" || !("after" in from)) return;
   if (/^\d+$/.test(from.after) && Number.isSafeInteger(Number(from.after))) return;
   throw new TypeError(

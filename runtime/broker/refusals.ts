@@ -15,7 +15,7 @@ import { RefusedMessage } from "./broker.ts";
 export const MAX_REFUSED = { events: 1_000, bytes: 32 * 1_024 * 1_024 } as const;
 
 /** What the server was asked to store. */
-export type Outcome = "retry" | "dead letter";
+export type FailureOutcome = "retry" | "dead letter";
 
 /**
  * The error for a dead letter that the server will never accept, whatever an operator does. The event goes back to its
@@ -24,7 +24,7 @@ export type Outcome = "retry" | "dead letter";
 export class ImpossibleLetter extends RefusedMessage {}
 
 interface Refusal {
-  readonly outcome: Outcome;
+  readonly outcome: FailureOutcome;
   readonly error: unknown;
 }
 
@@ -100,7 +100,7 @@ export class Refusals<E> {
    * Any stored dead letter proves that a missing permission was granted. But only a dead letter that was refused before
    * proves that a size limit was raised.
    */
-  buried(event: E): void {
+  recordDeadLetter(event: E): void {
     if (this.#refusals.has(event) || !(this.#parked?.error instanceof RefusedMessage)) {
       this.#parked = undefined;
     }

@@ -46,7 +46,7 @@ export class Renewals {
   }
 
   /** Call this method when the subscription goes from holding no message to holding one. */
-  hold(): void {
+  markHoldingStarted(): void {
     this.#heldSince = this.#options.clock.now();
   }
 

@@ -12,7 +12,7 @@ import type { Logger } from "../system/log.ts";
 export const DISK_RETENTION: number = 7 * 86_400_000;
 
 /** The value that is stored for a topic whose retention was never set. It means that the broker's default applies. */
-export const DEFAULT_RETENTION = 0;
+export const UNSET_RETENTION = 0;
 
 /** The definition of the `--broker_retention` flag. Each broker has its own default. */
 export const RETENTION_FLAG = {
@@ -35,19 +35,19 @@ export function checkRetention(retention: number): number {
  * only after it has run for that hour: after a long downtime of the whole system, every queue looks unused until its
  * subscriber has started.
  */
-export function queueGrace(clock: Clock): () => boolean {
+export function startQueueDeletionGrace(clock: Clock): () => boolean {
   const end = clock.now() + 3_600_000;
   return () => clock.now() >= end;
 }
 
 /** How a process uses a topic. */
-export type Role = "publisher" | "subscriber";
+export type TopicRole = "publisher" | "subscriber";
 
 /**
  * Returns the retention to store for a topic that a process begins to use. A publisher's setting replaces the stored
  * retention, a subscriber's setting can only lengthen it, and a process without a setting changes nothing.
  *
- * @param stored The currently stored retention, in ms, or {@link DEFAULT_RETENTION}.
+ * @param stored The currently stored retention, in ms, or {@link UNSET_RETENTION}.
  * @param options `own`: the retention that this process has configured. `usual`: the broker's default. `log`: gets a
  *   warning if the retention is shortened.
  */
@@ -55,7 +55,7 @@ export function nextRetention(
   stored: number | undefined,
   { topic, role, own: configuredRetention, usual: brokerDefault, log }: {
     readonly topic: string;
-    readonly role: Role;
+    readonly role: TopicRole;
     readonly own: number | undefined;
     readonly usual: number;
     readonly log: Logger;
@@ -65,7 +65,7 @@ export function nextRetention(
     configuredRetention === undefined ||
     (role === "subscriber" && configuredRetention < (stored || brokerDefault))
   ) {
-    return stored ?? DEFAULT_RETENTION;
+    return stored ?? UNSET_RETENTION;
   }
   if (stored && configuredRetention < stored) {
     log.warn("--broker_retention shortens the retention of a topic: older events are deleted", {
@@ -85,7 +85,7 @@ export function nextRetention(
  * @param options `retention`: in ms. `oldest`: position of the oldest remaining event, or `undefined` if no event
  *   remains.
  */
-export function deletedError(
+export function eventsDeletedError(
   topic: string,
   requestedStart: string,
   { retention, oldest }: { readonly retention: number; readonly oldest: string | undefined },

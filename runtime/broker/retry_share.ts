@@ -21,7 +21,7 @@ export class RetryShare {
   prefersNew = false;
 
   /** Returns how many of `count` slots go to retries before new events get the rest. */
-  of(count: number): number {
+  retrySlotsOf(count: number): number {
     return this.prefersNew ? Math.floor(count / 2) : Math.ceil(count / 2);
   }
 

@@ -11,14 +11,14 @@ import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.t
 /** The property key under which a process's broker has its {@link Routes}, if the process has external topics. */
 export const ROUTES: unique symbol = Symbol.for("muon.broker.routes");
 
-/** The property key under which the options of a broker plugin have the {@link External} marker. */
-export const EXTERNAL: unique symbol = Symbol("muon.broker.external");
+/** The property key under which the options of a broker plugin have the {@link ExternalMarker} marker. */
+export const EXTERNAL_MARKER_KEY: unique symbol = Symbol("muon.broker.external");
 
 /**
  * The key of a `read` option for a person who only inspects a topic. With this option, the read creates nothing on the
  * server, and does not fail on an unreadable body.
  */
-export const LOOKS: unique symbol = Symbol("muon.broker.looks");
+export const INSPECT_ONLY: unique symbol = Symbol("muon.broker.looks");
 
 /** A queue, as the driver of external topics lists it. */
 export interface ExternalQueueState extends QueueState {
@@ -30,7 +30,7 @@ export interface ExternalQueueState extends QueueState {
 }
 
 /** The events that remained on the process's own broker when their topics became external. */
-export interface LeftEvents {
+export interface LeftoverEvents {
   /** The queues in which events wait. */
   readonly queues: readonly QueueState[];
   /** The delayed events. */
@@ -55,30 +55,30 @@ export interface Routes {
   /** Returns the dead letters of the given brokers as one list. */
   lettersOf(brokers: readonly Broker[]): DeadLetters;
   /** Queries the process's own broker for events that it still has in external topics. */
-  findLeftEvents(): Promise<LeftEvents>;
+  findLeftEvents(): Promise<LeftoverEvents>;
   /** Logs a warning for each queue and topic that {@link findLeftEvents} reports. This method never throws. */
   warnOfLeftEvents(process: { readonly log: Logger; readonly files: Platform["files"] }): Promise<void>;
 }
 
 /** A marker that tells a driver that all its topics are external. All drivers of one process get the same object. */
-export type External = Readonly<Record<never, never>>;
+export type ExternalMarker = Readonly<Record<never, never>>;
 
 /**
- * Returns only the {@link External} marker of a plugin's options, as an object that the plugin spreads into the options
+ * Returns only the {@link ExternalMarker} marker of a plugin's options, as an object that the plugin spreads into the options
  * of its driver.
  */
-export function asExternal(options: object): object {
-  return { [EXTERNAL]: externalIn(options) };
+export function pickExternalMarker(options: object): object {
+  return { [EXTERNAL_MARKER_KEY]: externalMarkerOf(options) };
 }
 
-/** Returns the {@link External} in the options of a driver; `undefined` for the process's own broker. */
-export function externalIn(options: object): External | undefined {
-  return (options as { readonly [EXTERNAL]?: External })[EXTERNAL];
+/** Returns the {@link ExternalMarker} in the options of a driver; `undefined` for the process's own broker. */
+export function externalMarkerOf(options: object): ExternalMarker | undefined {
+  return (options as { readonly [EXTERNAL_MARKER_KEY]?: ExternalMarker })[EXTERNAL_MARKER_KEY];
 }
 
-/** Whether the options of `read` contain {@link LOOKS}, which marks a read that only inspects the topic. */
-export function onlyLooks(options: object): boolean {
-  return LOOKS in options;
+/** Whether the options of `read` contain {@link INSPECT_ONLY}, which marks a read that only inspects the topic. */
+export function isInspectOnly(options: object): boolean {
+  return INSPECT_ONLY in options;
 }
 
 /** Returns the broker of a topic if the topic is external. */
@@ -93,23 +93,26 @@ export function brokerOf(broker: Broker, topic: string): Broker {
 }
 
 /** Returns all brokers of a process, its own first. */
-export function brokersIn(broker: Broker): readonly Broker[] {
+export function allBrokersOf(broker: Broker): readonly Broker[] {
   const routes = routesOf(broker);
   return routes === undefined ? [broker] : [routes.own, ...routes.external];
 }
 
 /**
- * Like {@link brokersIn}, but leaves out the external brokers that do not carry `topic`, because they may be down.
+ * Like {@link allBrokersOf}, but leaves out the external brokers that do not carry `topic`, because they may be down.
  * Without a topic, returns all brokers.
  */
-export function brokersFor(broker: Broker, topic: string | undefined): readonly Broker[] {
-  return brokersIn(broker).filter((candidate, at) =>
+export function brokersForTopic(broker: Broker, topic: string | undefined): readonly Broker[] {
+  return allBrokersOf(broker).filter((candidate, at) =>
     at === 0 || topic === undefined || candidate === brokerOf(broker, topic)
   );
 }
 
-/** Returns the dead letters of `selectedBrokers`, which are some of the brokers that {@link brokersIn} returns. */
-export function lettersOf(broker: Broker, selectedBrokers: readonly Broker[]): DeadLetters | undefined {
+/** Returns the dead letters of `selectedBrokers`, which are some of the brokers that {@link allBrokersOf} returns. */
+export function deadLettersOfBrokers(
+  broker: Broker,
+  selectedBrokers: readonly Broker[],
+): DeadLetters | undefined {
   return routesOf(broker)?.lettersOf(selectedBrokers) ?? selectedBrokers[0]?.deadLetters;
 }
 

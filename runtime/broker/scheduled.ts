@@ -6,13 +6,13 @@
 
 import type { ScheduledQuery } from "../model/event.ts";
 import type { ScheduledMessage } from "./broker.ts";
-import { countUpTo } from "./pages.ts";
+import { countToReachBytes } from "./pages.ts";
 
 export type { ScheduledQuery } from "../model/event.ts";
 export type { ScheduledMessage, ScheduledMessages } from "./broker.ts";
 
 /** Whether a message matches the topic and the id of a query. */
-export function matches(
+export function matchesScheduledQuery(
   { topic, message }: Omit<ScheduledMessage, "at">,
   query: Omit<ScheduledQuery, "limit">,
 ): boolean {
@@ -29,12 +29,12 @@ export async function soonestOf(
 ): Promise<ScheduledMessage[]> {
   const soonest: ScheduledMessage[] = [];
   for await (const candidate of messages) {
-    if (!matches(candidate, query)) continue;
+    if (!matchesScheduledQuery(candidate, query)) continue;
     const insertAt = soonest.findLastIndex(({ at }) => at <= candidate.at) + 1;
     if (insertAt >= query.limit) continue;
     soonest.splice(insertAt, 0, candidate);
     const sizes = soonest.map(({ message }) => message.body.length);
-    soonest.length = Math.min(query.limit, countUpTo(sizes, query.bytes));
+    soonest.length = Math.min(query.limit, countToReachBytes(sizes, query.bytes));
   }
   return soonest;
 }

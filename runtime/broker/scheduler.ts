@@ -7,7 +7,7 @@
 import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { Message, ScheduledState } from "./broker.ts";
-import { Changes } from "./changes.ts";
+import { ChangeNotifier } from "./changes.ts";
 import type { ScheduledMessages } from "./scheduled.ts";
 
 /** Pause after a failure, in ms. */
@@ -53,7 +53,7 @@ export interface ScheduleStore extends Partial<ScheduledMessages> {
 export class Scheduler {
   readonly #store: ScheduleStore;
   readonly #options: { readonly clock: Clock; readonly log: Logger; readonly signal: AbortSignal };
-  readonly #changes: Changes;
+  readonly #changes: ChangeNotifier;
   /** When the last warning about each topic was logged. */
   readonly #lastWarnedAt = new Map<string, number>();
   #loop: Promise<void> | undefined;
@@ -64,7 +64,7 @@ export class Scheduler {
   ) {
     this.#store = store;
     this.#options = options;
-    this.#changes = new Changes(options.clock, MAX_POLL_INTERVAL);
+    this.#changes = new ChangeNotifier(options.clock, MAX_POLL_INTERVAL);
   }
 
   /** Starts the loop, unless it is already running. */

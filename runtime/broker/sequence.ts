@@ -22,7 +22,7 @@ interface SequenceItem extends TopicMessage {
 type PendingItem = SequenceItem & PromiseWithResolvers<number>;
 
 /** Publishes the messages of one sequence in order and in batches. The driver must have `publishAll`. */
-export class Sequence {
+export class PublishSequence {
   readonly #driver: DriverBase;
   readonly #batches: OrderedBatches<PendingItem, void>;
   /**

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Sequence } from "./sequence.ts";
+import { PublishSequence } from "./sequence.ts";
 
 test("a message whose publisher has given up is not sent, and no later message passes it", async () => {
   const sent = [];
@@ -8,7 +8,7 @@ test("a message whose publisher has given up is not sent, and no later message p
     publish: (topic) => Promise.resolve(sent.push(topic)),
     publishAll: (messages) => Promise.resolve(messages.map(({ topic }) => sent.push(topic))),
   };
-  const sequence = new Sequence(driver, { endOfTurn: queueMicrotask.bind(globalThis) });
+  const sequence = new PublishSequence(driver, { endOfTurn: queueMicrotask.bind(globalThis) });
   const add = (topic, signal) =>
     sequence.add({ topic, message: { body: [] }, signal }).catch(({ message }) => message);
   const results = await Promise.all([add("a"), add("b", AbortSignal.abort(new Error("late"))), add("c")]);

@@ -11,7 +11,7 @@ import type { Message } from "./broker.ts";
  * content type that marks the headers as unreadable. The subscriber then refuses this message, and other messages are
  * still delivered.
  */
-export function storedHeader(json: string): Message["header"] {
+export function parseStoredHeader(json: string): Message["header"] {
   try {
     const header: unknown = JSON.parse(json);
     if (typeof header === "object" && header !== null) return header as Message["header"];

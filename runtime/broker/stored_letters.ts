@@ -58,7 +58,7 @@ export interface LetterStore {
 }
 
 /** Implements {@link DeadLetters} on top of a driver's store. */
-export class StoredLetters implements DeadLetters {
+export class StoredDeadLetters implements DeadLetters {
   total = 0;
   readonly refreshSize?: () => Promise<void>;
   readonly #store: LetterStore;

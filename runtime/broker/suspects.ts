@@ -5,7 +5,7 @@
  */
 
 /** A message whose last delivery ended without a result. */
-export interface Suspect {
+export interface CrashSuspect {
   /** Attempt number of the message's next delivery. */
   readonly attempt: number;
   /** Whether this is the last attempt, so that the message becomes a dead letter if this delivery is interrupted too. */
@@ -20,14 +20,14 @@ export interface Suspect {
  * because another suspect has crashed the process. Suspects with fewer attempts go first, because the message that
  * causes the crashes soon has the most attempts.
  */
-export class Suspects {
-  readonly #waiting: Suspect[] = [];
+export class CrashSuspects {
+  readonly #waiting: CrashSuspect[] = [];
   #runningCount = 0;
   #concurrency = 1;
   #isLastAttemptRunning = false;
 
   /** Queues a suspect, which runs as soon as the concurrency allows. */
-  add(suspect: Suspect): void {
+  add(suspect: CrashSuspect): void {
     const at = this.#waiting.findLastIndex(({ attempt }) => attempt <= suspect.attempt);
     this.#waiting.splice(at + 1, 0, suspect);
     // Start in a microtask, so that all suspects of the same batch are added and sorted first.

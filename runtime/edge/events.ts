@@ -11,12 +11,12 @@ import { eventHandler } from "../events/event_handler.ts";
 import { SubscriptionStats } from "../events/event_stats.ts";
 import { withoutPostponing } from "../events/postponing.ts";
 import {
-  allOf,
+  ADDITIONAL_QUEUE_METHODS,
+  combineHandlers,
   deliveryOptionsOf,
-  FURTHER_METHODS,
+  groupMethodsByQueue,
   type HandleDelivery,
-  membersOf,
-  sharedOptions,
+  mergeSubscriptionOptions,
 } from "../events/queue_handlers.ts";
 import { postponesEvents } from "../server/interceptor_needs.ts";
 import type { Handled } from "../server/served.ts";
@@ -59,9 +59,9 @@ export function subscriptionsOf(
 ): readonly EdgeSubscription[] {
   const { options: { eventRetry, interceptors = [] }, system: { clock, entropy }, log, codecs, recorder } =
     dependencies;
-  return Array.from(membersOf(services), (methods): EdgeSubscription => {
+  return Array.from(groupMethodsByQueue(services), (methods): EdgeSubscription => {
     const methodSubscriptions = methods.map(({ subscription }) => subscription);
-    const shared = sharedOptions(methodSubscriptions);
+    const shared = mergeSubscriptionOptions(methodSubscriptions);
     const { topic, queue = "" } = shared;
     const service = methods[0]!.definition.name;
     if (dependencies.system.platform.routesByHost && methodSubscriptions[0]!.everyNode) {
@@ -84,10 +84,10 @@ export function subscriptionsOf(
       };
       const handlers = methods.map((method, index) => {
         const subscription = { ...method.subscription };
-        if (index > 0) FURTHER_METHODS.add(subscription);
+        if (index > 0) ADDITIONAL_QUEUE_METHODS.add(subscription);
         return eventHandler({ ...method, subscription, codecs, host, recorder, stats, interceptors });
       });
-      return allOf(handlers, captureContext(dependencies.system.platform));
+      return combineHandlers(handlers, captureContext(dependencies.system.platform));
     };
     return {
       service,

@@ -20,7 +20,7 @@ import type { Resource } from "../model/resource.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
 import type { ProbeResults } from "../selector/readiness_probes.ts";
 import { createSelector } from "../selector/registry_selector.ts";
-import { placeName } from "../events/broker_name.ts";
+import { normalizedServerName } from "../events/broker_name.ts";
 import { createPart } from "../mesh/create_plugin.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
 import { OWN_PARTS } from "../mesh/own_parts.ts";
@@ -180,7 +180,7 @@ export class Meshes {
           // can publish the events that a request has left behind.
           if (osBroker === undefined) throw unknownBrokerError(discoverBroker);
           return osBroker === null || osBroker instanceof MuonError
-            ? placeName(broker.name, chosen?.address ?? broker.address, namespace)
+            ? normalizedServerName(broker.name, chosen?.address ?? broker.address, namespace)
             : osBroker.place;
         },
         os,

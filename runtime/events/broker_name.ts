@@ -20,11 +20,11 @@ const DEFAULT_PORTS: Readonly<Record<string, number>> = { redis: 6379, nats: 422
  *
  * @example
  * ```ts
- * placeName("redis", "redis://ada:secret@LOCALHOST"); // "redis://127.0.0.1:6379"
- * placeName("sqlite", "/var/lib/events.db"); // "sqlite:/var/lib/events.db"
+ * normalizedServerName("redis", "redis://ada:secret@LOCALHOST"); // "redis://127.0.0.1:6379"
+ * normalizedServerName("sqlite", "/var/lib/events.db"); // "sqlite:/var/lib/events.db"
  * ```
  */
-export function placeName(name: string, address: string | undefined, namespace?: string): string {
+export function normalizedServerName(name: string, address: string | undefined, namespace?: string): string {
   const isFile = name === "sqlite" || name === "file";
   const servers = isFile || !(address ?? DEFAULT_PORTS[name])
     ? undefined
@@ -46,7 +46,9 @@ export function brokerNameOf(
   { broker, brokerName }: { readonly broker: Broker; readonly brokerName?: (() => string) | undefined },
 ): string {
   const external = externalBrokerOf(broker, topic);
-  return external === undefined ? brokerName?.() ?? broker.name : placeName(external.name, external.address);
+  return external === undefined
+    ? brokerName?.() ?? broker.name
+    : normalizedServerName(external.name, external.address);
 }
 
 function normalizeServers(address: string, port: number | undefined): string {

@@ -19,12 +19,12 @@ const MAX_EXCERPT_LENGTH = 2_000;
 const MAX_LISTED_SKIPPED = 100;
 
 /** A filter that selects dead letters from a store. */
-export interface LetterChoice extends LetterQuery {
+export interface DeadLetterFilter extends LetterQuery {
   /**
    * Identifies the process whose memory holds the dead letters, so that their ids differ from the ids in other
    * processes. @default {all processes share the store}
    */
-  readonly keeper?: string | undefined;
+  readonly holderId?: string | undefined;
   /**
    * An additional predicate, which is applied last. Dead letters for which it returns `false` are left out.
    * @default {nothing more is left out}
@@ -37,10 +37,10 @@ export interface LetterChoice extends LetterQuery {
  *
  * @param limit The maximum number of dead letters to describe.
  */
-export async function listLetters(
+export async function listDeadLetters(
   deadLetters: DeadLetters | undefined,
   limit = 100,
-  filter: LetterChoice = {},
+  filter: DeadLetterFilter = {},
 ): Promise<LetterList> {
   const latest: ListedLetter[] = [];
   const counts = new Map<string, number>();
@@ -71,9 +71,9 @@ export async function listLetters(
  *
  * @throws {MuonError} If the broker cannot be reached.
  */
-export async function redriveLetters(
+export async function redriveDeadLetters(
   deadLetters: DeadLetters | undefined,
-  filter: LetterChoice,
+  filter: DeadLetterFilter,
 ): Promise<Redriven> {
   let [redeliveredCount, skipped] = [0, 0];
   const skippedLetters: NonNullable<Redriven["letters"]>[number][] = [];
@@ -105,9 +105,9 @@ export async function redriveLetters(
 }
 
 /** Deletes the dead letters that match a filter, and returns their number. */
-export async function removeLetters(
+export async function removeDeadLetters(
   deadLetters: DeadLetters | undefined,
-  filter: LetterChoice,
+  filter: DeadLetterFilter,
 ): Promise<number> {
   let removed = 0;
   for (const deadLetter of await collectMatching(deadLetters, filter)) {
@@ -122,7 +122,7 @@ export async function removeLetters(
  */
 async function collectMatching(
   deadLetters: DeadLetters | undefined,
-  filter: LetterChoice,
+  filter: DeadLetterFilter,
 ): Promise<readonly DeadLetter[]> {
   const matching: DeadLetter[] = [];
   for await (const deadLetter of deadLetters ?? []) {
@@ -131,7 +131,7 @@ async function collectMatching(
   return matching;
 }
 
-function matchesFilter(deadLetter: DeadLetter, filter: LetterChoice): boolean {
+function matchesFilter(deadLetter: DeadLetter, filter: DeadLetterFilter): boolean {
   const { topic, queue = "", message } = deadLetter;
   const { id = "all" } = filter;
   if ((filter.topic ?? topic) !== topic || (filter.queue ?? queue) !== queue) return false;
@@ -144,7 +144,7 @@ function matchesFilter(deadLetter: DeadLetter, filter: LetterChoice): boolean {
  * Returns a unique id for a dead letter, as a hash of several fields. The store's key alone is not enough: a store may
  * reuse the key of a deleted dead letter, and a custom store provides no key.
  */
-function deadLetterIdOf(deadLetter: DeadLetter, { keeper }: LetterChoice): string {
+function deadLetterIdOf(deadLetter: DeadLetter, { holderId: keeper }: DeadLetterFilter): string {
   const { topic, queue, message, time } = deadLetter;
   const idFields = [keeper, LETTER_KEYS.get(deadLetter), topic, queue, uniqueIdOf(topic, message), time];
   return fnv1a64(utf8(JSON.stringify(idFields)));

@@ -164,7 +164,7 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
    *
    * @throws {MuonError} `deadline_exceeded`, if the handler does not end before its timeout.
    */
-  inTime(result: Promise<unknown>): Promise<unknown> {
+  withTimeout(result: Promise<unknown>): Promise<unknown> {
     const { deadline } = this;
     if (deadline === undefined) return result;
     return new Promise((resolve, reject) => {

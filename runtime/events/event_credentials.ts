@@ -33,7 +33,7 @@ export const IS_TOKEN_IGNORED: ValueKey<boolean> = valueKey("token ignored", fal
  * The key of a call value with the {@link ACCOUNT_HEADER} of the event that is being handled. `forwards` says whether
  * the events that the handler publishes inherit that account.
  */
-export const CARRIED: ValueKey<{ readonly account: string; readonly forwards: boolean } | undefined> =
+export const CARRIED_ACCOUNT: ValueKey<{ readonly account: string; readonly forwards: boolean } | undefined> =
   valueKey(
     "carried account",
     undefined,
@@ -123,7 +123,7 @@ export function decodeAccount(header: string): VerifiedAccount | undefined {
  * if it inherits none.
  */
 export function inheritedAccount(parent: Invocation | undefined): string | undefined {
-  const carried = parent?.kind === "event" ? parent.values.get(CARRIED) : undefined;
+  const carried = parent?.kind === "event" ? parent.values.get(CARRIED_ACCOUNT) : undefined;
   return carried?.forwards ? carried.account : undefined;
 }
 

@@ -24,7 +24,7 @@ import { withCauses } from "../system/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
 import { metadataOf, readEvent } from "./event_codec.ts";
 import { EVENT_TIMEOUT, EventCarrier, RunningEvents } from "./event_carrier.ts";
-import { ACCOUNT_HEADER, CARRIED } from "./event_credentials.ts";
+import { ACCOUNT_HEADER, CARRIED_ACCOUNT } from "./event_credentials.ts";
 
 /** Options of {@link eventHandler}. */
 export interface EventHandlerOptions {
@@ -158,7 +158,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       return await refuse(error);
     }
     const account = delivery.message.header[ACCOUNT_HEADER];
-    if (account !== undefined) call.values.set(CARRIED, { account, forwards: forwardsAccount });
+    if (account !== undefined) call.values.set(CARRIED_ACCOUNT, { account, forwards: forwardsAccount });
     if (recorder !== undefined) {
       // If the publisher sent no trace context, it has made no sampling decision, so the recorder decides.
       const isRecorded = recorder.samples(
@@ -169,7 +169,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     }
     try {
       const output = span?.within === undefined ? handle(call) : span.within(() => handle(call));
-      const verdict = verdictOf(isPromise(output) ? await carrier.inTime(output) : output);
+      const verdict = verdictOf(isPromise(output) ? await carrier.withTimeout(output) : output);
       const ms = verdict === undefined
         ? recordOutcome("ok")
         : isPostponement(verdict)

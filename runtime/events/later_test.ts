@@ -6,7 +6,7 @@ import { system } from "../../preset.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { RefusedMessage } from "../broker/broker.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
-import { placeName } from "./broker_name.ts";
+import { normalizedServerName } from "./broker_name.ts";
 
 const DAY = 86_400_000;
 
@@ -122,8 +122,8 @@ test("a broker's name has no credentials, and is the same for the same servers",
       ["ada:secret@b:1,ada:secret@a:1", "a:1,b:1"],
       ["ada:se?cr=et@db", "db:6379"],
     ]
-  ) assert.equal(placeName("redis", address), `redis://${expected}`);
-  assert.equal(placeName("sqlite", '/my "ü"/e.db'), "sqlite:/my%20%22%C3%BC%22/e.db");
-  const [a, b] = ["a", "b"].map((end) => placeName("sqlite", "x".repeat(500) + end));
+  ) assert.equal(normalizedServerName("redis", address), `redis://${expected}`);
+  assert.equal(normalizedServerName("sqlite", '/my "ü"/e.db'), "sqlite:/my%20%22%C3%BC%22/e.db");
+  const [a, b] = ["a", "b"].map((end) => normalizedServerName("sqlite", "x".repeat(500) + end));
   assert.ok(a !== b && a.length <= 160);
 });

@@ -5,14 +5,14 @@
  * @module
  */
 
-import { covers } from "../broker/patterns.ts";
+import { patternCovers } from "../broker/patterns.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import { abortAfter, type Clock } from "../system/clock.ts";
 import { untilAborted } from "../util/async.ts";
 
 /** The metadata key, in a subscription's registry record, that names the broker which stores the subscription's events. */
-export const DURABLE_ON = "durable_on";
+export const DURABLE_BROKER_KEY = "durable_on";
 
 /** The timeout for reading the registry, in ms. */
 const REGISTRY_TIMEOUT = 1_000;
@@ -34,7 +34,7 @@ export interface DurableSubscriber {
 export type FindElsewhere = (topic: string, maxAge: number) => Promise<DurableSubscriber | undefined>;
 
 /** Creates the {@link FindElsewhere} function of a process. That function reads the registry only when it is called. */
-export function finderOfOthers(
+export function createOtherBrokerFinder(
   registry: Registry,
   { clock, brokerName }: { readonly clock: Clock; readonly brokerName: () => string },
 ): FindElsewhere {
@@ -43,14 +43,14 @@ export function finderOfOthers(
   const read = async (previous: typeof subscribers): typeof subscribers => {
     using timeout = abortAfter(clock, REGISTRY_TIMEOUT);
     try {
-      const records = await untilAborted(servicesOf(registry, timeout.signal), timeout.signal);
+      const records = await untilAborted(readRegisteredServices(registry, timeout.signal), timeout.signal);
       // Keep the subscribers of services that have disappeared from the registry, because a durable subscriber also
       // gets the events that are published while it restarts.
       const absentSubscribers = (await previous).filter(({ service }) =>
         records.every(({ name }) => name !== service)
       );
       return records.flatMap(({ name: service, endpoints }) =>
-        endpoints.flatMap(({ metadata: { topic = "", [DURABLE_ON]: broker } }) =>
+        endpoints.flatMap(({ metadata: { topic = "", [DURABLE_BROKER_KEY]: broker } }) =>
           broker === undefined ? [] : [{ service, broker, topic }]
         )
       ).concat(absentSubscribers);
@@ -61,7 +61,9 @@ export function finderOfOthers(
   };
   return async (topic, maxAge) => {
     if (clock.now() - readAt > maxAge) [readAt, subscribers] = [clock.now(), read(subscribers)];
-    const topicSubscribers = (await subscribers).filter((subscriber) => covers(subscriber.topic, topic));
+    const topicSubscribers = (await subscribers).filter((subscriber) =>
+      patternCovers(subscriber.topic, topic)
+    );
     return topicSubscribers.some(({ broker }) => broker === brokerName()) ? undefined : topicSubscribers[0];
   };
 }
@@ -70,7 +72,10 @@ export function finderOfOthers(
  * Returns all services with their nodes, from the first event of a watch. Malformed records are dropped, because a
  * registry from a plugin may return anything.
  */
-export async function servicesOf(registry: Registry, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
+export async function readRegisteredServices(
+  registry: Registry,
+  signal: AbortSignal,
+): Promise<readonly ServiceRecord[]> {
   for await (const event of registry.watch({ signal })) {
     const services = event.type === "sync" ? event.services : [];
     return services.filter((record) => Array.isArray(record?.nodes) && record.nodes.every(Boolean));

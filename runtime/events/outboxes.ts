@@ -10,7 +10,7 @@ import { ownError } from "../model/own_errors.ts";
 import { ANY_BROKER, type OutboxState, stuckSince } from "../model/event.ts";
 import type { Resource, ResourceContext } from "../model/resource.ts";
 import type { Timer } from "../system/clock.ts";
-import type { Keeper } from "./later_events.ts";
+import type { DelayedEventSource } from "./delayed_events.ts";
 
 /**
  * When to check for events that no process publishes, in ms: `first` is the delay after the first outbox was opened,
@@ -52,7 +52,7 @@ export class Outboxes implements Disposable {
   }
 
   /** The open outboxes, as sources of delayed events. */
-  get keepers(): readonly Keeper[] {
+  get keepers(): readonly DelayedEventSource[] {
     return Array.from(this.#openOutboxes, (outbox) => ({ name: `outbox ${outbox.name}`, messages: outbox }));
   }
 

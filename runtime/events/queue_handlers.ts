@@ -23,7 +23,7 @@ import type { Logger } from "../system/log.ts";
 export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;
 
 /** A method that handles events. */
-export type Method = Handled & { readonly subscription: SubscriptionDefinition };
+export type EventMethod = Handled & { readonly subscription: SubscriptionDefinition };
 
 /** The result of each method for one delivery. */
 type MethodResults = readonly PromiseSettledResult<DeliveryResult>[];
@@ -32,7 +32,7 @@ type MethodResults = readonly PromiseSettledResult<DeliveryResult>[];
 const MAX_REMEMBERED_EVENTS = 10_000;
 
 /** The subscriptions that have the same queue as an earlier subscription of the same service. */
-export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
+export const ADDITIONAL_QUEUE_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
 
 /**
  * Returns a handler that runs several handlers concurrently, each with its own context. If any handler fails, the
@@ -41,7 +41,7 @@ export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
  *
  * @param run Runs a handler in a copy of the delivery's async context. Without it, all handlers share that context.
  */
-export function allOf(handlers: readonly HandleDelivery[], run?: RunInContext): HandleDelivery {
+export function combineHandlers(handlers: readonly HandleDelivery[], run?: RunInContext): HandleDelivery {
   if (handlers.length === 1) return handlers[0]!;
   /** The previous results of the events that some handler has not completed, by unique event id. */
   const previousResultsById = new Map<string, MethodResults>();
@@ -99,7 +99,7 @@ function retryDelayOf(result: PromiseSettledResult<DeliveryResult>): number | un
  * Merges the options of several methods so that they satisfy all methods: the lowest concurrency, the highest retry
  * limits, and the first `from` that is not `"new"`.
  */
-export function sharedOptions(methods: readonly SubscriptionDefinition[]): SubscriptionDefinition {
+export function mergeSubscriptionOptions(methods: readonly SubscriptionDefinition[]): SubscriptionDefinition {
   return methods.reduce((merged, { durable, concurrency, retry, from }) => ({
     ...merged,
     durable: merged.durable || (durable ?? merged.durable),
@@ -124,7 +124,7 @@ function combineOptional(
 }
 
 /** Returns a subscription with the defaults of its service's edition applied. */
-export function withDefaults(
+export function withEditionDefaults(
   subscription: SubscriptionDefinition,
   service: HasEdition,
 ): SubscriptionDefinition {
@@ -138,11 +138,11 @@ export function withDefaults(
  * Groups the handler methods by their subscription at the broker. Methods of one service with the same topic and queue
  * form one group.
  */
-export function membersOf(handled: readonly Handled[]): Iterable<readonly Method[]> {
+export function groupMethodsByQueue(handled: readonly Handled[]): Iterable<readonly EventMethod[]> {
   const methods = handled.flatMap((service) =>
     service.definition.subscriptions.map((declared) => ({
       ...service,
-      subscription: withDefaults(declared, service.definition),
+      subscription: withEditionDefaults(declared, service.definition),
     }))
   );
   return Map.groupBy(

@@ -10,7 +10,7 @@ import { checkDefaults } from "../../toolkit/cli/check_events.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
 import { localStore } from "../service/one_host.ts";
-import { sharedOptions } from "./queue_handlers.ts";
+import { mergeSubscriptionOptions } from "./queue_handlers.ts";
 
 function world() {
   const clock = new VirtualClock();
@@ -66,7 +66,7 @@ test("each method of a queue gets every event, also in two classes, and only the
 });
 
 test("the methods of a queue get options that satisfy all of them", () => {
-  const { concurrency, retry, from, durable } = sharedOptions([
+  const { concurrency, retry, from, durable } = mergeSubscriptionOptions([
     { concurrency: 8, retry: { attempts: 5 }, from: "new" },
     { concurrency: 1, retry: { attempts: 2, backoff: 10 }, from: "first", durable: true },
     {},

@@ -7,7 +7,7 @@
 import { brokersInsteadOf } from "../broker/abilities.ts";
 import { type Broker, type Message, type StoredMessage, TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { uniqueIdOf } from "../broker/event_identity.ts";
-import { brokerOf, onlyLooks } from "../broker/routes.ts";
+import { brokerOf, isInspectOnly } from "../broker/routes.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Topic } from "../model/context.ts";
 import { checkTopicName, deliveryProblem } from "../model/definition.ts";
@@ -31,7 +31,7 @@ interface ReadContext {
    * Whether the read only inspects the topic for a person. Such a read also returns records that cannot be decoded,
    * instead of failing.
    */
-  readonly looks: boolean;
+  readonly isInspection: boolean;
 }
 
 /** The decoded event of a record, or a substitute if the record is a tombstone or cannot be decoded. */
@@ -77,13 +77,13 @@ export function readEvents(
     name,
     schema,
     options: { until, tombstones, raw },
-    looks: onlyLooks(options),
+    isInspection: isInspectOnly(options),
   });
 }
 
 async function* decodeAll(
   stored: AsyncIterable<StoredMessage>,
-  { broker, codecs, name, schema, options: { until, tombstones, raw }, looks: isInspection }: ReadContext,
+  { broker, codecs, name, schema, options: { until, tombstones, raw }, isInspection }: ReadContext,
 ): AsyncGenerator<StoredEvent<never>, void> {
   for await (const { position, time, message } of stored) {
     if (time >= until) {

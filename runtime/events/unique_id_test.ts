@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { type Context, createService, SILENT } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
-import { listLetters, redriveLetters, removeLetters } from "./dead_letters.ts";
-import { allOf } from "./queue_handlers.ts";
+import { listDeadLetters, redriveDeadLetters, removeDeadLetters } from "./dead_letters.ts";
+import { combineHandlers } from "./queue_handlers.ts";
 
 /** Starts a service that handles the topics "a" and "b", and keeps the context of each delivery. */
 async function start(handle: (event: unknown, ctx: Context) => unknown = () => {}) {
@@ -77,17 +77,17 @@ test("a detached context has the identity of its event, and the handler's events
 test("a unique id chooses one of the dead letters that share an id", async () => {
   await using shop = await start(() => ({ deadLetter: "no" }));
   for (const event of [1, 2, 3]) await shop.publish("a", event, { delay: 1 });
-  const { latest } = await listLetters(shop.letters);
-  assert.equal(await removeLetters(shop.letters, { id: latest[0].uniqueId }), 1);
-  assert.deepEqual(await redriveLetters(shop.letters, { id: latest[1].uniqueId }), { again: 1 });
+  const { latest } = await listDeadLetters(shop.letters);
+  assert.equal(await removeDeadLetters(shop.letters, { id: latest[0].uniqueId }), 1);
+  assert.deepEqual(await redriveDeadLetters(shop.letters, { id: latest[1].uniqueId }), { again: 1 });
   await shop.clock.advance(0);
   assert.deepEqual(shop.firsts(), [0, 1, 2, 1]);
-  assert.equal(await removeLetters(shop.letters, { id: "7" }), 2);
+  assert.equal(await removeDeadLetters(shop.letters, { id: "7" }), 2);
 });
 
 test("a method of a queue is not left out because it has handled another event with that id", async () => {
   const handled: string[] = [];
-  const handle = allOf([
+  const handle = combineHandlers([
     ({ topic }) => Promise.resolve(void handled.push(topic)),
     () => Promise.resolve({ retry: 1 }),
   ]);

@@ -5,8 +5,8 @@
  */
 
 import type { Broker } from "../broker/broker.ts";
-import type { RouteOptions } from "../events/external/routed_broker.ts";
-import { brokersIn, EXTERNAL, type External } from "../broker/routes.ts";
+import type { TopicRouteOptions } from "../events/external/routed_broker.ts";
+import { allBrokersOf, EXTERNAL_MARKER_KEY, type ExternalMarker } from "../broker/routes.ts";
 import { BalancedAddresses } from "../client/balanced_addresses.ts";
 import { Compatibility } from "../client/compatibility.ts";
 import type { Codec } from "../codec/codec.ts";
@@ -25,8 +25,8 @@ import { nameIn } from "../system/namespace.ts";
 import type { Transport } from "../transport/transport.ts";
 import { loadOnce } from "../util/async.ts";
 import { sharedBy } from "../util/shared.ts";
-import { placeName } from "../events/broker_name.ts";
-import { finderOfOthers } from "../events/other_brokers.ts";
+import { normalizedServerName } from "../events/broker_name.ts";
+import { createOtherBrokerFinder } from "../events/other_brokers.ts";
 import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
 import { OwnServices } from "./own_services.ts";
@@ -111,7 +111,7 @@ export async function assemble(
     const unsharedFiles = isUnshared || spansHosts(registry)
       ? new UnsharedFiles(isUnshared ? log : undefined, system.platform)
       : undefined;
-    for (const part of [registry, ownBroker, routedBroker, ...brokersIn(routedBroker)]) {
+    for (const part of [registry, ownBroker, routedBroker, ...allBrokersOf(routedBroker)]) {
       unsharedFiles?.attachTo(part);
     }
     // The key has a version, because earlier releases in the same process store objects with different members under
@@ -127,13 +127,13 @@ export async function assemble(
         // The `http` broker is named after the registry, because its subscribers are those in the registry. A gossip
         // registry's address is left out, because each node lists different peers.
         ? `http+${
-          placeName(
+          normalizedServerName(
             registry.name,
             registry.name === "gossip" ? undefined : addressOf(options.registry),
             options.namespace,
           )
         }`
-        : placeName(ownBroker.name, ownBroker.address ?? addressOf(broker), options.namespace);
+        : normalizedServerName(ownBroker.name, ownBroker.address ?? addressOf(broker), options.namespace);
     return {
       system,
       log,
@@ -150,7 +150,7 @@ export async function assemble(
       // own registry.
       findElsewhere: ownBroker.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
         ? undefined
-        : finderOfOthers(registry, { clock: system.clock, brokerName }),
+        : createOtherBrokerFinder(registry, { clock: system.clock, brokerName }),
       codecs: createCodecs(codecs, limits, createPacker),
       own: new OwnServices({ system, registry, selector, neighbours, filters: options.filters ?? [] }),
       within: {
@@ -181,16 +181,16 @@ async function withExternalTopics(
   if (Object.keys(urls).length === 0) return ownBroker;
   const { system: { clock, platform }, builtIn, origins = new Origins() } = context;
   const { routeTopics } = await importApart(() => import("../events/external/routed_broker.ts"), clock);
-  const external: External = {};
+  const external: ExternalMarker = {};
   // Connect in the mesh's async context, because a connection outlives the call that first needs it.
   const runInMeshContext = captureContext(platform);
-  const connect: RouteOptions["connect"] = ({ name, address }, signal) =>
+  const connect: TopicRouteOptions["connect"] = ({ name, address }, signal) =>
     runInMeshContext(async () => {
       const plugin = await loadPlugin(builtIn.plugins.broker[name]!);
-      const settings = { address, [EXTERNAL]: external };
+      const settings = { address, [EXTERNAL_MARKER_KEY]: external };
       return await factory.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
     });
-  const loadClient: RouteOptions["loadClient"] = ({ name, address }) =>
+  const loadClient: TopicRouteOptions["loadClient"] = ({ name, address }) =>
     importApart(async () => await builtIn.clientLoaders?.[name]?.({ address, platform }), clock);
   const isTest = sandbox !== undefined || platform.runtime === "virtual";
   try {

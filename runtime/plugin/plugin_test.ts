@@ -12,7 +12,7 @@ import {
 } from "../../plugin.ts";
 import { BUILT_IN } from "../../preset.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
-import { brokersThat } from "../broker/abilities.ts";
+import { suggestBrokersWith } from "../broker/abilities.ts";
 import { createMemoryBroker, MemoryBus } from "../broker/memory.ts";
 import { utf8 } from "../util/bytes.ts";
 import { raw } from "../codec/raw.ts";
@@ -457,8 +457,8 @@ describe("a broker plugin", () => {
         ],
       }).subscribe(topic, () => {}, options);
       const able = topic === "order.*"
-        ? brokersThat("wildcard", ["globs"])
-        : brokersThat("durable", ["disk"]);
+        ? suggestBrokersWith("wildcard", ["globs"])
+        : suggestBrokersWith("durable", ["disk"]);
       await assert.rejects(service.start(), ({ name, message }: Error) => {
         assert.equal(name, "TypeError");
         assert.match(message, /^Cannot subscribe "mail": .*; these brokers can: \w+ \(--broker/);

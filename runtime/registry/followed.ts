@@ -94,7 +94,7 @@ interface Feed {
   readonly hub: RecordHub;
   /** Settles with the first read. */
   readonly first: PromiseWithResolvers<void>;
-  readonly ending: AbortController;
+  readonly abortController: AbortController;
 }
 
 type LookupOptions = { readonly signal?: AbortSignal | undefined };
@@ -210,17 +210,17 @@ class FollowedRegistry implements Registry {
       unwatched: () => {
         if (this.#feeds.get(service) === feed) this.#feeds.delete(service);
         this.#failingSince.delete(feed);
-        feed.ending.abort();
+        feed.abortController.abort();
       },
     });
-    const feed: Feed = { hub, first: Promise.withResolvers(), ending: new AbortController() };
+    const feed: Feed = { hub, first: Promise.withResolvers(), abortController: new AbortController() };
     if (this.#closeController.signal.aborted) hub.close();
     return feed;
   }
 
   async #run(feed: Feed, service: string | undefined): Promise<void> {
     const { clock, poll = 1_000, log = SILENT } = this.#options;
-    const { signal } = feed.ending;
+    const { signal } = feed.abortController;
     let hasReported = false;
     const report: Follower["report"] = (records, { anew = false } = {}) => {
       if (signal.aborted) return;

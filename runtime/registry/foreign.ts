@@ -45,7 +45,7 @@ export interface ForeignNode extends Pick<Node, "id" | "address"> {
  * Returns the protocol from the first hint that names one. A hint may be a protocol name such as `grpc`, or a typical
  * port name such as `grpc-orders`.
  */
-export function protocolIn(hints: readonly unknown[]): string | undefined {
+export function protocolFromHints(hints: readonly unknown[]): string | undefined {
   return hints
     .map((hint) => typeof hint === "string" ? hint.toLowerCase().replace(/-(?!web\b).*/s, "") : "")
     .find((word) => METADATA_BY_PROTOCOL.has(word));
@@ -61,7 +61,7 @@ export function foreignRecord(
   options: ReadonlyMap<string, string>,
 ): ServiceRecord {
   const { protocol: _, ...labels } = metadata;
-  const protocol = METADATA_BY_PROTOCOL.get(protocolIn([...hints, options.get("protocol")]) ?? "");
+  const protocol = METADATA_BY_PROTOCOL.get(protocolFromHints([...hints, options.get("protocol")]) ?? "");
   const secure = options.get("secure");
   const names = options.get("servername")?.replaceAll("{service}", service)
     .replaceAll("{dashed}", service.replaceAll(".", "-")) ?? serverNames.join();

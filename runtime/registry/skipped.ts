@@ -11,7 +11,7 @@ import type { Logger } from "../system/log.ts";
 const MAX_REMEMBERED_RECORDS = 1_000;
 
 /** Logs each invalid record once, however often it is read. */
-export class Skipped {
+export class SkippedRecordLog {
   readonly #registry: string;
   readonly #log: Logger;
   readonly #logged = new Set<string>();

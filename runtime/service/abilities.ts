@@ -4,11 +4,11 @@
  * @module
  */
 
-import { brokersThat, mayAcceptPattern } from "../broker/abilities.ts";
+import { mayAcceptPattern, suggestBrokersWith } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import { postponeRefusal } from "../broker/delivery_policy.ts";
 import { brokerOf } from "../broker/routes.ts";
-import { withDefaults } from "../events/queue_handlers.ts";
+import { withEditionDefaults } from "../events/queue_handlers.ts";
 import { isPattern, patternRefusal, type ServiceDefinition } from "../model/definition.ts";
 import type { Origins } from "../config/setting_source.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
@@ -35,7 +35,11 @@ export function checkAbilities(
   const { plugins, origins } = setup;
   const refuse = (reason: string, ability: keyof BrokerAbilities) => {
     const capablePlugins = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
-    const alternatives = brokersThat(ability, capablePlugins.map((plugin) => plugin.name), setup.broker);
+    const alternatives = suggestBrokersWith(
+      ability,
+      capablePlugins.map((plugin) => plugin.name),
+      setup.broker,
+    );
     // Name the setting of the registry, too, because the registry determines the default broker.
     throw origins.wrong(
       ["broker", "registry"],
@@ -43,7 +47,7 @@ export function checkAbilities(
     );
   };
   for (const subscription of subscriptions) {
-    const { topic, durable, retry, from, interceptors } = withDefaults(subscription, definition);
+    const { topic, durable, retry, from, interceptors } = withEditionDefaults(subscription, definition);
     const broker = brokerOf(setup.broker, topic);
     // Check only for an explicit `false`. A broker in plain JavaScript may have no `can`, which is harmless here: it
     // throws its own error, and no event is lost.

@@ -7,7 +7,7 @@
 
 import { importApart } from "../system/async_context.ts";
 import type { DeadLetters } from "../broker/broker.ts";
-import { brokersIn, lettersOf } from "../broker/routes.ts";
+import { allBrokersOf, deadLettersOfBrokers } from "../broker/routes.ts";
 import { uuid } from "../system/entropy.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
@@ -19,8 +19,13 @@ import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { DebugRecords } from "../server/debug.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import { listLetters, redriveLetters, removeLetters } from "../events/dead_letters.ts";
-import { deliverNow, type Keeper, listLater, scheduledQueryOf } from "../events/later_events.ts";
+import { listDeadLetters, redriveDeadLetters, removeDeadLetters } from "../events/dead_letters.ts";
+import {
+  type DelayedEventSource,
+  deliverNow,
+  listDelayedEvents,
+  scheduledQueryOf,
+} from "../events/delayed_events.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { outboxes } from "../events/outboxes.ts";
 import type { Recorder } from "../tracing/recorder.ts";
@@ -91,15 +96,18 @@ export class Records implements DebugRecords {
   }
 
   letters(query?: LetterQuery): Promise<LetterList> {
-    return listLetters(this.#localDeadLetters(), undefined, { ...query, keeper: this.#deadLetterStoreId });
+    return listDeadLetters(this.#localDeadLetters(), undefined, {
+      ...query,
+      holderId: this.#deadLetterStoreId,
+    });
   }
 
   redrive(query: LetterQuery): Promise<Redriven> {
-    return redriveLetters(this.#localDeadLetters(), { ...query, keeper: this.#deadLetterStoreId });
+    return redriveDeadLetters(this.#localDeadLetters(), { ...query, holderId: this.#deadLetterStoreId });
   }
 
   discard(query: LetterQuery): Promise<number> {
-    return removeLetters(this.#localDeadLetters(), { ...query, keeper: this.#deadLetterStoreId });
+    return removeDeadLetters(this.#localDeadLetters(), { ...query, holderId: this.#deadLetterStoreId });
   }
 
   backlog(): Promise<NodeBacklog> {
@@ -111,7 +119,7 @@ export class Records implements DebugRecords {
   }
 
   later(input: unknown): Promise<LaterList> {
-    return listLater(this.#delayedEventStores(), scheduledQueryOf(input));
+    return listDelayedEvents(this.#delayedEventStores(), scheduledQueryOf(input));
   }
 
   deliverNow(input: unknown): Promise<boolean> {
@@ -122,7 +130,7 @@ export class Records implements DebugRecords {
    * Returns the stores of delayed events: the outboxes, and the broker unless it is durable. Tools query a durable
    * broker directly.
    */
-  #delayedEventStores(): readonly Keeper[] {
+  #delayedEventStores(): readonly DelayedEventSource[] {
     const { mesh } = this.#options;
     const { schedule, durable } = mesh.broker.can;
     return [
@@ -141,8 +149,8 @@ export class Records implements DebugRecords {
    */
   #localDeadLetters(): DeadLetters | undefined {
     const { broker } = this.#options.mesh;
-    const inMemory = brokersIn(broker).filter(({ can }) => !can.durable);
-    if (inMemory.length > 0) return lettersOf(broker, inMemory);
+    const inMemory = allBrokersOf(broker).filter(({ can }) => !can.durable);
+    if (inMemory.length > 0) return deadLettersOfBrokers(broker, inMemory);
     throw new MuonError(
       "failed_precondition",
       `Its broker keeps the dead letters: read them with --broker ${broker.name}`,

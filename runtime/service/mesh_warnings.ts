@@ -4,7 +4,7 @@
  * @module
  */
 
-import { servicesOf } from "../events/other_brokers.ts";
+import { readRegisteredServices } from "../events/other_brokers.ts";
 import type { Logger } from "../system/log.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -27,7 +27,7 @@ export async function warnOfMesh(
 ): Promise<void> {
   for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES, { service: name });
   // Ignore a failure of the registry here, because the components that need the registry log it.
-  const registered = await servicesOf(registry, signal).catch((): ServiceRecord[] => []);
+  const registered = await readRegisteredServices(registry, signal).catch((): ServiceRecord[] => []);
   for (const service of withSeparateStores([...own, ...registered])) {
     if (own.some(({ name }) => name === service)) log.warn(SEPARATE_STORES, { service });
   }

@@ -8,7 +8,7 @@ import { SERVICE_DEFAULTS } from "../config/options.ts";
 import type { Setting } from "../config/setting_source.ts";
 import { brokerOf } from "../broker/routes.ts";
 import { brokerNameOf } from "../events/broker_name.ts";
-import { DURABLE_ON } from "../events/other_brokers.ts";
+import { DURABLE_BROKER_KEY } from "../events/other_brokers.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import { withUnready } from "../model/record/readiness.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
@@ -96,7 +96,7 @@ export class OwnRecords {
         interceptors: this.#runtimeOptions.options.interceptors,
         ofSubscription: ({ topic, queue, durable = queue !== undefined }): Record<string, string> =>
           durable && brokerOf(broker, topic).can?.durable && brokerName
-            ? { [DURABLE_ON]: brokerNameOf(topic, { broker, brokerName }) }
+            ? { [DURABLE_BROKER_KEY]: brokerNameOf(topic, { broker, brokerName }) }
             : {},
         metadata: {
           ...queueSchemas(definition.name, this.#runtimeOptions.handled),

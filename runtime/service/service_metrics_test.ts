@@ -3,14 +3,14 @@ import { test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
-import { StoredLetters } from "../broker/stored_letters.ts";
+import { StoredDeadLetters } from "../broker/stored_letters.ts";
 
 test("muon_dead_letters follows the server, and keeps its value while the server fails or is silent", async () => {
   const clock = new VirtualClock();
   const system = createVirtualSystem({ clock });
   let respond;
   const store = { size: 0, refreshSize: async () => void (store.size = await respond()) };
-  const broker = Object.assign(createMemoryBroker({ system }), { deadLetters: new StoredLetters(store) });
+  const broker = Object.assign(createMemoryBroker({ system }), { deadLetters: new StoredDeadLetters(store) });
   await using service = createService({ ...inMemory(), name: "shop", broker, system, log: SILENT })
     .subscribe("t", () => {});
   await service.start();

@@ -19,12 +19,12 @@ import { withoutPostponing } from "../events/postponing.ts";
 import { otherVersionsOf } from "./other_versions.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import {
-  allOf,
+  ADDITIONAL_QUEUE_METHODS,
+  combineHandlers,
   deliveryOptionsOf,
-  FURTHER_METHODS,
+  groupMethodsByQueue,
   keyedTopicsWatcher,
-  membersOf,
-  sharedOptions,
+  mergeSubscriptionOptions,
 } from "../events/queue_handlers.ts";
 
 import type { Outgoing } from "../server/server_call.ts";
@@ -160,9 +160,9 @@ export class Subscriptions {
     const queues = new Map<string, string>();
     const noteKey = keyedTopicsWatcher(log);
     // Prepare all subscriptions first, so that an invalid subscription throws before any queue is joined.
-    const joins = Array.from(membersOf(handled), (methods): () => Promise<OpenSubscription> => {
+    const joins = Array.from(groupMethodsByQueue(handled), (methods): () => Promise<OpenSubscription> => {
       const { definition } = methods[0]!;
-      const shared = sharedOptions(methods.map(({ subscription }) => subscription));
+      const shared = mergeSubscriptionOptions(methods.map(({ subscription }) => subscription));
       const { topic, queue } = shared;
       const otherService = queues.get(`${topic} ${queue}`);
       if (queue !== undefined && otherService !== undefined) {
@@ -183,7 +183,7 @@ export class Subscriptions {
         : otherVersionsOf(definition, { registry, clock: system.clock, handled });
       const handlers = methods.map((method, index) => {
         const subscription = { ...method.subscription };
-        if (index > 0) FURTHER_METHODS.add(subscription);
+        if (index > 0) ADDITIONAL_QUEUE_METHODS.add(subscription);
         const interceptors = options.interceptors ?? [];
         const handler = eventHandler({
           ...method,
@@ -197,7 +197,7 @@ export class Subscriptions {
         });
         return scoped(components.inScope, handler);
       });
-      const handleAll = allOf(handlers, run);
+      const handleAll = combineHandlers(handlers, run);
       const { can } = brokerOf(broker, topic);
       const handle = can.postpone ? handleAll : withoutPostponing(handleAll, log);
       const subscribe = (): Promise<Subscription> =>

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { connect, createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { event, kv } from "../../os/mod.ts";
-import { finderOfOthers } from "../../runtime/events/other_brokers.ts";
+import { createOtherBrokerFinder } from "../../runtime/events/other_brokers.ts";
 import { simulate, VirtualClock } from "../../testing.ts";
 import { checkBrokers } from "../../toolkit/cli/check_events.ts";
 
@@ -133,7 +133,7 @@ test("a subscriber counts as elsewhere by its patterns, until it or another subs
       yield { type: "sync", services };
     },
   };
-  const find = finderOfOthers(registry, { clock, brokerName: () => "http" });
+  const find = createOtherBrokerFinder(registry, { clock, brokerName: () => "http" });
   const subscriber = (name, topic, broker) => ({
     name,
     nodes: [],

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { brokersFor } from "../../runtime/broker/routes.ts";
+import { brokersForTopic } from "../../runtime/broker/routes.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterQuery } from "../../runtime/model/event.ts";
 import { brokerNameOf, reassignEvents } from "../inspect/backlog.ts";
@@ -72,7 +72,7 @@ export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: 
     // Query every broker that `--topic` does not rule out, and fail if one is unreachable: that broker may also have a
     // queue of this name.
     const queues = (await Promise.all(
-      brokersFor(broker, topic).map(async (candidate) => await candidate.queues?.() ?? []),
+      brokersForTopic(broker, topic).map(async (candidate) => await candidate.queues?.() ?? []),
     ))
       .flat();
     const [found, ...others] = queues.filter((candidate) =>

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { LOOKS } from "../../runtime/broker/routes.ts";
+import { INSPECT_ONLY } from "../../runtime/broker/routes.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ReadOptions } from "../../runtime/model/event.ts";
@@ -15,7 +15,7 @@ import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
 
-const INSPECTION_OPTIONS = { [LOOKS]: true };
+const INSPECTION_OPTIONS = { [INSPECT_ONLY]: true };
 
 /** Prints the events of the topics that the command line names. */
 export async function printEvents(

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { LISTED } from "../../runtime/events/later_events.ts";
+import { DELAYED_LIST_LIMITS } from "../../runtime/events/delayed_events.ts";
 import type { Asking } from "../inspect/dead_letters.ts";
 import { deliverEventNow, readLater } from "../inspect/later_events.ts";
 import type { CommandLine } from "../process/command_line.ts";
@@ -34,7 +34,7 @@ const COLUMNS = [
 export async function printLater(
   io: Io,
   line: CommandLine,
-  { topic, id, limit = LISTED.usual, ...options }: DelayedEventQuery,
+  { topic, id, limit = DELAYED_LIST_LIMITS.usual, ...options }: DelayedEventQuery,
 ): Promise<number> {
   if (io.guest !== undefined) {
     throw new CommandError("Events for later cannot be read here", {

@@ -6,7 +6,7 @@
 
 import { STORE_FACT } from "../../os/config/live.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { placeName } from "../../runtime/events/broker_name.ts";
+import { normalizedServerName } from "../../runtime/events/broker_name.ts";
 import { until } from "../../runtime/mesh/phases.ts";
 import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import { localStoreId } from "../../runtime/service/one_host.ts";
@@ -122,7 +122,7 @@ export function isMuon({ nodes }: ServiceRecord): boolean {
  */
 function storeName(url: string): string | undefined {
   const { name, address } = splitUrl(url);
-  return name === "muon" ? undefined : placeName(name, address);
+  return name === "muon" ? undefined : normalizedServerName(name, address);
 }
 
 /** Runs a check on the records of all services. If the check fails or takes too long, it is silently abandoned. */

@@ -15,7 +15,7 @@ import { hasProtocol, isDatabase } from "../../runtime/model/record/foreign_node
 import { type Backlog, readBacklog } from "../inspect/backlog.ts";
 import { registryFailure } from "../cli/check_records.ts";
 import { isAlive, type NodeAnswer } from "../cli/nodes.ts";
-import { brokersIn } from "../../runtime/broker/routes.ts";
+import { allBrokersOf } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
 import type { LineWithTimeout } from "../inspect/describe_record.ts";
 import { Descriptions } from "./descriptions.ts";
@@ -299,7 +299,9 @@ export class Monitor implements AsyncDisposable {
     try {
       const broker = await this.#line.broker();
       const { size = 0 } = broker.deadLetters ?? {};
-      if (brokersIn(broker).every(({ can }) => can.durable) && !isForced && size === this.#deadLetters.size) {
+      if (
+        allBrokersOf(broker).every(({ can }) => can.durable) && !isForced && size === this.#deadLetters.size
+      ) {
         return;
       }
       const records = polledNodes.map(({ record, node }) => ({ ...record, nodes: [node] }));

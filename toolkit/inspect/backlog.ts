@@ -10,7 +10,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { lacksEndpoint } from "../../os/nodes/registered_nodes.ts";
 import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
-import { brokerOf, brokersFor, brokersIn, routesOf } from "../../runtime/broker/routes.ts";
+import { allBrokersOf, brokerOf, brokersForTopic, routesOf } from "../../runtime/broker/routes.ts";
 import {
   type LaneState,
   type ListedQueue,
@@ -80,7 +80,9 @@ export async function readBacklog(
   },
 ): Promise<Backlog> {
   const broker = await line.broker();
-  const durableBrokers = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
+  const durableBrokers = allBrokersOf(broker).filter(({ can, queues }) =>
+    can.durable && queues !== undefined
+  );
   const countOnBroker = async (candidate: Broker) => {
     const routes = routesOf(broker);
     const [queues = [], scheduled = [], stranded] = await Promise.all([
@@ -104,7 +106,7 @@ export async function readBacklog(
       });
     });
   const [{ results: stored, unreadBrokers }, nodes, kvOutboxes, left] = await Promise.all([
-    askBrokers(line, brokersFor(broker, topic), {
+    askBrokers(line, brokersForTopic(broker, topic), {
       ask: countOnBroker,
       signal: options.signal,
       timeout: patience,

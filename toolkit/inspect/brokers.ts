@@ -6,7 +6,7 @@
 
 import type { Broker } from "../../runtime/broker/broker.ts";
 import { routesOf } from "../../runtime/broker/routes.ts";
-import { placeName } from "../../runtime/events/broker_name.ts";
+import { normalizedServerName } from "../../runtime/events/broker_name.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
@@ -57,7 +57,7 @@ export async function askBrokers<T>(
         })
         : thrown;
       if (isOnlyBroker || signal.aborted) throw error;
-      unreadBrokers.push({ broker, name: placeName(broker.name, broker.address), error });
+      unreadBrokers.push({ broker, name: normalizedServerName(broker.name, broker.address), error });
       return [];
     }
   }));

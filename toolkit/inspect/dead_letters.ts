@@ -6,12 +6,12 @@
  */
 
 import type { Broker, DeadLetters } from "../../runtime/broker/broker.ts";
-import { brokersFor, lettersOf } from "../../runtime/broker/routes.ts";
+import { brokersForTopic, deadLettersOfBrokers } from "../../runtime/broker/routes.ts";
 import {
-  type LetterChoice,
-  listLetters,
-  redriveLetters,
-  removeLetters,
+  type DeadLetterFilter,
+  listDeadLetters,
+  redriveDeadLetters as redriveLetters,
+  removeDeadLetters,
 } from "../../runtime/events/dead_letters.ts";
 import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -70,7 +70,7 @@ export async function readDeadLetters(
 ): Promise<LetterList & Missing> {
   const query = queryOf(options);
   const { results, ...missing } = await applyToDeadLetterStores(line, options, {
-    stored: (letters) => listLetters(letters, most, query),
+    stored: (letters) => listDeadLetters(letters, most, query),
     endpoint: "Debug.Letters",
     input: { only: query },
     read: (list: LetterList) => sanitizeList(list, query),
@@ -116,7 +116,7 @@ export async function discardDeadLetters(
   const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await applyToDeadLetterStores(line, options, {
     stored: async (letters, broker) =>
-      await removeLetters(letters, await deadLetterFilterFor(line, broker, { ...options, leftOut })),
+      await removeDeadLetters(letters, await deadLetterFilterFor(line, broker, { ...options, leftOut })),
     endpoint: "Debug.Discard",
     input: inputOf(options),
     read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
@@ -143,7 +143,7 @@ async function deadLetterFilterFor(
   line: ChangeDependencies,
   broker: Broker,
   { leftOut, ...options }: DeadLetterSelection & { readonly leftOut: SkippedQueues },
-): Promise<LetterChoice> {
+): Promise<DeadLetterFilter> {
   const query = queryOf(options);
   const isShared = broker instanceof ExternalBroker && broker.connected!.namespace === undefined;
   if (!isShared || query.id !== "all" || query.queue !== undefined) return query;
@@ -186,7 +186,7 @@ async function applyToDeadLetterStores<R, T>(
   },
 ): Promise<{ readonly results: readonly T[] } & Missing> {
   const broker = await line.broker();
-  const brokers = brokersFor(broker, options.topic);
+  const brokers = brokersForTopic(broker, options.topic);
   const durable = brokers.filter(({ can }) => can.durable);
   const { signal, connectTimeout: timeout, unreadBrokers: alreadyFailed = [] } = options;
   const brokersToQuery = durable.filter((candidate) =>
@@ -196,7 +196,7 @@ async function applyToDeadLetterStores<R, T>(
   // the same dead letters.
   const connected = await askBrokers(line, brokersToQuery, { ask: connect, signal, timeout });
   const { results: brokerResults, unreadBrokers: failed } = await askBrokers(line, connected.results, {
-    ask: (candidate) => stored(lettersOf(broker, [candidate]), candidate),
+    ask: (candidate) => stored(deadLettersOfBrokers(broker, [candidate]), candidate),
     signal,
   });
   const unreadBrokers = [...alreadyFailed, ...connected.unreadBrokers, ...failed];

@@ -8,12 +8,12 @@
 import { lacksEndpoint, processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
 import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import {
+  type DelayedEventSource,
   deliverNow,
-  type Keeper,
-  listLater,
-  mergeLists,
+  listDelayedEvents,
+  mergeDelayedEventLists,
   scheduledQueryOf,
-} from "../../runtime/events/later_events.ts";
+} from "../../runtime/events/delayed_events.ts";
 import type { LaterList, ScheduledQuery } from "../../runtime/model/event.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -43,7 +43,7 @@ export async function readLater(
   options: Asking,
 ): Promise<LaterList> {
   const query = scheduledQueryOf(rawQuery);
-  return mergeLists(await search(line, query, options), query.limit);
+  return mergeDelayedEventLists(await search(line, query, options), query.limit);
 }
 
 /**
@@ -60,7 +60,7 @@ export async function deliverEventNow(
   const { id } = query;
   if (id === undefined) throw new MuonError("invalid_argument", "Name the id of the event");
   const searchResults = await search(line, query, options);
-  const { events, problems } = mergeLists(searchResults, query.limit);
+  const { events, problems } = mergeDelayedEventLists(searchResults, query.limit);
   const topics = [...new Set(events.map(({ topic }) => topic))];
   if (topics.length > 1) {
     throw new MuonError(
@@ -84,7 +84,7 @@ async function search(
   const directSearches = (await directlyReadableStores(line)).map(async (
     eventStore,
   ): Promise<SearchResult> => ({
-    ...await listLater([eventStore], query),
+    ...await listDelayedEvents([eventStore], query),
     deliver: (name) => deliverNow([eventStore], name),
   }));
   const nodes = await queryEachNode(
@@ -123,9 +123,9 @@ async function searchNode(
 }
 
 /** Returns the stores of delayed events that the command can read without a node: the broker, and the outbox of `--kv`. */
-async function directlyReadableStores(line: CommandDependencies): Promise<readonly Keeper[]> {
+async function directlyReadableStores(line: CommandDependencies): Promise<readonly DelayedEventSource[]> {
   const broker = await line.broker();
-  const store: Keeper["messages"] = {
+  const store: DelayedEventSource["messages"] = {
     findScheduled: async (query) =>
       await withOwnStore(line, async ({ keepers }) => {
         const found = await Promise.all(keepers.map(({ messages }) => messages.findScheduled?.(query) ?? []));

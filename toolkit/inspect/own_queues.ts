@@ -9,7 +9,7 @@ import { pinToNodeOptions, queryEachNode, registeredNodesOf } from "../../os/nod
 import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { Broker, DeadLetter } from "../../runtime/broker/broker.ts";
-import { overlap } from "../../runtime/broker/patterns.ts";
+import { patternsOverlap } from "../../runtime/broker/patterns.ts";
 import { externalBrokerOf } from "../../runtime/broker/routes.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Stats } from "../../runtime/server/debug.ts";
@@ -54,7 +54,7 @@ export async function ownQueuesOn(
   // a queue by its topic.
   const isOwn = ({ topic, queue = "" }: DeadLetter): boolean =>
     subscriptions.some((subscription) =>
-      subscription.queue === queue && (queue !== "" || overlap(subscription.topic, topic))
+      subscription.queue === queue && (queue !== "" || patternsOverlap(subscription.topic, topic))
     );
   return { isOwn, unread };
 }

@@ -11,7 +11,7 @@
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
 import { EVENT_TIMEOUT } from "../../runtime/events/event_carrier.ts";
 import { brokerOf } from "../../runtime/broker/routes.ts";
-import { ACCOUNT_HEADER, CARRIED } from "../../runtime/events/event_credentials.ts";
+import { ACCOUNT_HEADER, CARRIED_ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { handlerOf } from "../../runtime/model/definition.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
@@ -221,7 +221,7 @@ async function postEvent(
   }
   headers.delete("muon-event-key");
   if (eventKey !== undefined) headers.set("muon-event-key", encodeURIComponent(eventKey.toWellFormed()));
-  const carried = values.get(CARRIED);
+  const carried = values.get(CARRIED_ACCOUNT);
   if (carried !== undefined) headers.set(ACCOUNT_HEADER, carried.account);
   const body = JSON_CODEC.encode(event).slice();
   const failure = (text: string) =>

@@ -15,7 +15,7 @@ import {
 } from "../../../runtime/registry/followed.ts";
 import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { Skipped } from "../../../runtime/registry/skipped.ts";
+import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
@@ -110,7 +110,7 @@ class ConsulBackend implements FollowedBackend {
   readonly #client: ConsulClient;
   readonly #format: ConsulFormat;
   readonly #watches: ConsulWatches;
-  readonly #skippedRecords: Skipped;
+  readonly #skippedRecords: SkippedRecordLog;
   /** The cached records of all services, and the Consul indexes at which they were read. */
   #cachedCatalog: { readonly indexes: string; readonly records: readonly ServiceRecord[] } | undefined;
 
@@ -119,7 +119,7 @@ class ConsulBackend implements FollowedBackend {
     this.#client = client;
     this.#format = new ConsulFormat(namespace, client.options);
     this.#watches = new ConsulWatches(client, { anyChange: ANY_CHANGE_QUERIES, clock: system.clock });
-    this.#skippedRecords = new Skipped(this.name, log);
+    this.#skippedRecords = new SkippedRecordLog(this.name, log);
     this.writer = client.options.has("dc")
       ? "an agent registers nodes only in its own datacenter, so leave out ?dc= for that"
       : new ConsulAgents({ client, format: this.#format, entries: (service) => this.#entries(service), log });

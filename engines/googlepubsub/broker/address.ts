@@ -5,7 +5,7 @@
  * @module
  */
 
-import { ENVELOPE_RULE, type EnvelopeRule, envelopeRuleOf } from "../../../runtime/broker/native.ts";
+import { ENVELOPE_RULE_PATTERN, type EnvelopeRule, envelopeRuleOf } from "../../../runtime/broker/native.ts";
 import { type AddressForm, BOOLEAN, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
@@ -17,7 +17,7 @@ const ADDRESS_FORMAT: AddressForm = {
   port: 443,
   schemes: { googlepubsub: { secure: false } },
   path: PROJECT_ID_PATTERN,
-  options: { subscriptions: /^(topic|plain)$/, ordered: BOOLEAN, envelope: ENVELOPE_RULE },
+  options: { subscriptions: /^(topic|plain)$/, ordered: BOOLEAN, envelope: ENVELOPE_RULE_PATTERN },
 };
 /** Matches the topic ids and subscription ids that Pub/Sub allows. */
 const VALID_ID_PATTERN = /^(?!goog)[a-z][\w.~+%-]{2,254}$/i;

@@ -9,7 +9,7 @@ import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/b
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { pipeline } from "../../../runtime/broker/pipeline.ts";
+import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import { EngineError } from "../../../runtime/engine_support/errors.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
@@ -172,7 +172,7 @@ function createPubSubDriver(
     letters: deadLetters,
     checkTopic: (topic) => void names.topic(topic),
 
-    ...pipeline((topic, message) => {
+    ...createPipelinedPublishers((topic, message) => {
       const encoded = toPubSubMessage(topic, message);
       return (signal) => publisher.publish(names.topic(topic), encoded, signal).then(() => 1);
     }),

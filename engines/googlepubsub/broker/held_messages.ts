@@ -91,7 +91,7 @@ export class HeldMessages {
     }
     const isRetry = ({ due }: HeldMessage): boolean => due > 0;
     const readyNewCount = ready.filter((item) => !isRetry(item)).length;
-    const maxRetries = Math.max(this.#retryShare.of(count), count - readyNewCount);
+    const maxRetries = Math.max(this.#retryShare.retrySlotsOf(count), count - readyNewCount);
     const items: HeldMessage[] = [];
     let retryCount = 0;
     for (const item of ready) {

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
@@ -65,7 +65,7 @@ export class PubSubConsumer implements Member {
   readonly #client: PubSubApi;
   readonly #options: PubSubConsumerOptions;
   readonly #heldMessages = new HeldMessages();
-  readonly #changes: Changes;
+  readonly #changes: ChangeNotifier;
   /** The next attempt number of each message whose retry waits on the server, by message id. */
   readonly #nextAttempts = new Map<string, number>();
   /** The acknowledgements that are collected during the current tick of the event loop, by subscription id. */
@@ -90,7 +90,7 @@ export class PubSubConsumer implements Member {
     this.lease = options.lease;
     this.#client = client;
     this.#options = options;
-    this.#changes = new Changes(options.system.clock, PUBSUB_CALL_TIMEOUT);
+    this.#changes = new ChangeNotifier(options.system.clock, PUBSUB_CALL_TIMEOUT);
     this.#longPull = new LongPull(options.system.clock);
   }
 

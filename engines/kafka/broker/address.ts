@@ -5,10 +5,10 @@
  */
 
 import {
-  ENVELOPE_RULE,
+  ENVELOPE_RULE_PATTERN,
   type EnvelopeRule,
   envelopeRuleOf,
-  MESSAGE_FORMAT,
+  MESSAGE_FORMAT_PATTERN,
   type MessageFormat,
 } from "../../../runtime/broker/native.ts";
 import {
@@ -43,8 +43,8 @@ const ADDRESS_FORMAT: AddressForm = {
     replicas: POSITIVE_INTEGER_PATTERN,
     groups: /^(topic|plain)$/,
     partitioner: /^(murmur2|consistent)_random$/,
-    format: MESSAGE_FORMAT,
-    envelope: ENVELOPE_RULE,
+    format: MESSAGE_FORMAT_PATTERN,
+    envelope: ENVELOPE_RULE_PATTERN,
   },
 };
 

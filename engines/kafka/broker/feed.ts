@@ -4,7 +4,7 @@
  * @module
  */
 
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { isError } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
@@ -50,7 +50,7 @@ interface FailureStreak {
 export class PartitionFetcher {
   readonly #cluster: KafkaCluster;
   readonly #options: PartitionFetcherOptions;
-  readonly #wakeups: Changes;
+  readonly #wakeups: ChangeNotifier;
   readonly #stopController = new AbortController();
   /** The partitions that are being fetched, by leader. */
   readonly #openFetches = new Map<string, readonly Partition[]>();
@@ -61,7 +61,7 @@ export class PartitionFetcher {
   constructor(cluster: KafkaCluster, options: PartitionFetcherOptions) {
     this.#cluster = cluster;
     this.#options = options;
-    this.#wakeups = new Changes(cluster.clock, FETCH_WAIT);
+    this.#wakeups = new ChangeNotifier(cluster.clock, FETCH_WAIT);
     this.#connections = cluster.connect();
     void this.#run();
   }

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { AssignedPartition } from "./assign.ts";
 import { KAFKA_RETRY_TIMEOUT, type KafkaCluster, type KafkaTopic, retryDelayAfter } from "./cluster.ts";
@@ -70,7 +70,7 @@ export class GroupMember implements PartitionOwner {
   readonly #cluster: KafkaCluster;
   readonly #options: GroupMemberOptions;
   readonly #membership: GroupMembership;
-  readonly #wakeups: Changes;
+  readonly #wakeups: ChangeNotifier;
   readonly #otherClients: OtherClients;
   readonly #deletedIds: string[];
   /** The interval between heartbeats, in ms. The response to a heartbeat announces a rebalance. */
@@ -104,7 +104,7 @@ export class GroupMember implements PartitionOwner {
     this.#otherClients = new OtherClients(cluster, this.#membership, topics[0]!.name);
     this.#deletedIds = [...options.deletedIds];
     this.#heartbeatInterval = Math.min(500, lease / 10);
-    this.#wakeups = new Changes(cluster.clock, this.#heartbeatInterval);
+    this.#wakeups = new ChangeNotifier(cluster.clock, this.#heartbeatInterval);
     this.#loop = this.#run();
     cluster.closed.addEventListener("abort", this.close);
   }

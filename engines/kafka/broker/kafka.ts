@@ -12,12 +12,12 @@ import {
   TOMBSTONE_HEADER,
 } from "../../../runtime/broker/broker.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
-import type { OwnJoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
+import type { InternalJoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { writeNative } from "../../../runtime/broker/native.ts";
-import { pipeline } from "../../../runtime/broker/pipeline.ts";
+import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
-import { asExternal, externalIn } from "../../../runtime/broker/routes.ts";
+import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
@@ -137,7 +137,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
     takesMore: true,
   });
   const { tls, system, log = SILENT, retry, maxMessage } = options;
-  const isExternal = externalIn(options) !== undefined;
+  const isExternal = externalMarkerOf(options) !== undefined;
   const address = parseKafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
   const clientId = address.clientId ?? options.clientId ?? "muon";
   const token = createTokenSource(address, options);
@@ -230,7 +230,10 @@ function createKafkaDriver(
     return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
-  async function join(topic: string, { queue, from, asksForNew }: OwnJoinOptions): Promise<KafkaConsumer> {
+  async function join(
+    topic: string,
+    { queue, from, asksForNew }: InternalJoinOptions,
+  ): Promise<KafkaConsumer> {
     const topics = await cluster.withRetries(() => topicsOf(topic, queue));
     const eventTopic = topics[0]!;
     const openedQueue = queue === undefined
@@ -278,7 +281,7 @@ function createKafkaDriver(
     letters: deadLetters,
     join,
     checkTopic: (topic) => names.check(topic),
-    ...pipeline((topic, message) => {
+    ...createPipelinedPublishers((topic, message) => {
       const { header, body } = writeNative(topic, message, { format, hasKeys: true });
       const isTombstone = body.length === 0 && TOMBSTONE_HEADER in header;
       const record = { key: message.key, header, body: isTombstone ? undefined : body };
@@ -324,7 +327,7 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
-      ...asExternal(options),
+      ...pickExternalMarker(options),
     }),
 }) as Plugin<
   "broker",

@@ -6,7 +6,7 @@
  */
 
 import { type DeadLetter, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -54,7 +54,7 @@ export class KafkaConsumer implements Member {
   readonly retiresFromQueue: boolean;
   readonly #cluster: KafkaCluster;
   readonly #options: KafkaConsumerOptions;
-  readonly #changes: Changes;
+  readonly #changes: ChangeNotifier;
   readonly #owner: PartitionOwner;
   readonly #fetcher: PartitionFetcher;
   #topics: readonly KafkaTopic[];
@@ -82,7 +82,7 @@ export class KafkaConsumer implements Member {
     this.#cluster = cluster;
     this.#options = options;
     this.#topics = topics;
-    this.#changes = new Changes(cluster.clock, 1_000);
+    this.#changes = new ChangeNotifier(cluster.clock, 1_000);
     this.#owner = options.createOwner(() => this.#onOwnerChanged());
     this.#fetcher = new PartitionFetcher(cluster, {
       partitions: () => this.#owner.partitions,

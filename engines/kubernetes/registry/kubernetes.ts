@@ -19,7 +19,7 @@ import {
 import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
 import { parseStored } from "../../../runtime/registry/registration.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { Skipped } from "../../../runtime/registry/skipped.ts";
+import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
@@ -118,7 +118,7 @@ class KubernetesBackend implements FollowedBackend {
   readonly #client: KubernetesClient;
   readonly #keys: PodMetadataKeys;
   readonly #log: Logger;
-  readonly #skippedRecords: Skipped;
+  readonly #skippedRecords: SkippedRecordLog;
   readonly #readsPods: boolean;
   readonly #reader: ServiceReader;
   readonly #slicesWatch: SharedWatch<WatchState>;
@@ -136,7 +136,7 @@ class KubernetesBackend implements FollowedBackend {
     this.#client = client;
     this.#keys = new PodMetadataKeys(namespace);
     this.#log = log;
-    this.#skippedRecords = new Skipped(this.name, log);
+    this.#skippedRecords = new SkippedRecordLog(this.name, log);
     this.#readsPods = client.options.get("mode") !== "services";
     this.#reader = new ServiceReader({ namespace, options: client.options, log });
     this.#slicesWatch = shareWatch(client, ALL_SLICES);

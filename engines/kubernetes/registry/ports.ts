@@ -4,7 +4,7 @@
  * @module
  */
 
-import { FOREIGN_PROTOCOLS, protocolIn } from "../../../runtime/registry/foreign.ts";
+import { FOREIGN_PROTOCOLS, protocolFromHints } from "../../../runtime/registry/foreign.ts";
 
 /** Matches the usual names of ports that do not serve calls, such as a port for metrics. */
 const AUXILIARY_PORT_NAME =
@@ -51,9 +51,11 @@ export function choosePort(
     if (found !== undefined) return { name: found.name ?? "", isGuess: false };
   }
   const ports = (declared ?? listed).filter(isTcp);
-  const portsWithKnownProtocol = ports.filter((port) => protocolIn(protocolHintsOf(port)) !== undefined);
+  const portsWithKnownProtocol = ports.filter((port) =>
+    protocolFromHints(protocolHintsOf(port)) !== undefined
+  );
   const portsWithProtocol = (protocol: string | undefined): Port[] =>
-    portsWithKnownProtocol.filter((port) => protocolIn(protocolHintsOf(port)) === protocol);
+    portsWithKnownProtocol.filter((port) => protocolFromHints(protocolHintsOf(port)) === protocol);
   const preferences = [
     portsWithProtocol(options.get("protocol")),
     ...declared === undefined ? FOREIGN_PROTOCOLS.map(portsWithProtocol) : [portsWithKnownProtocol],

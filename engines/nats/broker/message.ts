@@ -6,9 +6,14 @@
 
 import type { Msg, MsgHdrs, NatsConnection } from "@nats-io/transport-node";
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { decodeMessage, type Delivered, encodeMessage, KEY } from "../../../runtime/broker/envelope.ts";
+import {
+  type DecodedDelivery,
+  decodeMessage,
+  encodeMessage,
+  MESSAGE_KEY_HEADER,
+} from "../../../runtime/broker/envelope.ts";
 import { NEW } from "../../../runtime/broker/inbox.ts";
-import { readNative, type Received, writeNative } from "../../../runtime/broker/native.ts";
+import { readNative, type ReceivedNativeMessage, writeNative } from "../../../runtime/broker/native.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import type { Nats } from "../client/nats.ts";
@@ -54,11 +59,11 @@ export function checkSize(topic: string, bytes: number, { info }: NatsConnection
  */
 export function readMessage(
   received: Pick<Msg, "subject" | "data" | "headers">,
-): Delivered {
+): DecodedDelivery {
   const { subject, data } = received;
   const unwrapped = unwrapEnvelope(data);
   if (unwrapped !== undefined) return unwrapped;
-  const { [KEY]: key, ...header } = headerOf(received);
+  const { [MESSAGE_KEY_HEADER]: key, ...header } = headerOf(received);
   if (!Object.keys(header).some((name) => name.toLowerCase() === "content-type")) {
     header["Content-Type"] = "application/json";
   }
@@ -116,14 +121,14 @@ export function writeMessage(
  */
 export function readExternal(
   received: Pick<Msg, "subject" | "data" | "headers">,
-  metadata: Pick<Received, "id" | "occurrence" | "time">,
+  metadata: Pick<ReceivedNativeMessage, "id" | "occurrence" | "time">,
 ): Message {
   const native = { header: headerOf(received), body: received.data };
   return readNative(received.subject, { ...native, ...metadata, envelope: "external" });
 }
 
 /** Decodes Go Micro's JSON envelope. Returns `undefined` for any other message. */
-function unwrapEnvelope(data: Uint8Array): Delivered | undefined {
+function unwrapEnvelope(data: Uint8Array): DecodedDelivery | undefined {
   if (!ENVELOPE_PREFIX.every((byte, i) => data[i] === byte)) return undefined;
   try {
     const delivered = decodeMessage(data);

@@ -12,7 +12,7 @@ import type { MemoryDeadLetters } from "../../../runtime/broker/dead_letters.ts"
 import type { DeliveryPolicy } from "../../../runtime/broker/delivery_policy.ts";
 import type { ListenDriver } from "../../../runtime/broker/driver.ts";
 import { occurrenceOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
-import { asExternal, externalIn } from "../../../runtime/broker/routes.ts";
+import { externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { waitAtMost } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
@@ -77,7 +77,7 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
 
 function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
   const { nats, system: { clock, platform }, log = SILENT } = options;
-  const isExternal = externalIn(options) !== undefined;
+  const isExternal = externalMarkerOf(options) !== undefined;
   const prefix = isExternal ? "" : subjectPrefixOf(options.namespace);
   const { connection } = nats;
   const waitForEndOfTick = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
@@ -183,7 +183,7 @@ export default definePlugin({
       namespace,
       system,
       log,
-      ...asExternal(options),
+      ...pickExternalMarker(options),
     }),
 }) as Plugin<"broker", Record<never, never>>;
 

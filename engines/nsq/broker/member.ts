@@ -5,7 +5,7 @@
  */
 
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
@@ -51,7 +51,7 @@ export class NsqConsumer implements Member<HeldMessage> {
   readonly #connectOptions: NsqConnectOptions;
   readonly #options: NsqConsumerOptions;
   readonly #readers: NsqReaders;
-  readonly #changes: Changes;
+  readonly #changes: ChangeNotifier;
   readonly #readyMessages: HeldMessage[] = [];
   /** The latest delivery of each message whose dead letter was refused, by the message's position. */
   readonly #refusedDeliveries = new Map<string, LatestDelivery>();
@@ -69,7 +69,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     this.lease = options.lease;
     this.#connectOptions = connectOptions;
     this.#options = options;
-    this.#changes = new Changes(connectOptions.clock, TAKE_TIMEOUT);
+    this.#changes = new ChangeNotifier(connectOptions.clock, TAKE_TIMEOUT);
     this.#readers = new NsqReaders(connectOptions, {
       ...options,
       receive: (message, from) => this.#receive(message, from),

@@ -14,8 +14,8 @@ import {
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { ENVELOPE_RULE, envelopeRuleOf, writeNative } from "../../../runtime/broker/native.ts";
-import { pipeline } from "../../../runtime/broker/pipeline.ts";
+import { ENVELOPE_RULE_PATTERN, envelopeRuleOf, writeNative } from "../../../runtime/broker/native.ts";
+import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import {
   type Address,
   type AddressForm,
@@ -56,7 +56,7 @@ const ADDRESS_FORMAT: AddressForm = {
     lookupd: TEXT,
     tls: BOOLEAN,
     format: /^(micro|raw)$/,
-    envelope: ENVELOPE_RULE,
+    envelope: ENVELOPE_RULE_PATTERN,
     max_msg_size: COUNT,
   },
 };
@@ -173,7 +173,7 @@ function createNsqDriver(
     address: address.options.get("lookupd") ?? address.text,
     checkTopic: (topic) => checkName("topic", prefix + topic),
 
-    ...pipeline((topic, message) => {
+    ...createPipelinedPublishers((topic, message) => {
       const body = encode(topic, message);
       return (signal) => writer.publish(prefix + topic, body, signal).then(() => 1);
     }),

@@ -6,7 +6,7 @@
 
 import type { ScheduledState } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
-import { countUpTo } from "../../../runtime/broker/pages.ts";
+import { countToReachBytes } from "../../../runtime/broker/pages.ts";
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
 import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
@@ -114,7 +114,7 @@ export function postgresSchedule(
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
       const sizes = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);
-      const count = countUpTo(sizes.map(({ size }) => size), bytes);
+      const count = countToReachBytes(sizes.map(({ size }) => size), bytes);
       const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND_SQL, [
         topic,
         id,

@@ -5,8 +5,8 @@
  */
 
 import type { ReadFrom, ReadOptions, StoredMessage } from "../../../runtime/broker/broker.ts";
-import { checkSequence } from "../../../runtime/broker/position.ts";
-import { deletedError, DISK_RETENTION } from "../../../runtime/broker/retention.ts";
+import { checkSequencePosition } from "../../../runtime/broker/position.ts";
+import { DISK_RETENTION, eventsDeletedError } from "../../../runtime/broker/retention.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
 import { type BrokerDatabase, messageOf, type MessageRow } from "./server.ts";
 import { BATCH_BYTES, epochMsSql } from "./tables.ts";
@@ -40,7 +40,7 @@ interface Row extends MessageRow {
  * @throws {TypeError} If the position is not a position of this broker.
  */
 export function startArgumentsOf(from: ReadFrom): readonly [how: string, value: number] {
-  checkSequence(from, "postgres");
+  checkSequencePosition(from, "postgres");
   if (typeof from === "string") return [from, 0];
   return "after" in from ? ["after", Number(from.after)] : ["time", Number(from.time)];
 }
@@ -76,7 +76,7 @@ export async function createDeletedEventsError(
   const rangeText = startKind === "time"
     ? `since ${new Date(value).toISOString()}`
     : `after position ${value}`;
-  return deletedError(topic, rangeText, {
+  return eventsDeletedError(topic, rangeText, {
     retention: found!.retention || DISK_RETENTION,
     oldest: found!.oldest ?? undefined,
   });

@@ -5,8 +5,8 @@
  */
 
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { Changes } from "../../../runtime/broker/changes.ts";
-import { storedHeader } from "../../../runtime/broker/stored_header.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
+import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
 import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -52,7 +52,7 @@ export interface MessageRow {
 
 /** Reads a message from its columns. */
 export function messageOf({ id, key, header, body }: MessageRow): Message {
-  return { id, header: storedHeader(header), body: plainBytes(body), ...(key === null ? {} : { key }) };
+  return { id, header: parseStoredHeader(header), body: plainBytes(body), ...(key === null ? {} : { key }) };
 }
 
 /**
@@ -118,7 +118,7 @@ export class BrokerDatabase implements AsyncDisposable {
   readonly #generalClient: PostgresClient<TablesOrigin>;
   readonly #clients = new PostgresClientGroup<TablesOrigin>();
   readonly #options: BrokerDatabaseOptions;
-  readonly #changes = new Map<string, Changes>();
+  readonly #changes = new Map<string, ChangeNotifier>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
   readonly #closing = new AbortController();
   #lastAnnouncement: Promise<unknown> | undefined;
@@ -149,11 +149,14 @@ export class BrokerDatabase implements AsyncDisposable {
    * Returns the object that wakes the callers who wait for events of a topic. These callers must also call
    * {@link BrokerDatabase.listen}.
    */
-  changesOf(topic: string): Changes {
+  changesOf(topic: string): ChangeNotifier {
     let changes = this.#changes.get(topic);
     const { clock } = this.#options;
     if (changes === undefined) {
-      this.#changes.set(topic, changes = new Changes(clock, idlePeriod(clock, FALLBACK_POLL_INTERVAL)));
+      this.#changes.set(
+        topic,
+        changes = new ChangeNotifier(clock, idlePeriod(clock, FALLBACK_POLL_INTERVAL)),
+      );
     }
     return changes;
   }

@@ -4,7 +4,12 @@
  * @module
  */
 
-import { DISK_RETENTION, nextRetention, queueGrace, type Role } from "../../../runtime/broker/retention.ts";
+import {
+  DISK_RETENTION,
+  nextRetention,
+  startQueueDeletionGrace,
+  type TopicRole,
+} from "../../../runtime/broker/retention.ts";
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -107,11 +112,11 @@ export class Sweeper implements Disposable {
   constructor(server: BrokerDatabase, options: SweeperOptions) {
     this.#server = server;
     this.#options = options;
-    this.#mayDeleteQueues = queueGrace(options.clock);
+    this.#mayDeleteQueues = startQueueDeletionGrace(options.clock);
   }
 
   /** Starts the periodic sweeps, and stores this process's retention for a topic, once for each role. Never rejects. */
-  async retain(topic: string, role: Role): Promise<void> {
+  async retain(topic: string, role: TopicRole): Promise<void> {
     const { retention: ownRetention, log } = this.#options;
     const topicsWithRetention = this.#topicsWithRetention[role];
     this.#running ??= this.#run();

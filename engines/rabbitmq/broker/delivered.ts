@@ -8,7 +8,7 @@
 import type { Message as AmqpMessage } from "amqplib";
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
-import type { OwnReserved } from "../../../runtime/broker/member.ts";
+import type { InternalReserved } from "../../../runtime/broker/member.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { compressionOf, decompressMessage } from "./content_encoding.ts";
 import type { ChannelConsumer } from "./feed.ts";
@@ -66,7 +66,7 @@ export interface DeliveryChannel {
  * A message that a channel has delivered. Once the channel has ended, the server redelivers the message, no matter how
  * it is settled here.
  */
-export class RabbitDelivery implements OwnReserved {
+export class RabbitDelivery implements InternalReserved {
   topic!: string;
   message!: Message;
   unreadable: string | undefined;

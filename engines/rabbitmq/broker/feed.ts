@@ -5,7 +5,7 @@
  */
 
 import type { Channel, Message as AmqpMessage } from "amqplib";
-import { SETTLE } from "../../../runtime/broker/member.ts";
+import { IN_TRANSIT_WAIT } from "../../../runtime/broker/member.ts";
 import { MAX_REFUSED } from "../../../runtime/broker/refusals.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
@@ -140,7 +140,7 @@ export class ChannelConsumer {
   async #cancel(beforeCancel?: () => Promise<void>): Promise<void> {
     const consumer = this.#consumer;
     const { clock } = this.#context;
-    const deadline = clock.now() + SETTLE.most;
+    const deadline = clock.now() + IN_TRANSIT_WAIT.most;
     this.#isWithholdingAcks = true;
     for (let previousUnacknowledged = -1; this.ended === undefined && clock.now() < deadline;) {
       const unacknowledged = consumer.open +
@@ -151,7 +151,7 @@ export class ChannelConsumer {
       // Keep waiting if the queue has a backlog, because a pause in the deliveries then only means that the server is
       // slow.
       previousUnacknowledged = state?.messageCount ? -1 : unacknowledged;
-      await sleep(clock, SETTLE.quiet);
+      await sleep(clock, IN_TRANSIT_WAIT.quiet);
     }
     await beforeCancel?.();
     await this.#channel.cancel(consumer.tag).catch(() => {});

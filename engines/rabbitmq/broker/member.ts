@@ -5,7 +5,7 @@
  */
 
 import type { Message as AmqpMessage } from "amqplib";
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { JoinOptions } from "../../../runtime/broker/driver.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { isPattern } from "../../../runtime/model/definition.ts";
@@ -55,7 +55,7 @@ export class RabbitConsumer implements Member, Recipient {
   readonly lease: number;
   readonly #context: RabbitBrokerContext;
   readonly #options: RabbitConsumerOptions;
-  readonly #changes: Changes;
+  readonly #changes: ChangeNotifier;
   /**
    * The messages for this subscription that {@link take} has not returned yet. Some may have arrived on the channels of
    * other subscriptions.
@@ -78,7 +78,7 @@ export class RabbitConsumer implements Member, Recipient {
     this.lease = options.lease;
     this.#context = context;
     this.#options = options;
-    this.#changes = new Changes(context.clock, TAKE_TIMEOUT);
+    this.#changes = new ChangeNotifier(context.clock, TAKE_TIMEOUT);
   }
 
   get warnings(): readonly string[] {

@@ -10,13 +10,13 @@ import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import {
-  ENVELOPE_RULE,
+  ENVELOPE_RULE_PATTERN,
   envelopeRuleOf,
-  MESSAGE_FORMAT,
+  MESSAGE_FORMAT_PATTERN,
   type MessageFormat,
 } from "../../../runtime/broker/native.ts";
-import { pipeline } from "../../../runtime/broker/pipeline.ts";
-import { asExternal, type External, externalIn } from "../../../runtime/broker/routes.ts";
+import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
+import { type ExternalMarker, externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
 import { TEXT } from "../../../runtime/engine_support/address.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
@@ -44,8 +44,8 @@ import { QueueMaintenance } from "./maintenance.ts";
 const ADDRESS_OPTIONS = {
   exchange: /^[\w.:-]{1,127}$/,
   queue: /\{queue\}/,
-  format: MESSAGE_FORMAT,
-  envelope: ENVELOPE_RULE,
+  format: MESSAGE_FORMAT_PATTERN,
+  envelope: ENVELOPE_RULE_PATTERN,
   management: TEXT,
   dead_letters: /^(keep|reject)$/,
   bind: /^(true|false)$/,
@@ -113,7 +113,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
     address.options.get(name)
   );
-  const external = externalIn(options);
+  const external = externalMarkerOf(options);
   if (external !== undefined && exchange === undefined) {
     throw new TypeError(
       "The URL of an external topic on RabbitMQ must name its exchange: add ?exchange=NAME",
@@ -158,12 +158,12 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
  * The dispatchers of a process's external topics, by virtual host. They are shared because one queue may be bound to
  * the exchanges of several external topics.
  */
-const EXTERNAL_DISPATCHERS = new WeakMap<External, Map<string, Dispatchers>>();
+const EXTERNAL_DISPATCHERS = new WeakMap<ExternalMarker, Map<string, Dispatchers>>();
 
 /** The dispatcher of each queue, by the server's name of the queue. */
 type Dispatchers = Map<string, QueueDispatcher>;
 
-function dispatchersOf(external: External | undefined, vhost: string): Dispatchers {
+function dispatchersOf(external: ExternalMarker | undefined, vhost: string): Dispatchers {
   if (external === undefined) return new Map();
   const byHost = EXTERNAL_DISPATCHERS.get(external) ?? new Map<string, Dispatchers>();
   const dispatchers = byHost.get(vhost) ?? new Map();
@@ -201,7 +201,7 @@ function createRabbitDriver(
   const { rabbit, publishing, direct, names, clock } = context;
   const prepare = (): Promise<void> => ensureExchange({ ...context, rabbit: publishing });
   const eventSender = new ExchangeSender(publishing, { exchange: names.exchange, prepare, clock });
-  const { publish, publishAll } = pipeline((topic, message) => {
+  const { publish, publishAll } = createPipelinedPublishers((topic, message) => {
     const plain = encodeEvent(topic, message, format);
     const encoded = names.isExternal ? withAmqpProperties(plain, { topic, now: clock.wall() }) : plain;
     return (signal) => eventSender.send(topic, encoded, signal).then(Number);
@@ -272,6 +272,6 @@ export default definePlugin({
       log,
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
-      ...asExternal(options),
+      ...pickExternalMarker(options),
     }),
 }) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

@@ -8,7 +8,7 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { Batches } from "../client/batches.ts";
@@ -46,7 +46,7 @@ export interface RedisConsumerOptions {
 export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOptions): Promise<Member> {
   const { place: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
   const { topic, queue } = consumer;
-  const changes = new Changes(clock, FALLBACK_POLL_INTERVAL);
+  const changes = new ChangeNotifier(clock, FALLBACK_POLL_INTERVAL);
   const listening = await notifications.listen(topic, () => changes.wake());
   eviction.refresh();
   const joinPosition = await store.join(consumer, start).catch((error) => {

@@ -6,7 +6,7 @@
 
 import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../../../runtime/broker/scheduled.ts";
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
-import { storedHeader } from "../../../runtime/broker/stored_header.ts";
+import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
 import { plainBytes, text } from "../../../runtime/util/bytes.ts";
 import { commandArgumentOf, type RedisScript } from "../client/redis.ts";
 import { type Keyspace, SHORT_RETRY_OPTIONS } from "./keys.ts";
@@ -199,7 +199,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
       for (const [id, at, header, body, key] of rows) {
         const message = {
           id: text(id!),
-          header: storedHeader(text(header!)),
+          header: parseStoredHeader(text(header!)),
           body: plainBytes(body!),
           ...key!.length > 0 && { key: text(key!).slice(1) },
         };

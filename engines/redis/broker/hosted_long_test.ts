@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { system as machine } from "../../../mod.ts";
-import { listLater } from "../../../runtime/events/later_events.ts";
+import { listDelayedEvents } from "../../../runtime/events/delayed_events.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { bytesOfText } from "../../../runtime/util/binary_text.ts";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
@@ -159,7 +159,9 @@ describe("redis on a hosted server", { skip }, () => {
     await until(() => broker.deadLetters.total === 40);
     assert.deepEqual(await Array.fromAsync(broker.read("t", {}), ({ message }) => message.id), ids(40));
     assert.equal((await Array.fromAsync(broker.deadLetters)).length, 40);
-    const { events, problems } = await listLater([{ name: "broker", messages: broker }], { limit: 100 });
+    const { events, problems } = await listDelayedEvents([{ name: "broker", messages: broker }], {
+      limit: 100,
+    });
     assert.deepEqual(events.map(({ id }) => id), ids(16));
     assert.match(problems.join(), /lists only the first 16/);
     assert.deepEqual(lines.filter((line) => line.includes("is lost")), []);

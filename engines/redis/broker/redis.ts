@@ -7,11 +7,11 @@
 import type { Redis as Client } from "ioredis";
 import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
 import type { Broker, DeadLetters, ReadFrom, RetryPolicy } from "../../../runtime/broker/broker.ts";
-import { Changes } from "../../../runtime/broker/changes.ts";
+import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
-import { checkRetention, deletedError, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
+import { checkRetention, eventsDeletedError, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
@@ -187,7 +187,7 @@ function redisDriver(
 
   async function createDeletedEventsError(topic: string, rangeText: string): Promise<MuonError> {
     const { events: [oldest] } = await store.read(topic, "0-0", 1);
-    return deletedError(topic, rangeText, {
+    return eventsDeletedError(topic, rangeText, {
       retention: await sweeper.retentionOf(topic),
       oldest: oldest?.position,
     });
@@ -240,7 +240,7 @@ function redisDriver(
     },
 
     async *read(topic, { from = "first", follow = false, signal }) {
-      const changes = new Changes(system.clock, FALLBACK_POLL_INTERVAL);
+      const changes = new ChangeNotifier(system.clock, FALLBACK_POLL_INTERVAL);
       using _listening = follow ? await notifications.listen(topic, () => changes.wake()) : undefined;
       let after = from === "new" ? await store.head(topic) : await startPositionOf(topic, from);
       // With "first", reading starts at the oldest event that still exists at the first read. After that, deleted

@@ -7,7 +7,7 @@
 import type { DeadLetter, Message, StoredMessage } from "../../../runtime/broker/broker.ts";
 import type { TopicMessage } from "../../../runtime/broker/driver.ts";
 import type { RetryShare } from "../../../runtime/broker/retry_share.ts";
-import { storedHeader } from "../../../runtime/broker/stored_header.ts";
+import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
 import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/util/bytes.ts";
@@ -184,7 +184,7 @@ export class RedisStore implements LetterStore {
       const position = text(reply[index] as Uint8Array);
       const attempt = reply[index + 1] as number;
       const id = textOfField(reply[index + 2] as Uint8Array);
-      const header = storedHeader(looseText(reply[index + 3] as Uint8Array));
+      const header = parseStoredHeader(looseText(reply[index + 3] as Uint8Array));
       const storedBody = reply[index + 4] as Uint8Array | 0;
       const body = storedBody === 0 ? EMPTY : plainBytes(storedBody);
       const unreadable = storedBody === 0 ? NO_BODY_REASON : undefined;
@@ -423,7 +423,7 @@ function messageOf(
     const value = fields[index + 1]!;
     const name = looseText(fields[index]!);
     if (name === "id") id = textOfField(value);
-    else if (name === "header") header = storedHeader(looseText(value));
+    else if (name === "header") header = parseStoredHeader(looseText(value));
     else if (name === "body") body = plainBytes(value);
     else if (name === "key") key = textOfField(value);
     else otherFields.set(name, textOfField(value));

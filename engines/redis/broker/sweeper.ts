@@ -5,10 +5,10 @@
  */
 
 import {
-  DEFAULT_RETENTION,
   nextRetention,
-  queueGrace,
-  type Role,
+  startQueueDeletionGrace,
+  type TopicRole,
+  UNSET_RETENTION,
 } from "../../../runtime/broker/retention.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -48,14 +48,14 @@ export class Sweeper {
   constructor(keyspace: Keyspace, options: SweeperOptions) {
     this.#keyspace = keyspace;
     this.#options = options;
-    this.#mayDeleteQueues = queueGrace(options.system.clock);
+    this.#mayDeleteQueues = startQueueDeletionGrace(options.system.clock);
   }
 
   /**
    * Stores the retention of a topic, once for each role. Never rejects: after a failure, the next use of the topic
    * tries again.
    */
-  retain(topic: string, role: Role): Promise<void> | undefined {
+  retain(topic: string, role: TopicRole): Promise<void> | undefined {
     const topicsWithRetention = this.#topicsWithRetention[role];
     if (topicsWithRetention.has(topic)) return undefined;
     topicsWithRetention.add(topic);
@@ -98,7 +98,7 @@ export class Sweeper {
     this.#timer?.cancel();
   }
 
-  async #storeRetention(topic: string, role: Role): Promise<void> {
+  async #storeRetention(topic: string, role: TopicRole): Promise<void> {
     const { retention: ownRetention, log } = this.#options;
     const found = await this.#keyspace.link.run((client) =>
       client.hget(this.#keyspace.key("retention"), topic)
@@ -157,7 +157,7 @@ export class Sweeper {
     { retention, full: isMemoryFull }: { readonly retention: number; readonly full: boolean },
   ): Promise<void> {
     const { log } = this.#options;
-    const deletesEarly = isMemoryFull && retention === DEFAULT_RETENTION;
+    const deletesEarly = isMemoryFull && retention === UNSET_RETENTION;
     const keys = [
       this.#keyspace.key("events", topic),
       this.#keyspace.key("queues", topic),

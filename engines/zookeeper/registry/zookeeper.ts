@@ -28,7 +28,7 @@ import {
 import { FOREIGN_OPTIONS } from "../../../runtime/registry/foreign.ts";
 import { parseStored } from "../../../runtime/registry/registration.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
-import { Skipped } from "../../../runtime/registry/skipped.ts";
+import { SkippedRecordLog } from "../../../runtime/registry/skipped.ts";
 import { EphemeralNodeWriter } from "./ephemerals.ts";
 import { parseCurator, pathOfService } from "./format.ts";
 
@@ -113,7 +113,7 @@ class ZooKeeperBackend implements FollowedBackend {
   readonly #session: ZooKeeperSession;
   readonly #trees: readonly ServiceTree[];
   readonly #clock: Clock;
-  readonly #skippedRecords: Skipped;
+  readonly #skippedRecords: SkippedRecordLog;
 
   constructor(ensemble: Ensemble, { namespace, clock, log = SILENT }: ZooKeeperRegistryOptions) {
     const { address } = ensemble;
@@ -136,7 +136,7 @@ class ZooKeeperBackend implements FollowedBackend {
       }],
     ];
     this.#clock = clock;
-    this.#skippedRecords = new Skipped(this.name, log);
+    this.#skippedRecords = new SkippedRecordLog(this.name, log);
   }
 
   async read(service: string | undefined): Promise<readonly ServiceRecord[]> {

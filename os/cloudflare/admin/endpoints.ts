@@ -10,7 +10,7 @@ import type { EdgeCore } from "../../../runtime/edge/core.ts";
 import type { EdgeEnvironment } from "../../../runtime/edge/options.ts";
 import type { EdgeSettings } from "../../../runtime/edge/settings.ts";
 import type { WaitUntil } from "../../../runtime/edge/visit.ts";
-import { placeName } from "../../../runtime/events/broker_name.ts";
+import { normalizedServerName } from "../../../runtime/events/broker_name.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
 import { splitUrl } from "../../../runtime/plugin/plugin.ts";
@@ -84,7 +84,7 @@ function workerSettings(settings: EdgeSettings): WorkerSettings {
     namespace: settings.options.namespace,
     kv: urlListOf("kv"),
     db: urlListOf("db"),
-    broker: placeName(name, address),
+    broker: normalizedServerName(name, address),
   };
 }
 

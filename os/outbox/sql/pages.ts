@@ -4,7 +4,7 @@
  * @module
  */
 
-import { countUpTo, PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { countToReachBytes, PAGE_BYTES } from "../../../runtime/broker/pages.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import type { OutboxEntry, PageOptions } from "../outbox_store.ts";
 import {
@@ -110,7 +110,7 @@ export async function readEvents(
   );
   const sizes = rows.map(({ size }) => Number(size));
   if (sizes.every((size) => size <= maxSmallSize)) return { rows, isCut: false };
-  const count = countUpTo(sizes, bytes);
+  const count = countToReachBytes(sizes, bytes);
   return { rows: await select(`header, ${table.sql.body} AS body`, count), isCut: count < rows.length };
 }
 

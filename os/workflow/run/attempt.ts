@@ -6,7 +6,7 @@
  */
 
 import { retryDelay } from "../../../runtime/broker/delivery_policy.ts";
-import { ACCOUNT, CARRIED, decodeAccount } from "../../../runtime/events/event_credentials.ts";
+import { ACCOUNT, CARRIED_ACCOUNT, decodeAccount } from "../../../runtime/events/event_credentials.ts";
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { declaredOf } from "../../../runtime/model/declared_detail.ts";
 import { MuonError, type Status, valueText } from "../../../runtime/model/errors.ts";
@@ -87,7 +87,7 @@ class StepContext extends ServerCall implements HasStepKey {
       dependencies.log.with({ run: publicId(id), [step.type]: step.name, trace: this.traceId });
     if (start.account === undefined) return;
     this.values.set(ACCOUNT, decodeAccount(start.account));
-    this.values.set(CARRIED, {
+    this.values.set(CARRIED_ACCOUNT, {
       account: start.account,
       forwards: host.service.forward.includes("authorization"),
     });

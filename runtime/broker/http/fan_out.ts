@@ -16,7 +16,7 @@ import type { Subscriber } from "./wire.ts";
  * The consumers of one queue, or a single subscription without a queue. Each message goes to one subscriber of the
  * group.
  */
-export type Group = readonly Subscriber[];
+export type SubscriberGroup = readonly Subscriber[];
 
 /** A message to send to a group of subscribers, with the settings for sending it. */
 export interface GroupMessage {
@@ -33,7 +33,7 @@ export interface GroupMessage {
 }
 
 /** Groups subscriptions by queue. A subscription without a queue forms a group of its own. */
-export function groupsOf(subscribers: readonly Subscriber[]): Group[] {
+export function groupsOf(subscribers: readonly Subscriber[]): SubscriberGroup[] {
   const groups = Map.groupBy(subscribers, ({ id, queue }) => queue === undefined ? `b ${id}` : `q ${queue}`);
   return [...groups.values()];
 }
@@ -62,7 +62,7 @@ export class FanOut {
    * outcome for that group is then `undefined`, and the request continues in the background.
    */
   async toAll(
-    groups: readonly Group[],
+    groups: readonly SubscriberGroup[],
     groupMessage: GroupMessage,
   ): Promise<readonly (Outcome | undefined)[]> {
     const { window } = groupMessage;
@@ -112,7 +112,7 @@ export class FanOut {
    * Sends a message to one subscriber of a group, trying the subscribers in random order. Subscribers that were
    * unreachable or did not respond last time are tried last.
    */
-  async toOne(group: Group, groupMessage: GroupMessage): Promise<Outcome> {
+  async toOne(group: SubscriberGroup, groupMessage: GroupMessage): Promise<Outcome> {
     let outcome: Outcome = { type: "gone", reason: "it has no member" };
     let postCount = 0;
     for (const subscriber of this.#orderForDelivery(group)) {
@@ -138,7 +138,7 @@ export class FanOut {
     return await this.#sender.post(subscriber, window);
   }
 
-  #orderForDelivery(group: Group): Group {
+  #orderForDelivery(group: SubscriberGroup): SubscriberGroup {
     if (group.length < 2) return group;
     const from = below(this.#random, group.length);
     const rotated = [...group.slice(from), ...group.slice(0, from)];
@@ -150,7 +150,7 @@ export class FanOut {
 }
 
 /** Counts the groups that have accepted the message. `refusal` is an error that says why the other groups refused it. */
-export function sumUp(
+export function summarizeOutcomes(
   topic: string,
   outcomes: readonly (Outcome | undefined)[],
 ): { readonly accepted: number; readonly refusal: MuonError | undefined } {

@@ -10,14 +10,14 @@ import { LIMITS } from "../../model/policy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import type { Registry } from "../../registry/registry.ts";
-import { brokersThat } from "../abilities.ts";
+import { suggestBrokersWith } from "../abilities.ts";
 import { type Broker, type Message, type Receipt, RefusedMessage } from "../broker.ts";
 import { INBOX_ABILITIES } from "../delivery_policy.ts";
 import { encodeMessage } from "../envelope.ts";
 import { FairLoop } from "../fair_loop.ts";
-import { type Handed, type History, type Inbox, NEW, type Passing } from "../inbox.ts";
+import { type Handed, type History, type Inbox, NEW, type PassOptions } from "../inbox.ts";
 import { Directory } from "./directory.ts";
-import { FanOut, type Group, groupsOf, sumUp } from "./fan_out.ts";
+import { FanOut, groupsOf, type SubscriberGroup, summarizeOutcomes } from "./fan_out.ts";
 import { type Posted, Sender } from "./sender.ts";
 import { deliveryLimit, type Subscriber } from "./wire.ts";
 
@@ -67,7 +67,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   #isDurabilityNoticeDone: boolean;
   #nextWarningAt = 0;
   readonly #abort = new AbortController();
-  readonly #groupCache = new WeakMap<readonly Subscriber[], readonly Group[]>();
+  readonly #groupCache = new WeakMap<readonly Subscriber[], readonly SubscriberGroup[]>();
 
   constructor(options: HttpPublisherOptions) {
     const { system, registry } = options;
@@ -126,7 +126,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     const posted: Posted = { encode: () => encoded ??= this.#encode(topic, message), signals };
     const window = this.#sender.window(posted);
     const outcomes = await this.#fanOut.toAll(groups, { message, history: NEW, posted, window });
-    const { accepted, refusal } = sumUp(topic, outcomes);
+    const { accepted, refusal } = summarizeOutcomes(topic, outcomes);
     if (refusal !== undefined) {
       // Throw only if no subscriber has accepted the event. Otherwise the caller's retry would send a duplicate to the
       // subscribers that accepted.
@@ -142,7 +142,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
    */
   async pass(
     { topic, queue }: Subscriber,
-    { message, history, signal }: Passing & { readonly message: Message },
+    { message, history, signal }: PassOptions & { readonly message: Message },
   ): Promise<Handed> {
     const registered = await this.#directory.find(topic, signal);
     const others = this.#subscribersOf(topic, registered).filter((subscriber) =>
@@ -169,7 +169,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     this.#assertRegistryIsWritable();
     if (!this.#isDurabilityNoticeDone) {
       this.#isDurabilityNoticeDone = true;
-      const suggestion = brokersThat("durable", [], this.#options.registry);
+      const suggestion = suggestBrokersWith("durable", [], this.#options.registry);
       this.#log.info(`events are not kept for subscribers that are not running${suggestion}`, {
         broker: this.name,
       });
@@ -206,7 +206,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   /**
    * Returns the subscriptions in groups. Groups are cached, as the directory returns the same list until it changes.
    */
-  #groupsOf(topic: string, registered: readonly Subscriber[]): readonly Group[] {
+  #groupsOf(topic: string, registered: readonly Subscriber[]): readonly SubscriberGroup[] {
     const subscribers = this.#subscribersOf(topic, registered);
     if (
       subscribers.length !== registered.length ||

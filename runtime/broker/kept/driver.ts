@@ -13,10 +13,10 @@ import type { MemoryDeadLetters } from "../dead_letters.ts";
 import type { JoinOptions, QueueDriver } from "../driver.ts";
 import type { Member, Reserved } from "../member.ts";
 import { KeptEvents } from "./events.ts";
-import { type Entry, KeptQueue } from "./queue.ts";
+import { type MemoryQueueEntry, StoredMemoryQueue } from "./queue.ts";
 
 /** Options of {@link EventKeeping.createDriver}. */
-export interface KeptOptions {
+export interface StoringDriverOptions {
   /** The stored events, which all brokers of one in-memory bus share. */
   readonly events: KeptEvents;
   /** Sends a message to all subscribers of the bus, and returns their number. */
@@ -32,7 +32,7 @@ export interface EventKeeping {
   /** Creates the event store that all brokers of one in-memory bus share. */
   createEvents(clock: Clock): KeptEvents;
   /** Creates a driver on top of a shared event store. */
-  createDriver(options: KeptOptions): QueueDriver;
+  createDriver(options: StoringDriverOptions): QueueDriver;
 }
 
 /**
@@ -44,7 +44,7 @@ export const eventKeeping: EventKeeping = {
   createDriver: createStoringDriver,
 };
 
-function createStoringDriver(options: KeptOptions): QueueDriver {
+function createStoringDriver(options: StoringDriverOptions): QueueDriver {
   const { events, publish } = options;
   return {
     name: "memory",
@@ -74,9 +74,13 @@ function createStoringDriver(options: KeptOptions): QueueDriver {
   };
 }
 
-function join(name: string, joinOptions: JoinOptions, { events, deadLetters, clock }: KeptOptions): Member {
+function join(
+  name: string,
+  joinOptions: JoinOptions,
+  { events, deadLetters, clock }: StoringDriverOptions,
+): Member {
   const topic = events.topic(name);
-  const queue = topic.queue(joinOptions.queue) ?? new KeptQueue(joinOptions.queue, clock);
+  const queue = topic.queue(joinOptions.queue) ?? new StoredMemoryQueue(joinOptions.queue, clock);
   if (!topic.queues.has(queue)) {
     for (const stored of topic.after(topic.start(joinOptions.from))) queue.add(stored);
     topic.queues.add(queue);
@@ -85,7 +89,7 @@ function join(name: string, joinOptions: JoinOptions, { events, deadLetters, clo
   // From now on, a virtual clock lets a handler run to its end, however many microtasks that takes.
   void clock.nextTurn?.();
 
-  function redrive(entry: Entry): void {
+  function redrive(entry: MemoryQueueEntry): void {
     const current = topic.queue(queue.name) ?? queue;
     if (topic.queues.has(current)) return current.add(entry);
     throw new MuonError("failed_precondition", `the subscription to "${name}" has ended`, {
@@ -93,7 +97,7 @@ function join(name: string, joinOptions: JoinOptions, { events, deadLetters, clo
     });
   }
 
-  function reserve(entry: Entry): Reserved {
+  function reserve(entry: MemoryQueueEntry): Reserved {
     const { message } = entry;
     const postpone = (delay: number): void => {
       entry.attempts--;

@@ -7,9 +7,9 @@
 import { MuonError } from "../../model/errors.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { Message, QueueState, ReadFrom, StoredMessage } from "../broker.ts";
-import { Changes } from "../changes.ts";
-import { checkSequence } from "../position.ts";
-import { type KeptQueue, LONGEST_WAIT } from "./queue.ts";
+import { ChangeNotifier } from "../changes.ts";
+import { checkSequencePosition } from "../position.ts";
+import { MAX_CHANGE_WAIT, type StoredMemoryQueue } from "./queue.ts";
 
 /** Maximum size of a topic's history, in bytes. The limit does not apply to the messages in the topic's queues. */
 const MAX_HISTORY_BYTES = 16 * 2 ** 20;
@@ -17,11 +17,11 @@ const MAX_HISTORY_BYTES = 16 * 2 ** 20;
 const MESSAGE_OVERHEAD_BYTES = 1_024;
 
 /** The latest messages of a topic, and its queues. Positions count the messages of the topic, from 1. */
-export class KeptTopic {
+export class StoredMemoryTopic {
   /** The queues that get each new message. */
-  readonly queues: Set<KeptQueue> = new Set();
+  readonly queues: Set<StoredMemoryQueue> = new Set();
   /** Reports each new message. */
-  readonly changes: Changes;
+  readonly changes: ChangeNotifier;
   readonly #name: string;
   readonly #clock: Clock;
   readonly #history: StoredMessage[] = [];
@@ -32,11 +32,11 @@ export class KeptTopic {
   constructor(name: string, clock: Clock) {
     this.#name = name;
     this.#clock = clock;
-    this.changes = new Changes(clock, LONGEST_WAIT);
+    this.changes = new ChangeNotifier(clock, MAX_CHANGE_WAIT);
   }
 
   /** Returns the queue with this name, if it exists. */
-  queue(name: string | undefined): KeptQueue | undefined {
+  queue(name: string | undefined): StoredMemoryQueue | undefined {
     return name === undefined ? undefined : this.queues.values().find((queue) => queue.name === name);
   }
 
@@ -60,7 +60,7 @@ export class KeptTopic {
    * @throws {MuonError} `out_of_range`, if messages since the given time were dropped.
    */
   start(from: ReadFrom): number {
-    checkSequence(from, "memory");
+    checkSequencePosition(from, "memory");
     if (from === "first") return this.#lastDropped.position;
     if (from === "new") return this.#lastDropped.position + this.#history.length;
     if ("after" in from) return Number(from.after);
@@ -89,7 +89,7 @@ export class KeptTopic {
 /** The stored topics of one in-memory bus. */
 export class KeptEvents {
   readonly #clock: Clock;
-  readonly #topics = new Map<string, KeptTopic>();
+  readonly #topics = new Map<string, StoredMemoryTopic>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -105,8 +105,8 @@ export class KeptEvents {
   }
 
   /** Returns a topic. The first call creates it. */
-  topic(name: string): KeptTopic {
-    if (!this.#topics.has(name)) this.#topics.set(name, new KeptTopic(name, this.#clock));
+  topic(name: string): StoredMemoryTopic {
+    if (!this.#topics.has(name)) this.#topics.set(name, new StoredMemoryTopic(name, this.#clock));
     return this.#topics.get(name)!;
   }
 }

@@ -7,40 +7,40 @@
 import type { Clock } from "../../system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
-import { Changes } from "../changes.ts";
+import { ChangeNotifier } from "../changes.ts";
 import { RetryShare } from "../retry_share.ts";
 
 /**
  * The longest delay that a timer accepts, in ms. It serves as the maximum wait, because in memory no change
  * notification gets lost, so polling is unnecessary.
  */
-export const LONGEST_WAIT: number = 2 ** 31 - 1;
+export const MAX_CHANGE_WAIT: number = 2 ** 31 - 1;
 
 /** A message that its queue has not handled yet. */
-export interface Entry extends StoredMessage {
+export interface MemoryQueueEntry extends StoredMessage {
   /** Number of deliveries of the message that count as attempts. */
   attempts: number;
 }
 
 /** An entry that is available for delivery: no consumer holds it, and no earlier message with the same key blocks it. */
 interface Offer extends HeapTimer {
-  readonly entry: Entry;
+  readonly entry: MemoryQueueEntry;
   /** Whether the entry has been delivered to a consumer before. */
   readonly isRetry: boolean;
 }
 
 /** Delivers each message to one consumer at a time. Messages with the same key are delivered one after the other. */
-export class KeptQueue {
+export class StoredMemoryQueue {
   /** The name of the queue. If `undefined`, the queue belongs to one subscription and ends with that subscription. */
   readonly name: string | undefined;
   /** Reports that a message may have become due. */
-  readonly changes: Changes;
+  readonly changes: ChangeNotifier;
   /** Number of consumers of the queue. */
   members = 0;
   /** The consumer that took the last message. */
   lastTaker: object | undefined;
   readonly #clock: Clock;
-  readonly #entries = new Set<Entry>();
+  readonly #entries = new Set<MemoryQueueEntry>();
   /** The offers that `take` has not yet found to be due, ordered by their due time on the monotonic clock. */
   readonly #delayed = new TimerHeap<Offer>();
   /**
@@ -51,11 +51,11 @@ export class KeptQueue {
   readonly #dueRetries = new TimerHeap<Offer>();
   readonly #retryShare = new RetryShare();
   #offerCount = 0;
-  readonly #byKey = new Map<string, Entry[]>();
+  readonly #byKey = new Map<string, MemoryQueueEntry[]>();
 
   constructor(name: string | undefined, clock: Clock) {
     this.name = name;
-    this.changes = new Changes(clock, LONGEST_WAIT);
+    this.changes = new ChangeNotifier(clock, MAX_CHANGE_WAIT);
     this.#clock = clock;
   }
 
@@ -73,7 +73,7 @@ export class KeptQueue {
 
   /** Adds a message at the end. */
   add(stored: StoredMessage): void {
-    const entry: Entry = { ...stored, attempts: 0 };
+    const entry: MemoryQueueEntry = { ...stored, attempts: 0 };
     const { key } = entry.message;
     this.#entries.add(entry);
     if (key !== undefined) {
@@ -85,7 +85,7 @@ export class KeptQueue {
   }
 
   /** Reserves up to `count` entries that are due. */
-  take(count: number): Entry[] {
+  take(count: number): MemoryQueueEntry[] {
     const now = this.#clock.now();
     for (
       let offer = this.#delayed.first;
@@ -95,7 +95,7 @@ export class KeptQueue {
       this.#delayed.remove(offer);
       (offer.isRetry ? this.#dueRetries : this.#dueNew).add({ ...offer, at: 0 });
     }
-    const taken: Entry[] = [];
+    const taken: MemoryQueueEntry[] = [];
     while (taken.length < count) {
       const [fresh, retry] = [this.#dueNew.first, this.#dueRetries.first];
       const isRetryNext = fresh === undefined ||
@@ -110,12 +110,12 @@ export class KeptQueue {
   }
 
   /** Makes a reserved entry available to consumers again after `delay` ms. */
-  offer(entry: Entry, delay: number): void {
+  offer(entry: MemoryQueueEntry, delay: number): void {
     this.#offer(entry, { delay, isRetry: true });
   }
 
   /** Removes a reserved entry, and offers the next entry with its key. */
-  remove(entry: Entry): void {
+  remove(entry: MemoryQueueEntry): void {
     const { key } = entry.message;
     this.#entries.delete(entry);
     if (key === undefined) return;
@@ -125,7 +125,10 @@ export class KeptQueue {
     else this.#offer(sameKey[0]!, { delay: 0, isRetry: false });
   }
 
-  #offer(entry: Entry, { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean }): void {
+  #offer(
+    entry: MemoryQueueEntry,
+    { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean },
+  ): void {
     this.#delayed.add({
       entry,
       isRetry,

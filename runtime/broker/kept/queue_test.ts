@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../../testing.ts";
-import { KeptQueue } from "./queue.ts";
+import { StoredMemoryQueue } from "./queue.ts";
 
 function queueWith(ids, clock) {
-  const queue = new KeptQueue("q", clock);
+  const queue = new StoredMemoryQueue("q", clock);
   for (const id of ids) queue.add({ message: messageOf(`${id}`), time: 0 });
   return queue;
 }

@@ -6,7 +6,7 @@
 
 import type { QueueState } from "../broker.ts";
 import type { EventsFile } from "./file.ts";
-import { PAGE } from "./schema.ts";
+import { COUNT_PAGE_SIZE } from "./schema.ts";
 
 /** Returns the states of all named queues. `now` is the current time, in ms since the epoch. */
 export async function queuesOf(file: EventsFile, now: number): Promise<QueueState[]> {
@@ -22,12 +22,12 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
     after: number,
   ): Promise<[number, number]> {
     const page = sql(`SELECT count(*) AS n, min(position) AS first, max(position) AS last
-      FROM (SELECT position FROM ${tableAndColumn}=? AND position>? ORDER BY position LIMIT ${PAGE})`);
-    for (let total = 0, oldest = Infinity;; await file.turn()) {
+      FROM (SELECT position FROM ${tableAndColumn}=? AND position>? ORDER BY position LIMIT ${COUNT_PAGE_SIZE})`);
+    for (let total = 0, oldest = Infinity;; await file.nextTick()) {
       const { n, first, last } = file.try(() => page.get(value, after)!);
       total += Number(n);
       oldest = Math.min(oldest, Number(first ?? Infinity));
-      if (Number(n) < PAGE) return [total, oldest];
+      if (Number(n) < COUNT_PAGE_SIZE) return [total, oldest];
       after = Number(last);
     }
   }
@@ -53,7 +53,7 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
       waiting: startedCount + unreadCount,
       oldest: time === undefined ? undefined : Number(time),
     });
-    await file.turn();
+    await file.nextTick();
   }
   return states;
 }

@@ -10,14 +10,14 @@ import { sleep, type Timer } from "../../system/clock.ts";
 import { type SqlDatabase, sqlFailure } from "../../system/database.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
-import { Changes } from "../changes.ts";
-import { DISK_RETENTION, nextRetention, queueGrace, type Role } from "../retention.ts";
-import { History } from "./history.ts";
+import { ChangeNotifier } from "../changes.ts";
+import { DISK_RETENTION, nextRetention, startQueueDeletionGrace, type TopicRole } from "../retention.ts";
+import { EventHistory } from "./history.ts";
 import { Repairs } from "./repairs.ts";
-import { prepareTables, type Sql, statementsOf } from "./schema.ts";
-import { shrink } from "./space.ts";
+import { prepareTables, type StatementCache, statementsOf } from "./schema.ts";
+import { shrinkDatabaseFile } from "./space.ts";
 import { EventStore } from "./store.ts";
-import { fileError, replacedError, Writer } from "./writer.ts";
+import { fileError, replacedError, SqliteWriter } from "./writer.ts";
 import { folderToCreate } from "../../system/file_path.ts";
 
 /** How often a subscriber polls the file if no change is reported, in ms. */
@@ -52,15 +52,15 @@ export interface EventsFileOptions {
 /** The objects that work on an open events file. */
 export interface OpenFile {
   /** Commits changes. */
-  readonly writer: Writer;
+  readonly writer: SqliteWriter;
   /** Reads queues, and changes them inside the writer's transactions. */
   readonly store: EventStore;
   /** Reads and deletes events. */
-  readonly history: History;
+  readonly history: EventHistory;
   /** Restores tables and position counters that other programs have removed. */
   readonly repairs: Repairs;
   /** Returns the prepared statements of the file. */
-  readonly sql: Sql;
+  readonly sql: StatementCache;
   /**
    * The sequence number of this file among the files that this process has opened. Positions and ids are valid only
    * within one file.
@@ -71,7 +71,7 @@ export interface OpenFile {
 /** Opens, watches and cleans up the events file, and wakes the subscribers that wait for changes in it. */
 export class EventsFile implements AsyncDisposable {
   /** Reports changes of the file, made by this process or by other processes. */
-  readonly changes: Changes;
+  readonly changes: ChangeNotifier;
   readonly #options: EventsFileOptions;
   readonly #mayDeleteQueues: () => boolean;
   #opening: Promise<OpenFile> | undefined;
@@ -95,8 +95,8 @@ export class EventsFile implements AsyncDisposable {
       );
     }
     this.#options = options;
-    this.#mayDeleteQueues = queueGrace(options.system.clock);
-    this.changes = new Changes(options.system.clock, POLL_INTERVAL);
+    this.#mayDeleteQueues = startQueueDeletionGrace(options.system.clock);
+    this.changes = new ChangeNotifier(options.system.clock, POLL_INTERVAL);
   }
 
   /** Path of the file. */
@@ -154,7 +154,7 @@ export class EventsFile implements AsyncDisposable {
   }
 
   /** Stores the retention of a topic in the next transaction. This is done only once per topic and role. */
-  retain({ writer, history }: OpenFile, topic: string, role: Role): void {
+  retain({ writer, history }: OpenFile, topic: string, role: TopicRole): void {
     const { retention: configuredRetention, log } = this.#options;
     const retained = this.#topicsWithRetention[role];
     if (retained.has(topic)) return;
@@ -174,12 +174,12 @@ export class EventsFile implements AsyncDisposable {
   }
 
   /** Resolves after a tick of the event loop. */
-  turn(): Promise<void> {
+  nextTick(): Promise<void> {
     return new Promise((resolve) => this.#options.system.platform.endOfTurn(resolve));
   }
 
   /** Creates the error for a caller whose file was deleted or replaced. */
-  replaced(): MuonError {
+  replacedError(): MuonError {
     return replacedError(this.#path ?? "events.db");
   }
 
@@ -253,7 +253,7 @@ export class EventsFile implements AsyncDisposable {
         }
       }
       const store = new EventStore(sql);
-      const writer = new Writer({
+      const writer = new SqliteWriter({
         database,
         path,
         system,
@@ -276,7 +276,7 @@ export class EventsFile implements AsyncDisposable {
       return this.#opened = {
         store,
         writer,
-        history: new History(sql),
+        history: new EventHistory(sql),
         repairs,
         sql,
         number: ++this.#openedFileCount,
@@ -298,7 +298,7 @@ export class EventsFile implements AsyncDisposable {
     if (!this.isCurrent(opened)) return;
     const { deleting, shrinking } = sweep ??= {
       deleting: opened.history.sweep(clock.wall(), log, this.#mayDeleteQueues()),
-      shrinking: shrink(this.#database!),
+      shrinking: shrinkDatabaseFile(this.#database!),
     };
     let hasMoreSteps = false;
     try {

@@ -7,9 +7,9 @@
 import type { MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
 import type { ReadFrom, StoredMessage } from "../broker.ts";
-import { countUpTo } from "../pages.ts";
-import { DEFAULT_RETENTION, deletedError, DISK_RETENTION } from "../retention.ts";
-import { messageOf, type Sql, STEP } from "./schema.ts";
+import { countToReachBytes } from "../pages.ts";
+import { DISK_RETENTION, eventsDeletedError, UNSET_RETENTION } from "../retention.ts";
+import { messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
 
 /**
  * How long an unnamed queue is kept after its process was last seen, in ms. An unnamed queue belongs to a subscription
@@ -20,7 +20,7 @@ const UNNAMED_QUEUE_TTL = 7 * 86_400_000;
 const ABANDONED_TTL = 30 * 86_400_000;
 
 /** How far a reader has read in a topic. */
-export interface Progress {
+export interface ReaderProgress {
   /** The last position that the reader has passed. */
   readonly position: number;
   /** An upper bound for the times of the events that the reader has passed, in ms since the epoch. */
@@ -28,10 +28,10 @@ export interface Progress {
 }
 
 /** Reads and deletes events. Call methods that change something inside a transaction. */
-export class History {
-  readonly #sql: Sql;
+export class EventHistory {
+  readonly #sql: StatementCache;
 
-  constructor(sql: Sql) {
+  constructor(sql: StatementCache) {
     this.#sql = sql;
   }
 
@@ -48,7 +48,7 @@ export class History {
     const sizes = this.#sql(
       "SELECT length(body) AS bytes FROM event WHERE topic=? AND position>? ORDER BY position LIMIT 256",
     ).all(topic, after);
-    const count = countUpTo(sizes.map(({ bytes }) => Number(bytes)), STEP.bytes);
+    const count = countToReachBytes(sizes.map(({ bytes }) => Number(bytes)), STEP_LIMITS.bytes);
     return this.#sql("SELECT * FROM event WHERE topic=? AND position>? ORDER BY position LIMIT ?")
       .all(topic, after, count)
       .map((row) => ({ position: String(row.position), time: Number(row.time), message: messageOf(row) }));
@@ -102,7 +102,7 @@ export class History {
    * if the tables were emptied since then, new events reuse positions that the reader has passed, so the position is
    * found by time.
    */
-  resume(topic: string, { position, time }: Progress): number {
+  resume(topic: string, { position, time }: ReaderProgress): number {
     const isReused = this.timeUpTo(topic, position) > time;
     return Math.min(position, isReused ? this.#positionAt(topic, time + 1) : this.head);
   }
@@ -146,12 +146,12 @@ export class History {
       position IN (SELECT position FROM work WHERE queue=? LIMIT ?)`,
     );
     for (let id = nextQueue.get(0)!.id!; id !== null; id = nextQueue.get(id)!.id!) {
-      while (deleteOrphanedWork.run(id, id, id, STEP.rows).changes > 0) yield;
+      while (deleteOrphanedWork.run(id, id, id, STEP_LIMITS.rows).changes > 0) yield;
     }
     const deleteOldDeadLetters = sql(
       "DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)",
     );
-    while (deleteOldDeadLetters.run(now - ABANDONED_TTL, STEP.rows).changes > 0) yield;
+    while (deleteOldDeadLetters.run(now - ABANDONED_TTL, STEP_LIMITS.rows).changes > 0) yield;
     for (const { name } of sql("SELECT name FROM topic").all()) yield* this.#expire(String(name), now);
   }
 
@@ -165,7 +165,7 @@ export class History {
       const cutoffTime = now - this.#retentionOf(topic);
       const slowestQueuePosition =
         sql("SELECT min(next) AS next FROM queue WHERE topic=?").get(topic)!.next ?? this.head;
-      for (let rows = 0, bytes = 0; rows < STEP.rows && bytes < STEP.bytes; rows++) {
+      for (let rows = 0, bytes = 0; rows < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes; rows++) {
         const next = this.#nextEvent(topic, after);
         if (
           next === undefined || Number(next.time) > cutoffTime ||
@@ -186,11 +186,11 @@ export class History {
   }
 
   #retentionOf(topic: string): number {
-    const stored = this.retention(topic) ?? DEFAULT_RETENTION;
-    return stored === DEFAULT_RETENTION ? DISK_RETENTION : stored;
+    const stored = this.retention(topic) ?? UNSET_RETENTION;
+    return stored === UNSET_RETENTION ? DISK_RETENTION : stored;
   }
 
-  #nextEvent(topic: string, after: number): ReturnType<ReturnType<Sql>["get"]> {
+  #nextEvent(topic: string, after: number): ReturnType<ReturnType<StatementCache>["get"]> {
     return this.#sql(
       "SELECT position, time, length(body) AS bytes FROM event WHERE topic=? AND position>? ORDER BY position LIMIT 1",
     ).get(topic, after);
@@ -203,6 +203,6 @@ export class History {
 
   #eventsDeletedError(topic: string, requestedStart: string): MuonError {
     const oldest = this.#nextEvent(topic, 0)?.position?.toString();
-    return deletedError(topic, requestedStart, { retention: this.#retentionOf(topic), oldest });
+    return eventsDeletedError(topic, requestedStart, { retention: this.#retentionOf(topic), oldest });
   }
 }

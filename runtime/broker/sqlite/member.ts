@@ -11,16 +11,16 @@ import type { JoinOptions } from "../driver.ts";
 import type { Member } from "../member.ts";
 import { RetryShare } from "../retry_share.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
-import type { History, Progress } from "./history.ts";
+import type { EventHistory, ReaderProgress } from "./history.ts";
 import { Reservation, Reservations } from "./reservation.ts";
-import { MEMBER_TTL, type Place } from "./store.ts";
+import { SQLITE_CONSUMER_TTL, type SqliteConsumerRef } from "./store.ts";
 
 /** Maximum number of events that a consumer takes at once while other consumers of its queue are waiting. */
 const MAX_FAIR_BATCH = 8;
 /** How long the consumer that took the last event waits so that other consumers can go first, in ms. */
 const YIELD_DELAY = 2;
 
-/** Options of {@link joinFile}. */
+/** Options of {@link subscribeInEventsFile}. */
 export interface SqliteMemberOptions extends JoinOptions {
   /** Topic of the subscription. */
   readonly topic: string;
@@ -33,20 +33,23 @@ export interface SqliteMemberOptions extends JoinOptions {
 }
 
 /** Adds a subscription to the events file. If the file is deleted or replaced, the subscription moves to the new file. */
-export async function joinFile(file: EventsFile, options: SqliteMemberOptions): Promise<Member<Reservation>> {
+export async function subscribeInEventsFile(
+  file: EventsFile,
+  options: SqliteMemberOptions,
+): Promise<Member<Reservation>> {
   const { topic, queue, lease, log, system: { clock, random } } = options;
   const retryShare = new RetryShare();
   let open: OpenFile;
-  let consumer: Place;
+  let consumer: SqliteConsumerRef;
   let reservations: Reservations;
   /** The last known read progress of the queue. */
-  let progress: Progress;
+  let progress: ReaderProgress;
   let joining: Promise<void> | undefined;
   let renewedAt = clock.now();
   /** While draining, events after this position are not taken. */
   let lastPositionToTake = Infinity;
 
-  async function join(findStart: (history: History) => number): Promise<void> {
+  async function join(findStart: (history: EventHistory) => number): Promise<void> {
     const openedFile = await file.open();
     file.listen();
     file.retain(openedFile, topic, "subscriber");
@@ -120,11 +123,11 @@ export async function joinFile(file: EventsFile, options: SqliteMemberOptions): 
 
     async renew(held) {
       const now = clock.now();
-      if (held.length === 0 && now - renewedAt < MEMBER_TTL / 3) return;
+      if (held.length === 0 && now - renewedAt < SQLITE_CONSUMER_TTL / 3) return;
       if (!file.isCurrent(open)) await rejoin();
-      const positions = held.filter((reservation) => reservation.of.open === open).map(({ claim }) =>
-        claim.position
-      );
+      const positions = held.filter((reservation) => reservation.reservations.open === open).map((
+        { claim },
+      ) => claim.position);
       const work = (): boolean => open.store.renew(consumer, { now: clock.wall(), lease, positions });
       // Rejoin if the queue no longer exists. A queue is deleted if its process has been suspended for days.
       if (!await open.writer.write(work, { urgent: true })) await rejoin();

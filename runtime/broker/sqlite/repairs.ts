@@ -6,7 +6,7 @@
 
 import { missingTables, type SqlDatabase, sqlFailure, writeAtomically } from "../../system/database.ts";
 import type { Logger } from "../../system/log.ts";
-import { type Sql, TABLES } from "./schema.ts";
+import { EVENT_TABLES_SQL, type StatementCache } from "./schema.ts";
 
 /**
  * Query for three positions. `drawn`: the last position that the sequence has assigned. `kept`: the last position that
@@ -22,7 +22,7 @@ export interface RepairsOptions {
   /** The open file. */
   readonly database: SqlDatabase;
   /** Returns the prepared statements of the file. */
-  readonly sql: Sql;
+  readonly sql: StatementCache;
   /** Path of the file, for the log. */
   readonly path: string;
   /** Logs what was lost. */
@@ -70,12 +70,12 @@ export class Repairs {
     const { database, sql, path, log } = this.#options;
     const version = sql("PRAGMA schema_version").get()!.schema_version;
     if (version === this.#schemaVersion) return false;
-    const tables = missingTables(database, TABLES);
+    const tables = missingTables(database, EVENT_TABLES_SQL);
     if (tables.length === 0) {
       this.#schemaVersion = version;
       return false;
     }
-    writeAtomically(database, () => database.exec(TABLES));
+    writeAtomically(database, () => database.exec(EVENT_TABLES_SQL));
     log.error("tables of the events file were dropped, and are created again: their rows are lost", {
       path,
       tables,

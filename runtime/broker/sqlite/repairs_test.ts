@@ -7,7 +7,7 @@ import { messageOf } from "../../../testing/conformance/broker.ts";
 import { directory, fileClock, open } from "../../../tests/support/sqlite_brokers.ts";
 import { lineLogger, SILENT } from "../../system/log.ts";
 import { Repairs } from "./repairs.ts";
-import { FILE_TABLES, statementsOf } from "./schema.ts";
+import { EVENTS_FILE_SQL, statementsOf } from "./schema.ts";
 
 const TABLES = ["event", "queue", "member", "work", "dead", "deleted", "topic", "later"];
 
@@ -88,7 +88,7 @@ test("a repair that is rolled back with its transaction is made again", () => {
     const state = `SELECT (SELECT count(*) FROM sqlite_master WHERE name='work') AND
       (SELECT position FROM deleted) IS (SELECT seq FROM sqlite_sequence) AS whole`;
     const repairs = new Repairs({ database, sql, path: "events.db", log: SILENT });
-    database.exec(`${FILE_TABLES} ${damage}; BEGIN`);
+    database.exec(`${EVENTS_FILE_SQL} ${damage}; BEGIN`);
     repairs.run();
     database.exec("ROLLBACK");
     assert.equal(sql(state).get()!.whole, 0);

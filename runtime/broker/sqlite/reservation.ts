@@ -8,13 +8,13 @@ import type { Clock } from "../../system/clock.ts";
 import type { Message } from "../broker.ts";
 import type { Reserved } from "../member.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
-import type { Claim, EventStore, Place } from "./store.ts";
+import type { Claim, EventStore, SqliteConsumerRef } from "./store.ts";
 
 /** Writes the results of one subscription's deliveries to one events file. */
 export class Reservations {
   readonly file: EventsFile;
   readonly open: OpenFile;
-  readonly place: Place;
+  readonly place: SqliteConsumerRef;
   readonly clock: Clock;
   /** The events that the next transaction acknowledges. */
   #pendingAcks: { readonly positions: number[]; readonly written: Promise<void> } | undefined;
@@ -33,7 +33,7 @@ export class Reservations {
    * woken afterwards.
    */
   async write(
-    work: (store: EventStore, consumer: Place, now: number) => void,
+    work: (store: EventStore, consumer: SqliteConsumerRef, now: number) => void,
     notify = false,
   ): Promise<void> {
     const { file, open, place: consumer, clock } = this;
@@ -46,7 +46,7 @@ export class Reservations {
    * Like {@link write}, but then wakes this process's subscribers, because the next event with the same key may have
    * become due.
    */
-  async settle(work: (store: EventStore, consumer: Place, now: number) => void): Promise<void> {
+  async settle(work: (store: EventStore, consumer: SqliteConsumerRef, now: number) => void): Promise<void> {
     await this.write(work);
     this.file.changes.wake();
   }
@@ -77,7 +77,7 @@ export class Reservation implements Reserved {
   readonly position: string;
   readonly begin: (() => Promise<void>) | undefined;
   readonly claim: Claim;
-  readonly of: Reservations;
+  readonly reservations: Reservations;
   #isCounted: boolean;
 
   constructor(claim: Claim, reservations: Reservations) {
@@ -87,25 +87,25 @@ export class Reservation implements Reserved {
     this.position = `${reservations.open.number}:${claim.position}`;
     this.begin = claim.interrupted ? () => this.#countAttempt() : undefined;
     this.claim = claim;
-    this.of = reservations;
+    this.reservations = reservations;
     this.#isCounted = !claim.interrupted;
   }
 
   done(): Promise<void> {
     const { position } = this.claim;
-    if (this.message.key === undefined) return this.of.acknowledge(position);
-    return this.of.settle((store, consumer, now) => store.done(consumer, position, now));
+    if (this.message.key === undefined) return this.reservations.acknowledge(position);
+    return this.reservations.settle((store, consumer, now) => store.done(consumer, position, now));
   }
 
   retry(delay: number): Promise<void> {
-    return this.of.write(
+    return this.reservations.write(
       (store, consumer, now) => store.again(consumer, this.claim.position, { due: now + delay }),
       true,
     );
   }
 
   postpone(delay: number): Promise<void> {
-    return this.of.write(
+    return this.reservations.write(
       (store, consumer, now) =>
         store.again(consumer, this.claim.position, { due: now + delay, uncounted: true }),
       true,
@@ -113,22 +113,25 @@ export class Reservation implements Reserved {
   }
 
   giveUp(reason: string, attempt: number = this.claim.attempt): Promise<void> {
-    return this.of.settle((store, consumer, now) =>
+    return this.reservations.settle((store, consumer, now) =>
       store.bury(consumer, { ...this.claim, attempt }, { reason, now })
     );
   }
 
   release({ begun }: { readonly begun: boolean }): Promise<void> {
     const redelivery = {
-      due: this.of.clock.wall(),
+      due: this.reservations.clock.wall(),
       uncounted: this.#isCounted && !begun,
       interrupted: !this.#isCounted,
     };
-    return this.of.write((store, consumer) => store.again(consumer, this.claim.position, redelivery), true);
+    return this.reservations.write(
+      (store, consumer) => store.again(consumer, this.claim.position, redelivery),
+      true,
+    );
   }
 
   async #countAttempt(): Promise<void> {
-    await this.of.write((store, consumer) => store.count(consumer, this.claim));
+    await this.reservations.write((store, consumer) => store.count(consumer, this.claim));
     this.#isCounted = true;
   }
 }

@@ -6,18 +6,18 @@
 
 import { createTables, type SqlDatabase, type SqlStatement, type SqlValue } from "../../system/database.ts";
 import type { Message } from "../broker.ts";
-import { storedHeader } from "../stored_header.ts";
+import { parseStoredHeader } from "../stored_header.ts";
 
 /**
  * Maximum number of rows, and maximum total size of bodies, that one step of a long task processes before it yields to
  * the event loop.
  */
-export const STEP = { rows: 1_024, bytes: 16_777_216 } as const;
+export const STEP_LIMITS = { rows: 1_024, bytes: 16_777_216 } as const;
 /** Maximum number of index entries that are counted in one step. */
-export const PAGE = 50_000;
+export const COUNT_PAGE_SIZE = 50_000;
 
 /** Returns the prepared statement for an SQL text. Each statement is prepared only once. */
-export type Sql = (text: string) => SqlStatement;
+export type StatementCache = (text: string) => SqlStatement;
 
 /** Version of the tables, stored in the file's `user_version`. */
 const SCHEMA_VERSION = 1;
@@ -62,9 +62,9 @@ CREATE TABLE IF NOT EXISTS later(number INTEGER PRIMARY KEY, topic TEXT NOT NULL
 CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
 
 /** SQL that creates the tables that a file lacks. */
-export const TABLES: string = ORIGINAL_TABLES + ADDED_TABLES;
+export const EVENT_TABLES_SQL: string = ORIGINAL_TABLES + ADDED_TABLES;
 /** SQL that creates the missing tables, and also stores the format version in the file. */
-export const FILE_TABLES: string = `${TABLES}\nPRAGMA user_version=${SCHEMA_VERSION};`;
+export const EVENTS_FILE_SQL: string = `${EVENT_TABLES_SQL}\nPRAGMA user_version=${SCHEMA_VERSION};`;
 
 /**
  * Creates the tables if the file is new.
@@ -77,7 +77,7 @@ export function prepareTables(database: SqlDatabase, path: string): void {
     database.exec("PRAGMA auto_vacuum=INCREMENTAL");
   }
   createTables(database, {
-    create: FILE_TABLES,
+    create: EVENTS_FILE_SQL,
     version: SCHEMA_VERSION,
     what: `the events in "${path}"`,
   });
@@ -85,7 +85,7 @@ export function prepareTables(database: SqlDatabase, path: string): void {
 }
 
 /** Returns a function that prepares statements for a database, and caches them. */
-export function statementsOf(database: SqlDatabase): Sql {
+export function statementsOf(database: SqlDatabase): StatementCache {
   const prepared = new Map<string, SqlStatement>();
   return (text) => {
     let statement = prepared.get(text);
@@ -98,7 +98,7 @@ export function statementsOf(database: SqlDatabase): Sql {
 export function messageOf({ id, key, header, body }: Readonly<Record<string, SqlValue>>): Message {
   return {
     id: String(id),
-    header: storedHeader(String(header)),
+    header: parseStoredHeader(String(header)),
     body: body as Uint8Array,
     ...(key === null ? {} : { key: String(key) }),
   };

@@ -17,7 +17,7 @@ const PAGES_PER_STEP = 1_024;
 const MAX_VACUUM_BYTES = 16_777_216;
 
 /** Shrinks the file in steps. Call this function outside of transactions. It throws if another process is writing. */
-export function* shrink(database: SqlDatabase): Generator<void, void> {
+export function* shrinkDatabaseFile(database: SqlDatabase): Generator<void, void> {
   const pragma = (name: string): number => Number(database.prepare(`PRAGMA ${name}`).get()![name]);
   const bytes = (pages: number): number => pages * pragma("page_size");
   if (bytes(pragma("freelist_count")) <= MAX_SPARE_BYTES) return;

@@ -15,13 +15,13 @@ import { BROKER_ABILITIES } from "../abilities.ts";
 import type { Broker, DeadLetters, LegacyDeadLetters, RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
-import { checkSequence } from "../position.ts";
+import { checkSequencePosition } from "../position.ts";
 import { checkRetention, RETENTION_FLAG } from "../retention.ts";
 import { queuesOf } from "./backlog.ts";
 import { EventsFile } from "./file.ts";
-import { sqliteSchedule } from "./later.ts";
-import { SqliteLetters } from "./letters.ts";
-import { joinFile } from "./member.ts";
+import { sqliteSchedule } from "./delayed_events.ts";
+import { SqliteDeadLetters } from "./dead_letters.ts";
+import { subscribeInEventsFile } from "./member.ts";
 import { storedIdOf } from "./origin.ts";
 
 /** Options of {@link createSqliteBroker}. */
@@ -87,7 +87,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     if (hasDefaultFile()) unsharedFilesOf(broker)?.use("broker");
   };
   const file = new EventsFile({ system, path, log, retention, onUse });
-  const letters = new SqliteLetters(file, clock);
+  const letters = new SqliteDeadLetters(file, clock);
   const broker = createBroker({
     name: "sqlite",
     can: BROKER_ABILITIES.sqlite!,
@@ -109,18 +109,18 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     },
 
     join(topic, options) {
-      checkSequence(options.from, "sqlite");
-      return joinFile(file, { ...options, topic, lease, system, log });
+      checkSequencePosition(options.from, "sqlite");
+      return subscribeInEventsFile(file, { ...options, topic, lease, system, log });
     },
 
     async *read(topic, { from = "first", follow = false, signal }) {
-      checkSequence(from, "sqlite");
+      checkSequencePosition(from, "sqlite");
       const open = await file.open();
       if (follow) file.listen();
       let progress = { position: file.try(() => open.history.start(topic, from)), time: Infinity };
       while (!signal.aborted) {
         const seenChangeCount = file.changes.count;
-        if (!file.isCurrent(open)) throw file.replaced();
+        if (!file.isCurrent(open)) throw file.replacedError();
         const after = file.try(() => open.history.resume(topic, progress));
         const messages = file.try(() => open.history.read(topic, after));
         if (messages.length === 0 && !follow) return;
@@ -130,7 +130,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
           time: messages.at(-1)?.time ?? file.try(() => open.history.timeUpTo(topic, position)),
         };
         yield* messages;
-        await (messages.length > 0 ? file.turn() : file.changes.after(seenChangeCount, { signal }));
+        await (messages.length > 0 ? file.nextTick() : file.changes.after(seenChangeCount, { signal }));
       }
     },
 
@@ -139,7 +139,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     deleteQueue: (topic, queue) => file.writeDurably(({ store }) => store.deleteQueue(topic, queue)),
 
     async [Symbol.asyncDispose]() {
-      if (broker.deadLetters.total > 0) letters.keep();
+      if (broker.deadLetters.total > 0) letters.cacheBeforeClose();
       await file[Symbol.asyncDispose]();
     },
   }, { system, log, retry, limits: { maxMessage } }) as SqliteBroker;

@@ -1,25 +1,25 @@
 /**
  * The queues and dead letters in the events file of the `sqlite` broker. Call methods that change something inside a transaction of
- * {@link Writer}.
+ * {@link SqliteWriter}.
  *
  * @module
  */
 
 import type { SqlValue } from "../../system/database.ts";
 import type { DeadLetter, Message } from "../broker.ts";
-import { countUpTo } from "../pages.ts";
+import { countToReachBytes } from "../pages.ts";
 import { type RetryShare, UNBLOCKED_OFFSET } from "../retry_share.ts";
-import { messageOf, PAGE, type Sql, STEP } from "./schema.ts";
+import { COUNT_PAGE_SIZE, messageOf, type StatementCache, STEP_LIMITS } from "./schema.ts";
 
 /** How long a subscription counts as active without a renewal, in ms. If the lease is longer, the lease applies instead. */
-export const MEMBER_TTL = 15_000;
+export const SQLITE_CONSUMER_TTL = 15_000;
 /** The `owner` value of an event whose delivery was interrupted, and that no consumer holds at the moment. */
 const NO_OWNER = -1;
 
 type Row = Readonly<Record<string, SqlValue>>;
 
 /** Identifies a subscription (a consumer of a queue) in the events file. */
-export interface Place {
+export interface SqliteConsumerRef {
   /** Id of the subscription. */
   readonly id: number;
   /** Id of the subscription's queue. */
@@ -58,7 +58,7 @@ export interface TakeOptions {
 }
 
 /** Result of {@link EventStore.take}. */
-export interface Taken {
+export interface TakeResult {
   /** The reserved events. */
   readonly claims: Claim[];
   /**
@@ -69,7 +69,7 @@ export interface Taken {
 }
 
 /** A dead letter and its id in the file. */
-export interface NumberedLetter {
+export interface NumberedDeadLetter {
   /** Row id of the dead letter. */
   readonly id: number;
   /** The dead letter. */
@@ -82,7 +82,7 @@ export class EventStore {
   /** Cached number of queues and subscriptions that receive the events of the topic that was last published to. */
   #receiverCount: { readonly topic: string; readonly count: number } | undefined;
 
-  constructor(sql: Sql) {
+  constructor(sql: StatementCache) {
     this.#statements = prepareStatements(sql);
   }
 
@@ -123,12 +123,12 @@ export class EventStore {
       readonly lease: number;
     },
     now: number,
-  ): Place {
+  ): SqliteConsumerRef {
     const sql = this.#statements;
     this.#receiverCount = undefined;
     const existingQueue = queue === undefined ? undefined : sql.queue.get(topic, queue);
     const row = existingQueue ?? sql.addQueue.get(now, topic, queue ?? null, start, now)!;
-    sql.addMember.run(id, row.id!, now + Math.max(lease, MEMBER_TTL));
+    sql.addMember.run(id, row.id!, now + Math.max(lease, SQLITE_CONSUMER_TTL));
     return { id, queue: Number(row.id), topic };
   }
 
@@ -137,7 +137,7 @@ export class EventStore {
    * process was suspended for days.
    */
   renew(
-    { id, queue }: Place,
+    { id, queue }: SqliteConsumerRef,
     { now, lease, positions }: {
       readonly now: number;
       readonly lease: number;
@@ -146,7 +146,7 @@ export class EventStore {
   ): boolean {
     const sql = this.#statements;
     if (sql.byId.get(queue) === undefined) return false;
-    sql.addMember.run(id, queue, now + Math.max(lease, MEMBER_TTL));
+    sql.addMember.run(id, queue, now + Math.max(lease, SQLITE_CONSUMER_TTL));
     sql.seen.run(now, queue);
     for (const position of positions) sql.renew.run(now + lease, queue, position, id);
     return true;
@@ -156,7 +156,7 @@ export class EventStore {
    * Stops counting a subscription as a receiver of new events. Returns the position of the last event that the
    * subscription still receives.
    */
-  retire({ id }: Place): number {
+  retire({ id }: SqliteConsumerRef): number {
     this.#receiverCount = undefined;
     this.#statements.removeMember.run(id);
     return Number(this.#statements.head.get()?.seq ?? 0);
@@ -166,7 +166,7 @@ export class EventStore {
    * Removes a subscription. If its queue has no name, also deletes the queue and returns the number of unhandled
    * events. For a very large backlog, the number is a lower bound.
    */
-  leave({ id, queue, topic }: Place): number {
+  leave({ id, queue, topic }: SqliteConsumerRef): number {
     const sql = this.#statements;
     this.#receiverCount = undefined;
     sql.removeMember.run(id);
@@ -180,7 +180,7 @@ export class EventStore {
   }
 
   /** Checks whether a queue has events to deliver now (`ready`), and when its next event becomes due (`due`). */
-  look({ queue, topic, id }: Place, now: number): {
+  look({ queue, topic, id }: SqliteConsumerRef, now: number): {
     readonly ready: boolean;
     readonly due: number;
     /** Position of the last event that the queue has started on; `undefined` if the queue no longer exists. */
@@ -203,13 +203,13 @@ export class EventStore {
   }
 
   /** Reserves retries up to their share, then new events, and then further retries. */
-  take(consumer: Place, options: TakeOptions): Taken {
+  take(consumer: SqliteConsumerRef, options: TakeOptions): TakeResult {
     const { count, now, share } = options;
     const queueRow = this.#statements.byId.get(consumer.queue);
     if (queueRow === undefined) return { claims: [], more: false };
     const takeDue = (from: number, to: number, count: number): Claim[] =>
       count > 0 ? this.#takeDue(consumer, { ...options, count, from, to }) : [];
-    const maxRetries = share.of(count);
+    const maxRetries = share.retrySlotsOf(count);
     const retries = takeDue(0, now, maxRetries);
     const unblocked = takeDue(-UNBLOCKED_OFFSET, -1, count - retries.length);
     const freeSlots = count - retries.length - unblocked.length;
@@ -228,7 +228,7 @@ export class EventStore {
 
   /** Reserves events that the queue has started on, and whose due time is within a range. */
   #takeDue(
-    consumer: Place,
+    consumer: SqliteConsumerRef,
     { count, now, lease, from, to }: TakeOptions & { readonly from: number; readonly to: number },
   ): Claim[] {
     const { id, queue } = consumer;
@@ -246,17 +246,17 @@ export class EventStore {
 
   /** Reserves events after the position `start`. Also returns the last position that was read. */
   #takeUnread(
-    { id, queue, topic }: Place,
+    { id, queue, topic }: SqliteConsumerRef,
     start: number,
     { count, now, lease, last }: TakeOptions,
-  ): Taken & { readonly next: number } {
+  ): TakeResult & { readonly next: number } {
     const sql = this.#statements;
     const claims: Claim[] = [];
     let next = start;
     let more = true;
     for (
       let scanned = 0, bytes = 0;
-      more && claims.length < count && scanned < STEP.rows && bytes < STEP.bytes;
+      more && claims.length < count && scanned < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes;
     ) {
       const rows = sql.after.all(topic, next, count - claims.length).filter(({ position }) =>
         Number(position) <= last
@@ -283,18 +283,18 @@ export class EventStore {
   }
 
   /** Counts the current delivery as an attempt, for an event whose previous delivery was interrupted. */
-  count({ id, queue }: Place, { position, attempt }: Claim): void {
+  count({ id, queue }: SqliteConsumerRef, { position, attempt }: Claim): void {
     this.#statements.count.run(attempt, queue, position, id);
   }
 
   /** Marks an event as handled, even if another subscriber has taken the event over in the meantime. */
-  done({ queue }: Place, position: number, now: number): void {
+  done({ queue }: SqliteConsumerRef, position: number, now: number): void {
     const key = this.#statements.done.get(queue, position)?.key ?? null;
     if (key !== null) this.#statements.unblock.run(now - UNBLOCKED_OFFSET, queue, queue, key);
   }
 
   /** Like {@link done}, but for several events without keys. */
-  allDone({ queue }: Place, positions: readonly number[]): void {
+  allDone({ queue }: SqliteConsumerRef, positions: readonly number[]): void {
     this.#statements.allDone.run(queue, JSON.stringify(positions));
   }
 
@@ -303,7 +303,7 @@ export class EventStore {
    * `interrupted`, the event stays marked as interrupted.
    */
   again(
-    { id, queue }: Place,
+    { id, queue }: SqliteConsumerRef,
     position: number,
     options: { readonly due: number; readonly uncounted?: boolean; readonly interrupted?: boolean },
   ): void {
@@ -319,7 +319,7 @@ export class EventStore {
 
   /** Turns an event into a dead letter, unless another subscriber has taken it over. */
   bury(
-    consumer: Place,
+    consumer: SqliteConsumerRef,
     { position, attempt }: Claim,
     { reason, now }: { readonly reason: string; readonly now: number },
   ): void {
@@ -338,9 +338,9 @@ export class EventStore {
   }
 
   /** Returns a page of the dead letters whose ids are above `after`. */
-  letters(after: number): NumberedLetter[] {
+  letters(after: number): NumberedDeadLetter[] {
     const sizes = this.#statements.letterSizes.all(after).map(({ size }) => Number(size));
-    return this.#statements.letters.all(after, countUpTo(sizes, STEP.bytes)).map((row) => ({
+    return this.#statements.letters.all(after, countToReachBytes(sizes, STEP_LIMITS.bytes)).map((row) => ({
       id: Number(row.dead),
       letter: {
         topic: String(row.topic),
@@ -383,7 +383,7 @@ function claimOf(row: Row, attempt: number, interrupted: boolean): Claim {
   return { position: Number(row.position), attempt, interrupted, message: messageOf(row) };
 }
 
-function prepareStatements(sql: Sql) {
+function prepareStatements(sql: StatementCache) {
   return {
     append: sql("INSERT INTO event(topic, id, key, header, body, time) VALUES(?, ?, ?, ?, ?, ?)"),
     audience: sql(`SELECT count(*) AS n FROM queue q WHERE topic=? AND
@@ -394,7 +394,7 @@ function prepareStatements(sql: Sql) {
       "SELECT position, id, key, header, body FROM event WHERE topic=? AND position>? ORDER BY position LIMIT ?",
     ),
     countAfter: sql(
-      `SELECT count(*) AS n FROM (SELECT 1 FROM event WHERE topic=? AND position>? LIMIT ${PAGE})`,
+      `SELECT count(*) AS n FROM (SELECT 1 FROM event WHERE topic=? AND position>? LIMIT ${COUNT_PAGE_SIZE})`,
     ),
 
     queue: sql("SELECT * FROM queue WHERE topic=? AND name=?"),
@@ -408,7 +408,7 @@ function prepareStatements(sql: Sql) {
     seen: sql("UPDATE queue SET seen=? WHERE id=?"),
     dropQueue: sql("DELETE FROM queue WHERE id=?"),
     dropWork: sql(
-      `DELETE FROM work WHERE queue=? AND position IN (SELECT position FROM work WHERE queue=? LIMIT ${STEP.rows})`,
+      `DELETE FROM work WHERE queue=? AND position IN (SELECT position FROM work WHERE queue=? LIMIT ${STEP_LIMITS.rows})`,
     ),
 
     addMember: sql("INSERT OR REPLACE INTO member(id, queue, until) VALUES(?, ?, ?)"),
@@ -429,7 +429,7 @@ function prepareStatements(sql: Sql) {
     ),
     addPlainWork: sql(`INSERT OR IGNORE INTO work(queue, position, key, due, attempt, owner)
       SELECT ?, position, NULL, ?, 1, ? FROM event WHERE topic=? AND position>? AND position<=? AND key IS NULL`),
-    countWork: sql(`SELECT count(*) AS n FROM (SELECT 1 FROM work WHERE queue=? LIMIT ${PAGE})`),
+    countWork: sql(`SELECT count(*) AS n FROM (SELECT 1 FROM work WHERE queue=? LIMIT ${COUNT_PAGE_SIZE})`),
     renew: sql("UPDATE work SET due=? WHERE queue=? AND position=? AND owner=?"),
     again: sql("UPDATE work SET due=?, owner=?, attempt=attempt-? WHERE queue=? AND position=? AND owner=?"),
     done: sql("DELETE FROM work WHERE queue=? AND position=? RETURNING key"),

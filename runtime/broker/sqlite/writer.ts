@@ -38,7 +38,7 @@ export interface FileKind {
 
 const EVENTS_FILE_KIND: FileKind = { name: "events file", flag: "--broker_address", id: "muon.broker" };
 
-/** Options of {@link Writer.write}. */
+/** Options of {@link SqliteWriter.write}. */
 export interface WriteOptions {
   /**
    * Resolve only when the data would survive a power failure.
@@ -56,8 +56,8 @@ export interface WriteOptions {
   readonly urgent?: boolean;
 }
 
-/** Options of {@link Writer}. */
-export interface WriterOptions {
+/** Options of {@link SqliteWriter}. */
+export interface SqliteWriterOptions {
   /** The database. */
   readonly database: SqlDatabase;
   /** Path of the file, for error messages. */
@@ -73,8 +73,8 @@ export interface WriterOptions {
 }
 
 /** Collects writes, commits them together, and waits for the disk once for all of them. */
-export class Writer {
-  readonly #options: WriterOptions;
+export class SqliteWriter {
+  readonly #options: SqliteWriterOptions;
   readonly #begin;
   readonly #commit;
   #waiting: Write[] = [];
@@ -88,7 +88,7 @@ export class Writer {
   #syncing: Promise<void> | undefined;
   #nextSync: Promise<void> | undefined;
 
-  constructor(options: WriterOptions) {
+  constructor(options: SqliteWriterOptions) {
     this.#options = options;
     this.#begin = options.database.prepare("BEGIN IMMEDIATE");
     this.#commit = options.database.prepare("COMMIT");

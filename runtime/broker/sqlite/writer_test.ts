@@ -5,7 +5,7 @@ import { openSqlite } from "../../../adapters/machine/sqlite.ts";
 import { system } from "../../../mod.ts";
 import { directory } from "../../../tests/support/sqlite_brokers.ts";
 import type { Clock } from "../../system/clock.ts";
-import { Writer } from "./writer.ts";
+import { SqliteWriter } from "./writer.ts";
 
 test("the rest of a long burst waits for a short write of another process", async () => {
   using at = directory();
@@ -23,7 +23,7 @@ test("the rest of a long burst waits for a short write of another process", asyn
       return machine.clock.after(...timer);
     },
   };
-  const writer = new Writer({
+  const writer = new SqliteWriter({
     database,
     path,
     system: { ...machine, clock },

@@ -26,7 +26,7 @@ import type { ExternalQueueState } from "../../broker/routes.ts";
 import type { Destination } from "./table.ts";
 
 /** A connected broker, and the means to close it. */
-export interface Connected {
+export interface ConnectedBroker {
   /** The connected broker. */
   readonly part: Broker;
   /** Closes the broker. @default {nothing is closed, because the broker is the process's own broker} */
@@ -38,7 +38,7 @@ export interface ExternalBrokerOptions extends Destination {
   /** The abilities of this kind of broker. */
   readonly can: BrokerAbilities;
   /** Connects to the broker. `signal` aborts the wait. */
-  readonly connect: (signal: AbortSignal) => Promise<Connected>;
+  readonly connect: (signal: AbortSignal) => Promise<ConnectedBroker>;
   /**
    * Whether a topic is routed to this broker. It is needed to filter queues, because the server also has the queues of
    * other topics.
@@ -66,7 +66,7 @@ export class ExternalBroker implements Broker {
   connected: Broker | undefined;
   readonly #options: ExternalBrokerOptions;
   readonly #closed = new AbortController();
-  #connecting: Promise<Connected> | undefined;
+  #connecting: Promise<ConnectedBroker> | undefined;
 
   constructor(options: ExternalBrokerOptions) {
     const { name, address, can, sharesServer } = this.#options = options;

@@ -9,17 +9,17 @@ import { BROKER_ABILITIES } from "../../broker/abilities.ts";
 import type { Broker } from "../../broker/broker.ts";
 import { ROUTES, type Routes } from "../../broker/routes.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
-import { type Connected, ExternalBroker } from "./external_broker.ts";
-import { JoinedLetters } from "./joined_letters.ts";
-import { findLeftEvents, serverOf, warnOfLeftEvents } from "./left_events.ts";
+import { type ConnectedBroker, ExternalBroker } from "./external_broker.ts";
+import { CombinedDeadLetters } from "./combined_dead_letters.ts";
+import { brokerServerOf, findLeftEvents, warnOfLeftEvents } from "./leftover_events.ts";
 import { type Destination, TopicTable } from "./table.ts";
 
 /** Options of {@link routeTopics}. */
-export interface RouteOptions {
+export interface TopicRouteOptions {
   /** The URLs of brokers, by topic or pattern. */
   readonly urls: Readonly<Record<string, string | undefined>>;
   /** Connects to an external broker. If it is `undefined`, the process's own broker carries all topics, as in a test. */
-  readonly connect: ((destination: Destination, signal: AbortSignal) => Promise<Connected>) | undefined;
+  readonly connect: ((destination: Destination, signal: AbortSignal) => Promise<ConnectedBroker>) | undefined;
   /** Loads the packages that `connect` needs. @default {no package is needed} */
   readonly loadClient?: ((destination: Destination) => Promise<unknown>) | undefined;
   /** The clock that timestamps the messages of external topics if the process's own broker carries them. */
@@ -32,14 +32,17 @@ export interface RouteOptions {
  *
  * @throws {TypeError} If a topic or a URL is invalid.
  */
-export function routeTopics(ownBroker: Broker, { urls, connect, loadClient, clock }: RouteOptions): Broker {
+export function routeTopics(
+  ownBroker: Broker,
+  { urls, connect, loadClient, clock }: TopicRouteOptions,
+): Broker {
   const table = new TopicTable(urls);
   const externalBrokers = new Map(
     table.destinations.map((destination): [Destination | undefined, ExternalBroker] => [
       destination,
       new ExternalBroker({
         carries: (topic) => table.find(topic) === destination,
-        sharesServer: connect === undefined || serverOf(destination) === serverOf(ownBroker),
+        sharesServer: connect === undefined || brokerServerOf(destination) === brokerServerOf(ownBroker),
         firstTopic: Object.keys(urls).find((topic) => table.find(topic) === destination)!,
         ...connect === undefined
           ? {
@@ -78,7 +81,7 @@ export function routeTopics(ownBroker: Broker, { urls, connect, loadClient, cloc
         });
       }
     },
-    lettersOf: (brokers) => new JoinedLetters(brokers, brokerOf),
+    lettersOf: (brokers) => new CombinedDeadLetters(brokers, brokerOf),
     findLeftEvents: () => findLeftEvents(ownBroker, find),
     warnOfLeftEvents: (process) => warnOfLeftEvents(ownBroker, find, process),
   };

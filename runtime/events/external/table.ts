@@ -6,7 +6,7 @@
 
 import { checkTopicName, isPattern } from "../../model/definition.ts";
 import { splitUrl } from "../../plugin/plugin.ts";
-import { covers, overlap } from "../../broker/patterns.ts";
+import { patternCovers, patternsOverlap } from "../../broker/patterns.ts";
 
 /** The kinds of broker that can carry external topics. */
 const SUPPORTED_BROKERS: readonly string[] = ["kafka", "rabbitmq", "jetstream", "nats"];
@@ -42,7 +42,7 @@ export class TopicTable {
       checkName(topic);
       const destination = byUrl.get(url) ?? destinationOf(topic, url);
       const conflictingTopic = this.#entries.keys().find((other) =>
-        this.#entries.get(other) !== destination && overlap(other, topic)
+        this.#entries.get(other) !== destination && patternsOverlap(other, topic)
       );
       if (conflictingTopic !== undefined) {
         throw new TypeError(
@@ -63,7 +63,7 @@ export class TopicTable {
   find(topic: string): Destination | undefined {
     const exact = this.#entries.get(topic);
     if (exact !== undefined || typeof topic !== "string" || topic.startsWith(MUON_TOPIC_PREFIX)) return exact;
-    const pattern = this.#patterns.find((pattern) => covers(pattern, topic));
+    const pattern = this.#patterns.find((pattern) => patternCovers(pattern, topic));
     return pattern === undefined ? undefined : this.#entries.get(pattern);
   }
 
@@ -73,7 +73,7 @@ export class TopicTable {
    */
   checkUndivided(topic: string): void {
     if (this.find(topic) !== undefined || topic.startsWith(MUON_TOPIC_PREFIX)) return;
-    const external = this.#entries.keys().find((other) => overlap(other, topic));
+    const external = this.#entries.keys().find((other) => patternsOverlap(other, topic));
     if (external === undefined) return;
     throw new TypeError(
       `Cannot subscribe to "${topic}": it matches the external topic "${external}", and topics of another broker. ` +

@@ -18,10 +18,10 @@ import { warnOfNames } from "../../util/unknown_options.ts";
 import { createFollowedRegistry, type FollowedBackend } from "../followed.ts";
 import { foreignRecord } from "../foreign.ts";
 import type { Registry } from "../registry.ts";
-import { Skipped } from "../skipped.ts";
+import { SkippedRecordLog } from "../skipped.ts";
 import { type DnsAddress, parseDnsAddress } from "./address.ts";
 import { HostFinder } from "./hosts.ts";
-import { parseResolvConf, type Search } from "./search.ts";
+import { type DnsSearchConfig, parseResolvConf } from "./search.ts";
 
 /** Options of {@link createDnsRegistry}. */
 export interface DnsRegistryOptions {
@@ -80,7 +80,10 @@ export async function createDnsRegistry(options: DnsRegistryOptions): Promise<Re
  * Returns the search domains. The machine's own search domains are used only together with the machine's own DNS
  * servers.
  */
-async function searchDomainsOf({ servers, options }: DnsAddress, { files }: Platform): Promise<Search> {
+async function searchDomainsOf(
+  { servers, options }: DnsAddress,
+  { files }: Platform,
+): Promise<DnsSearchConfig> {
   const domains = options.get("search")?.split(",");
   if (domains !== undefined || servers.length > 0) return { domains: domains ?? [], dots: 1 };
   const bytes = await files?.read("/etc/resolv.conf");
@@ -95,20 +98,20 @@ class DnsBackend implements FollowedBackend {
   readonly #address: DnsAddress;
   readonly #dns: Dns;
   readonly #finder: HostFinder;
-  readonly #skipped: Skipped;
+  readonly #skipped: SkippedRecordLog;
   /** The last records of each service that the address lists. */
   readonly #lastRecordsByService = new Map<string, readonly ServiceRecord[]>();
   readonly #options: ReadonlyMap<string, string>;
 
   constructor(
     address: DnsAddress,
-    { dns, search, log }: { readonly dns: Dns; readonly search: Search; readonly log: Logger },
+    { dns, search, log }: { readonly dns: Dns; readonly search: DnsSearchConfig; readonly log: Logger },
   ) {
     this.address = address.pattern;
     this.weighted = address.port === undefined;
     this.#address = address;
     this.#dns = dns;
-    this.#skipped = new Skipped(this.name, log);
+    this.#skipped = new SkippedRecordLog(this.name, log);
     this.#finder = new HostFinder({ ...address, dns, search, skipped: this.#skipped });
     this.#options = new Map([["protocol", "muon"], ...address.options]);
   }

@@ -14,7 +14,7 @@ import { startServer } from "../../../tools/servers/server.ts";
 import { seeded } from "../../system/random.ts";
 import { parseDnsAddress } from "./address.ts";
 import { createDnsRegistry } from "./dns.ts";
-import { candidatesOf, parseResolvConf } from "./search.ts";
+import { candidateNamesOf, parseResolvConf } from "./search.ts";
 
 const system = await machine();
 const skip = without("dns");
@@ -257,8 +257,8 @@ describe("addresses of DNS", () => {
 
   test("a name with enough dots is tried first as it is, and one with a final dot only so", () => {
     const search = parseResolvConf("# search no\ndomain old\nsearch a. b ; c\noptions timeout:1 ndots:2\n");
-    assert.deepEqual(candidatesOf("x.y", search), ["x.y.a", "x.y.b", "x.y"]);
-    assert.deepEqual(candidatesOf("x.y.z", search), ["x.y.z", "x.y.z.a", "x.y.z.b"]);
-    assert.deepEqual(candidatesOf("x.", search), ["x"]);
+    assert.deepEqual(candidateNamesOf("x.y", search), ["x.y.a", "x.y.b", "x.y"]);
+    assert.deepEqual(candidateNamesOf("x.y.z", search), ["x.y.z", "x.y.z.a", "x.y.z.b"]);
+    assert.deepEqual(candidateNamesOf("x.", search), ["x"]);
   });
 });

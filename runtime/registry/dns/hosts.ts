@@ -7,9 +7,9 @@
 import { EngineError } from "../../engine_support/errors.ts";
 import { messageOf } from "../../model/errors.ts";
 import type { Dns, SrvRecord } from "../../system/dns.ts";
-import type { Skipped } from "../skipped.ts";
+import type { SkippedRecordLog } from "../skipped.ts";
 import type { DnsAddress } from "./address.ts";
-import { candidatesOf, type Search } from "./search.ts";
+import { candidateNamesOf, type DnsSearchConfig } from "./search.ts";
 
 /**
  * The weight that replaces an SRV weight of 0. RFC 2782 says that such a host should have a very small chance of being
@@ -34,7 +34,7 @@ export interface Host {
 }
 
 /** The result of a lookup. */
-export interface Resolved {
+export interface ResolvedName {
   /** The name, including the search domain in which it was found. */
   readonly completeName: string;
   /** The hosts that the name resolves to. */
@@ -46,15 +46,15 @@ export interface HostFinderOptions extends Pick<DnsAddress, "port" | "servers"> 
   /** Queries the DNS servers. */
   readonly dns: Dns;
   /** The search domains that are appended to names. */
-  readonly search: Search;
+  readonly search: DnsSearchConfig;
   /** Logs the targets that cannot be resolved. */
-  readonly skipped: Skipped;
+  readonly skipped: SkippedRecordLog;
 }
 
 /** Looks up names, and remembers the last result of each. */
 export class HostFinder {
   readonly #options: HostFinderOptions;
-  readonly #lastResults = new Map<string, Resolved>();
+  readonly #lastResults = new Map<string, ResolvedName>();
 
   constructor(options: HostFinderOptions) {
     this.#options = options;
@@ -65,10 +65,10 @@ export class HostFinder {
    *
    * @throws {EngineError} If a lookup fails, so that it is unknown whether the name has hosts.
    */
-  async find(name: string, signal: AbortSignal): Promise<Resolved> {
+  async find(name: string, signal: AbortSignal): Promise<ResolvedName> {
     const previous = this.#lastResults.get(name);
     let failure: EngineError | undefined;
-    for (const completeName of candidatesOf(name, this.#options.search)) {
+    for (const completeName of candidateNamesOf(name, this.#options.search)) {
       signal.throwIfAborted();
       try {
         const hosts = await this.#hostsOf(completeName, { known: previous?.hosts ?? [], signal });
@@ -85,7 +85,7 @@ export class HostFinder {
     return { completeName: name, hosts: [] };
   }
 
-  #remember(name: string, resolved: Resolved): Resolved {
+  #remember(name: string, resolved: ResolvedName): ResolvedName {
     if (this.#lastResults.size === MAX_CACHED_NAMES) this.#lastResults.clear();
     this.#lastResults.set(name, resolved);
     return resolved;

@@ -6,7 +6,7 @@
  */
 
 /** The settings for completing a short name with search domains. */
-export interface Search {
+export interface DnsSearchConfig {
   /** The domains, in order. */
   readonly domains: readonly string[];
   /**
@@ -17,7 +17,7 @@ export interface Search {
 }
 
 /** Reads the text of `/etc/resolv.conf`. */
-export function parseResolvConf(text: string): Search {
+export function parseResolvConf(text: string): DnsSearchConfig {
   let domains: readonly string[] = [];
   let dots = 1;
   for (const line of text.split("\n")) {
@@ -29,7 +29,7 @@ export function parseResolvConf(text: string): Search {
 }
 
 /** Returns the complete names to try for a name, in order, without final dots. */
-export function candidatesOf(name: string, { domains, dots }: Search): readonly string[] {
+export function candidateNamesOf(name: string, { domains, dots }: DnsSearchConfig): readonly string[] {
   if (name.endsWith(".")) return [name.slice(0, -1)];
   const completed = domains.map((domain) => domain.replace(/\.$/, "")).filter((domain) => domain !== "")
     .map((domain) => `${name}.${domain}`);

@@ -7,7 +7,7 @@
 import type { ServiceRecord } from "../../model/record/record.ts";
 import { compare } from "../../model/record/record_set.ts";
 import { utf8 } from "../../util/bytes.ts";
-import type { Snapshot } from "./record_messages.ts";
+import type { RecordSnapshot } from "./record_messages.ts";
 
 /**
  * Size limits for records, in bytes of JSON: for the records of one member, and for the records of all other members
@@ -18,7 +18,7 @@ export const RECORD_LIMITS = { member: 1024 * 1024, all: 64 * 1024 * 1024 };
 const MIN_RECORD_BYTES = 512;
 
 /** A snapshot, and its size in bytes. */
-export type StoredSnapshot = Snapshot & { readonly size: number };
+export type StoredSnapshot = RecordSnapshot & { readonly size: number };
 
 /** Stores one snapshot for each member. */
 export class Catalogue {
@@ -50,7 +50,7 @@ export class Catalogue {
   }
 
   /** Replaces the records of a member. @throws {RangeError} If the records are too large. In that case nothing changes. */
-  set({ owner, revision, records: newRecords }: Snapshot): void {
+  set({ owner, revision, records: newRecords }: RecordSnapshot): void {
     const old = this.get(owner);
     const records = newRecords.map((record) => this.#sizes.has(record) ? record : this.#prepare(record));
     const size = records.reduce((sum, record) => sum + this.#sizes.get(record)!, 0);

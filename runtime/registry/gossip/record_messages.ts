@@ -20,7 +20,7 @@ export interface Revision {
 }
 
 /** All records of a member. Each record has exactly one node. */
-export interface Snapshot extends Revision {
+export interface RecordSnapshot extends Revision {
   /** The records. */
   readonly records: readonly ServiceRecord[];
 }
@@ -29,7 +29,7 @@ export interface Snapshot extends Revision {
  * The change from one revision to the next. A `notice` only announces the revision, and the receiver must fetch a
  * snapshot.
  */
-export type Change =
+export type RecordChange =
   & Revision
   & Readonly<{ type: "put"; record: ServiceRecord } | { type: "delete"; key: string } | { type: "notice" }>;
 
@@ -38,9 +38,9 @@ export type Change =
  * response.
  */
 export type RecordMessage =
-  | Change
+  | RecordChange
   | Readonly<{ type: "fetch"; known: readonly Revision[] }>
-  | Readonly<{ type: "snapshots"; snapshots: readonly Snapshot[] }>;
+  | Readonly<{ type: "snapshots"; snapshots: readonly RecordSnapshot[] }>;
 
 /**
  * Encodes the memberlist meta of a member whose records have this revision.
@@ -48,7 +48,7 @@ export type RecordMessage =
  * @param lendsPort Whether the member holds the port of its host's seed without being configured for that port, so that
  *   another member may take the port over. Earlier releases ignore this byte.
  */
-export function metaOf(revision: number, lendsPort: boolean = false): Uint8Array {
+export function encodeMemberMeta(revision: number, lendsPort: boolean = false): Uint8Array {
   const bytes = [revision >> 24, revision >> 16, revision >> 8, revision];
   return Uint8Array.of(...MUON_PREFIX, ...bytes, ...lendsPort ? [1] : []);
 }
@@ -65,7 +65,7 @@ export function revisionOf({ meta }: { readonly meta: Uint8Array }): number | un
 }
 
 /** Encodes a user message. */
-export function pack(message: RecordMessage): Uint8Array {
+export function encodeRecordMessage(message: RecordMessage): Uint8Array {
   return concat([MUON_PREFIX, compress(utf8(JSON.stringify(message)))]);
 }
 
@@ -76,7 +76,7 @@ export function pack(message: RecordMessage): Uint8Array {
  * @returns `undefined` if the message belongs to another program, or to a later version of muon.
  * @throws {Error} If the message is invalid.
  */
-export function unpack(data: Uint8Array, limit: number): RecordMessage | undefined {
+export function decodeRecordMessage(data: Uint8Array, limit: number): RecordMessage | undefined {
   if (!hasAt(data, 0, MUON_PREFIX, MUON_PREFIX.length)) return undefined;
   const value = parseObject(JSON.parse(text(decompress(data.subarray(MUON_PREFIX.length), limit))));
   const { type } = value;

@@ -18,15 +18,15 @@ import { counter, gauge } from "../../util/metrics_text.ts";
 import { RecordHub } from "../hub.ts";
 import { byNode, checkDeregistration, checkRegistration, keyOf } from "../registration.ts";
 import { type Registry, type RegistryEvent, WAITS_FOR_MISSING, type WatchOptions } from "../registry.ts";
-import { Absences } from "./absences.ts";
+import { MissingServiceExplainer } from "./missing_services.ts";
 import { Catalogue } from "./catalogue.ts";
-import { metaOf, revisionOf } from "./record_messages.ts";
+import { encodeMemberMeta, revisionOf } from "./record_messages.ts";
 import { Replicator } from "./replicator.ts";
 import { SeedPort } from "./seed_port.ts";
 import { Seeds, type SeedSource } from "./seeds.ts";
 import { isLive } from "./swim/members.ts";
 import { type MemberChange, Swim } from "./swim/swim.ts";
-import { Timers } from "./timers.ts";
+import { StoppableClock } from "./timers.ts";
 import { MAX_MEMBERS, type MemberInfo } from "./wire/messages.ts";
 import type { GossipPort } from "./wire/port.ts";
 
@@ -85,10 +85,10 @@ type LookupOptions = { readonly signal?: AbortSignal | undefined };
 export class RingRegistry implements GossipRegistry {
   readonly name = "gossip";
   readonly #options: RingRegistryOptions;
-  readonly #timers: Timers;
+  readonly #timers: StoppableClock;
   readonly #swim: Swim;
   readonly #catalogue: Catalogue;
-  readonly #missingServices: Absences;
+  readonly #missingServices: MissingServiceExplainer;
   readonly #replicator: Replicator;
   readonly #seeds: Seeds;
   readonly #seedPort: SeedPort | undefined;
@@ -112,12 +112,12 @@ export class RingRegistry implements GossipRegistry {
 
   constructor(options: RingRegistryOptions) {
     const { system: { random, entropy }, port, address, defaultPort, source, log } = this.#options = options;
-    const clock = this.#timers = new Timers(options.system.clock);
+    const clock = this.#timers = new StoppableClock(options.system.clock);
     // Names sort by start time. If two processes register one node id, the later one wins everywhere.
     const name = `muon-${Math.floor(clock.wall()).toString(36)}-${toHex(entropy.fill(new Uint8Array(6)))}`;
     const catalogue = this.#catalogue = new Catalogue(name, (service) => this.#markChanged(service));
     const swim = this.#swim = new Swim({
-      self: { ...address, name, meta: metaOf(0) },
+      self: { ...address, name, meta: encodeMemberMeta(0) },
       clock,
       random,
       network: port,
@@ -126,7 +126,7 @@ export class RingRegistry implements GossipRegistry {
       full: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
       withoutUdp: (member) => this.#warnOfUdp(member),
     });
-    this.#missingServices = new Absences(swim, catalogue);
+    this.#missingServices = new MissingServiceExplainer(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
     this.#seedPort = defaultPort && new SeedPort({ swim, port, wanted: defaultPort, clock, log });
     const began = clock.now();

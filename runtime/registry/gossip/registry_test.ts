@@ -10,7 +10,7 @@ import type { PeerPortOptions } from "../../system/peers.ts";
 import type { Registry } from "../registry.ts";
 import { Catalogue } from "./catalogue.ts";
 import { createGossipRegistry, type GossipRegistryOptions } from "./gossip.ts";
-import { pack, unpack } from "./record_messages.ts";
+import { decodeRecordMessage, encodeRecordMessage } from "./record_messages.ts";
 
 const ttl = 3_600_000;
 const node = (id: string, size = 0) =>
@@ -193,11 +193,17 @@ test("the catalogue shares endpoints, and when it is full, takes only this membe
 
 test("invalid user messages are rejected, and those of other programs ignored", () => {
   const put = { type: "put", owner: "a", revision: 1, record: node("a") } as const;
-  assert.deepEqual(unpack(pack(put), 1_000), put);
-  assert.throws(() => unpack(pack(put), 100), RangeError);
-  assert.throws(() => unpack(pack({ ...put, revision: -1 }), 1_000), /revision is invalid/);
-  assert.throws(() => unpack(pack({ ...put, record: { ...put.record, nodes: [] } }), 1_000), /one node/);
-  assert.equal(unpack(Uint8Array.of(1, 2, 3, 4), 1_000), undefined);
+  assert.deepEqual(decodeRecordMessage(encodeRecordMessage(put), 1_000), put);
+  assert.throws(() => decodeRecordMessage(encodeRecordMessage(put), 100), RangeError);
+  assert.throws(
+    () => decodeRecordMessage(encodeRecordMessage({ ...put, revision: -1 }), 1_000),
+    /revision is invalid/,
+  );
+  assert.throws(
+    () => decodeRecordMessage(encodeRecordMessage({ ...put, record: { ...put.record, nodes: [] } }), 1_000),
+    /one node/,
+  );
+  assert.equal(decodeRecordMessage(Uint8Array.of(1, 2, 3, 4), 1_000), undefined);
 });
 
 simulated("a caller learns that a node advertises an address that nobody reaches", async (sim) => {

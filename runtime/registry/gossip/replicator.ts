@@ -17,15 +17,15 @@ import type { Random } from "../../system/random.ts";
 import { keyOf } from "../registration.ts";
 import { type Catalogue, RECORD_LIMITS } from "./catalogue.ts";
 import {
-  type Change,
+  decodeRecordMessage,
+  encodeMemberMeta,
+  encodeRecordMessage,
   lendsPort,
-  metaOf,
-  pack,
+  type RecordChange,
+  type RecordSnapshot,
   revisionOf,
-  type Snapshot,
-  unpack,
 } from "./record_messages.ts";
-import { isLive, type Member } from "./swim/members.ts";
+import { isLive, type RingMember } from "./swim/members.ts";
 import type { Swim } from "./swim/swim.ts";
 import type { GossipPort } from "./wire/port.ts";
 
@@ -80,23 +80,25 @@ export class Replicator {
   publish(key: string, record: ServiceRecord | undefined): Promise<void> {
     const { swim, catalogue, port } = this.#options;
     const next = { owner: swim.self.name, revision: catalogue.get(swim.self.name).revision + 1 };
-    const change: Change = record === undefined
+    const change: RecordChange = record === undefined
       ? { type: "delete", ...next, key }
       : { type: "put", ...next, record };
     this.#apply(change);
     // Estimate the size conservatively: a character takes up to 3 bytes in UTF-8.
-    const data = 3 * JSON.stringify(change).length > MAX_JSON_BYTES.datagram ? undefined : pack(change);
+    const data = 3 * JSON.stringify(change).length > MAX_JSON_BYTES.datagram
+      ? undefined
+      : encodeRecordMessage(change);
     const fits = data !== undefined && data.length <= port.capacity - RESERVED_DATAGRAM_BYTES;
     return swim.update(
-      metaOf(next.revision, lendsPort(swim.self)),
-      fits ? data : pack({ type: "notice", ...next }),
+      encodeMemberMeta(next.revision, lendsPort(swim.self)),
+      fits ? data : encodeRecordMessage({ type: "notice", ...next }),
     );
   }
 
   /** Handles a user message from a datagram. Throws if the message is invalid. */
   receive(data: Uint8Array, from: PeerAddress): void {
     const { swim, catalogue, port } = this.#options;
-    const change = unpack(data, MAX_JSON_BYTES.datagram);
+    const change = decodeRecordMessage(data, MAX_JSON_BYTES.datagram);
     if (change === undefined || !("owner" in change) || !this.#isNew(change)) return;
     const { owner, revision } = change;
     if (change.type === "notice" || revision > catalogue.get(owner).revision + 1) {
@@ -107,15 +109,15 @@ export class Replicator {
       owner,
       data.length <= port.capacity - RESERVED_DATAGRAM_BYTES
         ? data
-        : pack({ type: "notice", owner, revision }),
+        : encodeRecordMessage({ type: "notice", owner, revision }),
     );
   }
 
   /** Responds to a user message on a TCP stream. Throws if the message is invalid. */
   respond(data: Uint8Array): Uint8Array | undefined {
-    const request = unpack(data, MAX_JSON_BYTES.stream);
+    const request = decodeRecordMessage(data, MAX_JSON_BYTES.stream);
     if (request?.type !== "fetch") return undefined;
-    const snapshots: Snapshot[] = [];
+    const snapshots: RecordSnapshot[] = [];
     let bytes = 0;
     for (const { owner, revision } of request.known.slice(0, FETCH_PAGE_LIMITS.owners)) {
       const { size, ...snapshot } = this.#options.catalogue.get(owner);
@@ -123,7 +125,7 @@ export class Replicator {
       snapshots.push(snapshot);
       if ((bytes += size) >= FETCH_PAGE_LIMITS.bytes) break;
     }
-    return pack({ type: "snapshots", snapshots });
+    return encodeRecordMessage({ type: "snapshots", snapshots });
   }
 
   /**
@@ -162,17 +164,17 @@ export class Replicator {
     }
   }
 
-  #hasNewerRevision(member: Member): boolean {
+  #hasNewerRevision(member: RingMember): boolean {
     return isLive(member) &&
       (revisionOf(member.info) ?? 0) > this.#options.catalogue.get(member.info.name).revision;
   }
 
-  #isNew({ owner, revision }: Change | Snapshot): boolean {
+  #isNew({ owner, revision }: RecordChange | RecordSnapshot): boolean {
     const member = this.#options.swim.members.get(owner);
     return member !== undefined && isLive(member) && revision > this.#options.catalogue.get(owner).revision;
   }
 
-  #apply(change: Change & { type: "put" | "delete" }): void {
+  #apply(change: RecordChange & { type: "put" | "delete" }): void {
     const { catalogue } = this.#options;
     const key = change.type === "put" ? keyOf(change.record) : change.key;
     const records = catalogue.get(change.owner).records.filter((record) => keyOf(record) !== key);
@@ -183,7 +185,7 @@ export class Replicator {
    * Fetches a change from its sender, and only then announces the change to others. This way, a member serves fetches
    * only for the members that it gossips to.
    */
-  #fetchAndAnnounce({ owner, revision }: Change, from: PeerAddress): void {
+  #fetchAndAnnounce({ owner, revision }: RecordChange, from: PeerAddress): void {
     const { swim, catalogue } = this.#options;
     const runningFetch = this.#fetches.get(owner);
     if (runningFetch !== undefined && revision > runningFetch.revision) {
@@ -195,7 +197,10 @@ export class Replicator {
       while (
         catalogue.get(owner).revision < pendingFetch.revision && await this.#fetch([owner], pendingFetch.from)
       ) {
-        swim.spread(owner, pack({ type: "notice", owner, revision: catalogue.get(owner).revision }));
+        swim.spread(
+          owner,
+          encodeRecordMessage({ type: "notice", owner, revision: catalogue.get(owner).revision }),
+        );
       }
       this.#fetches.delete(owner);
     })();
@@ -206,12 +211,14 @@ export class Replicator {
     const { catalogue, port } = this.#options;
     const knownRevisions = owners.map((owner) => ({ owner, revision: catalogue.get(owner).revision }));
     const reply = await port.request(
-      { type: "user", data: pack({ type: "fetch", known: knownRevisions }) },
+      { type: "user", data: encodeRecordMessage({ type: "fetch", known: knownRevisions }) },
       from,
       FETCH_TIMEOUT,
     );
     try {
-      const response = reply.type === "user" ? unpack(reply.data, MAX_JSON_BYTES.stream) : undefined;
+      const response = reply.type === "user"
+        ? decodeRecordMessage(reply.data, MAX_JSON_BYTES.stream)
+        : undefined;
       for (const snapshot of response?.type === "snapshots" ? response.snapshots : []) {
         if (this.#isNew(snapshot)) catalogue.set(snapshot);
       }

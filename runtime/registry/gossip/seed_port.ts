@@ -9,7 +9,7 @@
 import type { Clock } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { PeerAddress } from "../../system/peers.ts";
-import { lendsPort, metaOf, revisionOf } from "./record_messages.ts";
+import { encodeMemberMeta, lendsPort, revisionOf } from "./record_messages.ts";
 import { isLive } from "./swim/members.ts";
 import type { MemberChange, Swim } from "./swim/swim.ts";
 import type { MemberInfo } from "./wire/messages.ts";
@@ -58,7 +58,7 @@ export class SeedPort {
    */
   lend(): void {
     const { swim } = this.#options;
-    if (!lendsPort(swim.self)) swim.change({ meta: metaOf(revisionOf(swim.self)!, true) });
+    if (!lendsPort(swim.self)) swim.change({ meta: encodeMemberMeta(revisionOf(swim.self)!, true) });
   }
 
   /** Takes over the port if its holder has ended. Call this method for each change of another member. */

@@ -7,7 +7,7 @@
 import type { Clock, Timer } from "../../system/clock.ts";
 
 /** A clock whose timers can all be cancelled at once. */
-export class Timers implements Clock {
+export class StoppableClock implements Clock {
   readonly #clock: Clock;
   readonly #active = new Set<Timer>();
   #isStopped = false;
@@ -47,7 +47,7 @@ export class Timers implements Clock {
  * reason is that an event loop that was blocked runs its timers before it reads the packets that have arrived, so the
  * awaited response may already be there.
  */
-export function afterReading(
+export function afterWithReadGrace(
   clock: Clock,
   { ms, late, grace }: { readonly ms: number; readonly late: number; readonly grace: number },
   callback: () => void,

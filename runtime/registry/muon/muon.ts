@@ -14,8 +14,8 @@ import { warnOfNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { CHANNEL } from "./channel.ts";
-import { type ServerOptions, Servers } from "./servers.ts";
-import { DISCOVERY, MOST_NAMES, type Snapshot, type SnapshotRequest } from "./snapshot.ts";
+import { DiscoveryServers, type ServerOptions } from "./servers.ts";
+import { DISCOVERY_SERVICE, MAX_SNAPSHOT_SERVICES, type Snapshot, type SnapshotRequest } from "./snapshot.ts";
 
 /** Options of {@link createMuonRegistry}. */
 export interface MuonRegistryOptions extends ServerOptions {
@@ -40,7 +40,7 @@ export function createMuonRegistry(options: MuonRegistryOptions): Registry {
     takesMore: true,
   });
   const { system: { clock }, namespace, poll, log } = options;
-  const servers = new Servers(options);
+  const servers = new DiscoveryServers(options);
   const registry = createPolledRegistry(new DiscoveryBackend(servers, options.address), {
     namespace,
     clock,
@@ -55,24 +55,26 @@ class DiscoveryBackend implements PolledBackend {
   readonly address: string;
   readonly endsLooks = true;
   anew = false;
-  readonly #servers: Servers;
+  readonly #servers: DiscoveryServers;
   #lastSnapshot: Required<Omit<Snapshot, "away">> | undefined;
 
-  constructor(servers: Servers, address: string) {
+  constructor(servers: DiscoveryServers, address: string) {
     this.#servers = servers;
     this.address = address;
   }
 
   async look(names?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
     const last = this.#lastSnapshot;
-    const services = names === undefined || names.size > MOST_NAMES ? undefined : [...names].sort();
+    const services = names === undefined || names.size > MAX_SNAPSHOT_SERVICES
+      ? undefined
+      : [...names].sort();
     const response = await this.#servers.call(
       "Snapshot",
       { services, tag: last?.tag } satisfies SnapshotRequest,
     );
     const { instance, tag, records = tag === last?.tag ? last?.records : undefined } = response;
     if (typeof instance !== "string" || typeof tag !== "string" || !Array.isArray(records)) {
-      throw new MuonError("unavailable", `The server at ${this.address} is not ${DISCOVERY}`, {
+      throw new MuonError("unavailable", `The server at ${this.address} is not ${DISCOVERY_SERVICE}`, {
         id: "muon.registry",
       });
     }

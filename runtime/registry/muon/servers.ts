@@ -17,7 +17,7 @@ import { readBody } from "../../util/body.ts";
 import { text, toBase64, utf8 } from "../../util/bytes.ts";
 import { Ending } from "../../util/ending.ts";
 import type { Channel } from "./channel.ts";
-import { DISCOVERY } from "./snapshot.ts";
+import { DISCOVERY_SERVICE } from "./snapshot.ts";
 
 /** How long one server has to respond, in ms. */
 const REQUEST_TIMEOUT = 2_000;
@@ -69,7 +69,7 @@ export interface ServerOptions {
 type Json = Readonly<Record<string, unknown>>;
 
 /** The client for the servers of `muon.discovery`. It calls the first server that responds, and keeps using that server. */
-export class Servers implements Channel {
+export class DiscoveryServers implements Channel {
   readonly #options: ServerOptions;
   readonly #fetch: typeof fetch;
   readonly #proofFor: ReturnType<typeof ownerProofs>;
@@ -104,10 +104,10 @@ export class Servers implements Channel {
     const token = await this.token();
     const callServer = async (url: URL) => {
       const proof = await this.#proofFor(
-        DISCOVERY,
+        DISCOVERY_SERVICE,
         `${url.hostname}:${url.port || (url.protocol === "https:" ? 443 : 80)}`,
       );
-      const { status, json } = await this.#post(new URL(`/${DISCOVERY}.Registry/${method}`, url), {
+      const { status, json } = await this.#post(new URL(`/${DISCOVERY_SERVICE}.Registry/${method}`, url), {
         body: JSON.stringify({ ...input, namespace: this.#options.namespace }),
         headers: {
           "content-type": "application/json",
@@ -198,7 +198,7 @@ export class Servers implements Channel {
     }
     throw new MuonError(
       "unavailable",
-      `Cannot reach ${DISCOVERY} (${reasons.join("; ")}). Is muon os running there?`,
+      `Cannot reach ${DISCOVERY_SERVICE} (${reasons.join("; ")}). Is muon os running there?`,
       { id: ERROR_ID },
     );
   }

@@ -8,10 +8,10 @@
 import type { ServiceRecord } from "../../model/record/record.ts";
 
 /** Name of the discovery service. */
-export const DISCOVERY = "muon.discovery";
+export const DISCOVERY_SERVICE = "muon.discovery";
 
 /** Maximum number of service names in a request. A client that needs more services requests all of them. */
-export const MOST_NAMES = 256;
+export const MAX_SNAPSHOT_SERVICES = 256;
 
 /** A request for the current service records. */
 export interface SnapshotRequest {

@@ -20,7 +20,7 @@ import {
 /** Maximum size of a record without its endpoints, in bytes. This is Deno KV's size limit for a value. */
 export const MAX_RECORD = 65_536;
 /** Maximum size of a list of endpoints, in bytes. This is enough for about 30,000 methods. */
-export const MAX_ENDPOINTS = 4_194_304;
+export const MAX_ENDPOINTS_BYTES = 4_194_304;
 
 /** Says when a node was last known to be alive, and for how long it counts as alive. */
 export interface Renewal {
@@ -43,7 +43,7 @@ export interface StoredRecord extends Renewal {
 }
 
 /** The process that writes a record. */
-export interface Writer {
+export interface WritingProcess {
   /** The pid of the process. It is stored only for people who inspect the store. */
   readonly pid: number;
   /** The name of the machine. It is stored only for people who inspect the store. */
@@ -101,7 +101,7 @@ export function groupOfName(name: string): string {
  */
 export function encodeRecord(
   { service, endpoints, written, ttl }: Omit<StoredRecord, "registered" | "process">,
-  { pid, hostname, process }: Writer,
+  { pid, hostname, process }: WritingProcess,
 ): Uint8Array {
   const { name, version, metadata, nodes } = service;
   const hasInlineEndpoints = endpoints === undefined;
@@ -187,15 +187,15 @@ export function decodeRenewal(bytes: Uint8Array | undefined): Renewal | undefine
 /**
  * Encodes a service's list of endpoints. Also returns the name to store it under, which is a hash of the bytes.
  *
- * @throws {RangeError} If the list is larger than {@link MAX_ENDPOINTS}.
+ * @throws {RangeError} If the list is larger than {@link MAX_ENDPOINTS_BYTES}.
  */
 export function encodeEndpoints(
   { name, endpoints }: ServiceRecord,
 ): { readonly name: string; readonly bytes: Uint8Array } {
   const bytes = utf8(JSON.stringify(endpoints));
-  if (bytes.length > MAX_ENDPOINTS) {
+  if (bytes.length > MAX_ENDPOINTS_BYTES) {
     throw new RangeError(
-      `Endpoints of service "${name}" must fit into ${MAX_ENDPOINTS} bytes: they have ${bytes.length}; ` +
+      `Endpoints of service "${name}" must fit into ${MAX_ENDPOINTS_BYTES} bytes: they have ${bytes.length}; ` +
         `split them into several services`,
     );
   }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { DURABLE_ON } from "../../../runtime/events/other_brokers.ts";
+import { DURABLE_BROKER_KEY } from "../../../runtime/events/other_brokers.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { VirtualClock } from "../../../testing.ts";
 import { type CreateStorage, DAY, down, numbers, start, UNHEARD } from "./world.ts";
@@ -150,7 +150,7 @@ export function relayTests(create: CreateStorage): void {
   test("an event that nobody takes waits for the broker of its durable subscriber", async () => {
     await using world = await start(create);
     const shop = await world.process("a");
-    const metadata = { subscriber: "true", topic: UNHEARD, [DURABLE_ON]: "redis://b:6379" };
+    const metadata = { subscriber: "true", topic: UNHEARD, [DURABLE_BROKER_KEY]: "redis://b:6379" };
     const record = {
       name: "shipping",
       version: "1",

@@ -6,7 +6,7 @@
 
 import { isLive } from "../../../runtime/registry/gossip/swim/members.ts";
 import { Swim } from "../../../runtime/registry/gossip/swim/swim.ts";
-import { TUNING, type Tuning } from "../../../runtime/registry/gossip/swim/tuning.ts";
+import { DEFAULT_SWIM_TUNING, type Tuning } from "../../../runtime/registry/gossip/swim/tuning.ts";
 import { Envelope } from "../../../runtime/registry/gossip/wire/envelope.ts";
 import { GossipPort } from "../../../runtime/registry/gossip/wire/port.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
@@ -60,7 +60,7 @@ async function startRing(sim: Simulation, { size, tuning, joined = true }: RingO
         clock,
         random,
         network,
-        tuning: { ...TUNING, ...tuning },
+        tuning: { ...DEFAULT_SWIM_TUNING, ...tuning },
         takesUserMessages: () => false,
         changed: (change, { name }) => void (change === "dead" && deaths.push(name)),
       });

@@ -1,7 +1,7 @@
 /** `muon sql` */
 import { createOutboxTablesSql, type Dialect } from "../../../os/outbox/sql/tables.ts";
 import { CREATE_FILE_TABLES_SQL as SQLITE_STORE } from "../../../os/store/drivers/sqlite/table.ts";
-import { FILE_TABLES as SQLITE_BROKER } from "../../../runtime/broker/sqlite/schema.ts";
+import { EVENTS_FILE_SQL as SQLITE_BROKER } from "../../../runtime/broker/sqlite/schema.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 

@@ -17,9 +17,9 @@ import {
 import { type BrokerContext, createBroker } from "../../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../../runtime/broker/member.ts";
-import { checkSequence } from "../../../../runtime/broker/position.ts";
+import { checkSequencePosition } from "../../../../runtime/broker/position.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../../runtime/broker/retention.ts";
-import { asExternal, externalIn, onlyLooks } from "../../../../runtime/broker/routes.ts";
+import { externalMarkerOf, isInspectOnly, pickExternalMarker } from "../../../../runtime/broker/routes.ts";
 import { timeToSend } from "../../../../runtime/engine_support/silence.ts";
 import { isPattern } from "../../../../runtime/model/definition.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
@@ -123,7 +123,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
     takesMore: true,
   });
   try {
-    const isExternal = externalIn(options) !== undefined;
+    const isExternal = externalMarkerOf(options) !== undefined;
     const jetstream = await openJetStream(options.nats, options.namespace, { isExternal });
     await checkStreamFormat(jetstream, options.nats);
     const driver = createJetStreamDriver(jetstream, options);
@@ -257,7 +257,7 @@ function createJetStreamDriver(
     },
 
     join(topic, { queue, from }) {
-      checkSequence(from, "jetstream");
+      checkSequencePosition(from, "jetstream");
       checkNameLength(prefix + topic, queue ?? messageIdPrefix);
       checkPattern(topic);
       if (isExternal && queue !== undefined) checkConsumerName(queue);
@@ -279,13 +279,13 @@ function createJetStreamDriver(
     },
 
     async *read(topic, options) {
-      checkSequence(options.from, "jetstream");
+      checkSequencePosition(options.from, "jetstream");
       const { follow, signal } = options;
       streams.forget(topic);
       // Create a missing stream only for a program that follows the topic, because it needs a stream to get the events
       // of other clients. A reader that only inspects must not create one, because a stream responds to the requests on
       // its subject.
-      let stream = await (follow && !onlyLooks(options) ? streams.of(topic) : streams.find(topic));
+      let stream = await (follow && !isInspectOnly(options) ? streams.of(topic) : streams.find(topic));
       const from = stream === undefined ? "first" : options.from ?? "first";
       while (stream === undefined && follow && !signal.aborted) {
         await sleep(clock, STREAM_POLL_INTERVAL, { signal }).catch(() => {});
@@ -306,7 +306,7 @@ function createJetStreamDriver(
         try {
           ({ message } = (isExternal ? readStoredExternal : readStored)(stored, id, stored.timestampNanos));
         } catch (error) {
-          if (!onlyLooks(options)) throw error;
+          if (!isInspectOnly(options)) throw error;
           message = { id, header: {}, body: stored.data };
         }
         yield { position, time: storedTimeOf(stored), message };
@@ -392,7 +392,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       replicas: options.jetstream_replicas || undefined,
-      ...asExternal(options),
+      ...pickExternalMarker(options),
     }),
 }) as Plugin<"broker", typeof FLAGS>;
 

@@ -7,8 +7,8 @@
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { Msg } from "@nats-io/transport-node";
 import type { ReadFrom } from "../../../../runtime/broker/broker.ts";
-import { Changes } from "../../../../runtime/broker/changes.ts";
-import { LEASE, type Member } from "../../../../runtime/broker/member.ts";
+import { ChangeNotifier } from "../../../../runtime/broker/changes.ts";
+import { DEFAULT_BROKER_LEASE, type Member } from "../../../../runtime/broker/member.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import type { JetStreamApi } from "../../client/jetstream.ts";
 import { Puller, type PullerOptions } from "./puller.ts";
@@ -63,11 +63,11 @@ interface ActivePullers {
 
 /** A subscriber that pulls events from the server, and creates its queue again if the queue has been deleted. */
 export class JetStreamSubscriber implements Member<Reservation> {
-  lease = LEASE;
+  lease = DEFAULT_BROKER_LEASE;
   readonly #options: JetStreamSubscriberOptions;
   /** The name of the subscriber's queue, or a unique name if it has no queue. */
   readonly #queueName: string;
-  readonly #changes: Changes;
+  readonly #changes: ChangeNotifier;
   readonly #warnings: QueueWarnings;
   /** Events that have arrived but have not been returned by {@link take} yet. */
   readonly #readyEvents: Reservation[] = [];
@@ -88,7 +88,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   private constructor(options: JetStreamSubscriberOptions) {
     this.#options = options;
     this.#queueName = options.queue ?? options.nats.createInbox();
-    this.#changes = new Changes(options.clock, QUEUE_CHECK_INTERVAL);
+    this.#changes = new ChangeNotifier(options.clock, QUEUE_CHECK_INTERVAL);
     this.#warnings = new QueueWarnings(options);
   }
 
@@ -202,7 +202,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
         topic,
         durable: queue !== undefined,
         from: this.#startPosition(stream),
-        lease: { ms: lease ?? LEASE, set: lease !== undefined && previous === undefined },
+        lease: { ms: lease ?? DEFAULT_BROKER_LEASE, set: lease !== undefined && previous === undefined },
         check(existing): void {
           const problem = hasOtherSubjects(existing, stream, prefix + topic)
             ? `has other subjects than "${topic}"`
@@ -224,7 +224,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
       ) {
         return;
       }
-      this.lease = (info.config.ack_wait ?? LEASE * NANOS_PER_MS) / NANOS_PER_MS;
+      this.lease = (info.config.ack_wait ?? DEFAULT_BROKER_LEASE * NANOS_PER_MS) / NANOS_PER_MS;
       this.#lastPosition = info.ack_floor.stream_seq;
       this.#activePullers = this.#createPullers({ ...this.#options, ...location, gone: false }, created);
     } catch (error) {
@@ -273,7 +273,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
     // frozen process again and again.
     const events = createPuller({
       consumer: () => this.#consumers!.info,
-      expires: Math.min(this.lease, LEASE),
+      expires: Math.min(this.lease, DEFAULT_BROKER_LEASE),
     });
     // Keep this pull request open even while all handlers are busy, because the number of open requests is how a
     // queue's subscribers are counted.

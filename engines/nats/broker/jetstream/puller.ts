@@ -9,7 +9,7 @@ import type { Msg, Subscription } from "@nats-io/transport-node";
 import { type Clock, sleep, type Timer } from "../../../../runtime/system/clock.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
-import { SETTLE } from "../../../../runtime/broker/member.ts";
+import { IN_TRANSIT_WAIT } from "../../../../runtime/broker/member.ts";
 import { PullSizeEstimator } from "./limits.ts";
 import { NANOS_PER_MS } from "./streams.ts";
 
@@ -115,14 +115,14 @@ export class Puller {
    */
   async #waitUntilQuiet(): Promise<void> {
     const { nats, clock } = this.#options;
-    const deadline = clock.now() + SETTLE.most;
+    const deadline = clock.now() + IN_TRANSIT_WAIT.most;
     for (
       let previousCount = 0;
       this.#outstandingCount > 0 && this.#outstandingCount !== previousCount && clock.now() < deadline;
     ) {
       previousCount = this.#outstandingCount;
       await nats.connection.flush();
-      if (this.#outstandingCount > 0) await sleep(clock, SETTLE.quiet);
+      if (this.#outstandingCount > 0) await sleep(clock, IN_TRANSIT_WAIT.quiet);
     }
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
-import { covers } from "../../../../runtime/broker/patterns.ts";
+import { patternCovers } from "../../../../runtime/broker/patterns.ts";
 import { isPattern } from "../../../../runtime/model/definition.ts";
 import { isError, messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
@@ -311,7 +311,7 @@ export class Streams {
 
   async #coversPattern(stream: string, pattern: string): Promise<boolean> {
     const { subjects = [] } = (await this.#manager.streams.info(stream)).config;
-    return subjects.some((subject) => covers(subject, pattern));
+    return subjects.some((subject) => patternCovers(subject, pattern));
   }
 
   /** Returns the name of one of muon's internal streams, and creates the stream if it is missing. */

@@ -5,7 +5,12 @@
  */
 
 import { FairLoop } from "../../../../runtime/broker/fair_loop.ts";
-import { fileError, type FileKind, replacedError, Writer } from "../../../../runtime/broker/sqlite/writer.ts";
+import {
+  fileError,
+  type FileKind,
+  replacedError,
+  SqliteWriter,
+} from "../../../../runtime/broker/sqlite/writer.ts";
 import { MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
@@ -78,7 +83,7 @@ interface OpenFile {
   readonly database: SqlDatabase;
   readonly table: SqliteKvTable;
   readonly search: SqliteSearch;
-  readonly writer: Writer;
+  readonly writer: SqliteWriter;
 }
 
 /** Shows the writer whether an operation is aborted, without creating the operation's lazy signal. */
@@ -377,7 +382,7 @@ export class SqliteKv implements Db, WithOrigin {
           if (database.checkpoint !== undefined) {
             database.exec(`PRAGMA wal_autocheckpoint=${WAL_PAGES.blocking}`);
           }
-          const writer = new Writer({
+          const writer = new SqliteWriter({
             database,
             path,
             kind: STORE_FILE_KIND,

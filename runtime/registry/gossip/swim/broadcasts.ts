@@ -20,7 +20,7 @@ const MAX_EXAMINED = 120;
  * A queue that gossips each message a limited number of times. Messages that were sent least often go first, and among
  * those the newest.
  */
-export class Broadcasts {
+export class BroadcastQueue {
   readonly #bySubject = new Map<string, Broadcast>();
   readonly #bySendCount: Broadcast[][] = [];
   readonly #capacity: number;

@@ -8,7 +8,7 @@ import { below, type Random } from "../../../system/random.ts";
 import { MAX_MEMBERS, type MemberInfo, type MemberState } from "../wire/messages.ts";
 
 /** Another member of the gossip ring, as this member sees it. */
-export interface Member extends MemberState {
+export interface RingMember extends MemberState {
   /** The latest information that the member has announced about itself. */
   info: MemberInfo;
   /** Whether the member is alive, suspect, dead or has left. */
@@ -31,11 +31,11 @@ export function isLive({ state }: MemberState): boolean {
 }
 
 /** The other members, in the random order in which they are probed. */
-export class Members {
+export class MemberList {
   readonly #random: Random;
-  readonly #byName = new Map<string, Member>();
-  readonly #removed = new Set<Member>();
-  #ring: Member[] = [];
+  readonly #byName = new Map<string, RingMember>();
+  readonly #removed = new Set<RingMember>();
+  #ring: RingMember[] = [];
   #nextProbeIndex = 0;
 
   constructor(random: Random) {
@@ -43,22 +43,22 @@ export class Members {
   }
 
   /** The live members, and the members that have recently died or left. */
-  get ring(): readonly Member[] {
+  get ring(): readonly RingMember[] {
     return this.#ring;
   }
 
   /** The members that were removed from the ring some time after they died or left, oldest first. */
-  get removed(): ReadonlySet<Member> {
+  get removed(): ReadonlySet<RingMember> {
     return this.#removed;
   }
 
   /** Returns a member by name, even if it was removed from the ring. */
-  get(name: string): Member | undefined {
+  get(name: string): RingMember | undefined {
     return this.#byName.get(name);
   }
 
   /** Adds a member to the ring, unless it is already there. Returns `false` if the ring is full. */
-  add(member: Member): boolean {
+  add(member: RingMember): boolean {
     if (this.#byName.has(member.info.name) && !this.#removed.has(member)) return true;
     if (this.#ring.length + 1 >= MAX_MEMBERS) return false;
     this.#removed.delete(member);
@@ -68,7 +68,7 @@ export class Members {
   }
 
   /** Removes the members that died or left before a given time, and returns them. */
-  removeEnded(before: number): Member[] {
+  removeEnded(before: number): RingMember[] {
     const ended = this.#ring.filter((member) => !isLive(member) && member.ended < before);
     if (ended.length === 0) return ended;
     for (const member of ended) this.#removed.add(member);
@@ -84,7 +84,7 @@ export class Members {
   }
 
   /** Returns the next live member to probe. Each round covers all live members, in a new random order. */
-  nextToProbe(): Member | undefined {
+  nextToProbe(): RingMember | undefined {
     for (let stepsLeft = 2 * this.#ring.length; stepsLeft > 0; stepsLeft--) {
       if (this.#nextProbeIndex >= this.#ring.length) {
         this.#nextProbeIndex = 0;
@@ -97,8 +97,8 @@ export class Members {
   }
 
   /** Returns `count` random members that match a predicate, or all matching members if there are fewer. */
-  pick(count: number, isWanted: (member: Member) => boolean): Member[] {
-    const picked: Member[] = [];
+  pick(count: number, isWanted: (member: RingMember) => boolean): RingMember[] {
+    const picked: RingMember[] = [];
     const { length } = this.#ring;
     // Take consecutive members from a random start. The ring is shuffled, so neighbours are a random sample.
     for (

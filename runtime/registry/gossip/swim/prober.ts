@@ -8,18 +8,18 @@ import type { Clock, Timer } from "../../../system/clock.ts";
 import { isLoopback } from "../../../system/host_port.ts";
 import type { PeerAddress } from "../../../system/peers.ts";
 import { below, type Random } from "../../../system/random.ts";
-import { afterReading } from "../timers.ts";
-import type { Accusation, IndirectPing, MemberInfo, Message, Ping } from "../wire/messages.ts";
+import { afterWithReadGrace } from "../timers.ts";
+import type { Accusation, GossipMessage, IndirectPing, MemberInfo, Ping } from "../wire/messages.ts";
 import type { GossipNetwork } from "../wire/port.ts";
-import type { Member, Members } from "./members.ts";
-import { LAN, type Tuning } from "./tuning.ts";
+import type { MemberList, RingMember } from "./members.ts";
+import { LAN_CONFIG, type Tuning } from "./tuning.ts";
 
 /** Options of {@link Prober}. */
 export interface ProberOptions {
   /** Returns this member. */
   readonly self: () => PeerAddress & { readonly name: string };
   /** The other members of the ring. */
-  readonly members: Members;
+  readonly members: MemberList;
   /** Times the probes. */
   readonly clock: Clock;
   /** Random numbers. */
@@ -29,7 +29,7 @@ export interface ProberOptions {
   /** The settings in which muon differs from memberlist. */
   readonly tuning: Tuning;
   /** Sends a datagram. */
-  readonly send: (messages: readonly Message[], to: PeerAddress) => void;
+  readonly send: (messages: readonly GossipMessage[], to: PeerAddress) => void;
   /** Called when a probe has failed. */
   readonly accuse: (accusation: Accusation) => void;
   /** Called when a member has responded to two consecutive probes only over TCP. */
@@ -54,7 +54,7 @@ export class Prober {
   readonly #options: ProberOptions;
   readonly #pending = new Map<number, PendingPing>();
   /** The members that responded to their last probe only over TCP. */
-  readonly #tcpOnlyMembers = new WeakSet<Member>();
+  readonly #tcpOnlyMembers = new WeakSet<RingMember>();
   #sequence: number;
   #isProbing = false;
   /** Lifeguard's local health multiplier. A member that misses packets itself waits longer for the acks of others. */
@@ -72,7 +72,7 @@ export class Prober {
    * shortens the wait.
    */
   slowDown(change: number): void {
-    this.#slowdown = Math.min(LAN.maxSlowdown, Math.max(1, this.#slowdown + change));
+    this.#slowdown = Math.min(LAN_CONFIG.maxSlowdown, Math.max(1, this.#slowdown + change));
   }
 
   /** Probes the next member, unless a probe is in progress. */
@@ -88,7 +88,7 @@ export class Prober {
       incarnation: info.incarnation,
       from: self().name,
     };
-    const timeout = LAN.probeInterval * this.#slowdown;
+    const timeout = LAN_CONFIG.probeInterval * this.#slowdown;
     let expectedNacks = 0;
     let wasRefused = false;
     let isOverTcp = false;
@@ -103,10 +103,10 @@ export class Prober {
       accuse(suspect);
     });
     const { ping } = pending;
-    const fallback = this.#after(LAN.probeTimeout, async () => {
+    const fallback = this.#after(LAN_CONFIG.probeTimeout, async () => {
       for (
         const helper of members.pick(
-          LAN.indirectChecks,
+          LAN_CONFIG.indirectChecks,
           (other) => other !== member && other.state === "alive",
         )
       ) {
@@ -114,7 +114,7 @@ export class Prober {
         if (nack) expectedNacks++;
         send([{ ...ping, type: "indirectPing", target: info, nack }], helper.info);
       }
-      const reply = await network.request(ping, info, timeout - LAN.probeTimeout);
+      const reply = await network.request(ping, info, timeout - LAN_CONFIG.probeTimeout);
       isOverTcp = reply.type === "ack" && reply.sequence === ping.sequence;
       if (isOverTcp) pending.finish(true);
       wasRefused = reply.type === "refused" && tuning.trustRefusals;
@@ -127,9 +127,15 @@ export class Prober {
   }
 
   /** Sends messages and a ping in one datagram. Resolves with `true` if the ack arrives in time. */
-  deliver(messages: readonly Message[], to: Pick<MemberInfo, "name" | "ip" | "port">): Promise<boolean> {
+  deliver(
+    messages: readonly GossipMessage[],
+    to: Pick<MemberInfo, "name" | "ip" | "port">,
+  ): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#options.send([...messages, this.#createPendingPing(to.name, LAN.probeTimeout, resolve).ping], to);
+      this.#options.send([
+        ...messages,
+        this.#createPendingPing(to.name, LAN_CONFIG.probeTimeout, resolve).ping,
+      ], to);
     });
   }
 
@@ -164,6 +170,6 @@ export class Prober {
 
   #after(ms: number, callback: () => void): Timer {
     const { clock, tuning } = this.#options;
-    return afterReading(clock, { ms, late: tuning.lateTimer, grace: PACKET_READ_GRACE }, callback);
+    return afterWithReadGrace(clock, { ms, late: tuning.lateTimer, grace: PACKET_READ_GRACE }, callback);
   }
 }

@@ -6,8 +6,8 @@
  */
 
 import type { Clock, Timer } from "../../../system/clock.ts";
-import { afterReading } from "../timers.ts";
-import { LAN } from "./tuning.ts";
+import { afterWithReadGrace } from "../timers.ts";
+import { LAN_CONFIG } from "./tuning.ts";
 
 /** Options of {@link Suspicion}. */
 export interface SuspicionOptions {
@@ -35,7 +35,7 @@ export class Suspicion {
     this.#options = options;
     this.#accusers = new Set([options.from]);
     this.#startedAt = options.clock.now();
-    this.#expectedConfirmations = options.size - 2 < LAN.confirmations ? 0 : LAN.confirmations;
+    this.#expectedConfirmations = options.size - 2 < LAN_CONFIG.confirmations ? 0 : LAN_CONFIG.confirmations;
     this.#timer = this.#schedule();
   }
 
@@ -55,12 +55,12 @@ export class Suspicion {
 
   #schedule(): Timer {
     const { clock, size, late, expired } = this.#options;
-    const min = Math.round(LAN.suspicion * Math.max(1, Math.log10(size)));
-    const max = min * LAN.unconfirmedFactor;
+    const min = Math.round(LAN_CONFIG.suspicion * Math.max(1, Math.log10(size)));
+    const max = min * LAN_CONFIG.unconfirmedFactor;
     const progress = this.#expectedConfirmations === 0
       ? 1
       : Math.log(this.#accusers.size) / Math.log(this.#expectedConfirmations + 1);
     const ms = Math.max(0, this.#startedAt + Math.round(max - progress * (max - min)) - clock.now());
-    return afterReading(clock, { ms, late, grace: min }, expired);
+    return afterWithReadGrace(clock, { ms, late, grace: min }, expired);
   }
 }

@@ -10,18 +10,18 @@ import type { PeerAddress } from "../../../system/peers.ts";
 import { below, type Random } from "../../../system/random.ts";
 import {
   type Accusation,
-  encode,
+  encodeForDatagram,
+  type GossipMessage,
   MAX_MEMBERS,
   type MemberInfo,
   type MemberState,
-  type Message,
 } from "../wire/messages.ts";
 import type { GossipNetwork, MessageHandler, Reply } from "../wire/port.ts";
-import { Broadcasts } from "./broadcasts.ts";
-import { isLive, type Member, Members } from "./members.ts";
+import { BroadcastQueue } from "./broadcasts.ts";
+import { isLive, MemberList, type RingMember } from "./members.ts";
 import { Prober } from "./prober.ts";
 import { Suspicion } from "./suspicion.ts";
-import { LAN, TUNING, type Tuning } from "./tuning.ts";
+import { DEFAULT_SWIM_TUNING, LAN_CONFIG, type Tuning } from "./tuning.ts";
 
 /** Options of {@link Swim}. */
 export interface SwimOptions {
@@ -73,15 +73,15 @@ const DIRECT_FAN_OUT = 8;
 /** Runs the SWIM membership protocol for one member of a gossip ring. */
 export class Swim implements MessageHandler {
   /** The other members. */
-  readonly members: Members;
+  readonly members: MemberList;
   /** How many suspicions and deaths this member has seen, and how many accusations against itself it has refuted. */
   readonly counts = { suspicion: 0, death: 0, refutation: 0 };
   readonly #options: SwimOptions;
   readonly #tuning: Tuning;
   readonly #prober: Prober;
-  readonly #broadcasts = new Broadcasts(MAX_MEMBERS);
-  readonly #userMessages = new Broadcasts(MAX_USER_MESSAGES);
-  readonly #suspicions = new Map<Member, Suspicion>();
+  readonly #broadcasts = new BroadcastQueue(MAX_MEMBERS);
+  readonly #userMessages = new BroadcastQueue(MAX_USER_MESSAGES);
+  readonly #suspicions = new Map<RingMember, Suspicion>();
   #self: MemberInfo;
   #liveCount = 1;
   #hasLeft = false;
@@ -90,32 +90,32 @@ export class Swim implements MessageHandler {
 
   /** Starts a member that does not know any other member yet. */
   constructor(options: SwimOptions) {
-    const { self, random, clock, tuning = TUNING } = this.#options = options;
+    const { self, random, clock, tuning = DEFAULT_SWIM_TUNING } = this.#options = options;
     this.#tuning = tuning;
     this.#self = { ...self, incarnation: 1, versions: PROTOCOL_VERSIONS };
-    this.members = new Members(random);
+    this.members = new MemberList(random);
     this.#prober = new Prober({
       ...options,
       self: () => this.#self,
       tuning,
       members: this.members,
-      send: (messages, to) => this.#send(messages.map(encode), to),
+      send: (messages, to) => this.#send(messages.map(encodeForDatagram), to),
       accuse: (accusation) => this.#handleAccusation(accusation),
     });
     let lastProbe = clock.now();
-    this.#every(() => LAN.probeInterval, () => {
+    this.#every(() => LAN_CONFIG.probeInterval, () => {
       // Exchange member lists if this process was blocked or suspended, because the other members may have declared it
       // dead.
-      if (clock.now() - lastProbe > LAN.suspicion) this.#pushPull();
+      if (clock.now() - lastProbe > LAN_CONFIG.suspicion) this.#pushPull();
       lastProbe = clock.now();
       this.#prober.probe();
     });
     this.#every(
-      () => LAN.pushPullInterval * Math.max(1, Math.ceil(Math.log2(this.#liveCount)) - 4),
+      () => LAN_CONFIG.pushPullInterval * Math.max(1, Math.ceil(Math.log2(this.#liveCount)) - 4),
       () => this.#pushPull(),
     );
     this.#every(() => RECONNECT.interval, () => {
-      for (const { info } of this.members.removeEnded(clock.now() - LAN.gossipToTheDead)) {
+      for (const { info } of this.members.removeEnded(clock.now() - LAN_CONFIG.gossipToTheDead)) {
         options.changed("removed", info);
       }
       void this.#reconnect();
@@ -195,22 +195,23 @@ export class Swim implements MessageHandler {
   async mayBeReplaced(member: MemberInfo): Promise<boolean> {
     if (await this.#prober.deliver([], member)) return false;
     const { network, clock } = this.#options;
-    const deadline = clock.now() + LAN.probeTimeout;
+    const deadline = clock.now() + LAN_CONFIG.probeTimeout;
     const ping = { type: "ping", sequence: 0, name: member.name, source: this.#self } as const;
-    return (await network.request(ping, member, LAN.probeInterval)).type !== "ack" && clock.now() < deadline;
+    return (await network.request(ping, member, LAN_CONFIG.probeInterval)).type !== "ack" &&
+      clock.now() < deadline;
   }
 
   /** Gossips a user message. It replaces an earlier message about the same subject. */
   spread(subject: string, data: Uint8Array): void {
-    this.#userMessages.add(subject, encode({ type: "user", data }));
+    this.#userMessages.add(subject, encodeForDatagram({ type: "user", data }));
     this.#startGossip();
   }
 
-  receive(message: Message, from: PeerAddress): void {
+  receive(message: GossipMessage, from: PeerAddress): void {
     switch (message.type) {
       case "ping": {
         const ack = this.respond(message);
-        return ack && this.#send([encode(ack)], message.source ?? from);
+        return ack && this.#send([encodeForDatagram(ack)], message.source ?? from);
       }
       case "indirectPing":
         return void this.#prober.relay(message, from);
@@ -225,7 +226,7 @@ export class Swim implements MessageHandler {
     }
   }
 
-  respond(request: Message): Message | undefined {
+  respond(request: GossipMessage): GossipMessage | undefined {
     if (request.type === "ping" && (request.name === this.#self.name || request.name === "")) {
       return { type: "ack", sequence: request.sequence };
     }
@@ -235,7 +236,7 @@ export class Swim implements MessageHandler {
   }
 
   /** Sends messages directly to a few members. Resolves after three acks, so that a single dead member causes no delay. */
-  #announce(messages: readonly Message[], isWanted: (member: MemberInfo) => boolean): Promise<unknown> {
+  #announce(messages: readonly GossipMessage[], isWanted: (member: MemberInfo) => boolean): Promise<unknown> {
     const enoughAcks = Promise.withResolvers<void>();
     let acks = 0;
     const deliveries = this.members.pick(DIRECT_FAN_OUT, (member) => isLive(member) && isWanted(member.info))
@@ -243,16 +244,16 @@ export class Swim implements MessageHandler {
         // Fall back to TCP if there is no ack. Where UDP is blocked, the change would otherwise wait for the next
         // push/pull.
         if (!await this.#prober.deliver(messages, info)) await this.#pushStateOverTcp(info);
-        else if (++acks === LAN.fanOut) enoughAcks.resolve();
+        else if (++acks === LAN_CONFIG.fanOut) enoughAcks.resolve();
       });
     return Promise.race([enoughAcks.promise, Promise.all(deliveries)]);
   }
 
   async #pushStateOverTcp(member: MemberInfo): Promise<void> {
-    await this.#options.network.request(this.#pushPullMessage(false), member, LAN.probeTimeout);
+    await this.#options.network.request(this.#pushPullMessage(false), member, LAN_CONFIG.probeTimeout);
   }
 
-  #pushPullMessage(join: boolean): Message {
+  #pushPullMessage(join: boolean): GossipMessage {
     const self = { info: this.#self, state: this.#hasLeft ? "left" : "alive" } as const;
     return { type: "pushPull", join, members: [self, ...this.members.ring] };
   }
@@ -319,11 +320,11 @@ export class Swim implements MessageHandler {
     }
   }
 
-  #accusation(type: Accusation["type"], { info: { name, incarnation } }: Member): Accusation {
+  #accusation(type: Accusation["type"], { info: { name, incarnation } }: RingMember): Accusation {
     return { type, name, incarnation, from: this.#self.name };
   }
 
-  #endSuspicion(member: Member): void {
+  #endSuspicion(member: RingMember): void {
     this.#suspicions.get(member)?.cancel();
     this.#suspicions.delete(member);
   }
@@ -347,9 +348,9 @@ export class Swim implements MessageHandler {
    *
    * @returns Whether the member has responded.
    */
-  async #challenge(member: Member, address: MemberInfo): Promise<boolean> {
+  async #challenge(member: RingMember, address: MemberInfo): Promise<boolean> {
     const now = this.#options.clock.now();
-    if (now < member.challenged + LAN.probeInterval) return false;
+    if (now < member.challenged + LAN_CONFIG.probeInterval) return false;
     member.challenged = now;
     return await this.#prober.deliver([this.#accusation("suspect", member)], address);
   }
@@ -378,8 +379,11 @@ export class Swim implements MessageHandler {
     });
   }
 
-  #broadcast(message: Accusation | Message & { type: "alive" }): void {
-    this.#broadcasts.add(message.type === "alive" ? message.info.name : message.name, encode(message));
+  #broadcast(message: Accusation | GossipMessage & { type: "alive" }): void {
+    this.#broadcasts.add(
+      message.type === "alive" ? message.info.name : message.name,
+      encodeForDatagram(message),
+    );
     this.#startGossip();
   }
 
@@ -398,20 +402,23 @@ export class Swim implements MessageHandler {
     const hasBroadcasts = this.#broadcasts.size > 0;
     const peers = hasBroadcasts || this.#userMessages.size > 0
       ? this.members.pick(
-        LAN.fanOut,
+        LAN_CONFIG.fanOut,
         (member) =>
           hasBroadcasts ? member.state !== "left" : isLive(member) && takesUserMessages(member.info),
       )
       : [];
     for (const peer of peers) this.#send([], peer.info, isLive(peer) && takesUserMessages(peer.info));
     this.#isGossiping = peers.length > 0;
-    if (this.#isGossiping) clock.after(LAN.gossipInterval, () => this.#gossip());
+    if (this.#isGossiping) clock.after(LAN_CONFIG.gossipInterval, () => this.#gossip());
   }
 
   /** Sends a datagram, and fills the rest of it with broadcasts. */
   #send(messages: Uint8Array[], to: PeerAddress, withUserMessages = false): void {
     const { network } = this.#options;
-    const limit = Math.max(this.#tuning.minRetransmits, LAN.retransmits * String(this.#liveCount).length);
+    const limit = Math.max(
+      this.#tuning.minRetransmits,
+      LAN_CONFIG.retransmits * String(this.#liveCount).length,
+    );
     for (const queue of withUserMessages ? [this.#broadcasts, this.#userMessages] : [this.#broadcasts]) {
       if (queue.size === 0) continue;
       messages.push(

@@ -5,7 +5,7 @@
  */
 
 /** memberlist's `DefaultLANConfig`. */
-export const LAN = {
+export const LAN_CONFIG = {
   /** Time between two probes. */
   probeInterval: 1_000,
   /** How long to wait for an ack before trying indirect pings and TCP. */
@@ -50,7 +50,7 @@ export interface Tuning {
 }
 
 /** The default tuning. `swim_test.ts` shows what happens without each setting. */
-export const TUNING: Tuning = {
+export const DEFAULT_SWIM_TUNING: Tuning = {
   trustRefusals: true,
   minRetransmits: 8,
   lateTimer: 100,

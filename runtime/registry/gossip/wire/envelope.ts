@@ -11,19 +11,19 @@ import { concat, EMPTY, hasAt, utf8 } from "../../../util/bytes.ts";
 import { crc32 } from "../../../util/crc32.ts";
 import { decompress } from "./lzw.ts";
 import {
-  decode,
+  decodeFromDatagram,
   encodeForStream,
   fieldsOf,
+  GOSSIP_MESSAGE_TYPE,
+  type GossipMessage,
   MAX_MEMBERS,
   memberStateOf,
-  type Message,
   messageOfFields,
-  TYPE,
 } from "./messages.ts";
-import { type Fields, readStruct } from "./msgpack.ts";
+import { type MsgpackFields, readStruct } from "./msgpack.ts";
 
 /** Maximum size of a message on a TCP stream, before and after decompression, in bytes. */
-export const MAX_STREAM = 8 * 1024 * 1024;
+export const MAX_STREAM_BYTES = 8 * 1024 * 1024;
 /** Maximum size of a datagram after decompression, in bytes. */
 const MAX_DATAGRAM_BYTES = 65_536;
 const MAX_NESTING = 4;
@@ -53,7 +53,7 @@ export type Direction = "request" | "response";
  * Receives the chunks of a stream, and returns the message once it is complete. Throws a `RangeError` if the message is
  * invalid.
  */
-export type StreamReader = (chunk: Uint8Array) => Message | undefined;
+export type StreamReader = (chunk: Uint8Array) => GossipMessage | undefined;
 
 /** Wraps and unwraps the messages of one ring. */
 export class Envelope {
@@ -64,7 +64,9 @@ export class Envelope {
   constructor(options: EnvelopeOptions) {
     this.#options = options;
     const label = this.#label = utf8(options.label);
-    this.#header = label.length === 0 ? EMPTY : concat([Uint8Array.of(TYPE.label, label.length), label]);
+    this.#header = label.length === 0
+      ? EMPTY
+      : concat([Uint8Array.of(GOSSIP_MESSAGE_TYPE.label, label.length), label]);
   }
 
   /** Maximum number of bytes that a datagram needs in addition to its messages and their 2-byte lengths. */
@@ -76,7 +78,7 @@ export class Envelope {
   datagram(messages: readonly Uint8Array[]): Uint8Array {
     const body = messages.length === 1 ? messages[0]! : concat([
       Uint8Array.of(
-        TYPE.compound,
+        GOSSIP_MESSAGE_TYPE.compound,
         messages.length,
         ...messages.flatMap(({ length }) => [length >> 8, length]),
       ),
@@ -86,11 +88,11 @@ export class Envelope {
   }
 
   /** Returns the messages of a datagram. @throws {RangeError} If the datagram is invalid, or belongs to another ring. */
-  readDatagram(datagram: Uint8Array): Message[] {
+  readDatagram(datagram: Uint8Array): GossipMessage[] {
     checkLabel(datagram, this.#header);
     let body = datagram.subarray(this.#header.length);
     if (this.#isEncrypted) body = this.#decrypt(body, this.#label);
-    if (body[0] === TYPE.checksum) {
+    if (body[0] === GOSSIP_MESSAGE_TYPE.checksum) {
       if (crc32(body.subarray(5)) !== uint32(body, 1)) throw new RangeError("the checksum is wrong");
       body = body.subarray(5);
     }
@@ -98,12 +100,18 @@ export class Envelope {
   }
 
   /** Returns the bytes of a message on a stream. */
-  stream(message: Message, direction: Direction): Uint8Array {
+  stream(message: GossipMessage, direction: Direction): Uint8Array {
     const header = direction === "request" ? this.#header : EMPTY;
     const body = encodeForStream(message);
     if (!this.#isEncrypted) return concat([header, body]);
     const length = body.length + ENCRYPTION_OVERHEAD;
-    const head = Uint8Array.of(TYPE.encrypted, length >> 24, length >> 16, length >> 8, length);
+    const head = Uint8Array.of(
+      GOSSIP_MESSAGE_TYPE.encrypted,
+      length >> 24,
+      length >> 16,
+      length >> 8,
+      length,
+    );
     return concat([header, head, ...this.#encrypt(body, concat([head, this.#label]))]);
   }
 
@@ -124,11 +132,11 @@ export class Envelope {
     return this.#options.keys.length > 0;
   }
 
-  *#parse(input: InputBuffer, header: Uint8Array): Parser<Message> {
+  *#parse(input: InputBuffer, header: Uint8Array): Parser<GossipMessage> {
     const start = yield* input.bytes(header.length + 1);
     checkLabel(start, header);
     const type = start.at(-1)!;
-    if (type !== TYPE.encrypted) {
+    if (type !== GOSSIP_MESSAGE_TYPE.encrypted) {
       if (this.#isEncrypted) {
         throw new RangeError("the message is not encrypted: the peer has no --gossip_key");
       }
@@ -164,7 +172,9 @@ export class Envelope {
 }
 
 function checkLabel(data: Uint8Array, header: Uint8Array): void {
-  if (header.length === 0 ? data[0] !== TYPE.label : hasAt(data, 0, header, header.length)) return;
+  if (header.length === 0 ? data[0] !== GOSSIP_MESSAGE_TYPE.label : hasAt(data, 0, header, header.length)) {
+    return;
+  }
   throw new RangeError(
     "the message has another label: all members need the same --gossip_label and --namespace",
   );
@@ -177,16 +187,16 @@ function checkLabel(data: Uint8Array, header: Uint8Array): void {
 function unwrap(
   body: Uint8Array,
   { depth, budget }: { depth: number; budget: { bytes: number } },
-): Message[] {
+): GossipMessage[] {
   if (depth > MAX_NESTING) throw new RangeError("the messages are nested too deeply");
   const inner = { depth: depth + 1, budget };
-  if (body[0] === TYPE.compressed) {
+  if (body[0] === GOSSIP_MESSAGE_TYPE.compressed) {
     const plain = decompressFields(fieldsOf(body), budget.bytes);
     budget.bytes -= plain.length;
     return unwrap(plain, inner);
   }
-  if (body[0] !== TYPE.compound) return [decode(body)];
-  const messages: Message[] = [];
+  if (body[0] !== GOSSIP_MESSAGE_TYPE.compound) return [decodeFromDatagram(body)];
+  const messages: GossipMessage[] = [];
   const count = body[1] ?? 0;
   for (let index = 0, at = 2 + 2 * count; index < count; index++) {
     const part = body.subarray(at, at += body[2 + 2 * index]! << 8 | body[3 + 2 * index]!);
@@ -196,23 +206,27 @@ function unwrap(
   return messages;
 }
 
-function decompressFields(fields: Fields, limit: number): Uint8Array {
+function decompressFields(fields: MsgpackFields, limit: number): Uint8Array {
   if (fields.integer("Algo") !== 0) throw new RangeError("the compression is unknown");
-  return decompress(fields.bytes("Buf", MAX_STREAM), limit);
+  return decompress(fields.bytes("Buf", MAX_STREAM_BYTES), limit);
 }
 
 /** An incremental parser: a generator that yields whenever it needs more bytes. */
 type Parser<T> = Generator<undefined, T>;
 
-function* parseMessage(type: number, input: InputBuffer): Parser<Message> {
+function* parseMessage(type: number, input: InputBuffer): Parser<GossipMessage> {
   const fields = yield* input.struct();
-  if (type === TYPE.compressed) {
-    const plain = decompressFields(fields, MAX_STREAM);
-    if (plain[0] === TYPE.compressed) throw new RangeError("the messages are nested too deeply");
+  if (type === GOSSIP_MESSAGE_TYPE.compressed) {
+    const plain = decompressFields(fields, MAX_STREAM_BYTES);
+    if (plain[0] === GOSSIP_MESSAGE_TYPE.compressed) {
+      throw new RangeError("the messages are nested too deeply");
+    }
     return parseComplete(plain);
   }
-  if (type === TYPE.user) return { type: "user", data: yield* input.bytes(fields.integer("UserMsgLen")) };
-  if (type !== TYPE.pushPull) return messageOfFields(type, fields);
+  if (type === GOSSIP_MESSAGE_TYPE.user) {
+    return { type: "user", data: yield* input.bytes(fields.integer("UserMsgLen")) };
+  }
+  if (type !== GOSSIP_MESSAGE_TYPE.pushPull) return messageOfFields(type, fields);
   const members = [];
   for (let membersLeft = fields.integer("Nodes", MAX_MEMBERS); membersLeft > 0; membersLeft--) {
     members.push(memberStateOf(yield* input.struct()));
@@ -221,7 +235,7 @@ function* parseMessage(type: number, input: InputBuffer): Parser<Message> {
   return { type: "pushPull", join: fields.flag("Join"), members };
 }
 
-function parseComplete(data: Uint8Array): Message {
+function parseComplete(data: Uint8Array): GossipMessage {
   const message = parseMessage(data[0]!, new InputBuffer(data.subarray(1))).next().value;
   if (message === undefined) throw new RangeError("a message is incomplete");
   return message;
@@ -255,7 +269,7 @@ class InputBuffer {
     return this.#buffer.subarray(this.#at, this.#at = end);
   }
 
-  *struct(): Parser<Fields> {
+  *struct(): Parser<MsgpackFields> {
     let fields;
     while ((fields = readStruct(this.#buffer.subarray(0, this.#length), this.#at)) === undefined) yield;
     this.#at = fields.end;
@@ -264,7 +278,7 @@ class InputBuffer {
 }
 
 function checkSize(size: number): number {
-  if (size > MAX_STREAM) throw new RangeError(`the message is larger than ${MAX_STREAM} bytes`);
+  if (size > MAX_STREAM_BYTES) throw new RangeError(`the message is larger than ${MAX_STREAM_BYTES} bytes`);
   return size;
 }
 

@@ -8,10 +8,10 @@
 import type { PeerAddress } from "../../../system/peers.ts";
 import { concat } from "../../../util/bytes.ts";
 import { ipBytes, ipText } from "./ip.ts";
-import { type Fields, readStruct, type Struct, writeStruct } from "./msgpack.ts";
+import { type MsgpackFields, readStruct, type Struct, writeStruct } from "./msgpack.ts";
 
 /** The codes of the message types. The code is the first byte of each message. */
-export const TYPE = {
+export const GOSSIP_MESSAGE_TYPE = {
   ping: 0,
   indirectPing: 1,
   ack: 2,
@@ -78,7 +78,7 @@ export type Accusation = Readonly<
 >;
 
 /** A message of memberlist's protocol. `pushPull` and `error` are sent only over TCP streams. */
-export type Message =
+export type GossipMessage =
   | Ping
   | IndirectPing
   | Accusation
@@ -89,15 +89,15 @@ export type Message =
   | Readonly<{ type: "error"; error: string }>;
 
 /** Encodes a message for a datagram. */
-export function encode(message: Message): Uint8Array {
+export function encodeForDatagram(message: GossipMessage): Uint8Array {
   return message.type === "user"
-    ? concat([Uint8Array.of(TYPE.user), message.data])
+    ? concat([Uint8Array.of(GOSSIP_MESSAGE_TYPE.user), message.data])
     : encodeForStream(message);
 }
 
 /** Encodes a message for a stream, where a user message has a header with its length. */
-export function encodeForStream(message: Message): Uint8Array {
-  const out = writeStruct([TYPE[message.type]], structOf(message));
+export function encodeForStream(message: GossipMessage): Uint8Array {
+  const out = writeStruct([GOSSIP_MESSAGE_TYPE[message.type]], structOf(message));
   for (const { info, state } of message.type === "pushPull" ? message.members : []) {
     writeStruct(out, {
       ...commonMemberFields(info),
@@ -110,7 +110,7 @@ export function encodeForStream(message: Message): Uint8Array {
   return message.type === "user" ? concat([new Uint8Array(out), message.data]) : new Uint8Array(out);
 }
 
-function structOf(message: Message): Struct {
+function structOf(message: GossipMessage): Struct {
   switch (message.type) {
     case "ping":
       return { Node: message.name, SeqNo: message.sequence, ...sourceStruct(message.source) };
@@ -156,45 +156,45 @@ function sourceStruct(source: Source | undefined): Struct {
 }
 
 /** Decodes a message of a datagram. @throws {RangeError} If it is invalid. */
-export function decode(data: Uint8Array): Message {
-  return data[0] === TYPE.user
+export function decodeFromDatagram(data: Uint8Array): GossipMessage {
+  return data[0] === GOSSIP_MESSAGE_TYPE.user
     ? { type: "user", data: data.slice(1) }
     : messageOfFields(data[0]!, fieldsOf(data));
 }
 
 /** Parses the MessagePack map of a complete message. @throws {RangeError} If the map is invalid. */
-export function fieldsOf(data: Uint8Array): Fields {
+export function fieldsOf(data: Uint8Array): MsgpackFields {
   const fields = readStruct(data, 1);
   if (fields === undefined) throw new RangeError("a message is incomplete");
   return fields;
 }
 
 /** Builds a message from its type code and its single MessagePack map. @throws {RangeError} If the message is invalid. */
-export function messageOfFields(type: number, fields: Fields): Message {
+export function messageOfFields(type: number, fields: MsgpackFields): GossipMessage {
   switch (type) {
-    case TYPE.ping:
+    case GOSSIP_MESSAGE_TYPE.ping:
       return pingOf(fields);
-    case TYPE.indirectPing:
+    case GOSSIP_MESSAGE_TYPE.indirectPing:
       return {
         ...pingOf(fields),
         type: "indirectPing",
         target: addressOf(fields, "Target", "Port"),
         nack: fields.flag("Nack"),
       };
-    case TYPE.ack:
-    case TYPE.nack:
-      return { type: type === TYPE.ack ? "ack" : "nack", sequence: fields.integer("SeqNo") };
-    case TYPE.suspect:
-    case TYPE.dead:
+    case GOSSIP_MESSAGE_TYPE.ack:
+    case GOSSIP_MESSAGE_TYPE.nack:
+      return { type: type === GOSSIP_MESSAGE_TYPE.ack ? "ack" : "nack", sequence: fields.integer("SeqNo") };
+    case GOSSIP_MESSAGE_TYPE.suspect:
+    case GOSSIP_MESSAGE_TYPE.dead:
       return {
-        type: type === TYPE.dead ? "dead" : "suspect",
+        type: type === GOSSIP_MESSAGE_TYPE.dead ? "dead" : "suspect",
         name: fields.text("Node"),
         incarnation: fields.integer("Incarnation"),
         from: fields.text("From"),
       };
-    case TYPE.alive:
+    case GOSSIP_MESSAGE_TYPE.alive:
       return { type: "alive", info: infoOf(fields, fields.text("Node")) };
-    case TYPE.error:
+    case GOSSIP_MESSAGE_TYPE.error:
       return { type: "error", error: fields.text("Error") };
     default:
       throw new RangeError(`a message has the unexpected type ${type}`);
@@ -202,21 +202,21 @@ export function messageOfFields(type: number, fields: Fields): Message {
 }
 
 /** Decodes one member's entry in a push/pull message. @throws {RangeError} If the entry is invalid. */
-export function memberStateOf(fields: Fields): MemberState {
+export function memberStateOf(fields: MsgpackFields): MemberState {
   return {
     info: infoOf(fields, fields.text("Name")),
     state: STATES[fields.integer("State", STATES.length - 1)]!,
   };
 }
 
-function pingOf(fields: Fields): Ping {
+function pingOf(fields: MsgpackFields): Ping {
   const source = fields.integer("SourcePort") === 0
     ? undefined
     : { ...addressOf(fields, "SourceAddr", "SourcePort"), name: fields.text("SourceNode") };
   return { type: "ping", sequence: fields.integer("SeqNo"), name: fields.text("Node"), source };
 }
 
-function infoOf(fields: Fields, name: string): MemberInfo {
+function infoOf(fields: MsgpackFields, name: string): MemberInfo {
   if (name === "") throw new RangeError("a member has no name");
   const { ip, port } = addressOf(fields, "Addr", "Port");
   const bytes = fields.bytes("Addr", 16);
@@ -232,7 +232,7 @@ function infoOf(fields: Fields, name: string): MemberInfo {
   };
 }
 
-function addressOf(fields: Fields, ip: string, port: string): PeerAddress {
+function addressOf(fields: MsgpackFields, ip: string, port: string): PeerAddress {
   if (fields.integer(port) === 0) throw new RangeError(`${port} is 0`);
   return { ip: ipText(fields.bytes(ip, 16)), port: fields.integer(port, 65_535) };
 }

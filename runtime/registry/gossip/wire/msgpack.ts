@@ -75,7 +75,7 @@ const LENGTH_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
  * @returns `undefined` if the data ends before the map does.
  * @throws {RangeError} If the data is not a map of the supported kind.
  */
-export function readStruct(data: Uint8Array, at: number): Fields | undefined {
+export function readStruct(data: Uint8Array, at: number): MsgpackFields | undefined {
   if (at >= data.length) return undefined;
   const head = data[at++]!;
   if (head >> 4 !== 8) throw new RangeError("a message is not a map");
@@ -100,14 +100,14 @@ export function readStruct(data: Uint8Array, at: number): Fields | undefined {
     else if (type === 0xc2 || type === 0xc3) values.set(name, type === 0xc3);
     else if (type !== 0xc0) throw new RangeError("a field has an unknown type");
   }
-  return at > data.length ? undefined : new Fields(values, at);
+  return at > data.length ? undefined : new MsgpackFields(values, at);
 }
 
 /**
  * The fields of a decoded map. A missing field has its zero value, as in Go. Reading an invalid field throws a
  * `RangeError`.
  */
-export class Fields {
+export class MsgpackFields {
   readonly #values: ReadonlyMap<string, Value>;
   /** Position of the first byte after the map. */
   readonly end: number;

@@ -17,11 +17,11 @@ import {
   type PeerPort,
   type Peers,
 } from "../../../system/peers.ts";
-import { type Envelope, MAX_STREAM, type StreamReader } from "./envelope.ts";
-import type { Message } from "./messages.ts";
+import { type Envelope, MAX_STREAM_BYTES, type StreamReader } from "./envelope.ts";
+import type { GossipMessage } from "./messages.ts";
 
 /** The response to a request, or why there is none. `refused`: nothing listens at the address. */
-export type Reply = Message | { readonly type: "refused" };
+export type Reply = GossipMessage | { readonly type: "refused" };
 
 /** The interface through which a member sends to other members. */
 export interface GossipNetwork {
@@ -30,15 +30,15 @@ export interface GossipNetwork {
   /** Sends encoded messages in one datagram. */
   send(messages: readonly Uint8Array[], to: PeerAddress): void;
   /** Sends a request over TCP. It never rejects. @param timeout In ms. */
-  request(message: Message, to: PeerAddress, timeout?: number): Promise<Reply>;
+  request(message: GossipMessage, to: PeerAddress, timeout?: number): Promise<Reply>;
 }
 
 /** Handles incoming messages. Its methods throw if a message is invalid. */
 export interface MessageHandler {
   /** Handles a message of a datagram. */
-  receive(message: Message, from: PeerAddress): void;
+  receive(message: GossipMessage, from: PeerAddress): void;
   /** Returns the response to a request; `undefined` if there is none. */
-  respond(request: Message): Message | undefined;
+  respond(request: GossipMessage): GossipMessage | undefined;
 }
 
 /** Options of {@link GossipPort}. */
@@ -61,7 +61,7 @@ const CONNECTION_TIMEOUT = 10_000;
  * Limits for all incoming connections together. With too many connections, the oldest is closed. With too many buffered
  * bytes, the connection with the most bytes is closed.
  */
-const INCOMING_LIMITS = { count: 256, bytes: 2 * MAX_STREAM };
+const INCOMING_LIMITS = { count: 256, bytes: 2 * MAX_STREAM_BYTES };
 /** Shortest time between two warnings, in ms. */
 const WARN_INTERVAL = 60_000;
 
@@ -134,7 +134,7 @@ export class GossipPort implements GossipNetwork {
     this.#port?.send(this.#countSent(this.#options.envelope.datagram(messages)), to);
   }
 
-  request(message: Message, to: PeerAddress, timeout = CONNECTION_TIMEOUT): Promise<Reply> {
+  request(message: GossipMessage, to: PeerAddress, timeout = CONNECTION_TIMEOUT): Promise<Reply> {
     const { envelope, clock } = this.#options;
     return new Promise((resolve) => {
       if (this.#port === undefined) return resolve(errorReply("the registry is closed"));
@@ -199,7 +199,7 @@ export class GossipPort implements GossipNetwork {
     if (this.#incoming.add(incoming).size > INCOMING_LIMITS.count) {
       this.#incoming.values().next().value!.close();
     }
-    const respond = (response: Message | undefined) => {
+    const respond = (response: GossipMessage | undefined) => {
       read = undefined;
       if (response === undefined) return close();
       const bytes = this.#countSent(envelope.stream(response, "response"));
@@ -236,6 +236,6 @@ export class GossipPort implements GossipNetwork {
   }
 }
 
-function errorReply(error: string): Message {
+function errorReply(error: string): GossipMessage {
   return { type: "error", error };
 }

@@ -11,7 +11,7 @@ import { fromBase64, utf8 } from "../../../util/bytes.ts";
 import { Envelope } from "./envelope.ts";
 import { ipBytes, ipText } from "./ip.ts";
 import { compress, decompress } from "./lzw.ts";
-import { encode, TYPE } from "./messages.ts";
+import { encodeForDatagram, GOSSIP_MESSAGE_TYPE } from "./messages.ts";
 import { readStruct, type Struct, writeStruct } from "./msgpack.ts";
 
 const vectors: Record<
@@ -31,7 +31,7 @@ for (const kind of ["plain", "encrypted"] as const) {
       const messages = envelopes[kind].readDatagram(fromBase64(bytes));
       assert.equal(messages.map(({ type }) => type).join(), types);
       assert.deepEqual(
-        envelopes[kind].readDatagram(envelopes[kind].datagram(messages.map(encode))),
+        envelopes[kind].readDatagram(envelopes[kind].datagram(messages.map(encodeForDatagram))),
         messages,
       );
     }
@@ -54,7 +54,10 @@ test("pings and nacks have exactly Go's bytes", () => {
   const single = vectors.plain.datagrams.filter(({ types }) => !types.includes(","));
   assert.equal(single.length, 3);
   for (const bytes of single.map(({ bytes }) => fromBase64(bytes))) {
-    assert.deepEqual(encode(plain.readDatagram(bytes)[0]!), bytes.slice(bytes[0] === TYPE.checksum ? 5 : 0));
+    assert.deepEqual(
+      encodeForDatagram(plain.readDatagram(bytes)[0]!),
+      bytes.slice(bytes[0] === GOSSIP_MESSAGE_TYPE.checksum ? 5 : 0),
+    );
   }
 });
 
@@ -76,7 +79,7 @@ test("damaged messages are read or rejected with a RangeError", () => {
     stream,
     plain.stream(plain.streamReader("request")(stream)!, "request"),
     ...vectors.plain.datagrams.map(({ bytes }) =>
-      plain.datagram(plain.readDatagram(fromBase64(bytes)).map(encode))
+      plain.datagram(plain.readDatagram(fromBase64(bytes)).map(encodeForDatagram))
     ),
   ];
   for (let round = 0; round < 4_000; round++) {
@@ -85,7 +88,7 @@ test("damaged messages are read or rejected with a RangeError", () => {
       bytes[below(random, bytes.length)] = below(random, 256);
     }
     try {
-      if (round % 2 === 0) plain.readDatagram(bytes).map(encode);
+      if (round % 2 === 0) plain.readDatagram(bytes).map(encodeForDatagram);
       else plain.streamReader("request")(bytes);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
@@ -94,16 +97,21 @@ test("damaged messages are read or rejected with a RangeError", () => {
 });
 
 test("sizes and nesting are limited before memory is allocated", () => {
-  const bomb = raw(TYPE.compressed, { Buf: compress(new Uint8Array(40_000).fill(TYPE.user)) });
+  const bomb = raw(GOSSIP_MESSAGE_TYPE.compressed, {
+    Buf: compress(new Uint8Array(40_000).fill(GOSSIP_MESSAGE_TYPE.user)),
+  });
   assert.equal(plain.readDatagram(bomb).length, 1);
   assert.throws(() => plain.readDatagram(plain.datagram([bomb, bomb])), /expands to more than/);
-  const nested = [1, 2, 3, 4].reduce((inner) => raw(TYPE.compressed, { Buf: compress(inner) }), bomb);
+  const nested = [1, 2, 3, 4].reduce(
+    (inner) => raw(GOSSIP_MESSAGE_TYPE.compressed, { Buf: compress(inner) }),
+    bomb,
+  );
   assert.throws(() => plain.readDatagram(nested), /nested too deeply/);
   const read = (bytes: Uint8Array, from = plain) => () => from.streamReader("response")(bytes);
   assert.throws(read(nested), /nested too deeply/);
-  assert.throws(read(raw(TYPE.pushPull, { Nodes: 2 ** 30 })), /Nodes is not an integer up to/);
-  assert.throws(read(raw(TYPE.user, { UserMsgLen: 2 ** 30 })), /larger than/);
-  assert.throws(read(Uint8Array.of(TYPE.encrypted, 255, 0, 0, 0), encrypted), /larger than/);
+  assert.throws(read(raw(GOSSIP_MESSAGE_TYPE.pushPull, { Nodes: 2 ** 30 })), /Nodes is not an integer up to/);
+  assert.throws(read(raw(GOSSIP_MESSAGE_TYPE.user, { UserMsgLen: 2 ** 30 })), /larger than/);
+  assert.throws(read(Uint8Array.of(GOSSIP_MESSAGE_TYPE.encrypted, 255, 0, 0, 0), encrypted), /larger than/);
 });
 
 test("LZW has the output of Go's compress/lzw, and restores inputs of every length", () => {

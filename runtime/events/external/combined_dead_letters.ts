@@ -4,7 +4,7 @@
  * @module
  */
 
-import { placeName } from "../broker_name.ts";
+import { normalizedServerName } from "../broker_name.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { Broker, DeadLetter, DeadLetters, QueueState } from "../../broker/broker.ts";
 import { ExternalBroker } from "./external_broker.ts";
@@ -14,7 +14,7 @@ import { ExternalBroker } from "./external_broker.ts";
  * topics and queues. The filter is needed because a company's server also holds dead letters of other teams, and
  * several brokers of one process may use the same server.
  */
-export class JoinedLetters implements DeadLetters {
+export class CombinedDeadLetters implements DeadLetters {
   readonly #brokers: readonly Broker[];
   readonly #brokerOf: (topic: string) => Broker;
   /** For each dead letter that is not on the broker of its topic, the broker that actually holds it. */
@@ -95,7 +95,7 @@ export class JoinedLetters implements DeadLetters {
     for (const broker of this.#brokers) {
       const { name = "", address, can, deadLetters } = connectedBrokerOf(broker) ?? {};
       if (deadLetters !== undefined) {
-        stores.set(can?.durable ? placeName(name, address) : deadLetters, deadLetters);
+        stores.set(can?.durable ? normalizedServerName(name, address) : deadLetters, deadLetters);
       }
     }
     return [...stores.values()];
@@ -112,7 +112,7 @@ function connectedBrokerOf(broker: Broker): Broker | undefined {
  */
 function serverNameOf(broker: Broker): string {
   const { name, address } = connectedBrokerOf(broker) ?? broker;
-  return placeName(name, address);
+  return normalizedServerName(name, address);
 }
 
 function sum(numbers: readonly number[]): number {

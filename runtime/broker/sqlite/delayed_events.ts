@@ -6,10 +6,10 @@
 
 import type { Clock } from "../../system/clock.ts";
 import type { ScheduledState } from "../broker.ts";
-import { countUpTo } from "../pages.ts";
+import { countToReachBytes } from "../pages.ts";
 import type { ScheduleStore } from "../scheduler.ts";
 import type { EventsFile } from "./file.ts";
-import { messageOf, PAGE, STEP } from "./schema.ts";
+import { COUNT_PAGE_SIZE, messageOf, STEP_LIMITS } from "./schema.ts";
 
 /** How often to poll for delayed events that other processes have added, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -40,7 +40,7 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
         return sql(`SELECT * ${matching}`).all(
           topic,
           id,
-          countUpTo(sizes.map(({ size }) => Number(size)), bytes),
+          countToReachBytes(sizes.map(({ size }) => Number(size)), bytes),
         );
       });
       return rows.map((row) => ({ topic: String(row.topic), at: Number(row.at), message: messageOf(row) }));
@@ -62,11 +62,11 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
           "SELECT number, length(body) AS bytes FROM later WHERE at<=? ORDER BY at, number LIMIT ?",
         );
         let movedBytes = 0;
-        for (const { number, bytes } of due.all(now, STEP.rows)) {
+        for (const { number, bytes } of due.all(now, STEP_LIMITS.rows)) {
           sql(`INSERT INTO event(topic, id, key, header, body, time)
             SELECT topic, id, key, header, body, ? FROM later WHERE number=?`).run(now, number!);
           sql("DELETE FROM later WHERE number=?").run(number!);
-          if ((movedBytes += Number(bytes)) > STEP.bytes) return;
+          if ((movedBytes += Number(bytes)) > STEP_LIMITS.bytes) return;
         }
       }, { notify: true });
       return 0;
@@ -76,8 +76,8 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
       const { sql } = await file.current();
       const topics = new Map<string, ScheduledState>();
       const page = sql("SELECT topic, id, at FROM later WHERE (topic, id)>(?, ?) ORDER BY topic, id LIMIT ?");
-      for (let after = ["", ""];; await file.turn()) {
-        const rows = file.try(() => page.all(...after, PAGE / 10));
+      for (let after = ["", ""];; await file.nextTick()) {
+        const rows = file.try(() => page.all(...after, COUNT_PAGE_SIZE / 10));
         if (rows.length === 0) return [...topics.values()];
         for (const row of rows) {
           const topic = String(row.topic);

@@ -13,7 +13,7 @@ import { redact } from "../system/redact.ts";
 import { excerptOf } from "./dead_letters.ts";
 
 /** A broker or an outbox that stores delayed events. */
-export interface Keeper {
+export interface DelayedEventSource {
   /** The name of the broker or outbox, as shown to users. */
   readonly name: string;
   /** Access to its delayed events. A broker from a plugin may lack these methods. */
@@ -21,7 +21,7 @@ export interface Keeper {
 }
 
 /** The default (`usual`) and the maximum (`most`) number of events in a list of delayed events. */
-export const LISTED = { usual: 20, most: 1_000 } as const;
+export const DELAYED_LIST_LIMITS = { usual: 20, most: 1_000 } as const;
 
 /**
  * The maximum number of bytes of events that a list reads from each broker or outbox. It is limited because a service
@@ -31,25 +31,34 @@ const MAX_LISTED_BYTES = 16 * 2 ** 20;
 
 /** @throws {MuonError} `invalid_argument`, if the input is not a valid query for delayed events. */
 export function scheduledQueryOf(input: unknown): ScheduledQuery {
-  const { topic, id, limit = LISTED.usual } = Object(input);
+  const { topic, id, limit = DELAYED_LIST_LIMITS.usual } = Object(input);
   if (![topic, id].every((name) => name === undefined || isName(name))) throw invalidNameError();
-  if (Number.isInteger(limit) && limit >= 1 && limit <= LISTED.most) return { topic, id, limit };
-  throw ownError("invalid_argument", `A list of events for later has from 1 to ${LISTED.most} events`);
+  if (Number.isInteger(limit) && limit >= 1 && limit <= DELAYED_LIST_LIMITS.most) return { topic, id, limit };
+  throw ownError(
+    "invalid_argument",
+    `A list of events for later has from 1 to ${DELAYED_LIST_LIMITS.most} events`,
+  );
 }
 
 /**
  * Lists the delayed events of several brokers and outboxes. If one source fails, the events of the other sources are
  * still listed. Secrets are redacted as in the log.
  */
-export async function listLater(sources: readonly Keeper[], query: ScheduledQuery): Promise<LaterList> {
-  return mergeLists(await Promise.all(sources.map((source) => listFromSource(source, query))), query.limit);
+export async function listDelayedEvents(
+  sources: readonly DelayedEventSource[],
+  query: ScheduledQuery,
+): Promise<LaterList> {
+  return mergeDelayedEventLists(
+    await Promise.all(sources.map((source) => listFromSource(source, query))),
+    query.limit,
+  );
 }
 
 /**
  * Merges lists of delayed events, and removes duplicates. Duplicates occur because all nodes that share an outbox
  * report its events.
  */
-export function mergeLists(lists: readonly LaterList[], limit: number): LaterList {
+export function mergeDelayedEventLists(lists: readonly LaterList[], limit: number): LaterList {
   const allEvents = lists.flatMap(({ events }) => events);
   const distinct = new Map(
     allEvents.map((item) => [JSON.stringify([item.topic, item.id, item.at, item.event]), item]),
@@ -66,7 +75,7 @@ export function mergeLists(lists: readonly LaterList[], limit: number): LaterLis
  * @throws {MuonError} `invalid_argument`, if the input lacks `topic` or `id`. If a source fails and no other source has
  *   the event, the error of that source.
  */
-export async function deliverNow(sources: readonly Keeper[], input: unknown): Promise<boolean> {
+export async function deliverNow(sources: readonly DelayedEventSource[], input: unknown): Promise<boolean> {
   const { topic, id } = Object(input);
   if (!isName(topic) || !isName(id)) throw invalidNameError();
   const failures: unknown[] = [];
@@ -77,7 +86,10 @@ export async function deliverNow(sources: readonly Keeper[], input: unknown): Pr
   return false;
 }
 
-async function listFromSource({ name, messages }: Keeper, query: ScheduledQuery): Promise<LaterList> {
+async function listFromSource(
+  { name, messages }: DelayedEventSource,
+  query: ScheduledQuery,
+): Promise<LaterList> {
   if (messages.findScheduled === undefined) {
     return { events: [], problems: [`The ${name} cannot list its events for later`] };
   }

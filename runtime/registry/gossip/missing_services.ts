@@ -23,7 +23,7 @@ const ADVERTISE_ADVICE =
  * Explains why a service is missing. For that purpose it remembers which dead members had which services, because the
  * catalogue forgets dead members after half a minute.
  */
-export class Absences {
+export class MissingServiceExplainer {
   readonly #swim: Swim;
   readonly #catalogue: Catalogue;
   /** For each service, the name of the last member that died with it. */

@@ -18,7 +18,7 @@ const CACHE_LIMITS = { letters: 1_000, bytes: 67_108_864 };
  * The dead letters that are stored in the file. A dead letter's id consists of the number of the open file and the dead
  * letter's row id.
  */
-export class SqliteLetters implements LetterStore {
+export class SqliteDeadLetters implements LetterStore {
   readonly #file: EventsFile;
   readonly #clock: Clock;
   #cache: { readonly letters: StoredLetter[]; complete: boolean } | undefined;
@@ -53,7 +53,7 @@ export class SqliteLetters implements LetterStore {
   async *list(): AsyncGenerator<StoredLetter, void> {
     for (const page of this.#pages(await this.#file.open())) {
       yield* page;
-      await this.#file.turn();
+      await this.#file.nextTick();
     }
   }
 
@@ -73,7 +73,7 @@ export class SqliteLetters implements LetterStore {
    * Caches the dead letters in memory. Call this method before the file is closed, so that `afterStop` can read the
    * dead letters without `await`.
    */
-  keep(): void {
+  cacheBeforeClose(): void {
     if (this.#file.opened === undefined) return;
     const letters: StoredLetter[] = [];
     this.#cache = { letters, complete: false };

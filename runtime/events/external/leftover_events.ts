@@ -5,9 +5,9 @@
  * @module
  */
 
-import { placeName } from "../broker_name.ts";
+import { normalizedServerName } from "../broker_name.ts";
 import type { Broker, QueueState } from "../../broker/broker.ts";
-import type { LeftEvents } from "../../broker/routes.ts";
+import type { LeftoverEvents } from "../../broker/routes.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform } from "../../system/platform.ts";
 import type { ExternalBroker } from "./external_broker.ts";
@@ -22,7 +22,7 @@ const DEFAULT_PORT = /:(9092|567[12])(?=[,/]|$)/g;
  * Returns the non-empty queues and the delayed events on `ownBroker` whose topics are external, which means that `find`
  * returns a broker for them.
  */
-export async function findLeftEvents(ownBroker: Broker, find: FindExternalBroker): Promise<LeftEvents> {
+export async function findLeftEvents(ownBroker: Broker, find: FindExternalBroker): Promise<LeftoverEvents> {
   if (!ownBroker.can?.durable) return { queues: [], scheduled: [] };
   const [allQueues = [], scheduled = []] = await Promise.all([ownBroker.queues?.(), ownBroker.scheduled?.()]);
   const queues: QueueState[] = [];
@@ -82,6 +82,6 @@ export async function warnOfLeftEvents(
 }
 
 /** Returns a string that is the same for all brokers on one server. */
-export function serverOf({ name, address }: Pick<Broker, "name" | "address">): string {
-  return placeName(name, address).replace(DEFAULT_PORT, "");
+export function brokerServerOf({ name, address }: Pick<Broker, "name" | "address">): string {
+  return normalizedServerName(name, address).replace(DEFAULT_PORT, "");
 }
