@@ -11,7 +11,7 @@ import { BUILT_IN, system } from "./preset.ts";
 import type { BuiltIn, PluginLoader } from "./runtime/config/plugin_catalog.ts";
 import type { PluginDefinition } from "./runtime/plugin/plugin.ts";
 import file from "./runtime/registry/file/file.ts";
-import { assemble } from "./runtime/mesh/assemble.ts";
+import { assembleComponents } from "./runtime/mesh/assemble.ts";
 import type { Assembler } from "./runtime/mesh/components.ts";
 import grpc from "./runtime/transport/grpc/grpc.ts";
 import http from "./runtime/transport/http/http.ts";
@@ -43,7 +43,7 @@ const builtIn: BuiltIn = {
 export const assembler: Assembler = {
   builtIn,
   system,
-  assemble: (options, context) => assemble(options, { ...context, builtIn }),
+  assemble: (options, context) => assembleComponents(options, { ...context, builtIn }),
   scan,
   checkUnusedDecorators,
 };

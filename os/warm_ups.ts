@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { AnyResource, BuiltIn, Resource } from "../runtime/model/resource.ts";
+import type { AnyResource, BuiltInResource, Resource } from "../runtime/model/resource.ts";
 
 /** Warms up an opened resource, by doing what a typical request does. The store is empty at that time. */
 export type WarmUp<T = unknown> = (opened: T) => Promise<unknown>;
@@ -19,7 +19,7 @@ const WARM_UPS = new WeakMap<AnyResource, WarmUp>();
 /** Registers the warm-up of a resource, and returns the resource. */
 export function withWarmUp<T>(
   warmUp: WarmUp<NoInfer<T>>,
-  resource: Resource<T> & Partial<BuiltIn>,
+  resource: Resource<T> & Partial<BuiltInResource>,
 ): Resource<T> {
   WARM_UPS.set(resource, warmUp as WarmUp);
   return resource;

@@ -14,7 +14,7 @@ import {
 } from "@bufbuild/protobuf";
 import { Edition, FeatureSet_FieldPresence as Presence, isWrapperDesc } from "@bufbuild/protobuf/wkt";
 import type { Marshal, OnDroppedKey } from "../runtime/codec/codec.ts";
-import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
+import { protobufDecodeError, protobufEncodeError } from "../runtime/protobuf/errors.ts";
 import { type Field, fieldsOf, MessageType } from "../runtime/protobuf/message_type.ts";
 import { type FieldType, SCALARS } from "../runtime/protobuf/scalars.ts";
 import { checkKeys, keyCheckOf } from "./dropped_keys.ts";
@@ -41,14 +41,14 @@ export function binaryMarshal(desc: DescMessage, report?: OnDroppedKey): Marshal
         checkKeys(desc, value, report);
         return toBinary(desc, create(desc, fieldsOf(value)));
       } catch (cause) {
-        throw unwritable(desc.typeName, cause);
+        throw protobufEncodeError(desc.typeName, cause);
       }
     },
     decode(bytes) {
       try {
         return fromBinary(desc, bytes);
       } catch (cause) {
-        throw unreadable(desc.typeName, cause);
+        throw protobufDecodeError(desc.typeName, cause);
       }
     },
   };

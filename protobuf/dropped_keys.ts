@@ -8,7 +8,7 @@
 import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import type { DroppedKey, OnDroppedKey } from "../runtime/codec/codec.ts";
 import { type Fields, hasFields, type KeyCheck, valueIn } from "../runtime/protobuf/message_type.ts";
-import { expected } from "../runtime/protobuf/scalars.ts";
+import { throwExpected } from "../runtime/protobuf/scalars.ts";
 import { fieldsByOtherName, isBare, memberOf, oneofIn } from "./fields.ts";
 
 const keyChecks = new WeakMap<DescMessage, KeyCheck | undefined>();
@@ -59,14 +59,14 @@ function createCheck(desc: DescMessage): KeyCheck | undefined {
  *   would write those as empty values.
  */
 export function checkKeys(desc: DescMessage, message: unknown, report: OnDroppedKey | undefined): void {
-  if (message instanceof Date) expected("a plain object", message);
+  if (message instanceof Date) throwExpected("a plain object", message);
   if (!hasFields(message)) return;
   if (report !== undefined) keyCheckOf(desc)?.(message, report);
   for (const field of desc.fields) {
     const value = memberOf(message, field) ?? null;
     if (value === null) continue;
     if (typeof value !== "object" && field.fieldKind === "list") {
-      expected(`an array in ${field.localName}`, value);
+      throwExpected(`an array in ${field.localName}`, value);
     }
     if (field.message === undefined || isBare(field)) continue;
     if (field.fieldKind === "message") checkKeys(field.message, value, report);

@@ -16,7 +16,7 @@ import {
 } from "@bufbuild/protobuf";
 import type { Marshal, OnDroppedKey } from "../runtime/codec/codec.ts";
 import { messageOf } from "../runtime/model/errors.ts";
-import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
+import { protobufDecodeError, protobufEncodeError } from "../runtime/protobuf/errors.ts";
 import { type Fields, fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { checkKeys } from "./dropped_keys.ts";
 import { fieldsByOtherName, hasOwnJsonForm, isBare, isOwnJsonForm, jsonOf, oneofIn } from "./fields.ts";
@@ -42,7 +42,7 @@ export function jsonMarshal(desc: DescMessage, { plain, registry, report }: Json
       checkKeys(desc, value, report);
       return toJson(desc, create(desc, fieldsOf(value)), { registry });
     } catch (cause) {
-      throw unwritable(desc.typeName, withTypesAdvice(cause));
+      throw protobufEncodeError(desc.typeName, withTypesAdvice(cause));
     }
   };
   return {
@@ -58,7 +58,7 @@ export function jsonMarshal(desc: DescMessage, { plain, registry, report }: Json
           ignoreUnknownFields: true,
         });
       } catch (cause) {
-        throw unreadable(desc.typeName, withTypesAdvice(cause));
+        throw protobufDecodeError(desc.typeName, withTypesAdvice(cause));
       }
     },
   };

@@ -18,8 +18,8 @@ import {
 import { messageOf } from "../runtime/model/errors.ts";
 import { MAX_ISSUES } from "../runtime/model/schema/large_values.ts";
 import type { StandardIssue } from "../runtime/model/schema/schema.ts";
-import { type Fields, fieldsOf, hasFields, parseKey, valueIn } from "../runtime/protobuf/message_type.ts";
-import { expected, SCALARS } from "../runtime/protobuf/scalars.ts";
+import { type Fields, fieldsOf, hasFields, parseMapKey, valueIn } from "../runtime/protobuf/message_type.ts";
+import { SCALARS, throwExpected } from "../runtime/protobuf/scalars.ts";
 import { fieldsByOtherName, hasOwnJsonForm, isBare, isOwnJsonForm, jsonOf } from "./fields.ts";
 import { enumOf, scalarOf } from "./scalar_forms.ts";
 
@@ -174,7 +174,7 @@ class Conversion {
     const map = fieldsOf(input);
     const entries = Object.entries(map).map(([key, item]) => {
       const value = item === undefined ? item : this.at(key, item, () => {
-        scalarOf(field.mapKey, field.mapKey === ScalarType.BOOL ? parseKey(key, SCALARS.bool) : key);
+        scalarOf(field.mapKey, field.mapKey === ScalarType.BOOL ? parseMapKey(key, SCALARS.bool) : key);
         return this.#convertItem(field, item);
       });
       return [key, value] as const;
@@ -183,7 +183,7 @@ class Conversion {
   }
 
   #convertList(input: unknown, convert: (item: unknown) => unknown): unknown {
-    if (!Array.isArray(input)) return expected("an array", input);
+    if (!Array.isArray(input)) return throwExpected("an array", input);
     const items = Array.from(input, (item, index) => this.at(index, item, () => convert(item)));
     return items.every((item, index) => Object.is(item, input[index])) ? input : items;
   }
@@ -235,7 +235,7 @@ function copyInherited({ members }: DescMessage, from: Fields, to: Fields): void
  */
 function unknownFieldOf(input: unknown): unknown {
   const { no, wireType, data } = fieldsOf(input);
-  for (const number of [no, wireType]) if (!Number.isInteger(number)) expected("an integer", number);
+  for (const number of [no, wireType]) if (!Number.isInteger(number)) throwExpected("an integer", number);
   const bytes = scalarOf(ScalarType.BYTES, data);
   return bytes === data ? input : { no, wireType, data: bytes };
 }

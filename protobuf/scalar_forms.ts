@@ -7,7 +7,7 @@
 
 import { type DescEnum, ScalarType } from "@bufbuild/protobuf";
 import { hasFields } from "../runtime/protobuf/message_type.ts";
-import { expected, float, int32, int64, uint32, uint64 } from "../runtime/protobuf/scalars.ts";
+import { float, int32, int64, throwExpected, uint32, uint64 } from "../runtime/protobuf/scalars.ts";
 import { fromBase64Url, isBytes } from "../runtime/util/bytes.ts";
 
 const NUMERIC_STRING = /^(?:NaN|-?Infinity|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
@@ -20,16 +20,16 @@ const NUMERIC_STRING = /^(?:NaN|-?Infinity|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 export function scalarOf(type: ScalarType, value: unknown): unknown {
   switch (type) {
     case ScalarType.STRING:
-      return typeof value === "string" ? value : expected("a string", value);
+      return typeof value === "string" ? value : throwExpected("a string", value);
     case ScalarType.BOOL:
-      return typeof value === "boolean" ? value : expected("a boolean", value);
+      return typeof value === "boolean" ? value : throwExpected("a boolean", value);
     case ScalarType.BYTES:
       return bytesOf(value);
     case ScalarType.DOUBLE:
     case ScalarType.FLOAT: {
       // Read `null` as NaN: in a list, `JSON.stringify` writes `null` for a number that is not finite.
       const number = value === null ? NaN : numberOf(value);
-      if (typeof number !== "number") return expected("a number", value);
+      if (typeof number !== "number") return throwExpected("a number", value);
       return type === ScalarType.FLOAT ? float(number) : number;
     }
     case ScalarType.INT32:
@@ -56,7 +56,7 @@ export function scalarOf(type: ScalarType, value: unknown): unknown {
 export function enumOf({ typeName, values }: DescEnum, value: unknown): number {
   if (typeof numberOf(value) === "number") return int32(numberOf(value));
   if (value === null && typeName === "google.protobuf.NullValue") return 0;
-  return values.find(({ name }) => name === value)?.number ?? expected(`a ${typeName}`, value);
+  return values.find(({ name }) => name === value)?.number ?? throwExpected(`a ${typeName}`, value);
 }
 
 /**
@@ -80,7 +80,7 @@ function bytesOf(value: unknown): Uint8Array {
   } catch {
     // The string is not base64. The error below names the accepted forms.
   }
-  return expected("a Uint8Array or base64", value);
+  return throwExpected("a Uint8Array or base64", value);
 }
 
 /**

@@ -7,7 +7,7 @@
 import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
 import type { PublishOptions } from "../runtime/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/model/context.ts";
-import { DECLARED } from "../runtime/model/declared_detail.ts";
+import { DECLARED_ERROR_DETAIL } from "../runtime/model/declared_detail.ts";
 import { MuonError } from "../runtime/model/errors.ts";
 import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
 import { isOnlyBound } from "../runtime/model/resource.ts";
@@ -130,7 +130,7 @@ export function fakeContext(
     cancelEvent: (topic, id) => Promise.resolve(events.cancel(topic, id)),
     // Use the status `unknown`, because the fake does not know the error's declaration, which would give its status.
     error: (type, data) =>
-      new MuonError("unknown", type, { details: [{ type: DECLARED, value: { type, data } }] }),
+      new MuonError("unknown", type, { details: [{ type: DECLARED_ERROR_DETAIL, value: { type, data } }] }),
     client: () => throwMissingFake("ctx.client", "client"),
     call: () => throwMissingFake("ctx.call", "call"),
     read: () => throwMissingFake("ctx.read", "read"),

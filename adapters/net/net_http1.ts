@@ -18,7 +18,7 @@ import {
   toAnswer,
 } from "../../runtime/system/protocol_router.ts";
 import { settle, type SettledAnswer } from "../../runtime/system/settled_answer.ts";
-import { answerBy } from "../../runtime/system/web_messages.ts";
+import { respondWithProtocol } from "../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
 import { NodeRequest } from "./bare_request.ts";
@@ -195,7 +195,7 @@ export class NetHttp1 {
     const protocol = mounts.http(head);
     if (protocol === undefined) return sendRefusal(mounts.notFound(head), response);
     try {
-      const answer = await answerBy(protocol, request, connection.peer);
+      const answer = await respondWithProtocol(protocol, request, connection.peer);
       const isLast = isDraining() || leaving() || connection.aged;
       await sendAnswer(isLast ? withConnectionClose(answer) : answer, response);
     } catch (error) {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { serviceIn } from "../../runtime/mesh/own_parts.ts";
+import { findServiceInContext } from "../../runtime/mesh/mesh_internals.ts";
 import type { HasEdition } from "../../runtime/model/edition.ts";
 import { importApart } from "../../runtime/system/async_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -164,7 +164,7 @@ export class Authenticator implements Auth, Disposable {
    *   expired token ends the stream.
    */
   recheck(authorization: string, admitted: Account, service = ""): Promise<Account> {
-    const refusal = this.refusalByEdition(admitted, serviceIn(this.#context, service));
+    const refusal = this.refusalByEdition(admitted, findServiceInContext(this.#context, service));
     return refusal === undefined ? this.#tokens.recheck(authorization, admitted) : Promise.reject(refusal);
   }
 

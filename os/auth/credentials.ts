@@ -8,8 +8,8 @@ import type { Credentials } from "../../runtime/model/call.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
-import { OWNER_PROOF, ownerProofs } from "../../runtime/system/owner_proof.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
+import { createOwnerProver, OWNER_PROOF } from "../../runtime/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/system/token_source.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
@@ -30,10 +30,10 @@ export const osCredentials: Resource<Credentials> = {
   name: "credentials",
   open(context) {
     const requestToken = configuredToken(context, []);
-    const { os } = partsOf(context);
+    const { os } = meshInternalsOf(context);
     if (requestToken === undefined && os !== undefined) return os.credentials;
     const source = requestToken && new TokenSource(context, requestToken, osCredentials);
-    const proofFor = ownerProofs(context);
+    const proofFor = createOwnerProver(context);
     const credentials: Credentials = async ({ service, address }) => {
       const proof = isOsService(service) ? await proofFor(service, address) : undefined;
       return {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
@@ -245,7 +245,7 @@ const oidcSettings: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "h
 
 const ownServices: Resource<readonly ServiceDefinition[]> = {
   name: "auth services",
-  open: (context) => partsOf(context).services ?? [],
+  open: (context) => meshInternalsOf(context).services ?? [],
 };
 
 /** Creates the provider that `--auth` and its flags describe. */

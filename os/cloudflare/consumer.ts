@@ -9,7 +9,7 @@ import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { checkSubscribe } from "../../runtime/broker/delivery_policy.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
-import type { WaitUntil } from "../../runtime/edge/visit.ts";
+import type { WaitUntil } from "../../runtime/edge/invocation.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { definePlugin, type PluginDefinition } from "../../runtime/plugin/plugin.ts";
 import { durableObjectsOf, missingQueueError, OWN_QUEUE_BINDING, queuesOf } from "./bindings.ts";
@@ -95,7 +95,7 @@ export class QueueConsumer {
     }
     const timedOut = Promise.withResolvers<true>();
     const timer = core.parts.system.clock.after(MAX_BATCH_DURATION, () => timedOut.resolve(true));
-    const hasTimedOut = await invocation.during(() =>
+    const hasTimedOut = await invocation.keepOpenDuring(() =>
       Promise.race([opened.driver.receive(messages), timedOut.promise])
     );
     timer.cancel();

@@ -19,12 +19,17 @@ import { withShortcuts } from "../../runtime/server/shortcuts.ts";
 import type { Runnable } from "../../decorators/types.ts";
 import { type Edge, edge, type EdgeSettings, system } from "../../edge.ts";
 import { CORE, type EdgeCore, type HasCore } from "../../runtime/edge/core.ts";
-import { edgeLogger, untilReported } from "../../runtime/edge/log.ts";
+import { edgeLogger, waitForErrorReports } from "../../runtime/edge/log.ts";
 import { WARM_UP } from "../../runtime/edge/warm_up.ts";
-import { type EdgeEnvironment, type EdgeHost, HOST, type HostedOptions } from "../../runtime/edge/options.ts";
-import { placeOf } from "../../runtime/edge/place.ts";
+import {
+  EDGE_HOST,
+  type EdgeEnvironment,
+  type EdgeHost,
+  type HostedOptions,
+} from "../../runtime/edge/options.ts";
+import { edgeAddressOf } from "../../runtime/edge/address.ts";
 import { EdgeSettings as Settings } from "../../runtime/edge/settings.ts";
-import type { WaitUntil } from "../../runtime/edge/visit.ts";
+import type { WaitUntil } from "../../runtime/edge/invocation.ts";
 import type { EveryScheduler } from "../sync/every.ts";
 import { storedNameOf } from "../../runtime/model/job.ts";
 import { durableObjectsOf } from "./bindings.ts";
@@ -102,14 +107,14 @@ export function cloudflare(
       fetch: fetchThroughBindings(environment),
       wakesWorkflows: true,
     };
-    const broker = new Settings({ ...options, [HOST]: host }, environment).choice("broker", {
+    const broker = new Settings({ ...options, [EDGE_HOST]: host }, environment).choice("broker", {
       registry: {},
       broker: {},
     });
     const deliversEvents = broker?.name === "cloudflare";
     if (deliversEvents) consumer.check(environment);
     if (jobs.length > 0) durableObjectsOf(environment, `The job ${jobs[0]}`);
-    return { ...options, [HOST]: { ...host, delivers: deliversEvents } };
+    return { ...options, [EDGE_HOST]: { ...host, delivers: deliversEvents } };
   };
   const warmUp = warmUpFor(definitions, { plugins, defaults: DEFAULTS });
   const app = edge(services as never, Object.assign(hostedOptionsOf, { [WARM_UP]: warmUp })) as
@@ -157,7 +162,9 @@ export function cloudflare(
     const url = request.url.includes("/.muon/") ? new URL(request.url) : undefined;
     if (isTrusted && url?.pathname === SERVICE_RECORDS_PATH) {
       const { namespace } = core.parts.options;
-      return Response.json({ namespace, records: core.recordsAt(placeOf(url)) } satisfies WorkerRecords);
+      return Response.json(
+        { namespace, records: core.recordsAt(edgeAddressOf(url)) } satisfies WorkerRecords,
+      );
     }
     const isForWorkflows = hasWorkflows && url?.pathname === WORKFLOWS_PATH;
     if (url?.pathname !== DEAD_LETTERS_PATH && url?.pathname !== DELAYED_EVENTS_PATH && !isForWorkflows) {
@@ -195,7 +202,7 @@ export function cloudflare(
         await consumer.consume(messages, invocation);
       } catch (error) {
         await postponeBatch(messages, { ...systemAndLogOf(environment), error, environment });
-        await untilReported(system().clock);
+        await waitForErrorReports(system().clock);
       }
     },
     async scheduled(_event, rawEnvironment, context) {

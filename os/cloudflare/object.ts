@@ -7,7 +7,7 @@
 
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
-import type { WaitUntil } from "../../runtime/edge/visit.ts";
+import type { WaitUntil } from "../../runtime/edge/invocation.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { EdgeCore } from "../../runtime/edge/core.ts";
-import type { WaitUntil } from "../../runtime/edge/visit.ts";
+import type { WaitUntil } from "../../runtime/edge/invocation.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { Relay } from "../outbox/relay/relay.ts";
@@ -95,7 +95,7 @@ export class ObjectOutbox {
     const clock = this.#clock;
     const core = await start();
     const invocation = core.visit(waitUntil);
-    return await invocation.during(async () => {
+    return await invocation.keepOpenDuring(async () => {
       const context = invocation.mesh.use(contextResource);
       await using outbox = new AbandonedEvents(kv, clock, this.#reservedUntil);
       await new Relay(outbox, { codecs: core.parts.codecs, context })[Symbol.asyncDispose]();

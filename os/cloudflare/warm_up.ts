@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type EdgeHost, HOST } from "../../runtime/edge/options.ts";
+import { EDGE_HOST, type EdgeHost } from "../../runtime/edge/options.ts";
 import type { HostWarmUp } from "../../runtime/edge/warm_up.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { checkGuards } from "../../runtime/server/guards.ts";
@@ -38,7 +38,7 @@ export function warmUpFor(definitions: readonly ServiceDefinition[], host: EdgeH
   const byKind = new Map(resources.map((resource) => [warmUpOf(resource), resource]));
   byKind.delete(undefined);
   return {
-    options: { uses: [...byKind.values()], [HOST]: host },
+    options: { uses: [...byKind.values()], [EDGE_HOST]: host },
     environment: { [OBJECTS_BINDING]: EMPTY_OBJECTS },
     handle: (ctx) => Promise.all(Array.from(byKind, ([warmUp, resource]) => warmUp!(ctx.use(resource)))),
   };

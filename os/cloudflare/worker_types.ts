@@ -7,7 +7,7 @@
 import type { Edge } from "../../edge.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment, HostedOptions } from "../../runtime/edge/options.ts";
-import type { WaitUntil } from "../../runtime/edge/visit.ts";
+import type { WaitUntil } from "../../runtime/edge/invocation.ts";
 import type { DurableObjectHost, MuonObjectClass } from "./object.ts";
 
 /** A Cloudflare Worker. Use it as the default export, and also export its properties `internal` and `MuonObject`. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Visit } from "../../runtime/edge/visit.ts";
+import type { EdgeInvocation } from "../../runtime/edge/invocation.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { storedNameOf } from "../../runtime/model/job.ts";
@@ -35,10 +35,10 @@ const REQUEST_LIMITS = { counted: 600, searches: 4, selections: 30, changed: 50 
 export async function manageWorkflows(
   request: Request,
   services: readonly ServiceDefinition[],
-  invocation: Visit,
+  invocation: EdgeInvocation,
 ): Promise<Response> {
   try {
-    const result = await invocation.during(() => performRequest(request, services, invocation));
+    const result = await invocation.keepOpenDuring(() => performRequest(request, services, invocation));
     return new Response(JSON.stringify(result, toJsonCompatible), {
       headers: { "content-type": "application/json" },
     });
@@ -62,7 +62,7 @@ function toJsonCompatible(_: string, value: unknown): unknown {
 async function performRequest(
   request: Request,
   services: readonly ServiceDefinition[],
-  invocation: Visit,
+  invocation: EdgeInvocation,
 ): Promise<unknown> {
   const { method, url } = request;
   const { searchParams, search } = new URL(url);

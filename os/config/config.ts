@@ -7,7 +7,7 @@
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import {
   type AnyResource,
-  type BuiltIn,
+  type BuiltInResource,
   IGNORED_CHANGES,
   type Resource,
 } from "../../runtime/model/resource.ts";
@@ -72,7 +72,7 @@ export function config<S extends StandardSchemaV1>(
   checkName("config", name);
   const problem = schemaProblem({ schema }, "schema");
   if (problem !== undefined) throw new TypeError(`config("${name}"): ${problem}`);
-  const resource: AnyResource & BuiltIn = {
+  const resource: AnyResource & BuiltInResource = {
     name: `config ${name}`,
     isBuiltIn: true,
     open: (context) => new LiveConfig(context, { name, schema, secrets }),

@@ -7,7 +7,7 @@
 import { messageOf } from "../../runtime/model/errors.ts";
 import { type CallPolicy, callPolicyOf } from "../../runtime/model/policy.ts";
 import type { PolicyProvider } from "../../runtime/model/policy_provider.ts";
-import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { withoutNull } from "../../runtime/util/without_null.ts";
@@ -104,7 +104,7 @@ class Policies implements Disposable {
  */
 export function livePolicy(defaults: Partial<CallPolicy> = {}): PolicyProvider & Resource<unknown> {
   const fallback = callPolicyOf(defaults);
-  const provider: PolicyProvider & Resource<Policies> & BuiltIn = {
+  const provider: PolicyProvider & Resource<Policies> & BuiltInResource = {
     name: "call policies",
     isBuiltIn: true,
     open: (context) => new Policies(context, fallback),

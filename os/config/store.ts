@@ -6,7 +6,7 @@
 
 import type { Topic } from "../../runtime/model/context.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -359,4 +359,4 @@ export const configStore: Resource<ConfigStore> = {
   isBuiltIn: true,
   open: (context) => new KvConfigStore(context),
   ready: (store) => (store as KvConfigStore).ready(),
-} as Resource<ConfigStore> & BuiltIn;
+} as Resource<ConfigStore> & BuiltInResource;

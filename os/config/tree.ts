@@ -4,7 +4,7 @@
  * @module
  */
 
-import { readingsOfJson } from "../../runtime/config/config_formats.ts";
+import { parseJsonValuesAndTexts } from "../../runtime/config/config_formats.ts";
 import { isPlainObject } from "../freeze.ts";
 
 /** Settings by name. A value that is a plain object holds further settings. */
@@ -73,7 +73,7 @@ export function isWithin(path: string, outer: string): boolean {
  */
 export function jsonOrText(text: string): readonly [value: unknown, texts: unknown] {
   try {
-    return readingsOfJson(text);
+    return parseJsonValuesAndTexts(text);
   } catch {
     return [text, text];
   }

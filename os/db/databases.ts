@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import {
-  type BuiltIn,
+  type BuiltInResource,
   type Resource,
   type ResourceContext,
   WORKER_STORE,
@@ -76,7 +76,7 @@ export class Databases implements AsyncDisposable {
 }
 
 /** The stores of tables, as a resource that other resources use. */
-export const databases: Resource<Databases> & BuiltIn = {
+export const databases: Resource<Databases> & BuiltInResource = {
   name: "db",
   isBuiltIn: true,
   open: (context) => new Databases(context),

@@ -5,7 +5,7 @@
  */
 
 import { outputShapeOf } from "../../runtime/codec/native_types.ts";
-import { dateUseOf } from "../../runtime/model/schema/date_places.ts";
+import { dateUseOf } from "../../runtime/model/schema/date_strings.ts";
 import { inputShapeOf } from "../../runtime/model/schema/json_input.ts";
 import { type Shape, typesOf, valuesOf } from "../../runtime/model/schema/json_shape.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";

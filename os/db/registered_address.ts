@@ -8,7 +8,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { DATABASES } from "../../runtime/model/record/foreign_nodes.ts";
+import { DATABASE_RECORD_PREFIX } from "../../runtime/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 
@@ -70,7 +70,7 @@ export class RegisteredDbAddress {
         "A database in the registry must be registry:NAME, or registry://user:password@NAME/database?options",
       );
     }
-    this.service = DATABASES + name;
+    this.service = DATABASE_RECORD_PREFIX + name;
     const loginFromSettings = [setting("db_user", ""), setting("db_password", "")].map(encodeURIComponent)
       .join(":");
     this.#login = login ?? loginFromSettings.replace(/:$/, "");

@@ -7,7 +7,7 @@
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, BuiltIn, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
@@ -123,7 +123,7 @@ export function table<T extends object>(
   checkFields(`unique of the table ${name}`, unique, isFieldName);
   const indexed = [...new Set([...index.filter((item) => typeof item === "string"), ...unique])];
   const compound = index.filter((item) => Array.isArray(item)).map((fields) => checkedCompound(name, fields));
-  const resource: Resource<TableCore> & BuiltIn = {
+  const resource: Resource<TableCore> & BuiltInResource = {
     name: `table ${name}`,
     isBuiltIn: true,
     open: (context) => {

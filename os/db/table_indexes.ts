@@ -4,7 +4,7 @@
  * @module
  */
 
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { waitAtMost } from "../../runtime/system/clock.ts";
 import type { IsolateCacheSlot } from "../recent.ts";
@@ -126,7 +126,7 @@ export class TableIndexes {
     await this.#buildIndex((db) => this.#makeUnique(db)).catch((error) => {
       // Show the keys of duplicates only in the start error of a process, which an operator reads. On the edge, the
       // start is part of a request, so a caller would see them.
-      const isForOperator = context!.isolate === undefined && partsOf(context!).isStarting?.();
+      const isForOperator = context!.isolate === undefined && meshInternalsOf(context!).isStarting?.();
       throw isForOperator ? error : this.withoutKeys(error);
     });
   }

@@ -7,7 +7,7 @@
 
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { decodedJson, StoredForms } from "../../runtime/model/schema/converted_json.ts";
+import { decodedJson, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPlainObjectOrArray, isSameValue, type StoredValue } from "../kv/stored_value.ts";
 import { comparisonTextOf } from "./row_values.ts";
@@ -35,7 +35,7 @@ export async function upgradeStoredValue(
   json: string,
   key: string,
 ): Promise<StoredValue> {
-  const forms = new StoredForms(schema, `value of ${key}`);
+  const forms = new StoredValueValidator(schema, `value of ${key}`);
   // Parse the JSON again for each call, because a schema may modify its input.
   const parse = (text: string): unknown =>
     typeOf(schema)?.restore?.(JSON.parse(text)) ?? forms.validate(decodedJson(text));

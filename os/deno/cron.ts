@@ -48,7 +48,7 @@ export class CronJobRunner {
       // A job that counted as new now would skip its first scheduled time.
       const wakeTime = this.times.latest(core.parts.system.clock.wall() + MAX_CLOCK_SKEW);
       const invocation = core.visit(() => {});
-      await invocation.during(() =>
+      await invocation.keepOpenDuring(() =>
         invocation.mesh.use(this.#everyScheduler!).since(this.#job, wakeTime - 1)
       );
     }

@@ -6,12 +6,12 @@
 
 import { assembler } from "../../assembler.ts";
 import type { ServiceOptions } from "../../runtime/config/options.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { ServiceCore } from "../../runtime/service/service_core.ts";
 import type { ServiceParts } from "../../runtime/service/service_parts.ts";
-import { saveStatements } from "../../runtime/system/beat.ts";
+import { saveStatements } from "../../runtime/system/poll_tick.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { isOnDenoDeploy } from "../../runtime/system/unshared_files.ts";
@@ -91,7 +91,7 @@ function platformCheck(lacksCron: boolean): Resource<void> {
     open(context): void {
       const [kv, db] = [parseStoreUrls(context, "kv"), parseStoreUrls(context, "db")];
       const usesSqliteFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
-      if (!kv.has("") || usesSqliteFile || partsOf(context).broker?.name === "sqlite") {
+      if (!kv.has("") || usesSqliteFile || meshInternalsOf(context).broker?.name === "sqlite") {
         throw new StartError(
           "Each instance has its own disk, and loses it when it stops. Assign a PostgreSQL database to the app, which " +
             "sets DATABASE_URL. If you set MUON_KV, MUON_DB or MUON_BROKER, name a server for all buckets and for the events",

@@ -18,7 +18,12 @@ import { definitionOf } from "../../decorators/scan.ts";
 import type { Runnable } from "../../decorators/types.ts";
 import { type Edge, edge, type EdgeSettings, system } from "../../edge.ts";
 import { CORE, type EdgeCore, type HasCore } from "../../runtime/edge/core.ts";
-import { type EdgeEnvironment, type EdgeHost, HOST, type HostedOptions } from "../../runtime/edge/options.ts";
+import {
+  EDGE_HOST,
+  type EdgeEnvironment,
+  type EdgeHost,
+  type HostedOptions,
+} from "../../runtime/edge/options.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { edgeLogger } from "../../runtime/edge/log.ts";
@@ -98,7 +103,7 @@ export function deno(services: object | readonly object[], settings: EdgeSetting
         'These services need Deno KV and Deno.cron. Add to deno.json: "unstable": ["kv", "cron"]',
       );
     }
-    return { ...typeof settings === "function" ? settings(environment) : settings, [HOST]: DENO_HOST };
+    return { ...typeof settings === "function" ? settings(environment) : settings, [EDGE_HOST]: DENO_HOST };
   };
   const app = edge(services as never, hostedOptionsOf) as Edge & HasCore;
   const start = async (): Promise<EdgeCore> => await app[CORE](undefined, () => {});

@@ -6,7 +6,7 @@
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
-import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import { DISCOVERY_SERVICE } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
@@ -34,7 +34,7 @@ const RETRY_DELAY = 1_000;
  * ```
  */
 export function serveDiscoveryReader(service: Service, source: Registry): Service {
-  const registryCopy: Resource<CachedRegistry> & BuiltIn = {
+  const registryCopy: Resource<CachedRegistry> & BuiltInResource = {
     name: "copy of the registry",
     isBuiltIn: true,
     open: ({ system, log }) => createCachedRegistry({ registry: source, system, log }),

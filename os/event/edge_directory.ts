@@ -7,10 +7,10 @@
  * @module
  */
 
-import { type Announcement, announcementIn, verified } from "../../runtime/edge/push_wire.ts";
+import { type Announcement, announcementIn, verifiedAnnouncement } from "../../runtime/edge/push_wire.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { type EdgeKey, PROOF_AGE } from "../../runtime/system/edge_key.ts";
+import { type EdgeKey, MAX_PROOF_AGE } from "../../runtime/system/edge_key.ts";
 import { kv } from "../kv/bucket.ts";
 import { fields, STRING_MAP } from "../service/fields.ts";
 
@@ -97,7 +97,7 @@ export class EdgeDirectory {
     const results = await Promise.all([...this.#registryAnnouncements.values()].flat());
     const now = clock.now();
     for (const result of results) {
-      if (result !== undefined && clock.wall() < result.announcement.until + PROOF_AGE) {
+      if (result !== undefined && clock.wall() < result.announcement.until + MAX_PROOF_AGE) {
         this.#add(result.announcement, result.signed).lastListedAt = now;
       }
     }
@@ -158,7 +158,7 @@ export class EdgeDirectory {
   }
 
   async #verify(signed: SignedAnnouncement): Promise<Announcement | undefined> {
-    const announcement = await verified(signed, this.#key);
+    const announcement = await verifiedAnnouncement(signed, this.#key);
     return announcement?.namespace === (this.#context.namespace ?? "") ? announcement : undefined;
   }
 }

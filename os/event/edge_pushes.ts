@@ -15,7 +15,7 @@ import type {
 import { brokerOf } from "../../runtime/broker/routes.ts";
 import { MESSAGES_AWAITING_FORWARD } from "../../runtime/broker/member.ts";
 import {
-  type Announced,
+  type AnnouncedSubscription,
   type Announcement,
   type PushResponse,
   subscriptionName,
@@ -23,7 +23,7 @@ import {
 import { messageOf } from "../../runtime/model/errors.ts";
 import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/system/edge_key.ts";
@@ -50,7 +50,7 @@ const DRAIN_TIMEOUT = 2_000;
 /** A subscription that a service has announced, and the edge addresses that serve it. */
 interface DesiredSubscription {
   readonly service: string;
-  readonly announced: Announced;
+  readonly announced: AnnouncedSubscription;
   readonly sites: EdgeSite[];
 }
 
@@ -119,7 +119,7 @@ class Pusher implements EdgePusher {
 
   constructor(context: ResourceContext, key: EdgeKey) {
     const { registry, log, system: { clock, random, platform } } = this.#context = context;
-    const { broker, tls } = partsOf(context);
+    const { broker, tls } = meshInternalsOf(context);
     const directory = this.#directory = new EdgeDirectory(context, key);
     this.#broker = broker!;
     this.#siteContext = { fetch: fetchOf(platform, tls), key, clock, log, signal: this.#closing.signal };

@@ -6,7 +6,7 @@
 
 import {
   type Announcement,
-  PUSH,
+  PUSH_ROUTE,
   type PushedEvent,
   type PushRequest,
   type PushResponse,
@@ -59,7 +59,7 @@ export class EdgeSite {
   constructor({ address, secure }: Pick<Announcement, "address" | "secure">, context: EdgeSiteDependencies) {
     this.#context = context;
     this.#address = address;
-    this.#url = `${secure ? "https" : "http"}://${address}${PUSH.path}`;
+    this.#url = `${secure ? "https" : "http"}://${address}${PUSH_ROUTE.path}`;
   }
 
   /**
@@ -126,7 +126,7 @@ export class EdgeSite {
     const totalTimeout = Math.min(timeout + TIMEOUT_MARGIN, MAX_DELAY);
     using deadline = abortAfter(clock, totalTimeout, `the edge has not responded within ${totalTimeout} ms`);
     const response = await fetch(this.#url, {
-      method: PUSH.method,
+      method: PUSH_ROUTE.method,
       headers: { "content-type": "application/json", [EDGE_PROOF]: await key.proofFor(this.#address) },
       body: JSON.stringify(request),
       redirect: "manual",

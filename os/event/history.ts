@@ -6,8 +6,8 @@
  */
 
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
-import type { OsBroker } from "../../runtime/edge/os_link.ts";
-import type { Published } from "../../runtime/edge/system_broker.ts";
+import type { OsBroker } from "../../runtime/edge/os_client.ts";
+import type { EventPublishOutput } from "../../runtime/edge/system_broker.ts";
 import type { Client, Receipt } from "../../runtime/model/call.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
@@ -46,7 +46,7 @@ export interface EventMethods {
   /** Waits until `muon.event` consumes the queues of a service on the edge. If that fails, `problem` says why. */
   joined(input: EdgeSubscriptions, ctx: Context): Promise<{ readonly problem: string | undefined }>;
   /** Publishes an event that is already encoded, without changing its body. */
-  publish(message: RawMessage, ctx: Context): Promise<Published>;
+  publish(message: RawMessage, ctx: Context): Promise<EventPublishOutput>;
   /** Deletes a delayed event that is not due yet. */
   cancel(name: MessageName, ctx: Context): Promise<{ readonly canceled: boolean }>;
 }

@@ -5,8 +5,8 @@
  */
 
 import { type Broker, RefusedMessage } from "../../runtime/broker/broker.ts";
-import type { OsBroker } from "../../runtime/edge/os_link.ts";
-import type { Published } from "../../runtime/edge/system_broker.ts";
+import type { OsBroker } from "../../runtime/edge/os_client.ts";
+import type { EventPublishOutput } from "../../runtime/edge/system_broker.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";
@@ -14,7 +14,7 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { checkedHeader } from "../auth/reserved_keys.ts";
 import { ANY_TEXT, type Field, fields, numberIn, optional, STRING_MAP, textFor } from "../service/fields.ts";
 
@@ -65,7 +65,7 @@ export const RAW_MESSAGE: StandardSchemaV1<RawMessage> = fields<RawMessage>({
 
 const ownBroker: Resource<{ readonly broker: Broker; readonly place: string }> = {
   name: "broker",
-  open: (context) => ({ broker: partsOf(context).broker!, place: context.brokerName() }),
+  open: (context) => ({ broker: meshInternalsOf(context).broker!, place: context.brokerName() }),
 };
 
 /** Describes the broker of this process. */
@@ -78,7 +78,7 @@ export function describeBroker(ctx: Context): OsBroker {
 export async function publishRaw(
   { topic, id, header, body, key, at }: RawMessage,
   ctx: Context,
-): Promise<Published> {
+): Promise<EventPublishOutput> {
   // Overwrite the topic and id headers with the request's fields: subscribers read the headers, but the access rules
   // have checked only the fields.
   const otherHeaders = Object.entries(header).filter(([name]) => !/^micro-(topic|id)$/i.test(name));

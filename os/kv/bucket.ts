@@ -12,9 +12,9 @@ import { checkEventId } from "../../runtime/model/event.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
-import { REFUSED_VALUES } from "../../runtime/model/own_errors.ts";
+import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
-import type { AnyResource, BuiltIn, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import type { AnyResource, BuiltInResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { parseStored } from "../../runtime/model/schema/converted_json.ts";
 import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -56,7 +56,7 @@ export function kv<S extends StandardSchemaV1>(
 ): Resource<Bucket<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
   checkName("bucket", name);
   checkBucketSchema(name, schema);
-  const resource: Resource<BucketCore> & BuiltIn = {
+  const resource: Resource<BucketCore> & BuiltInResource = {
     name: `kv ${name}`,
     isBuiltIn: true,
     open: ({ use }) =>
@@ -281,7 +281,7 @@ export class BucketCore implements Bucket<unknown> {
       row = checked.isInput ? await this.storedInput(key, checked) : checked;
       this.checkValue(key, row.stored);
     } catch (error) {
-      if (error instanceof MuonError && error.status === "invalid_argument") REFUSED_VALUES.add(error);
+      if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
       throw error;
     }
     const { ttl, revision, keepTtl = false } = options;

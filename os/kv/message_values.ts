@@ -9,7 +9,7 @@
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { decodedJson, parseStored, StoredForms } from "../../runtime/model/schema/converted_json.ts";
+import { decodedJson, parseStored, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isBytes, toBase64 } from "../../runtime/util/bytes.ts";
 import { isJsonValue } from "../../runtime/util/json.ts";
@@ -96,7 +96,7 @@ async function jsonWithMessages(
   );
   const again = (): unknown => lostNumbers.reduce(withPart, JSON.parse(json));
   if (lostNumbers.length > 0) {
-    await new StoredForms(schema, `value of ${key}`).validate({ value: again(), again });
+    await new StoredValueValidator(schema, `value of ${key}`).validate({ value: again(), again });
   }
   return json;
 }

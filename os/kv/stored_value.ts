@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { decodedJson, StoredForms } from "../../runtime/model/schema/converted_json.ts";
+import { decodedJson, StoredValueValidator } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { isProtobufMessage, isSameMessagePart, losslessJsonOf } from "./message_values.ts";
@@ -40,7 +40,7 @@ export function toStoredValue(
   json: string,
   valueLabel: string,
 ): StoredValue | Promise<StoredValue> {
-  const [given, validator] = [decodedJson(json), new StoredForms(schema, valueLabel)];
+  const [given, validator] = [decodedJson(json), new StoredValueValidator(schema, valueLabel)];
   const stored = given.value;
   const choose = (read: unknown): StoredValue | Promise<StoredValue> =>
     isSameValue(stored, read)
@@ -52,7 +52,7 @@ export function toStoredValue(
 
 /** Returns what to store for a value that the schema has changed. */
 async function storedValueAfterChange(
-  validator: StoredForms,
+  validator: StoredValueValidator,
   { json, stored, read }: StoredValue,
 ): Promise<StoredValue> {
   for (const candidate of [read, withDefaults(stored, read)]) {

@@ -6,10 +6,10 @@
 
 import { PackageLoads } from "../../runtime/system/package_loads.ts";
 import { FairLoop } from "../../runtime/broker/fair_loop.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { endedContext } from "../../runtime/model/ended_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { localStore } from "../../runtime/service/one_host.ts";
 import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
 import { redact } from "../../runtime/system/log.ts";
@@ -214,7 +214,7 @@ export class Store {
    * and bindings of a billed store are checked.
    */
   get defersChecks(): boolean {
-    return this.isBilled && partsOf(this.#context).isStarting?.() === true;
+    return this.isBilled && meshInternalsOf(this.#context).isStarting?.() === true;
   }
 
   /**
@@ -282,7 +282,7 @@ export class Store {
 
   async #open(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
-    const { unsharedFiles } = partsOf(this.#context);
+    const { unsharedFiles } = meshInternalsOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
     if (/^sqlite:?$/.test(this.#urlWithPassword)) {
       this.#context.use(localStore);
@@ -472,7 +472,7 @@ export class Stores implements AsyncDisposable {
 }
 
 /** The stores, as a resource that other resources use. */
-export const stores: Resource<Stores> & BuiltIn = {
+export const stores: Resource<Stores> & BuiltInResource = {
   name: "kv",
   isBuiltIn: true,
   open: (context) => new Stores(context),

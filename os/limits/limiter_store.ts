@@ -13,7 +13,7 @@
  * @module
  */
 
-import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
@@ -174,7 +174,7 @@ function storeKeyOf(name: string): string {
 }
 
 /** The resource that provides the {@link LimiterStore} of a process. */
-export const limiterStoreResource: Resource<LimiterStore> & BuiltIn = {
+export const limiterStoreResource: Resource<LimiterStore> & BuiltInResource = {
   name: "shared limits",
   isBuiltIn: true,
   open: (context) => new LimiterStore(context),

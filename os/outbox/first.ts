@@ -6,7 +6,7 @@
  */
 
 import { ADDITIONAL_QUEUE_METHODS } from "../../runtime/events/queue_handlers.ts";
-import { partsOf, serviceIn } from "../../runtime/mesh/own_parts.ts";
+import { findServiceInContext, meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { isPattern } from "../../runtime/model/definition.ts";
 import { applies } from "../../runtime/model/edition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
@@ -126,7 +126,7 @@ function editionProblemOf(args: readonly unknown[], { call, context }: FirstCall
   if (call?.subscription === undefined) return undefined;
   const { topic, queue } = call.subscription;
   if (queue === undefined) return `first(tx) needs a queue: write ${EVENT_USAGE_HINT}`;
-  const methods = (partsOf(context).services ?? []).filter(({ name }) => name === call.service)
+  const methods = (meshInternalsOf(context).services ?? []).filter(({ name }) => name === call.service)
     .flatMap(({ subscriptions }) => subscriptions).filter((subscription) =>
       subscription.topic === topic && subscription.queue === queue
     );
@@ -140,8 +140,8 @@ function editionProblemOf(args: readonly unknown[], { call, context }: FirstCall
  * be the caller, so all services must have such an edition.
  */
 function hasEdition({ call, context }: FirstCaller): boolean {
-  if (call !== undefined) return applies("scopedFirst", serviceIn(context, call.service));
-  const { services = [] } = partsOf(context);
+  if (call !== undefined) return applies("scopedFirst", findServiceInContext(context, call.service));
+  const { services = [] } = meshInternalsOf(context);
   return services.length > 0 && services.every((service) => applies("scopedFirst", service));
 }
 
@@ -216,7 +216,7 @@ function ownersOf({ call, context }: FirstCaller): readonly string[] {
   if (call === undefined) {
     // Record the key for every service of the process. Any of them may be the caller, and may later move to its own
     // process.
-    const services = new Set(partsOf(context).services?.map(({ name }) => `service ${name}`));
+    const services = new Set(meshInternalsOf(context).services?.map(({ name }) => `service ${name}`));
     return services.size === 0 ? ["client"] : [...services].sort();
   }
   const { service, endpoint, subscription } = call;
@@ -232,7 +232,7 @@ function warnIfAmbiguous(call: ServerCall, context: ResourceContext): void {
   const checked = context.use(checkedQueues);
   if (queue === undefined || checked.has(queue)) return;
   checked.add(queue);
-  const topics = (partsOf(context).services ?? []).flatMap(({ subscriptions }) => subscriptions)
+  const topics = (meshInternalsOf(context).services ?? []).flatMap(({ subscriptions }) => subscriptions)
     .filter((subscription) => subscription.queue === queue).map(({ topic }) => topic);
   if (new Set(topics).size > 1 || topics.some(isPattern)) call.log.warn(AMBIGUOUS_ID_WARNING, { queue });
 }

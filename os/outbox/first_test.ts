@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
-import { OWN_PARTS } from "../../runtime/mesh/own_parts.ts";
+import { MESH_INTERNALS } from "../../runtime/mesh/mesh_internals.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { startAsker } from "../../tests/support/outbox/asker.ts";
 import { inSqlite } from "../../tests/support/outbox/storages.ts";
@@ -50,7 +50,7 @@ test("for that warning, a pattern counts as several topics, and other queues do 
     topic: "a.*",
   }];
   const system = createVirtualSystem();
-  const context = { system, use: ({ open }) => open(), [OWN_PARTS]: { services: [{ subscriptions }] } };
+  const context = { system, use: ({ open }) => open(), [MESH_INTERNALS]: { services: [{ subscriptions }] } };
   const warned = [];
   const log = { warn: (_, { queue }) => warned.push(queue) };
   for (const subscription of subscriptions) {

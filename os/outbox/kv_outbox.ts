@@ -7,7 +7,7 @@
 import { PAGE_BYTES } from "../../runtime/broker/pages.ts";
 import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
-import { savesStatements, SLOW_BEAT } from "../../runtime/system/beat.ts";
+import { savesStatements, SLOW_POLL_INTERVAL } from "../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
@@ -246,7 +246,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
    * store's cheap polls, and applies only to a process that saves statements because they are billed.
    */
   async #isQuiet(kv: Kv, broker: string): Promise<boolean> {
-    const soon = this.#clock.wall() + SLOW_BEAT;
+    const soon = this.#clock.wall() + SLOW_POLL_INTERVAL;
     const isBusy = this.#mayHaveEventsToTakeBack || this.#aliases.names.length > 0 ||
       this.#timerSchedule.next <= soon;
     if (isBusy || !savesStatements(this.#clock)) return false;

@@ -10,16 +10,16 @@ import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import { partsOf, serviceIn } from "../../runtime/mesh/own_parts.ts";
+import { findServiceInContext, meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
-import { applies, type LeavesRows } from "../../runtime/model/edition.ts";
+import { applies, type HasEditionRows } from "../../runtime/model/edition.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import {
   type AnyResource,
-  type BuiltIn,
+  type BuiltInResource,
   RELAY_DUE,
   type Resource,
   type ResourceContext,
@@ -216,7 +216,7 @@ export function outbox(
 ): Resource<unknown> {
   warnOfNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
-  const resource: Resource<DatabaseOutboxImpl> & LeavesRows & BuiltIn = {
+  const resource: Resource<DatabaseOutboxImpl> & HasEditionRows & BuiltInResource = {
     name: "outbox",
     isBuiltIn: true,
     editionRows: settings.lane === undefined ? ["ownLane", "scopedFirst"] : ["scopedFirst"],
@@ -244,7 +244,7 @@ interface OutboxSettings {
  * where each request opens its own resources.
  */
 function isOpenedLate(resource: AnyResource, context: ResourceContext): boolean {
-  const { isStarting, isListed } = partsOf(context);
+  const { isStarting, isListed } = meshInternalsOf(context);
   return serviceNamesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
     !isListed?.(resource);
 }
@@ -278,7 +278,7 @@ function openDatabaseOutbox(
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
   const servicesWithOwnLane = serviceNamesOf(context).filter((name) =>
-    lane === undefined ? applies("ownLane", serviceIn(context, name)) : lane === "service"
+    lane === undefined ? applies("ownLane", findServiceInContext(context, name)) : lane === "service"
   );
   if (orm !== undefined) trackOrm(context.use(orm));
   const isOnD1 = isD1(resource, context);
@@ -456,7 +456,10 @@ class DatabaseOutboxImpl {
   #encode(event: CapturedEvent): NewEvent {
     const encodeOptions = { ...this.#dependencies, parent: this.#call };
     const waiting = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
-    partsOf(encodeOptions.context).countWritten?.(waiting.topic, encodeOptions.parent?.invocation?.service);
+    meshInternalsOf(encodeOptions.context).countWritten?.(
+      waiting.topic,
+      encodeOptions.parent?.invocation?.service,
+    );
     const service = encodeOptions.servicesWithOwnLane.find((name) => name === waiting.header[WRITER_HEADER]);
     return {
       ...waiting,

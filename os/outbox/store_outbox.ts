@@ -12,9 +12,9 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
-import { idlePeriod, untilBeat } from "../../runtime/system/beat.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { Relay } from "./relay/relay.ts";
@@ -93,8 +93,9 @@ export class StoreOutbox implements AsyncDisposable {
     this.#register();
     // On the edge, leave publishing to the process that serves the store. A relay here would also take events of other
     // writers, which its account may not be allowed to publish.
-    this.#isPublishedByServer = kv.name === "muon" && partsOf(this.#context).os?.sharesBroker === true;
-    const isUnordered = partsOf(this.#context).broker?.can?.ordered === false;
+    this.#isPublishedByServer = kv.name === "muon" &&
+      meshInternalsOf(this.#context).os?.sharesBroker === true;
+    const isUnordered = meshInternalsOf(this.#context).broker?.can?.ordered === false;
     if (kv.can.relays && isUnordered && this.#context.isolate !== undefined) this.#directPublishStore = kv;
     if (!this.leavesEvents && !kv.can.relays && !this.#isPublishedByServer) void this.#watchForOrphans(kv);
   }
@@ -135,7 +136,7 @@ export class StoreOutbox implements AsyncDisposable {
 
   /** Starts to publish the event of a step that was just committed. `revision` is the revision of that commit. */
   committed({ key, value }: KvStep, revision: number): void {
-    partsOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
+    meshInternalsOf(this.#context).countWritten?.(...this.#uncountedEvents.get(value!)!);
     this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;
@@ -180,7 +181,7 @@ export class StoreOutbox implements AsyncDisposable {
       }
       // One check is enough if another process serves this store, because that process keeps checking.
       if (kv.name === "muon") return;
-      const pause = untilBeat(clock, idlePeriod(clock, ORPHAN_POLL_INTERVAL));
+      const pause = timeUntilPollTick(clock, idlePollInterval(clock, ORPHAN_POLL_INTERVAL));
       await sleep(clock, pause, { signal, background: true, routine: true }).catch(() => {});
     }
   }

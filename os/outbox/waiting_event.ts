@@ -15,7 +15,7 @@ import { checkSingleTopic, checkTopicName } from "../../runtime/model/definition
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
-import { REFUSED_VALUES } from "../../runtime/model/own_errors.ts";
+import { REJECTED_VALUE_ERRORS } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -29,7 +29,7 @@ import {
   stripCredentials,
 } from "../../runtime/events/event_credentials.ts";
 import { recordFormOf } from "../../runtime/events/record_options.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -123,7 +123,7 @@ export function captureEvent(
   },
 ): CapturedEvent {
   const form = recordFormOf(event, options ?? {});
-  const isExternal = externalBrokerOf(partsOf(context).broker, topic?.name) !== undefined;
+  const isExternal = externalBrokerOf(meshInternalsOf(context).broker, topic?.name) !== undefined;
   const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal, log: context.log });
   const optionsCopy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(
     options,
@@ -145,7 +145,7 @@ export function captureEvent(
 export function checkEvent({ topic, passed }: CapturedEvent): Promise<unknown> | undefined {
   checkTopicName(topic?.name);
   const refuse = (error: unknown): never => {
-    if (error instanceof MuonError && error.status === "invalid_argument") REFUSED_VALUES.add(error);
+    if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
     throw error;
   };
   try {
@@ -218,14 +218,14 @@ export function encodeWaitingEvent(
     time: at ?? now,
     at,
   };
-  const { broker } = partsOf(writer.context);
+  const { broker } = meshInternalsOf(writer.context);
   checkSize(waiting, broker && brokerOf(broker, topic.name).can?.maxEvent);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
 
 /** Returns the names of the services that a process runs. */
 export function serviceNamesOf(context: Partial<ResourceContext>): readonly string[] {
-  return partsOf(context).services?.map(({ name }) => name) ?? [];
+  return meshInternalsOf(context).services?.map(({ name }) => name) ?? [];
 }
 
 /**

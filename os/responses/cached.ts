@@ -11,7 +11,7 @@ import { CHOSEN_STATUS } from "../../runtime/model/http_response.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
-import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
 import type { ShortcutTarget } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
@@ -129,7 +129,7 @@ export function cached(options: CacheOptions): Interceptor {
 function partitionInMemory(
   { endpoint }: ShortcutTarget,
   limits: CachePartitionLimits,
-): Resource<CachePartition> & BuiltIn {
+): Resource<CachePartition> & BuiltInResource {
   return {
     name: `cache of ${endpoint.name}`,
     isBuiltIn: true,

@@ -7,7 +7,7 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import { messageOf, MuonError, type Status, withReason } from "../../runtime/model/errors.ts";
-import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
@@ -283,7 +283,7 @@ export class IdempotencyKeyStore {
 }
 
 /** The resource that stores idempotency keys, in the store that `--kv` chooses. */
-export const idempotencyKeys: Resource<IdempotencyKeyStore> & BuiltIn = {
+export const idempotencyKeys: Resource<IdempotencyKeyStore> & BuiltInResource = {
   name: "idempotency keys",
   isBuiltIn: true,
   open: ({ use, system }) => new IdempotencyKeyStore(use(stores).of(ONCE_ID), system),

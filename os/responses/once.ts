@@ -8,7 +8,7 @@ import type { Detachment } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { applies } from "../../runtime/model/edition.ts";
 import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
-import { isOwnError } from "../../runtime/model/own_errors.ts";
+import { isRaisedByMuon } from "../../runtime/model/own_errors.ts";
 import {
   IDEMPOTENCY_KEY,
   IDEMPOTENCY_KEY_RULE,
@@ -227,7 +227,7 @@ function outcomeOfError(
     answered,
     notProcessed,
     inner: isFromInnerCall,
-    ...isOwnError(reply) && { own: true },
+    ...isRaisedByMuon(reply) && { own: true },
   };
   return { response: { error, ...metadata } };
 }

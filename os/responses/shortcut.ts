@@ -6,7 +6,7 @@
  */
 
 import type { Context } from "../../runtime/model/context.ts";
-import type { LeavesRows } from "../../runtime/model/edition.ts";
+import type { HasEditionRows } from "../../runtime/model/edition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
@@ -43,7 +43,7 @@ export interface InstalledShortcut {
 export function createShortcutInterceptor(
   name: string,
   install: (site: ShortcutTarget) => InstalledShortcut,
-  unsetOptionRows: LeavesRows = {},
+  unsetOptionRows: HasEditionRows = {},
 ): Interceptor {
   const rule = "must be the last in the interceptors of a method, so that it bypasses no guard";
   const placeholder: Interceptor = () => {

@@ -11,7 +11,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import type { Weight } from "../../runtime/model/selection.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
-import { fileIn } from "../../runtime/system/namespace.ts";
+import { fileInNamespace } from "../../runtime/system/namespace.ts";
 import { JsonDocuments } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
 import { cannotKeepRoutes, type MirrorStarter, routedBy, Routing } from "./routed.ts";
@@ -28,7 +28,7 @@ async function isStoreFileMissing(
   bucket: string,
 ): Promise<boolean> {
   const { name, address = `${platform.stateDirectory}/muon/kv.db` } = splitUrl(use(stores).urlOf(bucket));
-  return name === "sqlite" && await platform.files?.stat(fileIn(namespace, address)) === undefined;
+  return name === "sqlite" && await platform.files?.stat(fileInNamespace(namespace, address)) === undefined;
 }
 
 /**

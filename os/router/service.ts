@@ -6,7 +6,7 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { BuiltIn, Resource } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource } from "../../runtime/model/resource.ts";
 import { authorOf } from "../auth/allow.ts";
 import { clientOf, defineService, usesService } from "../service/service.ts";
 import { loadReporter } from "./load.ts";
@@ -33,7 +33,7 @@ export interface RouterMethods {
 }
 
 const ready = (opened: Router) => opened.search({ service: "muon.router" });
-const localRouter: Resource<StoreRouter> & BuiltIn = {
+const localRouter: Resource<StoreRouter> & BuiltInResource = {
   name: "router",
   isBuiltIn: true,
   open: (context) => new StoreRouter(context),
@@ -96,4 +96,4 @@ export const router: Resource<Router> = {
       stats: (service) => client.stats({ service }),
     };
   },
-} as Resource<Router> & BuiltIn;
+} as Resource<Router> & BuiltInResource;

@@ -11,7 +11,7 @@
 import type { EngineError } from "../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
-import { untilBeat } from "../../runtime/system/beat.ts";
+import { timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
@@ -374,7 +374,11 @@ class Marker {
     const signal = AbortSignal.any([closing.signal]);
     while (!signal.aborted) {
       // Ignore errors: while the store is unreachable, the last result stays valid.
-      await sleep(clock, untilBeat(clock, MARKER_READ_INTERVAL), { signal, background: true, routine: true })
+      await sleep(clock, timeUntilPollTick(clock, MARKER_READ_INTERVAL), {
+        signal,
+        background: true,
+        routine: true,
+      })
         .then(() => this.#read())
         .catch(() => {});
     }

@@ -10,7 +10,7 @@
 
 import { MissingTablesError } from "../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { untilBeat } from "../../runtime/system/beat.ts";
+import { timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 
@@ -100,7 +100,11 @@ export class StoreOriginCheck {
     const { clock, closing: signal } = this.#options;
     while (!signal.aborted) {
       await this.refresh();
-      await sleep(clock, untilBeat(clock, ORIGIN_READ_INTERVAL), { signal, background: true, routine: true })
+      await sleep(clock, timeUntilPollTick(clock, ORIGIN_READ_INTERVAL), {
+        signal,
+        background: true,
+        routine: true,
+      })
         .catch(
           () => {},
         );

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BuiltIn } from "../../runtime/model/resource.ts";
+import type { BuiltInResource } from "../../runtime/model/resource.ts";
 import { isStandard, noteMember } from "../../decorators/bag.ts";
 import type { InstanceSide, PublicMember } from "../../decorators/types.ts";
 import type { Context, Resource } from "../../runtime/model/context.ts";
@@ -62,7 +62,7 @@ export function Every(...everyArgs: unknown[]): unknown {
     return noteMember(everyArgs, { decorator, note: '@Every lacks its schedule: write @Every("0 3 * * *")' });
   }
   const [when, options = {}] = everyArgs as [string | number, EveryOptions?];
-  const scheduler: EveryScheduler & BuiltIn = {
+  const scheduler: EveryScheduler & BuiltInResource = {
     name: typeof when === "number" ? `schedule every ${when} ms` : `schedule ${when}`,
     isBuiltIn: true,
     times: { when, timezone: options.timezone },

@@ -8,7 +8,7 @@ import { withTrackedCalls } from "../../runtime/client/detachment.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type {
   AnyResource,
-  BuiltIn,
+  BuiltInResource,
   Resource,
   ResourceContext,
   ResourceFact,
@@ -62,7 +62,7 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
       }`,
     );
   }
-  const resource: Resource<DistributedLock> & BuiltIn = {
+  const resource: Resource<DistributedLock> & BuiltInResource = {
     name: `lock ${name}`,
     isBuiltIn: true,
     open(context) {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BuiltIn, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { BuiltInResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
@@ -194,7 +194,7 @@ function lockOf({ key, value, revision }: KvEntry): StoredLock {
 }
 
 /** The resource that provides the {@link LockStore} to other resources. */
-export const lockStore: Resource<LockStore> & BuiltIn = {
+export const lockStore: Resource<LockStore> & BuiltInResource = {
   name: "locks",
   isBuiltIn: true,
   open: (context) => new LockStore(context),

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { MOST_SPANS, type SentSpan } from "../../runtime/edge/span_sender.ts";
+import { MAX_SPANS_PER_CALL, type SentSpan } from "../../runtime/edge/span_sender.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../runtime/mesh/mesh_internals.ts";
 import type { Recorder } from "../../runtime/tracing/recorder.ts";
 import { BOOLEAN, fields, listOf, matching, numberIn, OBJECT, oneOf, optional } from "../service/fields.ts";
 import { clientOf, defineService, usesService } from "../service/service.ts";
@@ -46,7 +46,7 @@ const SPAN_SCHEMA = fields<SentSpan>({
 
 const ownRecorder: Resource<Recorder | undefined> = {
   name: "recorder",
-  open: (context) => partsOf(context).recorder,
+  open: (context) => meshInternalsOf(context).recorder,
 };
 
 const directTraces: Resource<Traces> = { name: "traces", open: (context) => new NodeTraces(context) };
@@ -56,7 +56,7 @@ export const traceDefinition: ServiceDefinition<TraceMethods> = defineService<Tr
   endpoints: {
     read: { input: TRACE_KEY, timeout: 30_000 },
     search: { input: TRACE_QUERY, timeout: 30_000 },
-    record: { input: fields({ spans: listOf(OBJECT, MOST_SPANS) }), readOnly: false },
+    record: { input: fields({ spans: listOf(OBJECT, MAX_SPANS_PER_CALL) }), readOnly: false },
   },
 });
 

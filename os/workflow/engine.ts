@@ -4,7 +4,7 @@
  * @module
  */
 
-import { serviceIn } from "../../runtime/mesh/own_parts.ts";
+import { findServiceInContext } from "../../runtime/mesh/mesh_internals.ts";
 import type { ResourceContext } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
@@ -38,7 +38,7 @@ export function createEngine(
 ): Engine {
   const { system, log } = context;
   const { service, member } = declared;
-  const edition = serviceIn(context, service)?.edition;
+  const edition = findServiceInContext(context, service)?.edition;
   const workflow = { ...declared, settings: withEditionDefaults({ edition }, declared.settings) };
   const { clock, platform } = system;
   const runs = new RunStore(store, new WorkflowKeys(service, member));

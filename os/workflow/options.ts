@@ -6,7 +6,12 @@
 
 import type { MaybeSchema, Parsed } from "../../decorators/types.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import { applies, type HasEdition, type LeavesRows, type RowName } from "../../runtime/model/edition.ts";
+import {
+  applies,
+  type EditionRowName,
+  type HasEdition,
+  type HasEditionRows,
+} from "../../runtime/model/edition.ts";
 import { errorsProblem } from "../../runtime/model/error_options.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
@@ -121,7 +126,7 @@ export interface WorkflowOptions<
 type NumericOptions = Readonly<Record<"version" | "concurrency" | "lease" | "retention", number>>;
 
 /** The validated options of a workflow, with their defaults. */
-export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & NumericOptions & LeavesRows & {
+export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & NumericOptions & HasEditionRows & {
   readonly signals: Signals;
   readonly routes: { readonly [K in WorkflowOperation]?: string };
   /** All operations that are open to callers outside of the mesh. */
@@ -213,7 +218,7 @@ export function storesStartCauses(service: HasEdition, { reuseId }: WorkflowSett
 
 function editionRowsOf(
   { onFault, retention, reuseId, perAccount, http, expose }: WorkflowOptions,
-): RowName[] {
+): EditionRowName[] {
   const isDecidedByEdition = {
     blockOnFault: onFault === undefined,
     deliberateErrors: onFault !== "fail",
@@ -221,8 +226,10 @@ function editionRowsOf(
     longRetention: retention === undefined,
     repeatedStart: reuseId !== true,
     runsOfAccounts: perAccount === undefined && (http ?? expose) !== undefined,
-  } satisfies Partial<Record<RowName, boolean>>;
-  return Object.entries(isDecidedByEdition).flatMap(([row, isDecided]) => isDecided ? row as RowName : []);
+  } satisfies Partial<Record<EditionRowName, boolean>>;
+  return Object.entries(isDecidedByEdition).flatMap(([row, isDecided]) =>
+    isDecided ? row as EditionRowName : []
+  );
 }
 
 function signalsProblem(options: WorkflowOptions): string | undefined {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { BuiltIn } from "../../runtime/model/resource.ts";
+import type { BuiltInResource } from "../../runtime/model/resource.ts";
 import {
   noteMember,
   type WorkflowNote,
@@ -24,7 +24,7 @@ import type {
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/model/context.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import type { LeavesRows } from "../../runtime/model/edition.ts";
+import type { HasEditionRows } from "../../runtime/model/edition.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/model/job.ts";
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
@@ -144,7 +144,7 @@ function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
 }
 
 function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowScheduler> {
-  const scheduler: Resource<WorkflowScheduler> & BuiltIn = {
+  const scheduler: Resource<WorkflowScheduler> & BuiltInResource = {
     name: `workflow ${declaration.member}`,
     isBuiltIn: true,
     open: (context) => new WorkflowScheduler(context, declaration),
@@ -174,7 +174,7 @@ function partsOf(
       input,
       output,
       signals,
-      ...{ editionRows } satisfies LeavesRows,
+      ...{ editionRows } satisfies HasEditionRows,
       ...settings.perAccount && { perAccount: true },
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
       replay: async (journal, replayOptions) =>

@@ -44,7 +44,7 @@ import { MAX_DELAY, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
 import { untilAborted } from "../util/async.ts";
-import { type Link, LinkedList } from "../util/linked_list.ts";
+import { LinkedList, type ListNode } from "../util/linked_list.ts";
 import { sharedBy } from "../util/shared.ts";
 import {
   type Delivery,
@@ -139,7 +139,7 @@ interface HeldMessage {
   /** The value of {@link Renewals.lapses} at the time when the message was reserved. */
   lapses: number;
   /** The message's node in the linked list of held messages. */
-  link?: Link<HeldMessage>;
+  link?: ListNode<HeldMessage>;
 }
 
 /**

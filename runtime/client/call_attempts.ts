@@ -6,7 +6,7 @@
 
 import { DEFAULT_VERSION } from "../model/definition.ts";
 import { applies } from "../model/edition.ts";
-import { isEndOfEndless } from "../model/endless.ts";
+import { isEndlessStreamStop } from "../model/endless.ts";
 import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
 import type { Invocation } from "../model/interceptor.ts";
@@ -341,7 +341,7 @@ export class CallAttempts implements AttemptedCall {
   /** Retries after a failed attempt, as long as a retry is allowed and may help. Throws the error of the last attempt. */
   async #retry(thrown: unknown): Promise<unknown> {
     for (;;) {
-      if (isEndOfEndless(thrown) && isReopened(this.#plan, this) && this.ended === undefined) {
+      if (isEndlessStreamStop(thrown) && isReopened(this.#plan, this) && this.ended === undefined) {
         this.current!.end(canceled());
         return this.#call.reopen();
       }

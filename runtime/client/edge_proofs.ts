@@ -7,13 +7,13 @@
 import { AUTHORITY } from "../model/record/foreign_nodes.ts";
 import type { Node } from "../model/record/record.ts";
 import type { Clock } from "../system/clock.ts";
-import { EDGE_NODE, EDGE_PROOF, EdgeKey, PROOF_AGE } from "../system/edge_key.ts";
+import { EDGE_NODE, EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../system/edge_key.ts";
 import { isHostPort } from "../system/host_port.ts";
 import type { DialOptions } from "../transport/transport.ts";
 import { DIRECT } from "./direct_address.ts";
 
 /** How long a proof is reused, in ms. The rest of its validity is a margin for clock skew. */
-const PROOF_REUSE_TIME = PROOF_AGE / 10;
+const PROOF_REUSE_TIME = MAX_PROOF_AGE / 10;
 
 /** Returns the headers for the requests to a node. */
 export type HeadersFor = (node: Node) => DialOptions["headers"];

@@ -5,7 +5,7 @@
  */
 
 import { PassedValue } from "../model/passed_value.ts";
-import { hold, holdForGood, release } from "../util/message_buffer.ts";
+import { holdBuffer, holdBufferForever, releaseBuffer } from "../util/message_buffer.ts";
 import {
   type CallEncoding,
   canSendAsIs,
@@ -44,18 +44,18 @@ export class PassedInput extends PassedValue<EncodedInput> {
    * @throws {MuonError} `invalid_argument` if the codec cannot encode the input.
    */
   bytesFor(encoding: CallEncoding): Uint8Array {
-    if (this.kept !== undefined && canSendUnpacked(encoding, this.kept.encoding)) {
-      const body = this.#plan.client.codecs.packer!.unpack(this.kept.body);
+    if (this.snapshot !== undefined && canSendUnpacked(encoding, this.snapshot.encoding)) {
+      const body = this.#plan.client.codecs.packer!.unpack(this.snapshot.body);
       this.forget();
-      this.kept = { body, encoding, isSent: false };
-    } else if (this.kept !== undefined && !canSendAsIs(encoding, this.kept.encoding)) {
+      this.snapshot = { body, encoding, isSent: false };
+    } else if (this.snapshot !== undefined && !canSendAsIs(encoding, this.snapshot.encoding)) {
       this.value = this.current();
       this.forget();
     }
-    const encoded = this.kept ??= this.#encode(encoding);
+    const encoded = this.snapshot ??= this.#encode(encoding);
     // Never recycle bytes that are sent a second time, because the transport of an earlier attempt may still be sending
     // them.
-    if (encoded.isSent) holdForGood(encoded.body);
+    if (encoded.isSent) holdBufferForever(encoded.body);
     encoded.isSent = true;
     return encoded.body;
   }
@@ -66,13 +66,13 @@ export class PassedInput extends PassedValue<EncodedInput> {
    */
   copy(): () => unknown {
     this.keep();
-    const { body, encoding } = this.kept!;
+    const { body, encoding } = this.snapshot!;
     const encoded = { body: new Uint8Array(body), encoding, isSent: false };
     return this.value === undefined ? () => undefined : () => this.decode(encoded);
   }
 
   override forget(): void {
-    if (this.kept !== undefined) release(this.kept.body);
+    if (this.snapshot !== undefined) releaseBuffer(this.snapshot.body);
     super.forget();
   }
 
@@ -86,7 +86,7 @@ export class PassedInput extends PassedValue<EncodedInput> {
   }
 
   #encode(encoding: CallEncoding): EncodedInput {
-    const body = hold(encodeInput(encoding.marshal, this.value, this.#plan.target.endpoint));
+    const body = holdBuffer(encodeInput(encoding.marshal, this.value, this.#plan.target.endpoint));
     return { body, encoding, isSent: false };
   }
 }

@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { DATABASES, isDatabase } from "../model/record/foreign_nodes.ts";
+import { DATABASE_RECORD_PREFIX, isDatabase } from "../model/record/foreign_nodes.ts";
 import type { PickContext } from "../model/selection.ts";
 import { awaitsMissing } from "../selector/registry_selector.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
@@ -127,7 +127,7 @@ function pickFromKnownNodes(plan: CallPlan, tried: TriedNodeIds): Pick {
   const nearby = plan.client.near?.(contextOf(plan, hasUntriedNode(plan, tried) ? tried : undefined));
   if (nearby !== undefined) return nearby;
   const { service, versions } = plan.target;
-  if (service.startsWith(DATABASES)) throwIfDatabase(plan);
+  if (service.startsWith(DATABASE_RECORD_PREFIX)) throwIfDatabase(plan);
   const pick = plan.client.selector.pick(contextOf(plan, tried));
   if (versions?.fits !== undefined) versions.picked(pick.candidate.service);
   return pick;
@@ -137,7 +137,9 @@ function throwIfDatabase({ client: { selector }, target: { service } }: CallPlan
   if (!isDatabase({ name: service, nodes: selector.candidates(service).map(({ node }) => node) })) return;
   throw new MuonError(
     "failed_precondition",
-    `${service} is a database, not a service: use it with --db registry:${service.slice(DATABASES.length)}`,
+    `${service} is a database, not a service: use it with --db registry:${
+      service.slice(DATABASE_RECORD_PREFIX.length)
+    }`,
     { id: "muon.client", notProcessed: true },
   );
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isEndOfEndless, ONE_STREAM } from "../model/endless.ts";
+import { isEndlessStreamStop, NO_STREAM_RECONNECT } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Metadata } from "../model/metadata.ts";
 import { encodeEventId, isEventId, LAST_EVENT_ID } from "../model/resume.ts";
@@ -50,7 +50,7 @@ export interface FirstCall {
  * which cannot be sent twice.
  */
 export function isReopened({ options }: CallPlan, { route, passed }: FirstCall): boolean {
-  return route?.endless === true && !passed.isStream && !(ONE_STREAM in (options ?? {}));
+  return route?.endless === true && !passed.isStream && !(NO_STREAM_RECONNECT in (options ?? {}));
 }
 
 /**
@@ -68,7 +68,7 @@ export function furtherCalls(
   const input = passed.copy();
   return (lastId) => {
     const sentMetadata = lastId === undefined ? metadata : metadata.with({ [LAST_EVENT_ID]: lastId });
-    const options = { ...plan.options, metadata: sentMetadata, [ONE_STREAM]: true };
+    const options = { ...plan.options, metadata: sentMetadata, [NO_STREAM_RECONNECT]: true };
     const pending = new PendingCall(() => {});
     const client: ClientCore = { ...plan.client, aroundCall: undefined };
     start({ ...plan, client, span: undefined, input: input(), options, pending });
@@ -149,7 +149,7 @@ export class ReopenedStream implements Answers {
           }
           return;
         } catch (error) {
-          if (!isEndOfEndless(error)) throw error;
+          if (!isEndlessStreamStop(error)) throw error;
         }
       }
     } catch (error) {
@@ -183,7 +183,7 @@ export class ReopenedStream implements Answers {
         });
       } catch (error) {
         const { status, notProcessed } = MuonError.from(error);
-        const isTransient = isEndOfEndless(error) || status === "unavailable" ||
+        const isTransient = isEndlessStreamStop(error) || status === "unavailable" ||
           status === "resource_exhausted" && notProcessed;
         if (!isTransient || connections.isClosed || clock.now() >= deadline) throw error;
       }
@@ -193,7 +193,7 @@ export class ReopenedStream implements Answers {
   #switchToStream(opened: OpenedStream): OpenedStream {
     this.#current = opened;
     opened.trailer.then(this.#trailer.resolve, (error) => {
-      if (!isEndOfEndless(error)) this.#trailer.reject(error);
+      if (!isEndlessStreamStop(error)) this.#trailer.reject(error);
     });
     return opened;
   }

@@ -25,7 +25,7 @@ export interface Written {
 export type Lookup = (flag: string) => Written | undefined;
 
 /** The sources of settings. */
-export interface Places {
+export interface SettingSources {
   /** Looks up a setting on the command line. */
   readonly line: Lookup;
   /** Variables and the config file, in order of precedence. */
@@ -37,7 +37,7 @@ export interface Places {
 }
 
 /** The result of {@link chooseParts}. */
-export interface Choices {
+export interface ChosenImplementations {
   /**
    * The chosen implementations as mesh options. Each is a plugin, an object passed in code, or the name of a load
    * balancing strategy.
@@ -65,7 +65,10 @@ interface SourceLayer {
  * @throws {TypeError} If a name is unknown, or an address is given twice.
  * @throws {StartError} If a module cannot be loaded.
  */
-export async function chooseParts(sources: Places, catalog: PluginCatalog): Promise<Choices> {
+export async function chooseParts(
+  sources: SettingSources,
+  catalog: PluginCatalog,
+): Promise<ChosenImplementations> {
   const options: Record<string, unknown> = {};
   const from = new Map<Setting, string>();
   const messages: string[] = [];
@@ -119,7 +122,7 @@ export async function chooseParts(sources: Places, catalog: PluginCatalog): Prom
 /** Returns one layer for each source of settings, in order of precedence. */
 function layersOf(
   kind: ChoiceKind,
-  { line, others, code, codeOnly }: Places,
+  { line, others, code, codeOnly }: SettingSources,
   { notes: messages, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
 ): readonly SourceLayer[] {
   const isPlugin = (name: string) => catalog.has(kind, name);

@@ -79,7 +79,7 @@ export function findFlags(args: readonly string[], name: string): Given | undefi
 }
 
 /** Converts muon's flags on a validated command line into the equivalent `MUON_*` environment variables. */
-export function asVariables(args: readonly string[]): Readonly<Record<string, string>> {
+export function flagsAsVariables(args: readonly string[]): Readonly<Record<string, string>> {
   const variables: Record<string, string> = {};
   const end = args.indexOf("--");
   const words = end < 0 ? args : args.slice(0, end);

@@ -8,7 +8,7 @@ import type { Scalar } from "yaml";
 import { messageOf } from "../model/errors.ts";
 import { isObject } from "../model/record/record.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
-import { fileJson, pastedIn, settingsText } from "../util/text_file.ts";
+import { describePasteArtifact, fileJson, settingsText } from "../util/text_file.ts";
 import { UsageError } from "./usage_error.ts";
 
 /** A config file. */
@@ -85,7 +85,7 @@ async function parserOf(
   format: "JSON" | "YAML" | "TOML",
   neededBy: string,
 ): Promise<(text: string) => ValuesAndTexts> {
-  if (format === "JSON") return readingsOfJson;
+  if (format === "JSON") return parseJsonValuesAndTexts;
   if (format === "YAML") {
     const yaml: typeof import("yaml") = await loadPackage("yaml", {
       neededBy,
@@ -117,7 +117,7 @@ async function parserOf(
  *
  * @throws {SyntaxError} If it is not JSON.
  */
-export function readingsOfJson(text: string): ValuesAndTexts {
+export function parseJsonValuesAndTexts(text: string): ValuesAndTexts {
   const keepSourceText = (_: string, value: unknown, context?: { readonly source?: string }) =>
     typeof value === "number" || typeof value === "boolean" ? context?.source ?? String(value) : value;
   return [fileJson(text), JSON.parse(text, keepSourceText)];
@@ -199,5 +199,7 @@ function syntaxErrorIn(
   text: string,
   { line, what }: { readonly line: number; readonly what: string },
 ): SyntaxError {
-  return new SyntaxError(`line ${line} has ${pastedIn(text.split("\n")[line - 1] ?? "") ?? what}`);
+  return new SyntaxError(
+    `line ${line} has ${describePasteArtifact(text.split("\n")[line - 1] ?? "") ?? what}`,
+  );
 }

@@ -19,7 +19,7 @@ export class OptionError extends CommandError {
  * Runs code that uses an option. If the code throws a `TypeError` or `RangeError`, throws an {@link OptionError} with
  * the advice `next` instead.
  */
-export async function checkedOption<T>(action: () => T | Promise<T>, next: string): Promise<T> {
+export async function withOptionErrors<T>(action: () => T | Promise<T>, next: string): Promise<T> {
   try {
     return await action();
   } catch (error) {

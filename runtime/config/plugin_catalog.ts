@@ -11,7 +11,7 @@ import { didYouMean } from "../util/suggest.ts";
 import type { Registry } from "../registry/registry.ts";
 import { importApart } from "../system/async_context.ts";
 import type { Platform } from "../system/platform.ts";
-import { withoutLogin } from "../system/redact.ts";
+import { redactAddress } from "../system/redact.ts";
 import { StartError } from "../system/start_error.ts";
 import { checkOwn } from "./check_flags.ts";
 import type { MeshOptions } from "./options.ts";
@@ -25,7 +25,7 @@ import {
   splitUrl,
 } from "../plugin/plugin.ts";
 import { installCommand } from "../system/installer.ts";
-import { failedImport } from "../system/system_error.ts";
+import { rethrowImportError } from "../system/system_error.ts";
 
 const loadedPlugins = new WeakMap<PluginLoader, PluginDefinition>();
 
@@ -33,7 +33,10 @@ const loadedPlugins = new WeakMap<PluginLoader, PluginDefinition>();
 export async function loadPlugin(load: PluginLoader): Promise<PluginDefinition> {
   let plugin = loadedPlugins.get(load);
   if (plugin === undefined) {
-    loadedPlugins.set(load, plugin = (await Promise.resolve(importApart(load)).catch(failedImport)).default);
+    loadedPlugins.set(
+      load,
+      plugin = (await Promise.resolve(importApart(load)).catch(rethrowImportError)).default,
+    );
   }
   return plugin;
 }
@@ -325,7 +328,7 @@ function unknownPluginError(
     ? `. If it is the package of a plugin, install it${install}. Otherwise pass the plugin to the option ` +
       "plugins, or write the path of its file instead of its name"
     : "";
-  const message = `Unknown ${kind} ${JSON.stringify(withoutLogin(name))} (${from}); there is ${
+  const message = `Unknown ${kind} ${JSON.stringify(redactAddress(name))} (${from}); there is ${
     names.join(", ")
   }${suggestion || hint}`;
   return from.startsWith("the option ") ? new TypeError(message) : new UsageError(message);

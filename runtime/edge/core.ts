@@ -1,6 +1,6 @@
 /**
  * The core of a service on the edge. Such a service has no port and no process of its own: the runtime passes each
- * request to it. Only plain data is retained between requests: see `visit.ts`.
+ * request to it. Only plain data is retained between requests: see `invocation.ts`.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import type { Context } from "../model/context.ts";
 import type { HasEdition } from "../model/edition.ts";
 import { openRowsOf, warnOfMistakes } from "../server/edition_rows.ts";
 import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
-import { declareRoutes, routesOf } from "../model/http_route.ts";
+import { hasHttpRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type AnyResource, RELAY_DUE } from "../model/resource.ts";
@@ -29,17 +29,17 @@ import type { System } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 import { CONTENT_TYPES } from "../transport/http/http.ts";
 import { HttpServer } from "../transport/http/server.ts";
-import { Door, type EdgeRequest } from "./door.ts";
+import { EdgeDispatcher, type EdgeRequest } from "./dispatcher.ts";
 import type { WatchedEnvironment } from "./environment.ts";
-import type { EdgeSubscription, EventParts } from "./events.ts";
-import { edgeLogger, untilReported } from "./log.ts";
-import { type EdgeEnvironment, type HostedOptions, publicOf } from "./options.ts";
-import { lacksPart, type Loaders } from "./parts.ts";
-import { advertisedPlace, type Place } from "./place.ts";
+import type { EdgeEventDependencies, EdgeSubscription } from "./events.ts";
+import { edgeLogger, waitForErrorReports } from "./log.ts";
+import { type EdgeEnvironment, type HostedOptions, publicAccessOf } from "./options.ts";
+import { type Loaders, missingPartError } from "./parts.ts";
+import { type EdgeAddress, parseAdvertisedAddress } from "./address.ts";
 import type { pushProblem } from "./push.ts";
 import { EdgeSettings } from "./settings.ts";
-import type { SystemLink } from "./system_link.ts";
-import { holding, outgoingOf, Visit, type WaitUntil } from "./visit.ts";
+import type { EdgeSystemClient } from "./system_client.ts";
+import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } from "./invocation.ts";
 import { checkWorkflows } from "./workflows.ts";
 import { OPEN_ENTRY_POINT, type SiteEntryPointOptions } from "../rest/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
@@ -79,20 +79,20 @@ export class EdgeCore {
   /** Options and variables. */
   readonly settings: EdgeSettings;
   /** The dependencies that handlers share, such as the system, the logger and the codecs. */
-  readonly parts: EventParts;
+  readonly parts: EdgeEventDependencies;
   /** The subscriptions of all services. */
   subscriptions: readonly EdgeSubscription[] = [];
   readonly #coreOptions: EdgeCoreOptions;
-  readonly #advertisedAddress: Place | undefined;
+  readonly #advertisedAddress: EdgeAddress | undefined;
   readonly #key: EdgeKey | undefined;
   readonly #outgoing: Outgoing;
-  readonly #dispatcher: Door;
+  readonly #dispatcher: EdgeDispatcher;
   /** Whether at least one service allows unauthenticated callers to use only its `http` routes. */
   readonly #hasRoutesOnlyService: boolean;
   readonly #server: Server;
   readonly #resources: readonly AnyResource[];
-  readonly #invocations = new WeakMap<Peer, Visit>();
-  #systemClient: SystemLink | undefined;
+  readonly #invocations = new WeakMap<Peer, EdgeInvocation>();
+  #systemClient: EdgeSystemClient | undefined;
   #longLivedMesh: MeshCore | undefined;
 
   /**
@@ -117,21 +117,21 @@ export class EdgeCore {
     const codecs = createCodecs(customCodecs, limitsOf(options.limits));
     const recorder = RecorderClass && new RecorderClass(system);
     this.parts = { options, system, log, codecs, recorder };
-    this.#advertisedAddress = advertise === undefined ? undefined : advertisedPlace(advertise);
+    this.#advertisedAddress = advertise === undefined ? undefined : parseAdvertisedAddress(advertise);
     const secret = this.settings.setting(EDGE_SECRET)?.value;
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
-    const isRoutesOnly = (service: HasEdition): boolean => publicOf(service, options) === "routes";
+    const isRoutesOnly = (service: HasEdition): boolean => publicAccessOf(service, options) === "routes";
     const partlyClosed = this.#hasRoutesOnlyService = options.public === "routes" ||
       coreOptions.services.some(({ definition }) => isRoutesOnly(definition));
     const closed = partlyClosed && coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
-    this.#dispatcher = new Door({
+    this.#dispatcher = new EdgeDispatcher({
       closed,
       partlyClosed,
       key,
       address: this.#advertisedAddress?.address,
       log,
     });
-    const invocationOf = ({ peer }: Context): Visit =>
+    const invocationOf = ({ peer }: Context): EdgeInvocation =>
       this.#invocations.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
     const debug = {
       node: options.id ?? this.#advertisedAddress?.address ?? uuid(entropy),
@@ -149,7 +149,7 @@ export class EdgeCore {
         }),
     };
     this.#outgoing = outgoingOf(invocationOf);
-    const interceptors = [holding(invocationOf), ...options.interceptors ?? []];
+    const interceptors = [keepMeshOpenInterceptor(invocationOf), ...options.interceptors ?? []];
     this.#server = createServerWith(
       {
         clock,
@@ -165,7 +165,7 @@ export class EdgeCore {
           isRoutesOnly(service) ? this.#dispatcher.refusalOf(peer) : undefined,
       },
       coreOptions.loaders.protobuf ??
-        (() => Promise.reject(lacksPart("This call needs protobuf", "withProtobuf"))),
+        (() => Promise.reject(missingPartError("This call needs protobuf", "withProtobuf"))),
     );
     const uses = [...options.uses ?? []];
     for (const { definition, implementation } of coreOptions.services) {
@@ -227,15 +227,18 @@ export class EdgeCore {
   }
 
   /** Creates the state for one invocation by the platform, such as a request or a timer. */
-  visit(waitUntil: WaitUntil, environment: EdgeEnvironment = this.#coreOptions.environment.latest): Visit {
+  visit(
+    waitUntil: WaitUntil,
+    environment: EdgeEnvironment = this.#coreOptions.environment.latest,
+  ): EdgeInvocation {
     const isMeshLongLived = this.settings.host?.lasting === true;
-    const open = (invocation: Visit): MeshCore => this.#requiredSystemClient.mesh(invocation);
+    const open = (invocation: EdgeInvocation): MeshCore => this.#requiredSystemClient.mesh(invocation);
     // Open a mesh that outlives requests in the async context captured here. Otherwise the mesh would retain the
     // context values of the first handler that needs it.
     const runInCapturedContext = isMeshLongLived && this.#longLivedMesh === undefined
       ? captureContext(this.parts.system.platform)
       : undefined;
-    return new Visit({
+    return new EdgeInvocation({
       environment,
       waitUntil,
       open: isMeshLongLived
@@ -244,19 +247,19 @@ export class EdgeCore {
       close: (mesh, invocation) => {
         const closing = this.#systemClient?.close(isMeshLongLived ? undefined : mesh, invocation);
         if (this.parts.options.onError === undefined) return closing;
-        return Promise.resolve(closing).then(() => untilReported(this.parts.system.clock));
+        return Promise.resolve(closing).then(() => waitForErrorReports(this.parts.system.clock));
       },
     });
   }
 
   /** Returns the registry records of the services, for callers that reach them at the given address. */
-  recordsAt(address: Place): readonly ServiceRecord[] {
+  recordsAt(address: EdgeAddress): readonly ServiceRecord[] {
     return this.#requiredSystemClient.recordsAt(address);
   }
 
-  get #requiredSystemClient(): SystemLink {
+  get #requiredSystemClient(): EdgeSystemClient {
     if (this.#systemClient !== undefined) return this.#systemClient;
-    throw lacksPart("A handler calls, publishes or uses a resource", "withCalls");
+    throw missingPartError("A handler calls, publishes or uses a resource", "withCalls");
   }
 
   /**
@@ -272,25 +275,27 @@ export class EdgeCore {
     if (
       services.some(({ definition: { subscriptions, jobs = [] } }) => subscriptions.length + jobs.length > 0)
     ) {
-      if (loaders.events === undefined) throw lacksPart("A service has @Subscribe or @Every", "withEvents");
+      if (loaders.events === undefined) {
+        throw missingPartError("A service has @Subscribe or @Every", "withEvents");
+      }
       const { subscriptionsOf, pushProtocol, pushProblem } = await importApart(loaders.events);
       const subscriptions = this.subscriptions = subscriptionsOf(services, parts);
-      const invocationOf = (peer: Peer): Visit => this.#invocations.get(peer)!;
+      const invocationOf = (peer: Peer): EdgeInvocation => this.#invocations.get(peer)!;
       const register = (): Promise<void> => this.register();
       if (needsPush) {
         this.#dispatcher.mount(
-          pushProtocol({ ...parts, subscriptions, visitOf: invocationOf, register }),
+          pushProtocol({ ...parts, subscriptions, invocationOf, register }),
           "proved",
         );
       }
       if (needsPush) findPushProblem = pushProblem;
     }
-    const SystemClientClass = loaders.link && (await importApart(loaders.link)).SystemLink;
+    const SystemClientClass = loaders.link && (await importApart(loaders.link)).EdgeSystemClient;
     if (
       SystemClientClass === undefined &&
       (this.#advertisedAddress ?? parts.options.plugins ?? this.#resources[0]) !== undefined
     ) {
-      throw lacksPart("A service is advertised, or has plugins or resources", "withCalls");
+      throw missingPartError("A service is advertised, or has plugins or resources", "withCalls");
     }
     const protocols = await this.#mountProtocols(SystemClientClass);
     this.#systemClient = await SystemClientClass?.open({
@@ -323,7 +328,7 @@ export class EdgeCore {
   }
 
   /** Mounts the protocols for calls, the `http` routes and the probes. Returns the names of the protocols for calls. */
-  async #mountProtocols(SystemClientClass: typeof SystemLink | undefined): Promise<readonly string[]> {
+  async #mountProtocols(SystemClientClass: typeof EdgeSystemClient | undefined): Promise<readonly string[]> {
     const { settings, parts: { system, log, options } } = this;
     const { codecs = [], cors = options.origins ?? [], advertise } = options;
     const { accept } = this.#server;
@@ -356,7 +361,7 @@ export class EdgeCore {
 
     const services = this.#coreOptions.services.map(({ definition }) => definition);
     const loadRoutes = this.#coreOptions.loaders.routes ??
-      (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
+      (() => Promise.reject(missingPartError("A method has an http route", "withRoutes")));
     const siteOptions: SiteEntryPointOptions = {
       ...protocolOptions,
       log,
@@ -368,7 +373,7 @@ export class EdgeCore {
       paths: web?.paths ?? routesOf(services),
       public: this.#hasRoutesOnlyService ? "routes" : "all",
     });
-    const routes = web === undefined && declareRoutes(services)
+    const routes = web === undefined && hasHttpRoutes(services)
       ? (await importApart(loadRoutes)).serviceRoutes(services, { ...protocolOptions, log, local: false })
       : undefined;
     for (const protocol of protocols) this.#dispatcher.mount(protocol, "inner", routes);
@@ -388,11 +393,12 @@ export class EdgeCore {
         const invocation = this.#invocations.get(peer)!;
         // Leave the reason out of the response, because anybody may request this path. The log has the reason.
         if (
-          probePath === "/healthz" && await this.#systemClient?.registration?.listens(invocation) === false
+          probePath === "/healthz" &&
+          await this.#systemClient?.registration?.isSubscribed(invocation) === false
         ) {
           return Response.json({ status: "not subscribed" }, { status: 503 });
         }
-        return invocation.during(() => createOps(this.#opsOptions(invocation)).fetch!(request, peer));
+        return invocation.keepOpenDuring(() => createOps(this.#opsOptions(invocation)).fetch!(request, peer));
       },
     };
   }
@@ -401,7 +407,7 @@ export class EdgeCore {
    * Returns the options of the operations endpoints, such as the probes. They serve no metrics, because each isolate
    * would report its own counts at the same address.
    */
-  #opsOptions(invocation: Visit): OpsOptions {
+  #opsOptions(invocation: EdgeInvocation): OpsOptions {
     const resources = this.#resources.length === 0 ? {} : invocation.mesh.resources.checks(this.#resources);
     const checks = { ...resources, ...this.settings.options.checks };
     return { clock: this.parts.system.clock, debug: this.#server.debug, checks, metrics: () => "" };
@@ -430,8 +436,8 @@ export class EdgeCore {
     });
   }
 
-  #runInInvocation<T>(waitUntil: WaitUntil, work: (invocation: Visit) => Promise<T>): Promise<T> {
+  #runInInvocation<T>(waitUntil: WaitUntil, work: (invocation: EdgeInvocation) => Promise<T>): Promise<T> {
     const invocation = this.visit(waitUntil);
-    return invocation.during(() => work(invocation));
+    return invocation.keepOpenDuring(() => work(invocation));
   }
 }

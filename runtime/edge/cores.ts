@@ -9,7 +9,7 @@ import type { EdgeCore } from "./core.ts";
 import { WatchedEnvironment } from "./environment.ts";
 import type { EdgeEnvironment } from "./options.ts";
 import { SecretReader } from "./stored_secrets.ts";
-import type { WaitUntil } from "./visit.ts";
+import type { WaitUntil } from "./invocation.ts";
 
 /**
  * The maximum number of cores that an isolate retains. More than one is needed if environments alternate, for example

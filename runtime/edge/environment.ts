@@ -6,7 +6,7 @@
  */
 
 import type { EdgeEnvironment } from "./options.ts";
-import { isBinding, isOwnName, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
+import { isBinding, isMuonVariableName, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
 
 /**
  * Records the environment values that the started services depend on: muon's own variables and bindings, and every
@@ -38,7 +38,7 @@ export class WatchedEnvironment {
       });
       // Record muon's own values at once, because some of them, such as the operator's token, are first read by a later
       // request.
-      if (isOwnName(name)) this.#readAndRecord(name);
+      if (isMuonVariableName(name)) this.#readAndRecord(name);
     }
   }
 

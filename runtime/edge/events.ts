@@ -21,16 +21,16 @@ import {
 import { postponesEvents } from "../server/interceptor_needs.ts";
 import type { Handled } from "../server/served.ts";
 import { captureContext } from "../system/async_context.ts";
-import type { MeshesOptions } from "./meshes.ts";
+import type { EdgeMeshFactoryOptions } from "./mesh_factory.ts";
 import type { EdgeOptions } from "./options.ts";
-import type { Announced } from "./push_wire.ts";
-import { outgoingOf, type Visit } from "./visit.ts";
+import type { AnnouncedSubscription } from "./push_wire.ts";
+import { type EdgeInvocation, outgoingOf } from "./invocation.ts";
 
 /**
  * One subscription of a service on the edge: all methods that share a topic and a queue, or a single method without a
  * queue.
  */
-export interface EdgeSubscription extends Announced {
+export interface EdgeSubscription extends AnnouncedSubscription {
   /** Name of the service. */
   readonly service: string;
   /**
@@ -41,13 +41,14 @@ export interface EdgeSubscription extends Announced {
    */
   deliver(
     delivery: Delivery,
-    invocation: Visit,
+    invocation: EdgeInvocation,
     can: Pick<BrokerAbilities, "postpone">,
   ): Promise<DeliveryResult>;
 }
 
 /** The dependencies that event handlers run with. */
-export interface EventParts extends Pick<MeshesOptions, "system" | "log" | "codecs" | "recorder"> {
+export interface EdgeEventDependencies
+  extends Pick<EdgeMeshFactoryOptions, "system" | "log" | "codecs" | "recorder"> {
   /** The options of the service. */
   readonly options: EdgeOptions;
 }
@@ -55,7 +56,7 @@ export interface EventParts extends Pick<MeshesOptions, "system" | "log" | "code
 /** Returns the subscriptions of the given services. */
 export function subscriptionsOf(
   services: readonly Handled[],
-  dependencies: EventParts,
+  dependencies: EdgeEventDependencies,
 ): readonly EdgeSubscription[] {
   const { options: { eventRetry, interceptors = [] }, system: { clock, entropy }, log, codecs, recorder } =
     dependencies;
@@ -74,7 +75,7 @@ export function subscriptionsOf(
     }
     const stats = new SubscriptionStats({ service, topic, queue });
     // Create the handler anew for each invocation, because a handler has timers, and a timer belongs to one request.
-    const handlerFor = (invocation: Visit): HandleDelivery => {
+    const handlerFor = (invocation: EdgeInvocation): HandleDelivery => {
       const host = {
         clock,
         entropy,
@@ -99,7 +100,7 @@ export function subscriptionsOf(
       },
       timeout: methodSubscriptions.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),
       deliver: (delivery, invocation, can) =>
-        invocation.during(() => {
+        invocation.keepOpenDuring(() => {
           const handle = handlerFor(invocation);
           return can.postpone ? handle(delivery) : withoutPostponing(handle, log)(delivery);
         }),

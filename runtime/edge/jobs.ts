@@ -5,11 +5,11 @@
  * @module
  */
 
-import { hostedJob } from "../mesh/jobs.ts";
+import { createHostedJob } from "../mesh/jobs.ts";
 import { storedNameOf } from "../model/job.ts";
 import type { Handled } from "../server/served.ts";
-import type { EventParts } from "./events.ts";
-import { outgoingOf, type Visit } from "./visit.ts";
+import type { EdgeEventDependencies } from "./events.ts";
+import { type EdgeInvocation, outgoingOf } from "./invocation.ts";
 
 /** How long to wait before the next attempt after the store of a job has failed, in ms. */
 const RETRY_DELAY = 5_000;
@@ -17,8 +17,8 @@ const RETRY_DELAY = 5_000;
 /** Runs the jobs that are due. Returns when the next job is due, in ms since the epoch, or `Infinity` if there is none. */
 export async function runDueJobs(
   services: readonly Handled[],
-  { system, log, recorder, only }: EventParts & { readonly only?: string | undefined },
-  invocation: Visit,
+  { system, log, recorder, only }: EdgeEventDependencies & { readonly only?: string | undefined },
+  invocation: EdgeInvocation,
 ): Promise<number> {
   const { signal: stopping } = new AbortController();
   const options = {
@@ -34,8 +34,8 @@ export async function runDueJobs(
       const name = `${service.definition.name}/${storedNameOf(definition)}`;
       if (only !== undefined && name !== only) return Infinity;
       try {
-        const job = hostedJob(service, definition, options);
-        return await invocation.during(() => invocation.mesh.use(scheduler).runIfDue!(job));
+        const job = createHostedJob(service, definition, options);
+        return await invocation.keepOpenDuring(() => invocation.mesh.use(scheduler).runIfDue!(job));
       } catch (error) {
         log.error("a job cannot be scheduled", { job: name, error });
         return system.clock.wall() + RETRY_DELAY;

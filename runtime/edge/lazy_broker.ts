@@ -15,7 +15,7 @@ import type {
   StoredMessage,
 } from "../broker/broker.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
-import type { Created } from "../mesh/create_plugin.ts";
+import type { CreatedPlugin } from "../mesh/create_plugin.ts";
 
 /**
  * The abilities that are reported before the broker has connected. The real abilities are not known yet, so all are
@@ -35,13 +35,13 @@ const ASSUMED_ABILITIES: BrokerAbilities = {
 export class LazyBroker implements Broker {
   readonly name: string;
   can: BrokerAbilities;
-  readonly #create: () => Promise<Created<"broker">>;
-  #created: Promise<Created<"broker">> | undefined;
+  readonly #create: () => Promise<CreatedPlugin<"broker">>;
+  #created: Promise<CreatedPlugin<"broker">> | undefined;
 
   /** @param can The abilities of the real broker, if an earlier request has connected to it. */
   constructor(
     name: string,
-    create: () => Promise<Created<"broker">>,
+    create: () => Promise<CreatedPlugin<"broker">>,
     can: BrokerAbilities = ASSUMED_ABILITIES,
   ) {
     this.name = name;

@@ -23,7 +23,7 @@ const PENDING_REPORTS = new Set<Promise<void>>();
  * Resolves when `onError` has finished for the errors logged up to this tick of the event loop. An invocation must wait
  * for this, or workerd cancels its error reports.
  */
-export async function untilReported(clock: Clock): Promise<void> {
+export async function waitForErrorReports(clock: Clock): Promise<void> {
   // Wait one tick first, because a failed call is logged just after its handler has ended.
   await sleep(clock, 0);
   if (PENDING_REPORTS.size === 0) return;

@@ -11,11 +11,11 @@ import type { Registry, RegistryEvent, WatchOptions } from "../registry/registry
 import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import { untilAborted } from "../util/async.ts";
-import type { OsLink } from "./os_link.ts";
-import type { WaitUntil } from "./visit.ts";
+import type { EdgeOsClient } from "./os_client.ts";
+import type { WaitUntil } from "./invocation.ts";
 
 /** How long cached records are used without reading the registry again, in ms. */
-export const FRESH = 5_000;
+export const LOOKUP_REFRESH_INTERVAL = 5_000;
 /**
  * How long cached records are used without a new read after a call to the service has failed, in ms. This is shorter,
  * because the node may no longer be ready.
@@ -25,7 +25,7 @@ const REFRESH_INTERVAL_AFTER_FAILURE = 1_000;
  * The age up to which cached records are still used while they are read again in the background, in ms. Older records
  * are used only if the registry is unreachable.
  */
-export const USABLE = 60_000;
+export const MAX_LOOKUP_AGE = 60_000;
 /**
  * How long a request with outdated records waits for a read that another request has started, in ms from the start of
  * that read.
@@ -34,8 +34,8 @@ const SHARED_READ_TIMEOUT = 1_000;
 /** The maximum number of services whose records are cached. */
 const MAX_CACHED_SERVICES = 1_000;
 
-/** Options of {@link Lookups}. */
-export interface LookupsOptions {
+/** Options of {@link LookupCache}. */
+export interface LookupCacheOptions {
   /** The registry, or `undefined` if there is none. */
   readonly registry: Registry | undefined;
   /** Why the chosen registry could not be created. */
@@ -46,7 +46,7 @@ export interface LookupsOptions {
    */
   readonly own: (name: string) => ServiceRecord[];
   /** Finds the services of `muon os` that are called at the registry's URL instead of their registered addresses. */
-  readonly os: Pick<OsLink, "find">;
+  readonly os: Pick<EdgeOsClient, "find">;
   /** The clock. */
   readonly clock: Clock;
   /** The logger. */
@@ -66,11 +66,11 @@ interface CacheEntry {
 }
 
 /** Caches the records of services. */
-export class Lookups {
-  readonly #options: LookupsOptions;
+export class LookupCache {
+  readonly #options: LookupCacheOptions;
   readonly #cache = new Map<string, CacheEntry>();
 
-  constructor(options: LookupsOptions) {
+  constructor(options: LookupCacheOptions) {
     this.#options = options;
   }
 
@@ -104,8 +104,8 @@ export class Lookups {
     const cached = this.#cache.get(name);
     if (cached === undefined || cached.records.length === 0) return await this.#read(name, waitUntil);
     const now = clock.now();
-    const isUsable = now - cached.at < USABLE;
-    const refreshInterval = cached.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : FRESH;
+    const isUsable = now - cached.at < MAX_LOOKUP_AGE;
+    const refreshInterval = cached.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : LOOKUP_REFRESH_INTERVAL;
     if (now - cached.asked < refreshInterval) return isUsable ? cached.records : await this.#joinRead(cached);
     cached.asked = now;
     cached.hasFailed = false;
@@ -142,7 +142,7 @@ export class Lookups {
     for (let lastYielded; !signal?.aborted;) {
       const services = await this.find(service!, waitUntil);
       if (services !== lastYielded) yield { type: "sync", services: lastYielded = services };
-      await sleep(this.#options.clock, FRESH, { signal, background: true }).catch(() => {});
+      await sleep(this.#options.clock, LOOKUP_REFRESH_INTERVAL, { signal, background: true }).catch(() => {});
     }
   }
 

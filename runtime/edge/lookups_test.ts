@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
 import { soFar } from "../../tests/support/elapse.ts";
 import { SILENT } from "../system/log.ts";
-import { Lookups, USABLE } from "./lookups.ts";
+import { LookupCache, MAX_LOOKUP_AGE } from "./lookups.ts";
 
 /** Looks up a service whose records have an age. The test settles `reading`, the registry's next response. */
 async function lookUpAfter(age: number) {
@@ -11,7 +11,7 @@ async function lookUpAfter(age: number) {
   const reading = Promise.withResolvers();
   const responses = [[{ version: "old" }]];
   const registry = { getService: () => responses.shift() ?? reading.promise };
-  const lookups = new Lookups({
+  const lookups = new LookupCache({
     registry,
     own: () => [],
     os: { find: () => Promise.resolve() },
@@ -35,26 +35,26 @@ for (const [age, version] of [[4_999, "old"], [5_000, "new"]]) {
 }
 
 test("records of less than a minute are used while the registry is asked again", async () => {
-  const { found, find } = await lookUpAfter(USABLE - 1);
+  const { found, find } = await lookUpAfter(MAX_LOOKUP_AGE - 1);
   assert.equal(await soFar(find()), "old");
   assert.equal(await soFar(found), "old");
 });
 
 test("with records of a minute or more, a lookup waits for the registry", async () => {
-  const { found, reading } = await lookUpAfter(USABLE);
+  const { found, reading } = await lookUpAfter(MAX_LOOKUP_AGE);
   assert.equal(await soFar(found), "waits");
   reading.resolve([{ version: "new" }]);
   assert.equal(await found, "new");
 });
 
 test("old records are used once the registry has failed", async () => {
-  const { found, reading } = await lookUpAfter(USABLE);
+  const { found, reading } = await lookUpAfter(MAX_LOOKUP_AGE);
   reading.reject(new Error("it is away"));
   assert.equal(await found, "old");
 });
 
 test("requests that arrive together after a pause all get the new records", async () => {
-  const { found, find, reading } = await lookUpAfter(USABLE);
+  const { found, find, reading } = await lookUpAfter(MAX_LOOKUP_AGE);
   const second = find();
   assert.equal(await soFar(second), "waits");
   reading.resolve([{ version: "new" }]);
@@ -62,7 +62,7 @@ test("requests that arrive together after a pause all get the new records", asyn
 });
 
 test("a silent registry delays the further requests only in the first second", async () => {
-  const { clock, find } = await lookUpAfter(USABLE);
+  const { clock, find } = await lookUpAfter(MAX_LOOKUP_AGE);
   await clock.advance(400);
   const second = find();
   await clock.advance(599);
@@ -72,7 +72,7 @@ test("a silent registry delays the further requests only in the first second", a
 });
 
 test("no request waits for a read that has failed", async () => {
-  const { found, find, reading } = await lookUpAfter(USABLE);
+  const { found, find, reading } = await lookUpAfter(MAX_LOOKUP_AGE);
   const second = find();
   reading.reject(new Error("it is away"));
   await found;

@@ -172,12 +172,12 @@ export interface EdgeHost {
 }
 
 /** The key under which a platform's entry module adds its {@link EdgeHost} to the options. */
-export const HOST: unique symbol = Symbol.for("muon.edge.host");
+export const EDGE_HOST: unique symbol = Symbol.for("muon.edge.host");
 
 /** The user's options, with the {@link EdgeHost} that a platform's entry module may have added. */
-export type HostedOptions = EdgeOptions & { readonly [HOST]?: EdgeHost };
+export type HostedOptions = EdgeOptions & { readonly [EDGE_HOST]?: EdgeHost };
 
 /** Returns which parts of a service can be called without authentication: only its `http` routes, or all of it. */
-export function publicOf(service: HasEdition, options: Pick<EdgeOptions, "public">): "routes" | "all" {
+export function publicAccessOf(service: HasEdition, options: Pick<EdgeOptions, "public">): "routes" | "all" {
   return options.public ?? (applies("closedEdge", service) ? "routes" : "all");
 }

@@ -21,7 +21,7 @@ export interface EdgePart {
  */
 export interface Loaders {
   /** Imports the code for the registry, calls, publishing, resources and plugins. */
-  readonly link?: () => Promise<typeof import("./system_link.ts")>;
+  readonly link?: () => Promise<typeof import("./system_client.ts")>;
   /** Imports the span recorder. */
   readonly recorder?: () => Promise<typeof import("../tracing/recorder.ts")>;
   /** The loaders of muon's built-in registries and brokers. */
@@ -38,7 +38,7 @@ export interface Loaders {
 
 /** The loaders of the part `withCalls`. Each entry module adds the loaders of its platform to them. */
 export const calls: Loaders = {
-  link: () => import("./system_link.ts"),
+  link: () => import("./system_client.ts"),
   recorder: () => import("../tracing/recorder.ts"),
   builtIn: {
     registry: { muon: () => import("../registry/muon/muon.ts") },
@@ -79,7 +79,7 @@ export function loadersOf(parts: readonly EdgePart[]): Loaders {
 }
 
 /** Returns the error for a feature that needs a part which was not passed to `leanEdge`. */
-export function lacksPart(feature: string, part: string): MuonError {
+export function missingPartError(feature: string, part: string): MuonError {
   return new MuonError("unimplemented", `${feature}: add ${part} to the parts of leanEdge`, {
     id: "muon.edge",
     notProcessed: true,

@@ -14,13 +14,13 @@ import { fromBase64, text } from "../util/bytes.ts";
 import type { EdgeSubscription } from "./events.ts";
 import type { EdgeOptions } from "./options.ts";
 import {
-  PUSH,
+  PUSH_ROUTE,
   type PushedEvent,
   type PushRequest,
   type PushResponse,
   subscriptionName,
 } from "./push_wire.ts";
-import type { Visit } from "./visit.ts";
+import type { EdgeInvocation } from "./invocation.ts";
 
 export { subscriptionsOf } from "./events.ts";
 
@@ -34,7 +34,7 @@ export interface PushOptions {
   /** The options of the services. */
   readonly options: EdgeOptions;
   /** Returns the invocation that a request belongs to. */
-  readonly visitOf: (peer: Peer) => Visit;
+  readonly invocationOf: (peer: Peer) => EdgeInvocation;
   /** Writes the services' records to the registry again. */
   readonly register: () => Promise<void>;
 }
@@ -44,7 +44,7 @@ export interface PushOptions {
  * `MUON_EDGE_SECRET` can reach it.
  */
 export function pushProtocol(
-  { subscriptions, options, visitOf: invocationOf, register }: PushOptions,
+  { subscriptions, options, invocationOf, register }: PushOptions,
 ): Protocol {
   const bodyOptions = {
     limit: 2 * limitsOf(options.limits).maxMessage + HEADER_ALLOWANCE,
@@ -53,7 +53,7 @@ export function pushProtocol(
   } as const;
   const respond = async (
     pushRequest: PushRequest,
-    invocation: Visit,
+    invocation: EdgeInvocation,
     signal: AbortSignal,
   ): Promise<PushResponse> => {
     const { event } = pushRequest;
@@ -69,7 +69,7 @@ export function pushProtocol(
   };
   return {
     name: "push",
-    matches: ({ method, path }) => method === PUSH.method && path === PUSH.path,
+    matches: ({ method, path }) => method === PUSH_ROUTE.method && path === PUSH_ROUTE.path,
     async fetch(request, peer) {
       try {
         const pushRequest: PushRequest = JSON.parse(text(await readBody(request, bodyOptions)));
@@ -86,7 +86,7 @@ export function pushProtocol(
 async function deliver(
   subscription: EdgeSubscription,
   { topic, attempt, canPostpone = false, message: { id, key, header, body } }: PushedEvent,
-  { visit: invocation, signal }: { readonly visit: Visit; readonly signal: AbortSignal },
+  { visit: invocation, signal }: { readonly visit: EdgeInvocation; readonly signal: AbortSignal },
 ): Promise<PushResponse> {
   const message = { id, key, header, body: fromBase64(body) };
   try {

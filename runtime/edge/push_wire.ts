@@ -12,13 +12,13 @@ import type { EdgeKey } from "../system/edge_key.ts";
  * The HTTP method and path at which the edge receives events. No call uses the method PUT, so a gateway cannot be
  * tricked into sending such a request.
  */
-export const PUSH = { method: "PUT", path: "/.muon/push" } as const;
+export const PUSH_ROUTE = { method: "PUT", path: "/.muon/push" } as const;
 
 /** The keys under which a node's metadata holds the list of subscriptions and its signature. */
 const METADATA_KEYS = { text: "muon.push", signature: "muon.push.signature" } as const;
 
 /** A subscription, as a service on the edge announces it to `muon os`. */
-export interface Announced {
+export interface AnnouncedSubscription {
   /** The topic, or a pattern. */
   readonly topic: string;
   /** The name of the subscription's first method. Together with the service name, it identifies the subscription. */
@@ -44,7 +44,7 @@ export interface Announcement {
   /** When the service's record expires, in ms since the epoch. After that time, a copy of the announcement is not valid. */
   readonly until: number;
   /** The subscriptions. */
-  readonly subscriptions: readonly Announced[];
+  readonly subscriptions: readonly AnnouncedSubscription[];
 }
 
 /** An event that `muon os` pushes to the edge. */
@@ -89,12 +89,15 @@ export type PushResponse =
  * Returns the name that identifies a subscription within its service. A subscription with a queue keeps its name when
  * its method is renamed.
  */
-export function subscriptionName({ topic, member, options: { queue } }: Announced): string {
+export function subscriptionName({ topic, member, options: { queue } }: AnnouncedSubscription): string {
   return JSON.stringify(queue === undefined ? [topic, null, member] : [topic, queue]);
 }
 
 /** Signs an announcement, and returns the node metadata that carries it. */
-export async function announce(announcement: Announcement, key: EdgeKey): Promise<Record<string, string>> {
+export async function signAnnouncement(
+  announcement: Announcement,
+  key: EdgeKey,
+): Promise<Record<string, string>> {
   const text = JSON.stringify(announcement, function (this: Record<string, unknown>, name, value) {
     return this[name] instanceof Date ? this[name].getTime() : value;
   });
@@ -112,7 +115,7 @@ export function announcementIn(
 }
 
 /** Parses the announcement in a node's metadata. Returns `undefined` if the announcement is not signed with the key. */
-export async function verified(
+export async function verifiedAnnouncement(
   metadata: Readonly<Record<string, string>>,
   key: EdgeKey,
 ): Promise<Announcement | undefined> {

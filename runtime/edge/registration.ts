@@ -9,10 +9,10 @@ import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
-import type { Visit } from "./visit.ts";
+import type { EdgeInvocation } from "./invocation.ts";
 
 /** How long to wait after a failed registration, in ms. The next request after that tries again. */
-export const RETRY = 1_000;
+export const REGISTER_RETRY_DELAY = 1_000;
 /** Default time to live of the record, in ms. A request renews the record after half of that time. */
 export const REGISTER_TTL = 86_400_000;
 
@@ -26,7 +26,7 @@ export interface EdgeRegistrationOptions {
    * Waits until `muon os` has subscribed to the queues that the records announce. Returns the reason for each service
    * for which it has not.
    */
-  readonly joined: (invocation: Visit) => Promise<Readonly<Record<string, string>>>;
+  readonly joined: (invocation: EdgeInvocation) => Promise<Readonly<Record<string, string>>>;
   /** The services that have subscriptions. */
   readonly subscribers: readonly string[];
   /** Time to live of the records, in ms. */
@@ -66,21 +66,21 @@ export class EdgeRegistration {
    * Whether all subscriptions can receive events. Registers first if that is not known yet, or if a registration is
    * due, as it is shortly after a failure.
    */
-  async listens(invocation: Visit): Promise<boolean> {
+  async isSubscribed(invocation: EdgeInvocation): Promise<boolean> {
     if (!this.subscribes) return true;
     if (this.#subscriptionProblems === undefined || this.isDue) await this.register(invocation);
     return Object.keys(this.deaf).length === 0;
   }
 
   /** Writes the records. A failure is logged, and a later request tries again. */
-  async register(invocation: Visit): Promise<void> {
+  async register(invocation: EdgeInvocation): Promise<void> {
     const { registry, records, joined, subscribers, ttl, clock, log } = this.#options;
     // Set the next due time before registering, so that concurrent requests do not register as well.
     this.#dueAt = clock.now() + ttl / 2;
     try {
       await Promise.all((await records()).map((record) => registry.register(record, { ttl })));
     } catch (error) {
-      this.#dueAt = clock.now() + RETRY;
+      this.#dueAt = clock.now() + REGISTER_RETRY_DELAY;
       this.#subscriptionProblems = Object.fromEntries(
         subscribers.map((name) => [name, `it cannot register: ${messageOf(error)}`]),
       );
@@ -88,7 +88,7 @@ export class EdgeRegistration {
     }
     this.#subscriptionProblems = this.subscribes ? await joined(invocation) : {};
     for (const [service, reason] of Object.entries(this.#subscriptionProblems)) {
-      this.#dueAt = clock.now() + RETRY;
+      this.#dueAt = clock.now() + REGISTER_RETRY_DELAY;
       log.warn("a service gets no events; the next request will try again", { service, reason });
     }
   }

@@ -24,11 +24,11 @@ import { importApart } from "../system/async_context.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
 import { withoutNull } from "../util/without_null.ts";
 import {
+  EDGE_HOST,
   EDGE_OPTIONS,
   type EdgeEnvironment,
   type EdgeHost,
   type EdgeOptions,
-  HOST,
   type HostedOptions,
 } from "./options.ts";
 import { isBinding, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
@@ -53,7 +53,7 @@ const EDGE_STORES: readonly string[] = ["muon", "deno", "etcd", "consul", "memor
 export type EdgeBuiltIn = Readonly<Record<"registry" | "broker", Readonly<Record<string, PluginLoader>>>>;
 
 /** A registry or broker that has been chosen, but not created yet. */
-export interface Choice<K extends PluginKind> {
+export interface ChosenPlugin<K extends PluginKind> {
   /** The name of the plugin. */
   readonly name: string;
   /** The address of the registry's or broker's server. */
@@ -73,7 +73,7 @@ export class EdgeSettings implements ResourceSettings {
 
   /** @throws {TypeError | RangeError | UsageError} If an option or a variable is invalid. */
   constructor(codeOptions: HostedOptions, environment: EdgeEnvironment) {
-    this.host = codeOptions?.[HOST];
+    this.host = codeOptions?.[EDGE_HOST];
     const options: Record<string, unknown> & EdgeOptions = { ...withoutNull(codeOptions) };
     checkOptions(withoutNull(codeOptions), { of: "edge", names: EDGE_OPTIONS });
     this.options = options;
@@ -131,7 +131,7 @@ export class EdgeSettings implements ResourceSettings {
     kind: K,
     builtIn: EdgeBuiltIn,
     fallback?: string,
-  ): Choice<K> | undefined {
+  ): ChosenPlugin<K> | undefined {
     const codeOption: unknown = this.options[kind];
     if (isConfigured(codeOption)) {
       const load = (): Promise<ConfiguredPlugin<K>> =>
@@ -173,7 +173,7 @@ export class EdgeSettings implements ResourceSettings {
 
   async #load<K extends PluginKind>(
     kind: K,
-    { name, address }: Pick<Choice<K>, "name" | "address">,
+    { name, address }: Pick<ChosenPlugin<K>, "name" | "address">,
     builtIn: Readonly<Record<string, PluginLoader>>,
   ): Promise<ConfiguredPlugin<K>> {
     const pluginsOfKind = this.#plugins.filter((plugin) => plugin.kind === kind);

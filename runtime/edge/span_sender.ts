@@ -10,10 +10,10 @@ import type { MeshCore } from "../mesh/mesh_core.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import type { OsLink } from "./os_link.ts";
+import type { EdgeOsClient } from "./os_client.ts";
 
 /** The maximum number of spans that are sent in one call. */
-export const MOST_SPANS = 500;
+export const MAX_SPANS_PER_CALL = 500;
 
 const TRACE_SERVICE = "muon.trace";
 /** The timeout of the call that sends the spans, in ms. */
@@ -29,7 +29,7 @@ export interface SpanSenderOptions {
   /** The recorder that holds the spans to send. */
   readonly recorder: Recorder;
   /** The client for the services of `muon os`. */
-  readonly os: OsLink;
+  readonly os: EdgeOsClient;
   /** The clock and the platform. */
   readonly system: System;
   /** The logger. */
@@ -55,9 +55,9 @@ export class SpanSender {
     const { recorder, os, log, system: { clock, platform } } = this.#options;
     // Wait for the end of this tick, because the span of a call ends just after its handler.
     await new Promise<void>((resolve) => platform.endOfTurn(resolve));
-    const spans = recorder.take().slice(-MOST_SPANS).map(({ attempts: _, decision: __, ...span }): SentSpan =>
-      span
-    );
+    const spans = recorder.take().slice(-MAX_SPANS_PER_CALL).map((
+      { attempts: _, decision: __, ...span },
+    ): SentSpan => span);
     if (spans.length === 0 || clock.now() < this.#pausedUntil) return;
     try {
       await using mesh = open();

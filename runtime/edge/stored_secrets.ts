@@ -29,7 +29,7 @@ interface SecretBinding {
 }
 
 /** Whether muon reads a variable or binding of this name. */
-export function isOwnName(name: string): boolean {
+export function isMuonVariableName(name: string): boolean {
   return name.startsWith("MUON_") || name.startsWith("MICRO_");
 }
 
@@ -64,7 +64,7 @@ export class SecretReader {
    */
   read(environment: EdgeEnvironment): StoredSecrets | Promise<StoredSecrets> {
     const names = Object.keys(environment).filter((name) =>
-      isOwnName(name) && !name.startsWith(SERVICE_BINDING_PREFIX) &&
+      isMuonVariableName(name) && !name.startsWith(SERVICE_BINDING_PREFIX) &&
       typeof Object(environment[name]).get === "function"
     );
     return names.length === 0 ? NO_SECRETS : this.#readAll(names, environment);

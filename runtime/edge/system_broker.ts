@@ -21,21 +21,21 @@ import { ownError } from "../model/own_errors.ts";
 import { BROKER_SERVICE } from "../model/record/record.ts";
 import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
-import { OWN_PARTS } from "../mesh/own_parts.ts";
-import { FRESH } from "./lookups.ts";
-import { EVENT_SERVICE, type OsBroker, type OsLink } from "./os_link.ts";
+import { MESH_INTERNALS } from "../mesh/mesh_internals.ts";
+import { LOOKUP_REFRESH_INTERVAL } from "./lookups.ts";
+import { type EdgeOsClient, EVENT_SERVICE, type OsBroker } from "./os_client.ts";
 
 /**
  * The output of `Event.Publish`. A refused message is returned as a value, because a thrown error would lose its class
  * on the way to the caller.
  */
-export type Published = Receipt | { readonly refused: string };
+export type EventPublishOutput = Receipt | { readonly refused: string };
 
 /** The maximum number of registered services that are sampled to find out which brokers are in use. */
 const MAX_SAMPLED_SERVICES = 16;
 
 /** For each isolate: whether the registry had subscribers of the `http` broker, and until when that result is cached. */
-const HTTP_SUBSCRIBER_CACHE = new WeakMap<OsLink, { exist: boolean; until: number }>();
+const HTTP_SUBSCRIBER_CACHE = new WeakMap<EdgeOsClient, { exist: boolean; until: number }>();
 
 /**
  * The dependencies of the broker. It gets the caller directly and uses no resource, because an outbox publishes its
@@ -44,7 +44,7 @@ const HTTP_SUBSCRIBER_CACHE = new WeakMap<OsLink, { exist: boolean; until: numbe
 type BrokerContext = Pick<PluginContext, "system" | "log" | "limits"> & {
   readonly registry: Registry;
   readonly caller: Caller;
-  readonly [OWN_PARTS]: { readonly os: OsLink };
+  readonly [MESH_INTERNALS]: { readonly os: EdgeOsClient };
 };
 
 class SystemBroker implements Broker {
@@ -113,7 +113,7 @@ class SystemBroker implements Broker {
       ...key === undefined ? {} : { key },
       ...at === undefined ? {} : { at },
     };
-    const result = await this.#call<Published>("Event.Publish", input, signal).catch((cause) => {
+    const result = await this.#call<EventPublishOutput>("Event.Publish", input, signal).catch((cause) => {
       const { status, detail } = MuonError.from(cause);
       const reason = errorReason(cause);
       const isTooLarge = status === "resource_exhausted" &&
@@ -127,7 +127,7 @@ class SystemBroker implements Broker {
   }
 
   #call<T>(endpoint: string, input: object, signal?: AbortSignal): Promise<T> {
-    const { caller, [OWN_PARTS]: { os } } = this.#context;
+    const { caller, [MESH_INTERNALS]: { os } } = this.#context;
     return os.call<T>(caller, [EVENT_SERVICE, endpoint], input, signal && { signal });
   }
 
@@ -141,7 +141,7 @@ class SystemBroker implements Broker {
   }
 
   async #hasHttpSubscribers(): Promise<boolean> {
-    const { registry, log, system: { clock }, [OWN_PARTS]: { os } } = this.#context;
+    const { registry, log, system: { clock }, [MESH_INTERNALS]: { os } } = this.#context;
     const cached = HTTP_SUBSCRIBER_CACHE.get(os) ?? { exist: false, until: -Infinity };
     HTTP_SUBSCRIBER_CACHE.set(os, cached);
     if (clock.now() < cached.until) return cached.exist;
@@ -150,7 +150,7 @@ class SystemBroker implements Broker {
     } catch (error) {
       log.debug("cannot look for subscribers of the http broker", { error });
     }
-    cached.until = clock.now() + FRESH;
+    cached.until = clock.now() + LOOKUP_REFRESH_INTERVAL;
     return cached.exist;
   }
 
@@ -188,7 +188,7 @@ export default definePlugin({
   async create(pluginContext): Promise<Broker> {
     // The cast is safe, because the edge adds the caller of the request to the context of a broker plugin.
     const context = pluginContext as unknown as BrokerContext;
-    const { caller, registry, [OWN_PARTS]: { os } } = context;
+    const { caller, registry, [MESH_INTERNALS]: { os } } = context;
     if (registry.name === "none") {
       const text = "An event would reach nobody: set MUON_REGISTRY to the address of muon os, or MUON_BROKER";
       throw new MuonError("failed_precondition", text, { id: "muon.broker", notProcessed: true });

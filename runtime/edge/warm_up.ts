@@ -10,7 +10,7 @@
 
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import { declareRoutes } from "../model/http_route.ts";
+import { hasHttpRoutes } from "../model/http_route.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
 import type { Handled } from "../server/served.ts";
 import { SILENT } from "../system/log.ts";
@@ -54,7 +54,7 @@ export async function warmUp({ definitions, host, system, loaders, headOf }: War
   const { recorder, ...otherLoaders } = loaders;
   await recorder?.();
   const waitUntil = (): void => {};
-  const hasRoutes = declareRoutes(definitions);
+  const hasRoutes = hasHttpRoutes(definitions);
   const environment = host?.environment ?? {};
   const core = await EdgeCore.start({
     services: [createWarmUpService(hasRoutes, host)],

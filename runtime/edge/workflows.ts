@@ -7,7 +7,7 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MESH_ONLY } from "../model/workflow.ts";
 import { StartError } from "../system/start_error.ts";
-import { type EdgeHost, type EdgeOptions, publicOf } from "./options.ts";
+import { type EdgeHost, type EdgeOptions, publicAccessOf } from "./options.ts";
 
 /**
  * @throws {StartError} If nothing would wake the runs of a workflow, or if unauthenticated callers could control the
@@ -26,7 +26,7 @@ export function checkWorkflows(
     );
   }
   const meshOnlyEndpoint = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
-  if (meshOnlyEndpoint !== undefined && publicOf({ edition }, options) !== "routes") {
+  if (meshOnlyEndpoint !== undefined && publicAccessOf({ edition }, options) !== "routes") {
     throw new StartError(
       `Anybody could call ${meshOnlyEndpoint.name}. Set the option public: "routes", or list each operation in expose of the workflow`,
     );

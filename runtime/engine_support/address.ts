@@ -6,7 +6,7 @@
  */
 
 /** The address format of one engine. */
-export interface AddressForm {
+export interface AddressFormat {
   /** Name of the engine, for errors: `Redis`. */
   readonly engine: string;
   /** Completes the sentence "Address of Redis must be …". */
@@ -70,11 +70,11 @@ export interface Address {
 }
 
 /** Matches the value of an option that must not be empty. */
-export const TEXT = /./s;
+export const TEXT_VALUE = /./s;
 /** Matches the value of an option that is `true` or `false`. */
-export const BOOLEAN = /^(true|false)$/;
+export const BOOLEAN_VALUE = /^(true|false)$/;
 /** Matches the value of an option that is a whole number. */
-export const COUNT = /^\d{1,15}$/;
+export const WHOLE_NUMBER_VALUE = /^\d{1,15}$/;
 
 const URL_PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?(?:([^/?#]*)@)?([^/?#]*)(?:\/([^?#]*))?(?:\?([^#]*))?$/is;
 const SOCKET_PARTS = /^unix:(?:\/\/([^/?#]*@)?)?(\/[^/?#@][^?#@]*)(\?[^#]*)?$/is;
@@ -95,7 +95,7 @@ class Problem extends Error {}
  * // "a:6379, b:7000"
  * ```
  */
-export function parseAddress(address: string, format: AddressForm): Address {
+export function parseAddress(address: string, format: AddressFormat): Address {
   try {
     return format.sockets && /^\s*unix:\//i.test(address)
       ? parseSocket(address, format)
@@ -115,7 +115,7 @@ export function hostAndPort({ host, port, socket }: Pick<Server, "host" | "port"
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function parse(address: string, format: AddressForm): Address {
+function parse(address: string, format: AddressFormat): Address {
   const urls = (format.urls ? address.split(/(?<!\?.*),/s) : [address]).map((url) => {
     if (/^[^?]*,\s*[a-z][a-z\d+.-]*:\/\//i.test(url)) {
       throw new Problem("Write the scheme once, before the list");
@@ -151,7 +151,7 @@ function parse(address: string, format: AddressForm): Address {
   };
 }
 
-function parseSocket(address: string, format: AddressForm): Address {
+function parseSocket(address: string, format: AddressFormat): Address {
   const [, login = "", path, query = ""] = SOCKET_PARTS.exec(address.trim()) ?? [];
   if (path === undefined) {
     throw new Problem('Write a socket as unix:///absolute/path, with "@" in its path as %40');
@@ -170,7 +170,7 @@ function parseServer(server: string, defaultPort: number): Pick<Server, "host" |
   return { host: host.replace(/^\[|\]$/g, ""), port };
 }
 
-function parseOptions(query: string, { options: allowedOptions = {} }: AddressForm): Map<string, string> {
+function parseOptions(query: string, { options: allowedOptions = {} }: AddressFormat): Map<string, string> {
   const options = new Map<string, string>();
   for (const pair of query.split("&").filter((pair) => pair !== "")) {
     const [escapedName = "", ...rest] = pair.split("=");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, seeded } from "../system/random.ts";
-import { hostAndPort, parseAddress, TEXT } from "./address.ts";
+import { hostAndPort, parseAddress, TEXT_VALUE } from "./address.ts";
 
 const ONE = {
   engine: "X",
@@ -9,7 +9,7 @@ const ONE = {
   port: 7,
   schemes: { x: { secure: false }, xs: { secure: true }, https: { secure: true, port: 443 } },
   path: /^\d+$/,
-  options: { name: TEXT, size: /^\d+$/ },
+  options: { name: TEXT_VALUE, size: /^\d+$/ },
 };
 const URLS = { engine: "X", usage: "host:port", port: 7, schemes: ONE.schemes, urls: true };
 
@@ -44,7 +44,7 @@ test("no part is ignored", () => {
     // These may be parts of a password.
     ["h?name=a&hunter2", ONE, /…"\. Its options/],
     ["ann:12?hunter=2@h", ONE, /password\. Its options/],
-    ["h?token=a&hunter=2", { ...ONE, options: { token: TEXT } }, /…"\. Its options/],
+    ["h?token=a&hunter=2", { ...ONE, options: { token: TEXT_VALUE } }, /…"\. Its options/],
     ["h?max=0", { ...ONE, options: { max: /^[1-9]\d{0,2}$/ } }, /write a whole number from 1 to 999$/],
     ["h?on=1", { ...ONE, options: { on: /^true$/ } }, /write true$/],
     ["h?size=1&size=2", ONE, /twice/],

@@ -7,7 +7,7 @@
 import { isError, messageOf, MuonError, type Status, withReason } from "../model/errors.ts";
 
 /** Why an operation on a server failed. */
-export type Failure =
+export type EngineFailure =
   /** The server cannot be reached, or cannot serve at the moment. */
   | "unreachable"
   /** A write was sent, but not confirmed. It may have happened, or may still happen. */
@@ -23,7 +23,7 @@ export type Failure =
 
 // Login and permission failures map to `failed_precondition`. A handler passes these errors on to its caller, and
 // `unauthenticated` or `permission_denied` would wrongly blame that caller.
-const STATUS_BY_FAILURE: Readonly<Record<Failure, Status>> = {
+const STATUS_BY_FAILURE: Readonly<Record<EngineFailure, Status>> = {
   unreachable: "unavailable",
   unknown: "unavailable",
   login: "failed_precondition",
@@ -48,9 +48,9 @@ export interface EngineErrorOptions {
 /** A failed operation on a server: `Redis at 10.0.0.2:6379: REASON`, with the id `muon.redis`. */
 export class EngineError extends MuonError {
   /** The kind of failure. This field is not sent to other processes. */
-  readonly failure: Failure;
+  readonly failure: EngineFailure;
 
-  constructor(failure: Failure, reason: string, { engine, servers, cause }: EngineErrorOptions) {
+  constructor(failure: EngineFailure, reason: string, { engine, servers, cause }: EngineErrorOptions) {
     const explanation = PLAIN_TEXT_RESPONSE_ERROR.test(reason)
       ? "it does not seem to speak TLS on this port, and the address asks for TLS"
       : reason;
@@ -68,7 +68,7 @@ export class EngineError extends MuonError {
 
 /** Tables are missing, and this process's account may not create them. */
 export class MissingTablesError extends EngineError {
-  /** @param advice The result of {@link creationAdvice}. */
+  /** @param advice The result of {@link tableCreationAdvice}. */
   constructor(advice: string, options: EngineErrorOptions) {
     super(
       "denied",
@@ -79,7 +79,7 @@ export class MissingTablesError extends EngineError {
 }
 
 /** Returns why an operation failed, or `undefined` if the error is not an engine error. */
-export function failureOf(error: unknown): Failure | undefined {
+export function failureOf(error: unknown): EngineFailure | undefined {
   return error instanceof MuonError ? (error as Partial<EngineError>).failure : undefined;
 }
 
@@ -107,7 +107,7 @@ export function reasonOf(error: unknown): string {
  *
  * @param schema The quoted name of the PostgreSQL schema that contains the tables.
  */
-export function creationAdvice(part: string, dialect: "postgres" | "mysql", schema = "public"): string {
+export function tableCreationAdvice(part: string, dialect: "postgres" | "mysql", schema = "public"): string {
   const flag = schema === "public" ? "" : ` --schema ${schema}`;
   return `Let the owner of the database run the output of: muon sql ${part} --dialect ${dialect}${flag}`;
 }

@@ -34,7 +34,7 @@ export async function readNamedFile(
 }
 
 /** Returns the text of the file whose path is in an environment variable, or `undefined` if the variable is not set. */
-export async function fileOfVariable(
+export async function readFileFromVariable(
   setting: string,
   platform: Environment | undefined,
 ): Promise<string | undefined> {

@@ -11,7 +11,7 @@ import { neverConnected } from "../system/fetch.ts";
 import { untilAborted } from "../util/async.ts";
 import { utf8 } from "../util/bytes.ts";
 import { hostAndPort, type Server } from "./address.ts";
-import { certificateAdvice, EngineError, type Failure, failureOf, reasonOf } from "./errors.ts";
+import { certificateAdvice, EngineError, type EngineFailure, failureOf, reasonOf } from "./errors.ts";
 import { afterSilence } from "./silence.ts";
 
 /** How long a cluster member may be silent before a request fails, in ms. */
@@ -52,7 +52,7 @@ export interface HttpRequest {
 }
 
 /** The options with which a caller cancels a request and observes its progress. */
-export type HttpWait = Pick<HttpRequest, "signal" | "progressed">;
+export type HttpWaitOptions = Pick<HttpRequest, "signal" | "progressed">;
 
 /** An HTTP response whose body has been read completely. */
 export interface HttpResponse {
@@ -65,7 +65,11 @@ export interface HttpResponse {
 }
 
 /** The kind of failure that a response represents, with a text and a reason for the error. */
-export type Judgement = readonly [failure: Failure, text: string, reason?: ErrorReason | undefined];
+export type ResponseFailure = readonly [
+  failure: EngineFailure,
+  text: string,
+  reason?: ErrorReason | undefined,
+];
 
 /** Options of {@link HttpCluster}. */
 export interface HttpClusterOptions {
@@ -82,7 +86,7 @@ export interface HttpClusterOptions {
    * if the member has certainly not executed the request, because a write is then sent to the next member. Otherwise
    * return `unknown`.
    */
-  readonly judge: (response: HttpResponse) => Judgement | undefined;
+  readonly judge: (response: HttpResponse) => ResponseFailure | undefined;
   /** Sends the requests. */
   readonly fetch: typeof globalThis.fetch;
   /**
@@ -215,7 +219,7 @@ export class HttpCluster {
   }
 
   /** Returns an error that names the cluster. */
-  error(failure: Failure, reason: string, cause?: unknown): EngineError {
+  error(failure: EngineFailure, reason: string, cause?: unknown): EngineError {
     return new EngineError(failure, reason, { engine: this.#options.engine, servers: this.servers, cause });
   }
 

@@ -5,7 +5,7 @@
  */
 
 import { messageOf } from "../model/errors.ts";
-import type { Failure } from "./errors.ts";
+import type { EngineFailure } from "./errors.ts";
 
 /** The advice for a server whose binary log records statements instead of rows. */
 export const BINLOG_ADVICE: string =
@@ -16,11 +16,11 @@ export const BINLOG_ADVICE: string =
  * Matches the error codes after which a write is certainly not committed: a missing table, a changed table, a lock
  * conflict, a read-only replica, or a session that was closed for being idle.
  */
-export const NOT_PERFORMED: RegExp = /^(1146|1615|1205|1213|1020|1290|1792|1836|4031)$/;
+export const NOT_COMMITTED_CODES: RegExp = /^(1146|1615|1205|1213|1020|1290|1792|1836|4031)$/;
 
 /** Source: {@link https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html | MySQL's error codes}. */
-const FAILURE_BY_CODE: readonly (readonly [RegExp, Failure | undefined])[] = [
-  [NOT_PERFORMED, "unreachable"],
+const FAILURE_BY_CODE: readonly (readonly [RegExp, EngineFailure | undefined])[] = [
+  [NOT_COMMITTED_CODES, "unreachable"],
   // Too many connections, a shutdown, a failed commit, a killed session or statement, a changed table, a broken socket.
   [/^(1040|1203|1047|1053|1180|1317|1927|1969|3024|1412|115[89]|116[01])$/, "unreachable"],
   [/^(1045|1698|1862|1820|3118|4151|1130|3159)$|AUTH|PUBLIC_KEY/, "login"],
@@ -31,7 +31,7 @@ const FAILURE_BY_CODE: readonly (readonly [RegExp, Failure | undefined])[] = [
 ];
 
 /** Returns why a request has failed, or `undefined` for an unexpected error of the server. */
-export function failureOf(error: unknown): Failure | undefined {
+export function failureOf(error: unknown): EngineFailure | undefined {
   // Check the message first: a connection that is lost during the handshake has the same code as any other TLS error.
   if (/ECONNRESET|EPIPE|disconnected before/.test(messageOf(error))) return "unreachable";
   const match = FAILURE_BY_CODE.find(([pattern]) => pattern.test(codeOf(error)));

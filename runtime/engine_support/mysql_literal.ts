@@ -22,4 +22,4 @@ export function literal(value: string | number | Uint8Array | null | undefined):
 }
 
 /** SQL for the time at which the statement began, in µs since the epoch. It does not depend on the time zone. */
-export const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
+export const MYSQL_NOW_MICROS = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";

@@ -21,7 +21,7 @@ export interface Socket {
 }
 
 /** Patches a socket so that the frames that a client package writes one by one are sent in a single system call. */
-export function writeTogether(socket: Socket): void {
+export function coalesceWrites(socket: Socket): void {
   const write = socket.write.bind(socket);
   let isCorked = false;
   const uncork = (): void => {

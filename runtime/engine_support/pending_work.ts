@@ -9,7 +9,7 @@ import { sharedTimers } from "../util/timer_wheel.ts";
 import { afterSilence, type SilenceOptions } from "./silence.ts";
 
 /** A request that has no response yet. */
-export interface Work extends Omit<SilenceOptions, "hasReceived"> {
+export interface PendingRequest extends Omit<SilenceOptions, "hasReceived"> {
   /** Called if the server has been silent for too long. */
   readonly fail: (error: Error) => void;
 }
@@ -22,8 +22,8 @@ export class PendingWork {
   readonly #timers: Pick<Clock, "after">;
   readonly #hasReceived: () => boolean;
   /** The pending requests, oldest first. */
-  readonly #pending = new Set<Work>();
-  #oldest: { readonly work: Work; readonly timer: Timer } | undefined;
+  readonly #pending = new Set<PendingRequest>();
+  #oldest: { readonly work: PendingRequest; readonly timer: Timer } | undefined;
   /** The timeout error. It is set once the server has failed to respond in time. */
   #timeoutError: Error | undefined;
 
@@ -34,14 +34,14 @@ export class PendingWork {
   }
 
   /** Adds a request that was just sent. The request fails at once if the server has already been silent for too long. */
-  add(work: Work): void {
+  add(work: PendingRequest): void {
     if (this.#timeoutError !== undefined) return work.fail(this.#timeoutError);
     this.#pending.add(work);
     if (this.#oldest === undefined) this.#startTimeout(work);
   }
 
   /** Removes a request that has ended. */
-  delete(work: Work): void {
+  delete(work: PendingRequest): void {
     this.#pending.delete(work);
     if (this.#oldest?.work !== work) return;
     this.#oldest.timer.cancel();
@@ -50,7 +50,7 @@ export class PendingWork {
     if (next !== undefined) this.#startTimeout(next);
   }
 
-  #startTimeout(work: Work): void {
+  #startTimeout(work: PendingRequest): void {
     const { timeout, sends } = work;
     const options = { timeout, sends, hasReceived: this.#hasReceived, progressed: this.#reportProgress };
     this.#oldest = { work, timer: afterSilence(this.#timers, options, () => this.#failAll(timeout)) };

@@ -14,7 +14,7 @@ const RELOAD_INTERVAL = 1_000;
 const TLS_FILE_KEYS = ["ca", "cert", "key"] as const;
 
 /** A value that is read from files, and can be reloaded when the files are replaced. */
-export interface Rotating<T> {
+export interface RotatingValue<T> {
   /** The last usable value. */
   readonly current: T;
   /** Reads the files again, and returns the current value. Never rejects. */
@@ -28,10 +28,10 @@ export interface Rotating<T> {
  * @param isUsable Decides whether the result of a reload is accepted. @default {it is not empty}
  * @throws The error of the first read.
  */
-export async function rotating<T>(
+export async function loadRotating<T>(
   read: () => Promise<T>,
   isUsable: (next: T, last: T) => boolean = Boolean,
-): Promise<Rotating<T>> {
+): Promise<RotatingValue<T>> {
   let current = await read();
   let reading: Promise<T> | undefined;
   const readAgain = async (): Promise<T> => {
@@ -68,8 +68,8 @@ export interface RotatingCertificatesOptions {
 export async function rotatingCertificates(
   read: (part: keyof DialTlsOptions) => Promise<string | undefined>,
   { platform, fallback }: RotatingCertificatesOptions,
-): Promise<Rotating<DialTlsOptions>> {
-  const files = await rotating(async (): Promise<DialTlsOptions> => {
+): Promise<RotatingValue<DialTlsOptions>> {
+  const files = await loadRotating(async (): Promise<DialTlsOptions> => {
     // Read the files one after the other, so that the error always names the same file if several are missing.
     return { ca: await read("ca"), cert: await read("cert"), key: await read("key") };
   }, (next, last) => canReplace(next, { last, platform }));
@@ -98,7 +98,10 @@ export function withCertificates<T extends object>(
  * Returns a function to call before each request, for clients that do not report when they open a connection. The
  * function reloads at most once a second, and returns a promise only while a reload is in progress.
  */
-export function throttled(reload: () => Promise<unknown>, clock: Clock): () => Promise<unknown> | undefined {
+export function throttleReload(
+  reload: () => Promise<unknown>,
+  clock: Clock,
+): () => Promise<unknown> | undefined {
   let readAt = clock.now();
   let reading: Promise<unknown> | undefined;
   return () => {
@@ -113,9 +116,9 @@ export function throttled(reload: () => Promise<unknown>, clock: Clock): () => P
 /** Returns a `fetch` that reloads the files before a request, at most once a second. */
 export function reloadingFetch(
   fetch: typeof globalThis.fetch,
-  { files, clock }: { readonly files: Rotating<unknown>; readonly clock: Clock },
+  { files, clock }: { readonly files: RotatingValue<unknown>; readonly clock: Clock },
 ): typeof globalThis.fetch {
-  const reload = throttled(files.reload, clock);
+  const reload = throttleReload(files.reload, clock);
   return (input, init) => reload()?.then(() => fetch(input, init)) ?? fetch(input, init);
 }
 

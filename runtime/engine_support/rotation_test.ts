@@ -3,19 +3,19 @@ import { test } from "node:test";
 import { system } from "../../mod.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { CLIENT, NEXT } from "../../tests/support/rotation.ts";
-import { reloadingFetch, rotating, rotatingCertificates } from "./rotation.ts";
+import { loadRotating, reloadingFetch, rotatingCertificates } from "./rotation.ts";
 
 const { platform } = await system();
 
 test("a secret is read again, and the last one stays while its file is missing or empty", async () => {
   let file: string | Error = "one";
   const read = () => file instanceof Error ? Promise.reject(file) : Promise.resolve(file);
-  const secret = await rotating(read);
+  const secret = await loadRotating(read);
   const seen = [];
   for (file of ["", "two", new Error("missing"), "three"]) seen.push(await secret.reload());
   assert.deepEqual(seen, ["one", "two", "two", "three"]);
   file = new Error("missing");
-  await assert.rejects(rotating(read), /missing/);
+  await assert.rejects(loadRotating(read), /missing/);
 });
 
 test("certificates are replaced only by complete files that fit together", async () => {
@@ -58,7 +58,7 @@ test("parts without a file follow the certificates of the process", async () => 
 test("requests wait for the files, which are read at most once a second", async () => {
   const clock = new VirtualClock();
   let reads = 0;
-  const files = await rotating(() => Promise.resolve(++reads));
+  const files = await loadRotating(() => Promise.resolve(++reads));
   const fetch = reloadingFetch(() => Promise.resolve(files.current), { files, clock });
   await clock.advance(999);
   assert.equal(await fetch(""), 1);

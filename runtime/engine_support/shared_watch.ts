@@ -13,7 +13,7 @@ import { untilAborted } from "../util/async.ts";
 export type RunWatch<T> = (report: (value: T) => void, signal: AbortSignal) => Promise<unknown>;
 
 interface ActiveWatch<T> {
-  readonly ending: AbortController;
+  readonly abortController: AbortController;
   readers: number;
   latest?: { readonly value: T };
   /** Resolves at the next report, or when the watch fails. */
@@ -40,24 +40,26 @@ export class SharedWatch<T> {
    */
   async *values(signal: AbortSignal): AsyncGenerator<T, never> {
     signal.throwIfAborted();
-    if (this.#active === undefined || this.#active.ending.signal.aborted) this.#active = this.#start();
+    if (this.#active === undefined || this.#active.abortController.signal.aborted) {
+      this.#active = this.#start();
+    }
     const active = this.#active;
     active.readers++;
     try {
       for (;;) {
-        active.ending.signal.throwIfAborted();
+        active.abortController.signal.throwIfAborted();
         const { changed, latest } = active;
         if (latest !== undefined) yield latest.value;
         await untilAborted(changed.promise, signal);
       }
     } finally {
-      if (--active.readers === 0) active.ending.abort();
+      if (--active.readers === 0) active.abortController.abort();
     }
   }
 
   #start(): ActiveWatch<T> {
     const active: ActiveWatch<T> = {
-      ending: new AbortController(),
+      abortController: new AbortController(),
       readers: 0,
       changed: Promise.withResolvers(),
     };
@@ -66,8 +68,8 @@ export class SharedWatch<T> {
       active.changed.resolve();
       active.changed = Promise.withResolvers();
     };
-    this.#watch(report, active.ending.signal).catch((error) => {
-      active.ending.abort(error);
+    this.#watch(report, active.abortController.signal).catch((error) => {
+      active.abortController.abort(error);
       active.changed.resolve();
     });
     return active;

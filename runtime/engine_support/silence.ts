@@ -8,7 +8,7 @@
 import type { Clock, Timer } from "../system/clock.ts";
 
 /** Time between two checks of a transfer's progress, in ms. */
-export const LOOK = 1_000;
+export const TRANSFER_CHECK_INTERVAL = 1_000;
 /**
  * The lowest upload speed that the timeout allows for, in bytes per ms. The speed is assumed, because a socket does not
  * report how much it has sent.
@@ -50,12 +50,12 @@ export function afterSilence(
   let deadline = timeout;
   let timer: Timer;
   const scheduleCheck = (): void => {
-    const pause = Math.min(LOOK, deadline - waited);
+    const pause = Math.min(TRANSFER_CHECK_INTERVAL, deadline - waited);
     waited += pause;
     timer = clock.after(pause, checkProgress);
   };
   const checkProgress = (): void => {
-    const isReceiving = options.hasReceived() && waited > LOOK;
+    const isReceiving = options.hasReceived() && waited > TRANSFER_CHECK_INTERVAL;
     if (isReceiving || waited <= timeToSend(sends)) {
       deadline = waited + timeout;
       options.progressed?.();

@@ -5,8 +5,8 @@
  */
 
 import type { Clock } from "../system/clock.ts";
-import { type Link, LinkedList } from "../util/linked_list.ts";
-import { LOOK, timeToSend, type TransferOptions } from "./silence.ts";
+import { LinkedList, type ListNode } from "../util/linked_list.ts";
+import { timeToSend, TRANSFER_CHECK_INTERVAL, type TransferOptions } from "./silence.ts";
 
 /** A request that waits for its response. */
 export interface Transfer {
@@ -43,7 +43,7 @@ export class Transfers {
   }
 
   /** Records that a request is being sent. Keep the result for {@link Transfers.delete}. */
-  add(request: TransferOptions): Link<Transfer> {
+  add(request: TransferOptions): ListNode<Transfer> {
     const link = this.#waiting.add({ request, began: this.#checkCount });
     this.#pendingBytes += request.sends ?? 0;
     if (!this.#isCheckScheduled) this.#scheduleCheck();
@@ -51,19 +51,21 @@ export class Transfers {
   }
 
   /** Records that a request has ended. */
-  delete(link: Link<Transfer>): void {
+  delete(link: ListNode<Transfer>): void {
     this.#waiting.delete(link);
     this.#pendingBytes -= link.value.request.sends ?? 0;
   }
 
   #scheduleCheck(): void {
     this.#isCheckScheduled = this.#waiting.size > 0;
-    if (this.#isCheckScheduled) this.#clock.after(LOOK, () => this.#checkProgress(), { background: true });
+    if (this.#isCheckScheduled) {
+      this.#clock.after(TRANSFER_CHECK_INTERVAL, () => this.#checkProgress(), { background: true });
+    }
   }
 
   #checkProgress(): void {
     for (const { request, began } of this.#waiting.values()) {
-      const waited = (this.#checkCount - began) * LOOK;
+      const waited = (this.#checkCount - began) * TRANSFER_CHECK_INTERVAL;
       // Skip a request's first check, which may see bytes that arrived before the request began.
       if (waited > 0 && (this.#hasReceived || waited <= this.timeToSend)) request.progressed?.();
     }

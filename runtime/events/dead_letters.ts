@@ -8,7 +8,7 @@ import type { DeadLetter, DeadLetters } from "../broker/broker.ts";
 import { LETTER_KEYS, uniqueIdOf } from "../broker/event_identity.ts";
 import { LetterNotRemoved } from "../broker/stored_letters.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LetterList, LetterQuery, ListedLetter, Redriven } from "../model/event.ts";
+import type { LetterList, LetterQuery, ListedDeadLetter, Redriven } from "../model/event.ts";
 import { redact } from "../system/redact.ts";
 import { text, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
@@ -42,7 +42,7 @@ export async function listDeadLetters(
   limit = 100,
   filter: DeadLetterFilter = {},
 ): Promise<LetterList> {
-  const latest: ListedLetter[] = [];
+  const latest: ListedDeadLetter[] = [];
   const counts = new Map<string, number>();
   for await (const deadLetter of deadLetters ?? []) {
     if (!matchesFilter(deadLetter, filter)) continue;

@@ -15,7 +15,7 @@ import type { RecordOptions } from "../model/event.ts";
 import { messageOf, MuonError, withReason } from "../model/errors.ts";
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
-import { asksForText, inputShapeOf } from "../model/schema/json_input.ts";
+import { hasNativeValueForScalar, inputShapeOf } from "../model/schema/json_input.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
 import { fromBase64, toBase64 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
@@ -183,7 +183,7 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
   // If the schema expects a date or a bigint as a string, do not trust the hash: the schema should get what the
   // publisher's own `toJSON` wrote to the body.
   const isExactWanted = message.header[BODY_HASH_HEADER] === fnv1a64(message.body) &&
-    (schema === undefined || !asksForText(inputShapeOf(schema), event));
+    (schema === undefined || !hasNativeValueForScalar(inputShapeOf(schema), event));
   // Even without a matching hash, use the CBOR if the body has the same value. Another program may have written that
   // value differently, and earlier releases send no hash.
   if (!isExactWanted && !isSameAsJson(event, decodeBody(message, codecs))) {

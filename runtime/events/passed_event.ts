@@ -98,7 +98,7 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
 
   /** @throws {MuonError} `invalid_argument`, if the event cannot be encoded. */
   encoded(): EncodedEvent {
-    return this.kept ??= this.encode();
+    return this.snapshot ??= this.encode();
   }
 
   protected encode(): EncodedEvent {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { frame, headers, REQUEST, ScriptedPeer, setting, uint32s } from "../../tests/support/fakes/http2.ts";
 import type { HttpStream } from "../system/host.ts";
-import { STALLED } from "../util/backlog.ts";
+import { STALL_TIMEOUT } from "../util/backlog.ts";
 import { concat, text, utf8 } from "../util/bytes.ts";
 import { ClientConnection } from "./client_connection.ts";
 import { ErrorCode } from "./errors.ts";
@@ -133,7 +133,7 @@ test("a stream whose data is not read is reset and emptied when another needs th
   const { peer, streams } = server({ maxHeld: 250 });
   peer.write(headers(1), headers(3), headers(5), data(1, 100), data(3, 100));
   const aborts = abortsOf(streams[1]!);
-  await peer.clock.advance(STALLED);
+  await peer.clock.advance(STALL_TIMEOUT);
   streams[0]!.read(1);
   peer.write(data(5, 100));
   assert.deepEqual([peer.resets, aborts], [[[3, ENHANCE_YOUR_CALM]], [ENHANCE_YOUR_CALM]]);
@@ -144,7 +144,7 @@ test("a response that the client does not read is reset when another needs the r
   const { peer, streams } = server({ maxHeld: 150 });
   peer.write(headers(1), headers(3), update(0, 1e9));
   streams[0]!.write(new Uint8Array(70_000), false);
-  await peer.clock.advance(STALLED);
+  await peer.clock.advance(STALL_TIMEOUT);
   peer.write(PING);
   streams[1]!.write(new Uint8Array(70_000), false);
   peer.write();

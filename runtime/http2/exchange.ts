@@ -17,7 +17,7 @@ import type {
 import { type FetchProtocol, type Refusal, toAnswer } from "../system/protocol_router.ts";
 import { pathOfTarget } from "../system/request_path.ts";
 import { BodyReader, settle, type SettledAnswer } from "../system/settled_answer.ts";
-import { answerBy, type HostRequest, sentUrlOf } from "../system/web_messages.ts";
+import { type HostRequest, respondWithProtocol, sentUrlOf } from "../system/web_messages.ts";
 import { EMPTY } from "../util/bytes.ts";
 import { ErrorCode } from "./errors.ts";
 import { CONNECTION_HEADERS, headerOf, isValidField, joinValues } from "./fields.ts";
@@ -149,7 +149,7 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
     if (this.header("expect")?.toLowerCase() === "100-continue") {
       this.#stream.writeHeaders([{ name: ":status", value: "100" }], false);
     }
-    await this.#respond(await answerBy(protocol, this, peer));
+    await this.#respond(await respondWithProtocol(protocol, this, peer));
     this.readable();
   }
 

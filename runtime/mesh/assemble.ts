@@ -29,13 +29,13 @@ import { normalizedServerName } from "../events/broker_name.ts";
 import { createOtherBrokerFinder } from "../events/other_brokers.ts";
 import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
-import { OwnServices } from "./own_services.ts";
-import { PartFactory, type PartOptions } from "./part_factory.ts";
+import { InProcessServices } from "./own_services.ts";
+import { ComponentFactory, type PartOptions } from "./part_factory.ts";
 import { closeAll } from "./phases.ts";
 import { TRACE_PAYLOADS } from "../model/span.ts";
 import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
-import { scopeRunner } from "../system/scopes.ts";
+import { createScopeRunner } from "../system/scopes.ts";
 import { hasUnsharedFiles, spansHosts, UnsharedFiles } from "../system/unshared_files.ts";
 
 const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
@@ -47,7 +47,7 @@ const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
  * @throws {TypeError} If an address is given for a component that has no server, or a plugin creates an invalid object.
  * @throws {StartError} If a plugin fails.
  */
-export async function assemble(
+export async function assembleComponents(
   options: MeshOptions,
   context: PartOptions & { readonly builtIn: BuiltIn },
 ): Promise<Components> {
@@ -56,7 +56,7 @@ export async function assemble(
   // with this name.
   const hasPayloads = /^(?:true|1)$/i.test(system.platform.env(TRACE_PAYLOADS) ?? "");
   const recorder = new Recorder(system, hasPayloads ? new Payloads() : undefined);
-  const factory = new PartFactory(options, { ...context, record: (line) => recorder.line(line) });
+  const factory = new ComponentFactory(options, { ...context, record: (line) => recorder.line(line) });
   const { log, limits } = factory;
   try {
     await recorder.useTelemetry(log, { hasScopes: withScope !== undefined });
@@ -76,7 +76,7 @@ export async function assemble(
       ...(options.ejection === undefined ? {} : { ejection: options.ejection }),
       ...(options.subset === undefined ? {} : { subset: options.subset }),
     };
-    const selector = factory.own(createSelector({
+    const selector = factory.addOwned(createSelector({
       ...balancing,
       registry,
       filters: options.filters ?? [],
@@ -85,7 +85,7 @@ export async function assemble(
         : options.weights ?? [],
     }));
     const runInMeshContext = captureContext(system.platform);
-    const balanced = system.platform.lookUpHost && factory.own(
+    const balanced = system.platform.lookUpHost && factory.addOwned(
       new BalancedAddresses(async () => {
         const { createNameSelector } = await importApart(loadResolvedName, system.clock);
         // Pass the strategy's name, so that each address gets its own instance. A strategy keeps its state by service,
@@ -138,7 +138,7 @@ export async function assemble(
       system,
       log,
       recorder,
-      inScope: withScope && scopeRunner(withScope, { platform: system.platform, log }),
+      inScope: withScope && createScopeRunner(withScope, { platform: system.platform, log }),
       registry,
       selector,
       balanced,
@@ -152,7 +152,7 @@ export async function assemble(
         ? undefined
         : createOtherBrokerFinder(registry, { clock: system.clock, brokerName }),
       codecs: createCodecs(codecs, limits, createPacker),
-      own: new OwnServices({ system, registry, selector, neighbours, filters: options.filters ?? [] }),
+      own: new InProcessServices({ system, registry, selector, neighbours, filters: options.filters ?? [] }),
       within: {
         neighbours,
         transport: async () =>
@@ -174,7 +174,7 @@ async function withExternalTopics(
   ownBroker: Broker,
   { options: { externalTopics: urls = {}, sandbox }, parts: factory, context }: {
     readonly options: MeshOptions;
-    readonly parts: PartFactory;
+    readonly parts: ComponentFactory;
     readonly context: PartOptions & { readonly builtIn: BuiltIn };
   },
 ): Promise<Broker> {
@@ -194,7 +194,7 @@ async function withExternalTopics(
     importApart(async () => await builtIn.clientLoaders?.[name]?.({ address, platform }), clock);
   const isTest = sandbox !== undefined || platform.runtime === "virtual";
   try {
-    return factory.own(
+    return factory.addOwned(
       routeTopics(ownBroker, { urls, clock, ...isTest ? { connect: undefined } : { connect, loadClient } }),
     );
   } catch (error) {
@@ -213,7 +213,7 @@ function addressOf(choice: unknown): string | undefined {
 async function createTransports(
   choice: unknown,
   { parts: factory, builtIn: { plugins, sharedPort } }: {
-    readonly parts: PartFactory;
+    readonly parts: ComponentFactory;
     readonly builtIn: BuiltIn;
   },
 ): Promise<readonly Transport[]> {

@@ -73,7 +73,7 @@ export type PartContext =
   };
 
 /** What a plugin created, and how to close it. */
-export interface Created<K extends PluginKind> {
+export interface CreatedPlugin<K extends PluginKind> {
   /** The implementation. */
   readonly part: PluginKinds[K];
   /** Closes the implementation when it is disposed. Waits for 5 seconds at most. */
@@ -89,10 +89,10 @@ export interface Created<K extends PluginKind> {
  *   namespace is set.
  * @throws {TypeError} If the implementation lacks required members. The message names them.
  */
-export async function createPart<K extends PluginKind>(
+export async function instantiatePlugin<K extends PluginKind>(
   { plugin, settings }: ConfiguredPlugin<K>,
   partContext: PartContext,
-): Promise<Created<K>> {
+): Promise<CreatedPlugin<K>> {
   const { signal, methods = METHODS[plugin.kind], ...dependencies } = partContext;
   const { log, system: { clock } } = dependencies;
   const pluginLabel = `The ${plugin.kind} plugin "${plugin.name}"`;

@@ -19,7 +19,7 @@ type CountingMesh = Mesh & { readonly traffic?: OutgoingTraffic };
 const gateways = new Set<{ readonly mesh: CountingMesh }>();
 
 /** Includes the calls and events of a gateway's mesh in the reports of this process, until the result is disposed. */
-export function reportGateway(mesh: Mesh): Disposable {
+export function registerGatewayTraffic(mesh: Mesh): Disposable {
   const gateway = { mesh };
   gateways.add(gateway);
   return { [Symbol.dispose]: () => void gateways.delete(gateway) };

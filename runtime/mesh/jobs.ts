@@ -82,7 +82,7 @@ export async function runJobs(options: JobsOptions): Promise<void> {
         const name = `${service.definition.name}/${storedNameOf(job)}`;
         try {
           await mesh.use(job.scheduler).schedule({
-            ...hostedJob(service, job, options),
+            ...createHostedJob(service, job, options),
             isLeftToOthers: () => options.isLeftToOthers(service.definition, job),
           });
         } catch (error) {
@@ -127,7 +127,7 @@ export interface HostedJob extends Job {
 }
 
 /** Creates the object through which a scheduler runs one job of a running service. */
-export function hostedJob(
+export function createHostedJob(
   { definition, implementation }: Handled,
   job: JobDefinition,
   options: RunnerOptions,

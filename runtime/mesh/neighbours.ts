@@ -20,7 +20,7 @@ import { until } from "./phases.ts";
  * The kinds of work that a process does for other processes. When a process stops, it finishes calls first, and then
  * events.
  */
-export type Work = "calls" | "events";
+export type ShutdownWork = "calls" | "events";
 
 /** The longest chain of events that a shutdown waits for, where the handler of each event publishes the next event. */
 const MAX_EVENT_CHAIN = 3;
@@ -75,7 +75,7 @@ export class Neighbour implements AsyncDisposable {
   /** Whether the service is still starting. Until its start has finished, only its own mesh may call it. */
   isStarting = true;
   /** For each kind of work, a promise that resolves when this service has finished that work during its shutdown. */
-  readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
+  readonly progress: Readonly<Record<ShutdownWork, PromiseWithResolvers<void>>> = {
     calls: Promise.withResolvers(),
     events: Promise.withResolvers(),
   };
@@ -133,7 +133,7 @@ export class Neighbour implements AsyncDisposable {
    * Reports that this service has finished one kind of work. Resolves when all stopping services have finished that
    * kind of work, or when the signal is aborted.
    */
-  async finished(work: Work, signal: AbortSignal): Promise<void> {
+  async finished(work: ShutdownWork, signal: AbortSignal): Promise<void> {
     this.progress[work].resolve();
     const pending = [...this.#options.neighbours.stopping].map((neighbour) =>
       neighbour.progress[work].promise

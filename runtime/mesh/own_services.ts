@@ -20,8 +20,8 @@ const LOOKUP_WAIT = 1_000;
 /** The shortest time between two lookups of a service that was missing from the registry, in ms. */
 const LOOKUP_INTERVAL = 5_000;
 
-/** Options of {@link OwnServices}: components of the mesh. */
-export interface OwnServicesOptions extends Pick<Components, "system" | "registry" | "selector"> {
+/** Options of {@link InProcessServices}: components of the mesh. */
+export interface InProcessServicesOptions extends Pick<Components, "system" | "registry" | "selector"> {
   /** The services of this process that are in the mesh's namespace. */
   readonly neighbours: Neighbours;
   /** The node filters of the mesh. */
@@ -29,12 +29,12 @@ export interface OwnServicesOptions extends Pick<Components, "system" | "registr
 }
 
 /** Finds the started services of this process for one mesh. */
-export class OwnServices implements OwnNodes {
-  readonly #options: OwnServicesOptions;
+export class InProcessServices implements OwnNodes {
+  readonly #options: InProcessServicesOptions;
   /** The services that were missing from the registry, each with the time of its next lookup, in ms on the steady clock. */
   readonly #nextLookupByService = new Map<string, number>();
 
-  constructor(options: OwnServicesOptions) {
+  constructor(options: InProcessServicesOptions) {
     this.#options = options;
   }
 

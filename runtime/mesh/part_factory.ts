@@ -18,9 +18,9 @@ import {
 } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
-import { withoutLogin } from "../system/redact.ts";
+import { redactAddress } from "../system/redact.ts";
 import type { System } from "../system/platform.ts";
-import { checkNamespaceOf, type Created, createPart } from "./create_plugin.ts";
+import { checkNamespaceOf, type CreatedPlugin, instantiatePlugin } from "./create_plugin.ts";
 import { ErrorReports } from "../system/error_reports.ts";
 import type { WithScope } from "../system/scopes.ts";
 
@@ -53,7 +53,7 @@ export interface PartOptions {
 }
 
 /** Creates plugin implementations in sequence, so that a later implementation can use the earlier implementations. */
-export class PartFactory {
+export class ComponentFactory {
   readonly log: Logger;
   readonly limits: Limits;
   /**
@@ -70,14 +70,14 @@ export class PartFactory {
     const { log, logLevel: level, logFormat: format, logFile: file, onError } = options;
     this.log = loggerFor(context.system, { log, level, format, file, record: context.record });
     if (onError !== undefined) {
-      this.log = this.own(new ErrorReports({ onError, log: this.log }, context.system.clock)).log;
+      this.log = this.addOwned(new ErrorReports({ onError, log: this.log }, context.system.clock)).log;
     }
     this.limits = limitsOf(options.limits);
     this.#options = options;
     this.#context = context;
   }
 
-  own<T extends AsyncDisposable>(implementation: T): T {
+  addOwned<T extends AsyncDisposable>(implementation: T): T {
     this.owned.unshift(implementation);
     return implementation;
   }
@@ -97,7 +97,7 @@ export class PartFactory {
         chosen,
         signal: this.#context.signal,
       });
-      this.own(created.closing);
+      this.addOwned(created.closing);
       implementation = created.part;
     } else {
       implementation = choice as PluginKinds[K];
@@ -114,9 +114,9 @@ export class PartFactory {
   open<K extends PluginKind>(
     plugin: ConfiguredPlugin<K>,
     openOptions: { readonly chosen: boolean; readonly signal: AbortSignal | undefined },
-  ): Promise<Created<K>> {
+  ): Promise<CreatedPlugin<K>> {
     const { system, service, advertised } = this.#context;
-    return createPart(plugin, {
+    return instantiatePlugin(plugin, {
       system,
       service,
       log: this.log,
@@ -143,7 +143,7 @@ export class PartFactory {
     throw origins.wrong(
       [setting],
       `The ${kind} "${name}" takes no address: current value of ${origins.nameOf(setting)} is ${
-        JSON.stringify(withoutLogin(String(address)))
+        JSON.stringify(redactAddress(String(address)))
       }${name === "ws" ? ". For NATS over WebSocket, write nats:ws://host" : ""}`,
     );
   }
@@ -160,7 +160,7 @@ export async function openRegistry(
   options: MeshOptions,
   context: PartOptions,
 ): Promise<{ readonly registry: Registry; readonly closing: AsyncDisposable | undefined }> {
-  const factory = new PartFactory(options, context);
+  const factory = new ComponentFactory(options, context);
   const registry = await factory.create("registry", options.registry);
   return { registry, closing: factory.owned[0] };
 }

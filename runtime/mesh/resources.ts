@@ -21,8 +21,8 @@ import { neverConnected } from "../system/fetch.ts";
 import { hideQueryValues } from "../system/error_texts.ts";
 import { StartError } from "../system/start_error.ts";
 import { isPromise } from "../util/async.ts";
-import { createPart, type PartContext } from "./create_plugin.ts";
-import { OWN_PARTS, type OwnParts } from "./own_parts.ts";
+import { instantiatePlugin, type PartContext } from "./create_plugin.ts";
+import { MESH_INTERNALS, type MeshInternals } from "./mesh_internals.ts";
 import { deadlineAfterLoads, until } from "./phases.ts";
 import { RunningChecks } from "./running_checks.ts";
 import { outsideOfTime } from "../system/clock.ts";
@@ -51,7 +51,7 @@ export interface ResourcesOptions {
   /** Returns the address of this node in the registry. @default {the node has no address} */
   readonly address?: ResourceContext["address"] | undefined;
   /** The internals of the mesh that muon's built-in resources can access. @default {nothing} */
-  readonly parts?: OwnParts;
+  readonly parts?: MeshInternals;
   /** The dependencies with which the plugins of resources are created. */
   readonly plugins: PartContext;
   /** On the edge, the isolate, which outlives the resources of one request. It stores the resources that are `lasting`. */
@@ -107,7 +107,7 @@ export class Resources implements AsyncDisposable {
       isolate: options.isolate,
       plugin: (kind, choice) => this.#createPlugin(kind, choice),
       ...{
-        [OWN_PARTS]: {
+        [MESH_INTERNALS]: {
           ...options.parts,
           isStarting: (): boolean => this.#isStarting,
           isListed: (resource: AnyResource): boolean => options.uses?.includes(resource) === true,
@@ -307,7 +307,7 @@ export class Resources implements AsyncDisposable {
   ): Promise<T> {
     const { settings, plugins } = this.#options;
     const tables = builtIn as Readonly<Record<string, PluginLoader>>;
-    const { part, closing } = await createPart(
+    const { part, closing } = await instantiatePlugin(
       await outsideOfTime(plugins.system.clock, settings.plugin({ kind, url, builtIn: tables })),
       {
         ...plugins,

@@ -5,7 +5,7 @@
  */
 
 /** The type name of the error detail that marks an error as declared by its method. */
-export const DECLARED = "muon.DeclaredError";
+export const DECLARED_ERROR_DETAIL = "muon.DeclaredError";
 
 /**
  * Describes which values in some data JSON cannot represent, so that they can be restored: the name of a value's type,
@@ -32,7 +32,7 @@ export interface DeclaredDetail {
 export function declaredOf(error: unknown): { readonly type: string; readonly data: unknown } | undefined {
   try {
     const { details } = error as { readonly details?: readonly { type: string; value: DeclaredDetail }[] };
-    const detail = details?.find(({ type }) => type === DECLARED)?.value;
+    const detail = details?.find(({ type }) => type === DECLARED_ERROR_DETAIL)?.value;
     if (typeof detail?.type !== "string") return undefined;
     return { type: detail.type, data: restoreNativeTypes(detail.data, detail.types) };
   } catch {

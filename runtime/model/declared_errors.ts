@@ -9,7 +9,7 @@ import { declaredOf } from "./declared_detail.ts";
 import type { AnySchema, StandardSchemaV1 } from "./schema/schema.ts";
 
 /** The statuses that a declared error can have. All other statuses mean that a node or the network has failed. */
-export const DECLARABLE = [
+export const DECLARABLE_STATUSES = [
   "invalid_argument",
   "not_found",
   "already_exists",
@@ -24,7 +24,7 @@ export const DECLARABLE = [
 /** Declares one error that a method may throw. */
 export interface ErrorDeclaration {
   /** The status of the error, which also determines the HTTP status. */
-  readonly status: typeof DECLARABLE[number];
+  readonly status: typeof DECLARABLE_STATUSES[number];
   /** The schema of the error's data. The schema must not be asynchronous. @default {it has no data} */
   readonly data?: AnySchema;
   /** The human-readable message of the error. @default {its name} */

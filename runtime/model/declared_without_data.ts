@@ -6,7 +6,7 @@
  * @module
  */
 
-import { DECLARED } from "./declared_detail.ts";
+import { DECLARED_ERROR_DETAIL } from "./declared_detail.ts";
 import type { ErrorDetail, MuonError } from "./errors.ts";
 
 const WITHOUT_DATA_DETAIL = "muon.DeclaredErrorWithoutData";
@@ -18,12 +18,12 @@ const MAX_NAME_LENGTH = 100;
  * error is not a declared error.
  */
 export function shortDetails({ details }: MuonError): ErrorDetail[] | undefined {
-  const type = errorNameIn(details, DECLARED) ?? errorNameIn(details, WITHOUT_DATA_DETAIL);
+  const type = errorNameIn(details, DECLARED_ERROR_DETAIL) ?? errorNameIn(details, WITHOUT_DATA_DETAIL);
   return type === undefined ? undefined : [{ type: WITHOUT_DATA_DETAIL, value: { type } }];
 }
 
 /** Returns the name of a declared error that has arrived without its data, or `undefined` for any other error. */
-export function declaredWithoutData({ details }: MuonError): string | undefined {
+export function nameOfDeclaredErrorWithoutData({ details }: MuonError): string | undefined {
   return errorNameIn(details, WITHOUT_DATA_DETAIL);
 }
 

@@ -13,11 +13,11 @@ export type DetailEncoder = (value: unknown) => Uint8Array;
 const encoders = new WeakMap<ErrorDetail, DetailEncoder>();
 
 /** Records the function that encodes a detail as the protobuf message that the detail's type names. */
-export function setDetailType(detail: ErrorDetail, encoder: DetailEncoder): void {
+export function setDetailEncoder(detail: ErrorDetail, encoder: DetailEncoder): void {
   encoders.set(detail, encoder);
 }
 
 /** Returns the encoder of a detail, if the method's `.proto` files define the detail's type. */
-export function detailType(detail: ErrorDetail): DetailEncoder | undefined {
+export function detailEncoderOf(detail: ErrorDetail): DetailEncoder | undefined {
   return encoders.get(detail);
 }

@@ -1,6 +1,6 @@
 /**
  * Editions, and the table of the changes that they make. A "row" is one change that an edition makes, and one entry of
- * the table {@link ROWS}. A better default becomes a row if it would break a correct program. Other code calls
+ * the table {@link EDITION_ROWS}. A better default becomes a row if it would break a correct program. Other code calls
  * {@link applies}, and never compares years.
  *
  * An edition is frozen once it is released, and 2027 is released: a new row (one change) needs a new edition. No row
@@ -19,8 +19,8 @@ const EDITIONS: readonly unknown[] = [2027] satisfies Edition[];
 /** The key in the metadata of an endpoint's record that holds the edition of its service. */
 export const EDITION = "muon_edition";
 
-/** A row of the table {@link ROWS}: one change that an edition makes. */
-export interface Row {
+/** A row of the table {@link EDITION_ROWS}: one change that an edition makes. */
+export interface EditionRow {
   /** The first edition that makes this change. */
   readonly since: Edition;
   /**
@@ -40,7 +40,7 @@ export interface Row {
 }
 
 /** All changes that editions make, by name. Each entry is called a row. */
-export const ROWS = {
+export const EDITION_ROWS = {
   blockOnFault: {
     since: 2027,
     asks: false,
@@ -232,10 +232,10 @@ export const ROWS = {
       "field. Without the edition, that field is not sent, and the log has a warning.",
     write: 'Write the names of the generated code: currencyCode, and price: { case: "euros", value }.',
   },
-} as const satisfies Record<string, Row>;
+} as const satisfies Record<string, EditionRow>;
 
 /** The name of a row, which is one change that an edition makes. */
-export type RowName = keyof typeof ROWS;
+export type EditionRowName = keyof typeof EDITION_ROWS;
 
 /**
  * A service, or anything else that may name an edition. The type is any number, because a description from a later
@@ -247,17 +247,17 @@ export interface HasEdition {
 }
 
 /** An interceptor, a resource, a workflow or a process whose options leave some decisions to the edition. */
-export interface LeavesRows {
+export interface HasEditionRows {
   /**
    * The names of the rows (the changes that an edition makes) that affect the options which the program has not set.
    * @default {none}
    */
-  readonly editionRows?: readonly RowName[] | undefined;
+  readonly editionRows?: readonly EditionRowName[] | undefined;
 }
 
 /** Whether the service's edition includes a row, which is one change that an edition makes. */
-export function applies(row: RowName, service: HasEdition | undefined): boolean {
-  return (service?.edition ?? 0) >= ROWS[row].since;
+export function applies(row: EditionRowName, service: HasEdition | undefined): boolean {
+  return (service?.edition ?? 0) >= EDITION_ROWS[row].since;
 }
 
 /**

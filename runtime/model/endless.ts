@@ -12,10 +12,10 @@ import { givenReason, MuonError, withReason } from "./errors.ts";
 export const ENDLESS = "muon_endless";
 
 /**
- * A call option that turns off reconnecting: the caller gets the error of {@link endOfEndless}. Without this option,
+ * A call option that turns off reconnecting: the caller gets the error of {@link endlessStreamStoppedError}. Without this option,
  * the client calls the method again automatically.
  */
-export const ONE_STREAM: unique symbol = Symbol("one stream");
+export const NO_STREAM_RECONNECT: unique symbol = Symbol("one stream");
 
 /** Whether the metadata of an endpoint declares its stream endless. */
 export function isEndless(metadata: Readonly<Record<string, string>> | undefined): boolean {
@@ -23,7 +23,7 @@ export function isEndless(metadata: Readonly<Record<string, string>> | undefined
 }
 
 /** Creates the error with which a stopping service ends an endless stream that it serves. */
-export function endOfEndless(): MuonError {
+export function endlessStreamStoppedError(): MuonError {
   return new MuonError("unavailable", "this node stops: call the method again", { id: ENDLESS_ID });
 }
 
@@ -35,8 +35,8 @@ export function leftEndless(): MuonError {
   return new MuonError("canceled", "The caller canceled the call", { id: ENDLESS_ID });
 }
 
-/** Whether an error was created by {@link endOfEndless}, in any process, or by {@link leftEndless}. */
-export function isEndOfEndless(error: unknown): boolean {
+/** Whether an error was created by {@link endlessStreamStoppedError}, in any process, or by {@link leftEndless}. */
+export function isEndlessStreamStop(error: unknown): boolean {
   return error instanceof MuonError && error.id === ENDLESS_ID;
 }
 

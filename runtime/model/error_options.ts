@@ -4,7 +4,7 @@
  * @module
  */
 
-import { DECLARABLE } from "./declared_errors.ts";
+import { DECLARABLE_STATUSES } from "./declared_errors.ts";
 import { STATUSES, valueText } from "./errors.ts";
 import { schemaProblem } from "./schema/schema.ts";
 
@@ -19,8 +19,8 @@ export function errorsProblem(options: { readonly errors?: unknown }): string | 
     const { status, message = "", data: _, ...unknownFields } = Object(declaration);
     const problem = !/^[A-Za-z][\w.]{0,127}$/.test(name)
       ? `the name must be a letter, then at most 127 letters, digits, "_" or "."`
-      : !DECLARABLE.includes(status)
-      ? `status must be one of ${DECLARABLE.join(", ")}: current value is ${valueText(status)}`
+      : !DECLARABLE_STATUSES.includes(status)
+      ? `status must be one of ${DECLARABLE_STATUSES.join(", ")}: current value is ${valueText(status)}`
       : typeof message !== "string" || message.length > 200
       ? "message must be a text of at most 200 characters"
       : Object.keys(unknownFields).length > 0

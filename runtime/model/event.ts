@@ -66,7 +66,7 @@ export function fromProblem(from: unknown): string | undefined {
 }
 
 /** A dead letter, as tools show it. */
-export interface ListedLetter {
+export interface ListedDeadLetter {
   /** Id of the event. */
   readonly id: string;
   /** The unique id of the event. It is missing if a node of an earlier release lists the dead letter. */
@@ -103,7 +103,7 @@ export interface LetterQuery {
 /** Response of `Debug.Letters`. */
 export interface LetterList {
   /** The latest dead letters, oldest first. */
-  readonly latest: readonly ListedLetter[];
+  readonly latest: readonly ListedDeadLetter[];
   /** The number of all dead letters, by topic. */
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
 }
@@ -124,7 +124,7 @@ export interface ScheduledQuery {
 }
 
 /** A delayed event, as tools show it. */
-export interface ListedLater extends Pick<ListedLetter, "id" | "topic" | "event"> {
+export interface ListedDelayedEvent extends Pick<ListedDeadLetter, "id" | "topic" | "event"> {
   /** When the event is due, in ms since the epoch. */
   readonly at: number;
   /** Where the event is stored: `broker`, or `outbox` followed by the name of the outbox. */
@@ -134,7 +134,7 @@ export interface ListedLater extends Pick<ListedLetter, "id" | "topic" | "event"
 /** Response of `Debug.Later`. */
 export interface LaterList {
   /** The delayed events, ordered by the time at which they are due. */
-  readonly events: readonly ListedLater[];
+  readonly events: readonly ListedDelayedEvent[];
   /** The reasons why the list may be incomplete. */
   readonly problems: readonly string[];
 }
@@ -205,13 +205,13 @@ export interface OutboxState {
   /** Number of events that cannot be published. */
   readonly refused: number;
   /** Events in tables of other schemas, which no process publishes. @default {there are none} */
-  readonly stranded?: readonly StrandedEvents[];
+  readonly stranded?: readonly EventsInOtherSchema[];
   /** Why the outbox cannot be read. @default {it can} */
   readonly problem?: string;
 }
 
 /** Events that wait in a table of another database schema than the outbox's own table, so no process publishes them. */
-export interface StrandedEvents {
+export interface EventsInOtherSchema {
   /** The table, with its schema. */
   readonly table: string;
   /** Number of the events. */
@@ -273,9 +273,9 @@ export interface Redriven {
   /** The number of dead letters that were skipped, and remain dead letters. @default {0} */
   readonly skipped?: number;
   /** The first hundred skipped dead letters, each with the reason why it was skipped. @default {none} */
-  readonly letters?: readonly Pick<ListedLetter, "id" | "letterId" | "topic" | "queue" | "reason">[];
+  readonly letters?: readonly Pick<ListedDeadLetter, "id" | "letterId" | "topic" | "queue" | "reason">[];
   /** The dead letters that are counted in `again`, but could not be removed, each with the reason. @default {none} */
-  readonly notRemoved?: readonly Pick<ListedLetter, "id" | "letterId" | "reason">[];
+  readonly notRemoved?: readonly Pick<ListedDeadLetter, "id" | "letterId" | "reason">[];
 }
 
 /** Options for how a subscription or a read decodes records that other programs have written. */

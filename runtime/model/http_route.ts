@@ -28,7 +28,7 @@ export interface HttpRoute {
 }
 
 /** Whether any endpoint of the services declares a route. */
-export function declareRoutes(services: readonly ServiceDefinition[]): boolean {
+export function hasHttpRoutes(services: readonly ServiceDefinition[]): boolean {
   return services.some(({ endpoints }) => endpoints.some(({ http }) => http !== undefined));
 }
 

@@ -36,7 +36,7 @@ export function ownError(status: Status, detail: string, options?: MuonErrorOpti
 }
 
 /** Whether muon or an engine has raised an error, in this process or in a called service. */
-export function isOwnError(error: MuonError): boolean {
+export function isRaisedByMuon(error: MuonError): boolean {
   const { id, answered, notProcessed } = error;
   if (givenReason(error) !== undefined || (notProcessed && isOfCall(error))) return true;
   return id.startsWith("muon.") && !(answered && FOREIGN_ERROR_IDS.includes(id));
@@ -49,12 +49,12 @@ export function isOwnError(error: MuonError): boolean {
  */
 export function isDeliberateRefusal(error: MuonError): boolean {
   return REFUSAL_STATUSES.includes(error.status) &&
-    (givenReason(error) === "limit_of_key" || !isOwnError(error));
+    (givenReason(error) === "limit_of_key" || !isRaisedByMuon(error));
 }
 
 /** Marks an error that replaces `original` as raised by muon, if muon has raised `original`. The reason is copied, too. */
-export function standingFor(original: MuonError, error: MuonError): MuonError {
-  return withReason(error, givenReason(original) ?? (isOwnError(original) ? "refused" : undefined));
+export function withOriginOf(original: MuonError, error: MuonError): MuonError {
+  return withReason(error, givenReason(original) ?? (isRaisedByMuon(original) ? "refused" : undefined));
 }
 
 /**
@@ -78,4 +78,4 @@ function isRefusedRepeat(thrown: Error): boolean {
  * The errors with which a bucket has rejected a value, or an outbox has rejected an event. They are logged with their
  * stack, because the program itself has computed the rejected value.
  */
-export const REFUSED_VALUES: WeakSet<object> = new WeakSet();
+export const REJECTED_VALUE_ERRORS: WeakSet<object> = new WeakSet();

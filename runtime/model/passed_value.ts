@@ -18,7 +18,7 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
   /** The caller's object, which may have changed since it was encoded. */
   protected value: unknown;
   /** The encoded snapshot of the value as it was passed, or `undefined` if no snapshot has been taken. */
-  protected kept: E | undefined = undefined;
+  protected snapshot: E | undefined = undefined;
   /** Whether the user's code has received the value since it was last passed on, and so may have changed it on purpose. */
   #isLent = false;
   #wasLent = false;
@@ -42,9 +42,9 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
 
   /** Takes a snapshot of the value by encoding it, unless there is one already. Call this method before waiting. */
   keep(): void {
-    if (this.kept !== undefined || this.#isUnencodable || this.isStream) return;
+    if (this.snapshot !== undefined || this.#isUnencodable || this.isStream) return;
     try {
-      this.kept = this.encode();
+      this.snapshot = this.encode();
     } catch {
       // Ignore the error, because an interceptor may still replace the value. Otherwise encoding fails again where the
       // bytes are needed.
@@ -57,7 +57,7 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
    * changed.
    */
   current(): unknown {
-    const { kept: snapshot } = this;
+    const { snapshot } = this;
     if (snapshot !== undefined && !this.#isLent && !this.#isUnchanged(snapshot)) {
       this.value = this.decode(snapshot);
     }
@@ -69,7 +69,7 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
    * methods or getters is never replaced by a decoded copy, because the copy would lack them.
    */
   lend(): unknown {
-    const value = this.kept === undefined || this.#isLent || isPlainData(this.value)
+    const value = this.snapshot === undefined || this.#isLent || isPlainData(this.value)
       ? this.current()
       : this.value;
     this.#isLent = this.#wasLent = true;
@@ -94,7 +94,7 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
 
   /** Discards the encoded snapshot. */
   forget(): void {
-    this.kept = undefined;
+    this.snapshot = undefined;
     this.#isUnencodable = false;
   }
 

@@ -9,7 +9,7 @@ import { isCallersMistake } from "./call_stats.ts";
 /** The length of the sliding window, and the size of the steps in which old counts expire, in ms. */
 const WINDOW = { length: 60_000, step: 10_000 } as const;
 /** The duration from which a call counts as slow, in ms. */
-export const SLOW_CALL = 1_000;
+export const SLOW_CALL_THRESHOLD = 1_000;
 
 /** Counts of the calls or deliveries that have ended in about the last minute. */
 export interface RecentTotals {
@@ -21,7 +21,7 @@ export interface RecentTotals {
   timeouts: number;
   /** The number that were rejected because of a mistake of the caller, such as invalid input or a missing token. */
   refused: number;
-  /** The number that succeeded, but took {@link SLOW_CALL} or longer. */
+  /** The number that succeeded, but took {@link SLOW_CALL_THRESHOLD} or longer. */
   slow: number;
 }
 
@@ -45,7 +45,7 @@ export class RecentCounts {
       this.#steps = [step, ...this.#stepsAt(now)];
     }
     step.requests++;
-    if (status === "ok") step.slow += Number(ms >= SLOW_CALL);
+    if (status === "ok") step.slow += Number(ms >= SLOW_CALL_THRESHOLD);
     else if (!isCallersMistake(status)) step.errors++;
     else if (status !== "canceled") step.refused++;
     if (status === "deadline_exceeded") step.timeouts++;

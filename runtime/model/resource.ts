@@ -35,7 +35,7 @@ export type AnyResource = Resource<any>;
  * Marks a resource with a `ready` check as one of muon's own. At the start, muon warns about a `ready` check that is
  * never called, but only for the program's resources.
  */
-export interface BuiltIn {
+export interface BuiltInResource {
   /** Always `true`. */
   readonly isBuiltIn: true;
 }

@@ -34,7 +34,7 @@ export function checkFormat(
 }
 
 /** Returns the version marker of a name or text that begins with `muon_format_`, such as `2` for `muon_format_2`. */
-export function markerIn(text: string): string | undefined {
+export function formatMarkerIn(text: string): string | undefined {
   return /^muon_format_(\S+)/.exec(text)?.[1];
 }
 

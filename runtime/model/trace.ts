@@ -126,7 +126,7 @@ const SYNTHETIC_PARENT_WORD = 0x6d756f6e;
  * but that was not a tracer's decision. The mark is in the `traceparent` itself, because every process and transport
  * passes that value on.
  */
-export function isInvented(traceparent: string): boolean {
+export function isSyntheticTrace(traceparent: string): boolean {
   const parent = traceparent.slice(36, 52);
   const isFromStreamId = parent.startsWith("00000000") && parent === traceparent.slice(19, 35);
   return (parent.startsWith(SYNTHETIC_PARENT_PREFIX) || isFromStreamId) && !isSampled(traceparent);

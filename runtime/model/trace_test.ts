@@ -5,7 +5,7 @@ import { Metadata } from "./metadata.ts";
 import {
   callTraceparent,
   eventTraceparent,
-  isInvented,
+  isSyntheticTrace,
   MIXED,
   newTraceparent,
   readTrace,
@@ -94,7 +94,7 @@ test("a trace that muon made up differs from a tracer's decision, also in earlie
     `00-${TRACE}-${TRACE.slice(16)}-00`,
     invented[0].replace(/0$/, "1"),
   ];
-  assert.deepEqual([...invented, ...decided].filter(isInvented), invented);
+  assert.deepEqual([...invented, ...decided].filter(isSyntheticTrace), invented);
 });
 
 test("an event's trace is that of its header, however that is spelt, or its id", () => {

@@ -9,9 +9,9 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { packageOf } from "../model/proto_file.ts";
 import { type FileDeclaration, type MethodDeclaration, shortName } from "./descriptor.ts";
-import { unreadable } from "./errors.ts";
+import { protobufDecodeError } from "./errors.ts";
 import type { MessageType } from "./message_type.ts";
-import { isSmallNumber, SchemaTypes, takesBytes } from "./schema_types.ts";
+import { isSmallFieldNumber, SchemaTypes, takesBytes } from "./schema_types.ts";
 import { Reader } from "./wire.ts";
 
 /**
@@ -26,7 +26,7 @@ export interface EndpointMarshals {
 }
 
 /** The protobuf definition that was derived for the services of one package. */
-export interface Derived {
+export interface DerivedPackage {
   /** The `.proto` file that declares the services. */
   readonly file: FileDeclaration;
   /** The codecs of the services' endpoints. */
@@ -45,7 +45,7 @@ export function derivablePackages(
  *
  * @throws {TypeError} If a field number is invalid, or two fields of a message have the same number.
  */
-export function derive(name: string, definitions: readonly ServiceDefinition[]): Derived {
+export function derivePackage(name: string, definitions: readonly ServiceDefinition[]): DerivedPackage {
   const handlers = Map.groupBy(definitions.flatMap(({ endpoints }) => endpoints), protoServiceOf);
   const types = new SchemaTypes(name, [...handlers.keys()]);
   const marshals = new Map<Endpoint, EndpointMarshals>();
@@ -75,10 +75,10 @@ export function derive(name: string, definitions: readonly ServiceDefinition[]):
 /**
  * Checks that files can be derived for some services.
  *
- * @throws {TypeError} As {@link derive}.
+ * @throws {TypeError} As {@link derivePackage}.
  */
 export function checkFieldNumbers(definitions: readonly ServiceDefinition[]): void {
-  for (const [name, packageServices] of derivablePackages(definitions)) derive(name, packageServices);
+  for (const [name, packageServices] of derivablePackages(definitions)) derivePackage(name, packageServices);
 }
 
 /** Returns the part of an endpoint's name before the last dot, which is the name of its service in protobuf. */
@@ -113,7 +113,7 @@ function deriveSide(
  * So if the type has only derived (large) numbers, a message with only small numbers is an error.
  */
 function withFieldNumberCheck(type: MessageType): Marshal {
-  if (type.fields.length === 0 || type.fields.some(({ number }) => isSmallNumber(number))) return type;
+  if (type.fields.length === 0 || type.fields.some(({ number }) => isSmallFieldNumber(number))) return type;
   return {
     encode: (value) => type.encode(value),
     decode(bytes) {
@@ -121,10 +121,10 @@ function withFieldNumberCheck(type: MessageType): Marshal {
       if (bytes.length === 0) return value;
       for (const reader = new Reader(bytes); reader.more;) {
         const tag = reader.tag();
-        if (!isSmallNumber(tag >>> 3)) return value;
+        if (!isSmallFieldNumber(tag >>> 3)) return value;
         reader.skip(tag);
       }
-      throw unreadable(
+      throw protobufDecodeError(
         type.name,
         "the caller uses other field numbers. Generate it from the output of muon proto, set the numbers with " +
           ".meta({ proto: 1 }), or call it with application/json",

@@ -7,7 +7,7 @@
 import { messageOf, MuonError } from "../model/errors.ts";
 
 /** Returns the error for received data that is not a message of the type `name`. */
-export function unreadable(name: string, cause: unknown): MuonError {
+export function protobufDecodeError(name: string, cause: unknown): MuonError {
   return new MuonError("invalid_argument", `cannot read ${name}: ${messageOf(cause)}`, {
     id: "muon.codec",
     cause,
@@ -15,6 +15,6 @@ export function unreadable(name: string, cause: unknown): MuonError {
 }
 
 /** Returns the error for a value that is not a message of the type `name`. */
-export function unwritable(name: string, cause: unknown): TypeError {
+export function protobufEncodeError(name: string, cause: unknown): TypeError {
   return new TypeError(`cannot write ${name}: ${messageOf(cause)}`, { cause });
 }

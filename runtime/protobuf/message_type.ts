@@ -12,8 +12,8 @@ import type { Marshal, OnDroppedKey } from "../codec/codec.ts";
 import { messageOf } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, isBytes } from "../util/bytes.ts";
-import { unreadable, unwritable } from "./errors.ts";
-import { expected, type FieldType, MESSAGE_ID, SCALARS } from "./scalars.ts";
+import { protobufDecodeError, protobufEncodeError } from "./errors.ts";
+import { type FieldType, MESSAGE_ID, SCALARS, throwExpected } from "./scalars.ts";
 import { descend, Reader, Wire, Writer } from "./wire.ts";
 
 /** The fields of a message, by property. */
@@ -144,7 +144,7 @@ export class MessageType implements FieldType, Marshal {
     try {
       this.#writeFields(writer, value);
     } catch (cause) {
-      throw unwritable(this.name, cause);
+      throw protobufEncodeError(this.name, cause);
     }
     idleWriter = writer;
     return writer.finish();
@@ -154,7 +154,7 @@ export class MessageType implements FieldType, Marshal {
     try {
       return this.#readFields(new Reader(bytes), undefined);
     } catch (cause) {
-      throw unreadable(this.name, cause);
+      throw protobufDecodeError(this.name, cause);
     }
   }
 
@@ -248,7 +248,7 @@ export function hasFields(value: unknown): value is Fields {
  * @throws {TypeError} For any other value.
  */
 export function fieldsOf(value: unknown): Fields {
-  return hasFields(value) ? value : expected("a plain object", value);
+  return hasFields(value) ? value : throwExpected("a plain object", value);
 }
 
 /**
@@ -327,7 +327,7 @@ function listCodec(field: Field): FieldCodec {
     initial: field.optional ? undefined : () => [] as unknown[],
     write(writer, items) {
       if (items === null) return;
-      if (!Array.isArray(items)) expected("an array", items);
+      if (!Array.isArray(items)) throwExpected("an array", items);
       if (isPacked && items.length > 0) {
         writer.varint(tagOf(field, Wire.LEN));
         const mark = writer.open();
@@ -374,7 +374,7 @@ function mapCodec(field: Field, keyType: FieldType): FieldCodec {
       for (const [name, value] of Object.entries(fieldsOf(map))) {
         if (value === undefined) continue;
         writer.varint(tag);
-        entryType.write(writer, { key: parseKey(name, keyType), value });
+        entryType.write(writer, { key: parseMapKey(name, keyType), value });
       }
     },
     read(reader, previous) {
@@ -391,7 +391,7 @@ function mapCodec(field: Field, keyType: FieldType): FieldCodec {
  * Converts a property name to the key of a protobuf map. An invalid name stays a string, which the key's type then
  * refuses.
  */
-export function parseKey(name: string, type: FieldType): unknown {
+export function parseMapKey(name: string, type: FieldType): unknown {
   if (type === SCALARS.bool && (name === "true" || name === "false")) return name === "true";
   return type.zero === 0 && /^-?\d+$/.test(name) ? Number(name) : name;
 }

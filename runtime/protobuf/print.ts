@@ -5,7 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import { derivablePackages, derive } from "./derive.ts";
+import { derivablePackages, derivePackage } from "./derive.ts";
 import {
   camelCase,
   fieldName,
@@ -41,7 +41,7 @@ type TypeReferenceFormatter = (name: string) => string;
 export function protoSources(definitions: readonly ServiceDefinition[]): ProtoSource[] {
   return [...derivablePackages(definitions)].map(([name, packageServices]) => ({
     name: packageServices[0]!.name,
-    proto: printFile(derive(name, packageServices).file),
+    proto: printFile(derivePackage(name, packageServices).file),
   }));
 }
 

@@ -9,7 +9,13 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { packageOf } from "../model/proto_file.ts";
-import { derivablePackages, derive, type Derived, type EndpointMarshals, protoServiceOf } from "./derive.ts";
+import {
+  derivablePackages,
+  type DerivedPackage,
+  derivePackage,
+  type EndpointMarshals,
+  protoServiceOf,
+} from "./derive.ts";
 import { compileFile } from "./descriptor.ts";
 import { type HealthOptions, healthService } from "./health.ts";
 import { ReflectionIndex, reflectionService } from "./reflection.ts";
@@ -20,7 +26,7 @@ export class ProtobufServices {
   /** gRPC's standard services: reflection and health checks. */
   readonly standard: readonly StandardService[];
   readonly #definitions: readonly ServiceDefinition[];
-  readonly #derived = new Map<string, Derived>();
+  readonly #derived = new Map<string, DerivedPackage>();
   #index: ReflectionIndex | undefined;
 
   constructor(definitions: readonly ServiceDefinition[], options: Omit<HealthOptions, "services">) {
@@ -48,10 +54,10 @@ export class ProtobufServices {
     return this.#derive(packageOf(service)).marshals.get(endpoint) ?? {};
   }
 
-  #derive(name: string): Derived {
+  #derive(name: string): DerivedPackage {
     try {
       const derived = this.#derived.get(name) ??
-        derive(name, derivablePackages(this.#definitions).get(name) ?? []);
+        derivePackage(name, derivablePackages(this.#definitions).get(name) ?? []);
       this.#derived.set(name, derived);
       return derived;
     } catch (cause) {

@@ -33,7 +33,7 @@ import { buf } from "../../toolkit/codegen/buf.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { PROTOBUF } from "../codec/codec.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
-import { derive } from "./derive.ts";
+import { derivePackage } from "./derive.ts";
 import { compileFile } from "./descriptor.ts";
 import { fieldNumber, SchemaTypes } from "./schema_types.ts";
 import { STRUCT_FILE, Value } from "./well_known.ts";
@@ -76,7 +76,7 @@ async function callLedger(mesh: Mesh, name: string, ...inputs: JsonValue[]): Pro
 }
 
 test("reflection sends the descriptors that buf compiles from the printed file", () => {
-  const derived = compileFile(derive("acme.user_ledger", [definitionOf(Ledger)]).file);
+  const derived = compileFile(derivePackage("acme.user_ledger", [definitionOf(Ledger)]).file);
   for (const [file, name] of [[derived, "ledger.proto"], [STRUCT_FILE, STRUCT_FILE.name]] as const) {
     const ours = Object.assign(fromBinary(FileDescriptorProtoSchema, file.descriptor), { name });
     const theirs = Object.assign(compiled.getFile(name)!.proto, { options: undefined });

@@ -41,7 +41,7 @@ export const MESSAGE_ID = 11;
 export const ENUM_ID = 14;
 
 /** Throws a `TypeError` that says what a field expects, and which value it has got instead. */
-export function expected(expectation: string, value: unknown): never {
+export function throwExpected(expectation: string, value: unknown): never {
   const actual = value instanceof Date
     ? "a Date. For a Timestamp, write timestampFromDate(date), from @bufbuild/protobuf/wkt"
     : valueText(value);
@@ -52,16 +52,20 @@ const MAX_FLOAT = 3.4028234663852886e38;
 
 /** Returns the value if it is a 32-bit integer, and otherwise throws. */
 export const int32 = (value: unknown): number =>
-  typeof value === "number" && (value | 0) === value ? value : expected("a 32-bit integer", value);
+  typeof value === "number" && (value | 0) === value ? value : throwExpected("a 32-bit integer", value);
 /** Returns the value if it is an unsigned 32-bit integer, and otherwise throws. */
 export const uint32 = (value: unknown): number =>
-  typeof value === "number" && value >>> 0 === value ? value : expected("an unsigned 32-bit integer", value);
-const double = (value: unknown) => typeof value === "number" ? value : expected("a number", value);
+  typeof value === "number" && value >>> 0 === value
+    ? value
+    : throwExpected("an unsigned 32-bit integer", value);
+const double = (value: unknown) => typeof value === "number" ? value : throwExpected("a number", value);
 
 /** Returns the value if it is a number in the range of a 32-bit float, and otherwise throws. */
 export function float(value: unknown): number {
   const number = double(value);
-  return Number.isFinite(number) && Math.abs(number) > MAX_FLOAT ? expected("a 32-bit float", value) : number;
+  return Number.isFinite(number) && Math.abs(number) > MAX_FLOAT
+    ? throwExpected("a 32-bit float", value)
+    : number;
 }
 
 function bigintOf(value: unknown): bigint {
@@ -69,19 +73,19 @@ function bigintOf(value: unknown): bigint {
   if (typeof value === "number" && Number.isSafeInteger(value)) return BigInt(value);
   return typeof value === "string" && /^-?\d{1,20}$/.test(value)
     ? BigInt(value)
-    : expected("an integer", value);
+    : throwExpected("an integer", value);
 }
 
 /** Converts a bigint, a number or a string of digits to a signed 64-bit integer. Throws for any other value. */
 export function int64(value: unknown): bigint {
   const big = bigintOf(value);
-  return BigInt.asIntN(64, big) === big ? big : expected("a 64-bit integer", value);
+  return BigInt.asIntN(64, big) === big ? big : throwExpected("a 64-bit integer", value);
 }
 
 /** Like {@link int64}, but for an unsigned 64-bit integer. */
 export function uint64(value: unknown): bigint {
   const big = bigintOf(value);
-  return BigInt.asUintN(64, big) === big ? big : expected("an unsigned 64-bit integer", value);
+  return BigInt.asUintN(64, big) === big ? big : throwExpected("an unsigned 64-bit integer", value);
 }
 
 type Coding = Pick<FieldType, "wire" | "write" | "read">;
@@ -166,7 +170,8 @@ export const SCALARS = withNames({
     id: 8,
     zero: false,
     ...varintCoding(
-      (writer, value) => writer.varint(typeof value === "boolean" ? +value : expected("a boolean", value)),
+      (writer, value) =>
+        writer.varint(typeof value === "boolean" ? +value : throwExpected("a boolean", value)),
       (reader) => reader.varint() !== 0 || reader.high !== 0,
     ),
   },
@@ -174,14 +179,15 @@ export const SCALARS = withNames({
     id: 9,
     zero: "",
     wire: Wire.LEN,
-    write: (writer, value) => writer.string(typeof value === "string" ? value : expected("a string", value)),
+    write: (writer, value) =>
+      writer.string(typeof value === "string" ? value : throwExpected("a string", value)),
     read: (reader) => reader.string(),
   },
   bytes: {
     id: 12,
     zero: EMPTY,
     wire: Wire.LEN,
-    write: (writer, value) => writer.bytes(isBytes(value) ? value : expected("a Uint8Array", value)),
+    write: (writer, value) => writer.bytes(isBytes(value) ? value : throwExpected("a Uint8Array", value)),
     read: (reader) => reader.bytes(),
   },
   uint32: {
@@ -255,7 +261,7 @@ export function enumType(name: string, values: readonly string[]): EnumType {
     zero: values[0],
     ...varintCoding((writer, value) => {
       const number = values.findIndex((valueName) => valueName === value);
-      writer.varint(number >= 0 ? number : expected(`a ${name}`, value));
+      writer.varint(number >= 0 ? number : throwExpected(`a ${name}`, value));
     }, (reader) => values[reader.varint()]),
   };
 }

@@ -6,7 +6,7 @@
 
 import { pascalCase } from "../model/definition.ts";
 import { identifierOf, type ProtoFile } from "../model/proto_file.ts";
-import { pointed } from "../model/record/value_record.ts";
+import { resolveJsonPointer } from "../model/record/value_record.ts";
 import { accepts, type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { camelCase, fieldName, shortName } from "./descriptor.ts";
@@ -35,7 +35,7 @@ export function fieldNumber(name: string): number {
 }
 
 /** Whether a field number is in the range that `.proto` files usually use. {@link fieldNumber} never returns such a number. */
-export function isSmallNumber(number: number): boolean {
+export function isSmallFieldNumber(number: number): boolean {
   return number < RESERVED_FIELD_NUMBERS.from;
 }
 
@@ -243,7 +243,7 @@ function resolveRef(input: unknown, root: Schema): Schema {
   let schema = hasFields(input) ? input : {};
   for (let n = 0; n < MAX_REFERENCES && typeof schema.$ref === "string"; n++) {
     const { $ref, ...siblingKeywords } = schema;
-    schema = { ...pointed($ref, root) as Schema | undefined, ...siblingKeywords };
+    schema = { ...resolveJsonPointer($ref, root) as Schema | undefined, ...siblingKeywords };
   }
   const { anyOf } = schema;
   const isNullable = Array.isArray(anyOf) && anyOf.length === 2 && anyOf[1]?.type === "null";

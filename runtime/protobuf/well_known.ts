@@ -9,7 +9,7 @@ import type { ProtoFile } from "../model/proto_file.ts";
 import { isBytes, toBase64 } from "../util/bytes.ts";
 import { compileFile, type FileDeclaration } from "./descriptor.ts";
 import { type Field, type Fields, hasFields, MessageType } from "./message_type.ts";
-import { enumType, expected, SCALARS } from "./scalars.ts";
+import { enumType, SCALARS, throwExpected } from "./scalars.ts";
 
 /** Creates a message with one field. Its JavaScript value is the value of that field. */
 export function wrapperType(name: string, field: Field): MessageType {
@@ -20,7 +20,7 @@ export function wrapperType(name: string, field: Field): MessageType {
 
 /** `google.protobuf.Empty`, whose JavaScript value is `undefined`. */
 export const Empty: MessageType = new MessageType("google.protobuf.Empty", {
-  wrap: (value) => expected("no value, because the method has no output schema", value),
+  wrap: (value) => throwExpected("no value, because the method has no output schema", value),
   unwrap: (): undefined => undefined,
 });
 
@@ -45,7 +45,7 @@ function toValueFields(input: unknown): Fields {
     return { numberValue: Number(value) };
   }
   if (Array.isArray(value)) return { listValue: value };
-  return hasFields(value) ? { structValue: value } : expected("a JSON value", value);
+  return hasFields(value) ? { structValue: value } : throwExpected("a JSON value", value);
 }
 
 const NullValue = enumType("google.protobuf.NullValue", ["NULL_VALUE"]);

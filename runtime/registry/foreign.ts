@@ -5,7 +5,7 @@
  * @module
  */
 
-import { BOOLEAN } from "../engine_support/address.ts";
+import { BOOLEAN_VALUE } from "../engine_support/address.ts";
 import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 
@@ -23,7 +23,7 @@ export const FOREIGN_PROTOCOLS: readonly string[] = [...METADATA_BY_PROTOCOL.key
 /** The options of a registry's address that say how foreign nodes are called. */
 export const FOREIGN_OPTIONS: Readonly<Record<string, RegExp>> = {
   protocol: new RegExp(`^(${FOREIGN_PROTOCOLS.join("|")})$`),
-  secure: BOOLEAN,
+  secure: BOOLEAN_VALUE,
   servername: /^(?![\d.]+$)([\w.-]|\{(service|dashed)\})+$/,
 };
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DECLARED } from "../model/declared_detail.ts";
+import { DECLARED_ERROR_DETAIL } from "../model/declared_detail.ts";
 import { MuonError, withReason } from "../model/errors.ts";
 import { restStatusOf } from "./errors.ts";
 import { errorForOutside } from "./outside_error.ts";
@@ -97,7 +97,9 @@ test("the status alone hides the failure of one of muon's parts, unless a method
   for (const status of ["unavailable", "failed_precondition"]) {
     assert.ok(["muon.kv", "muon.services", "muon.servers"].every((id) => isHidden(status, id)));
     assert.ok(!["muon.service", "muon.server", "my.muon.kv"].some((id) => isHidden(status, id)));
-    assert.ok(!isHidden(status, "muon.kv", { details: [{ type: DECLARED, value: { type: "Closed" } }] }));
+    assert.ok(
+      !isHidden(status, "muon.kv", { details: [{ type: DECLARED_ERROR_DETAIL, value: { type: "Closed" } }] }),
+    );
   }
 });
 

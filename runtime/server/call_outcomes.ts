@@ -8,12 +8,12 @@
 import { ACCOUNT } from "../model/authorization.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { isError, isOfCall, MuonError, type Status } from "../model/errors.ts";
-import { isDeliberateRefusal, REFUSED_VALUES } from "../model/own_errors.ts";
+import { isDeliberateRefusal, REJECTED_VALUE_ERRORS } from "../model/own_errors.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import { withCauses } from "../system/causes.ts";
 import type { Clock } from "../system/clock.ts";
-import { alsoReporting } from "../system/error_reports.ts";
+import { attachUnloggedError } from "../system/error_reports.ts";
 import type { IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { CallLog, type LoggedCall } from "./call_log.ts";
 import type { EndpointLookup } from "./endpoint_lookup.ts";
@@ -144,7 +144,7 @@ export class CallOutcomes {
     if (hasEndedEarly && !isFault) return;
     // If muon has refused a value that the handler supplied, the caller gets `invalid_argument`, but the mistake is the
     // handler's. Log its stack in the field `stack`, because the field `error` would trigger `onError`.
-    const isHandlerValueRefused = REFUSED_VALUES.has(error as object);
+    const isHandlerValueRefused = REJECTED_VALUE_ERRORS.has(error as object);
     // Rate-limit the log for each error class separately, so that a flood of one error does not hide an error of
     // another class.
     const errorClass = (isFault || isHandlerValueRefused) && isError(error) ? ` ${classOf(error)}` : "";
@@ -155,7 +155,7 @@ export class CallOutcomes {
       status,
       `${entry.service.name} ${entry.definition.name}${errorClass}`,
       () =>
-        alsoReporting(status === "unavailable" ? error : undefined, {
+        attachUnloggedError(status === "unavailable" ? error : undefined, {
           ...this.#log.fields(context === undefined ? callerOf(call) : loggedCallOfContext(context), {
             status,
             ms,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { DECLARED, declaredOf, type NativeTypes } from "../model/declared_detail.ts";
+import { DECLARED_ERROR_DETAIL, declaredOf, type NativeTypes } from "../model/declared_detail.ts";
 import type { DataArgument, ErrorDeclarations } from "../model/declared_errors.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
@@ -89,12 +89,12 @@ export function declaredError(
     throw unsendableError("would be transformed twice: catch the error, and throw one of ctx.error");
   }
   const value = isTransformed ? { ...detailValue, transformedBy: hashOf(schema!) } : detailValue;
-  return new MuonError(status, message, { id: service, details: [{ type: DECLARED, value }] });
+  return new MuonError(status, message, { id: service, details: [{ type: DECLARED_ERROR_DETAIL, value }] });
 }
 
 /** Whether validating the data of an error detail again, as a receiver would read them, leaves them unchanged. */
 function leavesDataUnchanged(schema: AnySchema, value: object): boolean {
-  const { data } = declaredOf({ details: [{ type: DECLARED, value }] }) ?? {};
+  const { data } = declaredOf({ details: [{ type: DECLARED_ERROR_DETAIL, value }] }) ?? {};
   try {
     const originalJson = JSON.stringify(asJson(data));
     const revalidated = validate(schema, data, "data");

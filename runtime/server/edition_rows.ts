@@ -12,7 +12,7 @@ import {
   type EndpointDefinition,
   type ServiceDefinition,
 } from "../model/definition.ts";
-import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
+import { applies, EDITION_ROWS, type EditionRowName, type HasEditionRows } from "../model/edition.ts";
 import { parseHttpRoute } from "../model/http_route.ts";
 import type { Guard } from "../model/interceptor.ts";
 import { CALL_POLICY } from "../model/policy.ts";
@@ -27,14 +27,14 @@ import type { Handled } from "./served.ts";
 
 /** A change that the edition makes (a row), and the part of a service that the change concerns. */
 export interface Concern {
-  /** The name of the change in `ROWS`. */
-  readonly row: RowName;
+  /** The name of the change in `EDITION_ROWS`. */
+  readonly row: EditionRowName;
   /** The part of the service, such as `member "rate"`. */
   readonly at: string;
 }
 
 /** The options of a process or an edge deployment that decide which of the edition's rows apply. */
-export interface ProcessOptions extends Intercepted, LeavesRows {
+export interface ProcessOptions extends Intercepted, HasEditionRows {
   /** The resources of the whole process. */
   readonly uses?: readonly object[] | undefined;
   /** The settings that the program gives in code. */
@@ -52,7 +52,7 @@ export interface ProcessOptions extends Intercepted, LeavesRows {
 export function openRowsOf(service: string, served: readonly Handled[], process: ProcessOptions): Concern[] {
   return served.filter(({ definition }) => definition.name === service).flatMap(({ definition }) =>
     [...concernsOf(definition, process), ...pathSpellingConcernsOf(definition)].filter(({ row }) =>
-      ROWS[row].asks || !applies(row, definition)
+      EDITION_ROWS[row].asks || !applies(row, definition)
     )
   );
 }
@@ -66,8 +66,10 @@ export function openRowsOf(service: string, served: readonly Handled[], process:
 export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
   if (definitions.some((definition) => applies("knownOptions", definition))) warnOfAllNames();
   const questions = definitions.flatMap((definition) =>
-    concernsOf(definition, {}).filter(({ row }) => ROWS[row].asks && applies(row, definition))
-      .map(({ row, at }) => `\n  - ${definition.name}, ${at}: ${ROWS[row].what} ${ROWS[row].write}`)
+    concernsOf(definition, {}).filter(({ row }) => EDITION_ROWS[row].asks && applies(row, definition))
+      .map(({ row, at }) =>
+        `\n  - ${definition.name}, ${at}: ${EDITION_ROWS[row].what} ${EDITION_ROWS[row].write}`
+      )
   );
   if (questions.length > 0) throw new TypeError(`With an edition, muon does not guess:${questions.join("")}`);
 }
@@ -112,11 +114,11 @@ export function warnOfMistakes(
 function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Concern[] {
   const { endpoints, subscriptions, jobs = [], uses = [], unknownOptions = [] } = definition;
   const concerns: Concern[] = [];
-  const add = (at: string, rows: readonly RowName[] = []): void => {
+  const add = (at: string, rows: readonly EditionRowName[] = []): void => {
     for (const row of rows) concerns.push({ row, at });
   };
-  const rowsOf = (part: object | undefined): readonly RowName[] | undefined =>
-    (part as LeavesRows)?.editionRows;
+  const rowsOf = (part: object | undefined): readonly EditionRowName[] | undefined =>
+    (part as HasEditionRows)?.editionRows;
 
   for (const { at, option, meant } of unknownOptions) {
     add(`option "${option}" of ${at}${meant === undefined ? "" : ` (did you mean "${meant}"?)`}`, [

@@ -6,11 +6,11 @@
 
 import { RefusedMessage } from "../broker/broker.ts";
 import { typeOf } from "../codec/codec.ts";
-import { DECLARED, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
-import { declaredWithoutData, shortDetails } from "../model/declared_without_data.ts";
-import { setDetailType } from "../model/detail_types.ts";
+import { DECLARED_ERROR_DETAIL, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
+import { nameOfDeclaredErrorWithoutData, shortDetails } from "../model/declared_without_data.ts";
+import { setDetailEncoder } from "../model/detail_types.ts";
 import { errorReason, givenReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
-import { hasUnknownOutcome, ownError, standingFor } from "../model/own_errors.ts";
+import { hasUnknownOutcome, ownError, withOriginOf } from "../model/own_errors.ts";
 import { declaredError, UNBOUND_DECLARED_ERROR_ID } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
 
@@ -100,7 +100,7 @@ export function attachDetailTypes(
   for (const detail of details) {
     const encoder = typeOf(input)?.detailEncoder?.(detail?.type) ??
       typeOf(output)?.detailEncoder?.(detail?.type);
-    if (encoder !== undefined) setDetailType(detail, encoder);
+    if (encoder !== undefined) setDetailEncoder(detail, encoder);
   }
 }
 
@@ -122,7 +122,7 @@ function errorToPassOn(
   ) {
     if (thrown.id === service && !isOfCall(thrown)) return thrown;
     try {
-      const { transformedBy } = thrown.details!.find(({ type }) => type === DECLARED)!
+      const { transformedBy } = thrown.details!.find(({ type }) => type === DECLARED_ERROR_DETAIL)!
         .value as DeclaredDetail;
       return declaredError({ ...declared, transformedBy }, { service, endpoint });
     } catch (declarationError) {
@@ -132,7 +132,7 @@ function errorToPassOn(
       });
     }
   }
-  const name = declaredWithoutData(thrown);
+  const name = nameOfDeclaredErrorWithoutData(thrown);
   if (name !== undefined && Object.hasOwn(endpoint.errors ?? {}, name)) {
     const { status, message = name } = endpoint.errors![name]!;
     const detail = `${message} (its details were left out: they were too large for a transport)`;
@@ -144,9 +144,9 @@ function errorToPassOn(
     ? thrown.answered && !thrown.notProcessed
     : declared !== undefined;
   if (!isHandlerResponse || passOn?.includes(thrown.status) !== true) return undefined;
-  const details = thrown.details?.filter(({ type }) => type !== DECLARED) ?? [];
+  const details = thrown.details?.filter(({ type }) => type !== DECLARED_ERROR_DETAIL) ?? [];
   const options = { id: service, code: thrown.code, cause: thrown, ...details.length > 0 && { details } };
-  return standingFor(thrown, new MuonError(thrown.status, thrown.detail, options));
+  return withOriginOf(thrown, new MuonError(thrown.status, thrown.detail, options));
 }
 
 /**

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { endOfEndless } from "../model/endless.ts";
+import { endlessStreamStoppedError } from "../model/endless.ts";
 import type { MuonError } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
@@ -47,7 +47,7 @@ export class RunningStreams {
 
   /** Adds the stream of a call, unless the call is already tracked. During shutdown, an endless stream is ended at once. */
   add(call: Call, stream: RunningStream): void {
-    if (this.#isStopping && stream.end !== undefined) stream.end(endOfEndless());
+    if (this.#isStopping && stream.end !== undefined) stream.end(endlessStreamStoppedError());
     else if (!this.#streams.has(call)) this.#streams.set(call, stream);
   }
 
@@ -69,7 +69,7 @@ export class RunningStreams {
     for (const [call, { end }] of this.#streams) {
       if (end === undefined) continue;
       this.#streams.delete(call);
-      end(endOfEndless());
+      end(endlessStreamStoppedError());
     }
     if (this.#streams.size === 0 || deadline.aborted) return;
     // Note now which calls are still open. At the deadline, the abort listeners of transports may end the calls before

@@ -28,7 +28,7 @@ const ABANDON_COUNT_AFTER = 60_000;
  * Caches the result of a count that may be expensive, or may never end. However often the result is requested, counting
  * takes only a small share of the time.
  */
-export class Count<T> {
+export class CachedCount<T> {
   readonly #clock: Clock;
   readonly #read: () => Promise<T>;
   #lastResult: T | undefined;
@@ -85,8 +85,8 @@ export class Backlog {
   readonly #clock: Clock;
   readonly #mesh: MeshCore;
   readonly #subscriptions: Subscriptions;
-  readonly #brokerBacklog: Count<BrokerBacklog>;
-  readonly #outboxes: Count<readonly OutboxState[]>;
+  readonly #brokerBacklog: CachedCount<BrokerBacklog>;
+  readonly #outboxes: CachedCount<readonly OutboxState[]>;
 
   constructor(
     dependencies: { readonly clock: Clock; readonly mesh: MeshCore; readonly subscriptions: Subscriptions },
@@ -95,8 +95,8 @@ export class Backlog {
     this.#clock = clock;
     this.#mesh = mesh;
     this.#subscriptions = dependencies.subscriptions;
-    this.#brokerBacklog = new Count(clock, () => readBrokerBacklog(this.#brokers));
-    this.#outboxes = new Count(clock, async () => await mesh.use(outboxes).states());
+    this.#brokerBacklog = new CachedCount(clock, () => readBrokerBacklog(this.#brokers));
+    this.#outboxes = new CachedCount(clock, async () => await mesh.use(outboxes).states());
   }
 
   /**

@@ -19,7 +19,7 @@ import { warnOfProject } from "./project_warning.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
-import { failedStart } from "../system/deno_permissions.ts";
+import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
 import { warnOfMisspelt } from "./variable_reports.ts";
 
 /**
@@ -44,8 +44,8 @@ export async function connectMesh(assembler: Assembler, connectOptions: ConnectO
     code: options,
   });
   if (options.worker !== undefined) {
-    const { settingsAt } = await import("./worker/settings.ts");
-    settings = await settingsAt(options.worker, { settings, code: options, system });
+    const { settingsForWorker } = await import("./worker/settings.ts");
+    settings = await settingsForWorker(options.worker, { settings, code: options, system });
   }
   return await openMesh(assembler, { system, options: withSettings(options, settings), settings });
 }
@@ -73,7 +73,7 @@ export async function openMesh(
     system,
     origins,
     openedRegistry,
-  }).catch(failedStart);
+  }).catch(rethrowWithPermissionAdvice);
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
   warnOfMisspelt(setup.settings.variables, components.log);

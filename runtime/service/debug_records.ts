@@ -30,8 +30,8 @@ import type { MeshCore } from "../mesh/mesh_core.ts";
 import { outboxes } from "../events/outboxes.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 
-/** Options of {@link Records}. */
-export interface RecordsOptions {
+/** Options of {@link RestrictedDebugEndpoints}. */
+export interface RestrictedDebugOptions {
   /** The clock and access to files. */
   readonly system: System;
   /** The logger, which gets a warning if the key file cannot be used. */
@@ -51,11 +51,11 @@ export interface RecordsOptions {
 }
 
 /** Implements the restricted `Debug` endpoints for a service's process. */
-export class Records implements DebugRecords {
-  readonly #options: RecordsOptions;
+export class RestrictedDebugEndpoints implements DebugRecords {
+  readonly #options: RestrictedDebugOptions;
   #cachedDeadLetterStoreId: string | undefined;
 
-  constructor(options: RecordsOptions) {
+  constructor(options: RestrictedDebugOptions) {
     this.#options = options;
   }
 

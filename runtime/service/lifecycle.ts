@@ -6,14 +6,14 @@
 
 import { MuonError } from "../model/errors.ts";
 import { warnOfMistakes } from "../server/edition_rows.ts";
-import { failedStart } from "../system/deno_permissions.ts";
+import { rethrowWithPermissionAdvice } from "../system/deno_permissions.ts";
 import { formatFor } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { bannerOf } from "./banner.ts";
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { runStartHooks, runStopHooks } from "./hooks.ts";
 import { warnAboutInputs } from "./input_warnings.ts";
-import { type Declared, startOptions } from "./start_options.ts";
+import { type ServiceDeclarations, startOptions } from "./start_options.ts";
 import { readSettings, type Settings } from "../config/flags.ts";
 import { NOTHING_SERVED, servesNothing } from "../server/served.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
@@ -33,7 +33,7 @@ export interface LifecycleOptions {
   /** Creates the registry, the broker and the other components. */
   readonly assembler: Assembler;
   /** What the program has declared. The program may add declarations until the service starts. */
-  readonly declared: Declared;
+  readonly declared: ServiceDeclarations;
   /** The service object that is passed to hooks. */
   readonly service: Service;
   /** Settings that a command has already read from flags and variables. @default {the start reads them} */
@@ -110,7 +110,7 @@ export class Lifecycle {
     this.#state = "starting";
     return this.#starting = this.#start(commandLineSettings).catch((error) => {
       if (this.#state === "starting") this.#state = "stopped";
-      failedStart(error);
+      rethrowWithPermissionAdvice(error);
     });
   }
 

@@ -8,7 +8,12 @@ import { readRegisteredServices } from "../events/other_brokers.ts";
 import type { Logger } from "../system/log.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import { losesEvents, SEPARATE_STORES, UNSTORED_QUEUES, withSeparateStores } from "./one_host.ts";
+import {
+  losesEvents,
+  SEPARATE_STORES_WARNING,
+  servicesWithSeparateStores,
+  UNSTORED_QUEUES_WARNING,
+} from "./one_host.ts";
 
 /**
  * Reads the registry once, and logs a warning for each problem.
@@ -25,13 +30,13 @@ export async function warnOfMesh(
     readonly signal: AbortSignal;
   },
 ): Promise<void> {
-  for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES, { service: name });
+  for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES_WARNING, { service: name });
   // Ignore a failure of the registry here, because the components that need the registry log it.
   const registered = await readRegisteredServices(registry, signal).catch((): ServiceRecord[] => []);
-  for (const service of withSeparateStores([...own, ...registered])) {
-    if (own.some(({ name }) => name === service)) log.warn(SEPARATE_STORES, { service });
+  for (const service of servicesWithSeparateStores([...own, ...registered])) {
+    if (own.some(({ name }) => name === service)) log.warn(SEPARATE_STORES_WARNING, { service });
   }
-  for (const [other, services] of withOtherBrokers(registered, broker)) {
+  for (const [other, services] of servicesWithOtherBrokers(registered, broker)) {
     log.warn(
       "other services use another broker: events do not pass between them and this one; start all with the same --broker",
       {
@@ -44,7 +49,7 @@ export async function warnOfMesh(
 }
 
 /** Returns the names of the services that use another broker than `broker`, by the name of their broker. */
-export function withOtherBrokers(
+export function servicesWithOtherBrokers(
   records: readonly ServiceRecord[],
   broker: string,
 ): ReadonlyMap<string, ReadonlySet<string>> {

@@ -9,7 +9,7 @@ import type { DebugInfo, RecentStats } from "../server/debug.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { type OpsOptions, unready } from "../server/ops.ts";
 import type { ServiceEntry } from "../server/table.ts";
-import { Records } from "./debug_records.ts";
+import { RestrictedDebugEndpoints } from "./debug_records.ts";
 import { addressCheck } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
 import { jobWork } from "./shared_work.ts";
@@ -36,7 +36,7 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
     routes: () => parts.ports.appRoutes,
     interceptors: options.interceptors,
     editionRows: (service) => openRowsOf(service, handled, options),
-    deaf: () => parts.subscriptions.deaf,
+    deaf: () => parts.subscriptions.problems,
     warnings: () => parts.subscriptions.warnings,
     stalled: () => parts.backlog.stalled,
     memory: () => system.platform.memory?.(),
@@ -50,7 +50,7 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
     site: (service) => service === parts.server.services[0] ? parts.ports.siteStats?.report() : undefined,
     recent: (service) => recentStatsOf(parts, service),
     ...(recorder === undefined ? {} : {
-      records: new Records({
+      records: new RestrictedDebugEndpoints({
         system,
         log,
         recorder,
@@ -120,7 +120,7 @@ function blockingSubscriptionProblems(
   // all nodes at once, and they must go on serving calls.
   const onlySubscribes = routes.length === 0 &&
     handled.every(({ definition }) => definition.endpoints.length === 0);
-  return Object.entries(onlySubscribes ? subscriptions.deaf : {});
+  return Object.entries(onlySubscribes ? subscriptions.problems : {});
 }
 
 /**

@@ -17,12 +17,12 @@ import type { ServiceRuntimeOptions } from "./start_options.ts";
 export const localStore: Resource<void> = { name: "local store", open() {} };
 
 /** The warning for {@link losesEvents}. */
-export const UNSTORED_QUEUES =
+export const UNSTORED_QUEUES_WARNING =
   "with this registry the default broker is http, so queues lose the events that are published while no member runs; " +
   "choose --broker redis or --broker jetstream, or --broker http to accept that";
 
-/** The warning for {@link withSeparateStores}. */
-export const SEPARATE_STORES =
+/** The warning for {@link servicesWithSeparateStores}. */
+export const SEPARATE_STORES_WARNING =
   "nodes of a service keep their data in separate files, so each runs every job, and has its own workflow runs, locks, buckets and " +
   "settings; start all with the same --kv, such as --kv redis://HOST";
 
@@ -53,7 +53,7 @@ export function losesEvents({ nodes }: ServiceRecord): boolean {
 }
 
 /** Returns the services whose nodes use the default store in different files. */
-export function withSeparateStores(records: readonly ServiceRecord[]): readonly string[] {
+export function servicesWithSeparateStores(records: readonly ServiceRecord[]): readonly string[] {
   return [...Map.groupBy(records, ({ name }) => name)].flatMap(([name, versions]) => {
     const files = versions.flatMap(({ nodes }) =>
       nodes.flatMap(({ metadata }): string | string[] => metadata?.muon_local_store ?? [])

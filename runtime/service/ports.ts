@@ -8,7 +8,7 @@ import { MuonError } from "../model/errors.ts";
 import { keepContextForImports } from "../system/async_context.ts";
 import type { StoppingHost } from "../system/hand_over.ts";
 import type { Host, Protocol } from "../system/host.ts";
-import { declareRoutes, routesOf } from "../model/http_route.ts";
+import { hasHttpRoutes, routesOf } from "../model/http_route.ts";
 import { connectionTimesOf } from "../system/connection_times.ts";
 import { LIMITS, limitsOf } from "../model/policy.ts";
 import { SiteStats } from "../model/site_stats.ts";
@@ -19,7 +19,7 @@ import { notFoundLogger } from "../server/not_found.ts";
 import { createOps, type OpsOptions } from "../server/ops.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
-import { routeProcess } from "../mesh/own_parts.ts";
+import { routeProcess } from "../mesh/mesh_internals.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { servePublic } from "./public_port.ts";
 import { readinessProtocol } from "../rest/readiness_probe.ts";
@@ -259,7 +259,7 @@ export class Ports {
   }
 
   async #declaredRoutes(local: boolean): Promise<DeclaredRoutes | undefined> {
-    if (this.#options.how.options.web !== undefined || !declareRoutes(this.#services)) return undefined;
+    if (this.#options.how.options.web !== undefined || !hasHttpRoutes(this.#services)) return undefined;
     const { serviceRoutes } = await import("../rest/service_routes.ts");
     const declaredRoutes = serviceRoutes(this.#services, { ...this.#entryPointOptions, local });
     this.#entryPoints.push(declaredRoutes);

@@ -6,11 +6,11 @@
 
 import { until } from "../mesh/phases.ts";
 import { RunningChecks } from "../mesh/running_checks.ts";
-import { plainReason } from "../model/record/readiness.ts";
+import { readableCheckReason } from "../model/record/readiness.ts";
 import { redactError } from "../system/redact.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../server/ops.ts";
 import { captureContext } from "../system/async_context.ts";
-import { savesStatements } from "../system/beat.ts";
+import { savesStatements } from "../system/poll_tick.ts";
 import type { Timer } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
@@ -180,7 +180,7 @@ export class Readiness {
     if (this.#failing === undefined) {
       const reasons = Object.entries(failing).map((
         [name, reason],
-      ) => [name, redactError(plainReason(reason))]);
+      ) => [name, redactError(readableCheckReason(reason))]);
       this.#options.log.warn("this node is not ready; nodes that are ready get its work", {
         failing: Object.fromEntries(reasons),
       });

@@ -11,11 +11,11 @@ import type { OpsOptions } from "../server/ops.ts";
 import { importApart } from "../system/async_context.ts";
 import type { Clock } from "../system/clock.ts";
 import { counter, gauge } from "../util/metrics_text.ts";
-import { Count } from "./backlog.ts";
+import { CachedCount } from "./backlog.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
 /** The parts of a service that provide metrics. */
-export interface CountingParts
+export interface ServiceMetricSources
   extends Pick<ServiceParts, "server" | "mesh" | "subscriptions" | "backlog" | "ports"> {
   /** The clock for the timeouts of slow counts, such as those of workflows. */
   readonly clock: Clock;
@@ -25,7 +25,7 @@ export interface CountingParts
 
 /** Creates a function that returns the metrics of a service, in Prometheus' text format. */
 export function serviceMetrics(
-  { clock, server, mesh, subscriptions, backlog, ports, jobs }: CountingParts,
+  { clock, server, mesh, subscriptions, backlog, ports, jobs }: ServiceMetricSources,
 ): OpsOptions["metrics"] {
   let readWorkflows: (() => Promise<string>) | undefined;
   const workflowMetricsText = async (): Promise<string> => {
@@ -35,7 +35,7 @@ export function serviceMetrics(
     readWorkflows ??= await workflowMetrics(services, mesh, clock);
     return await readWorkflows();
   };
-  const deadLetterCount = new Count(clock, async () => await mesh.broker.deadLetters?.refreshSize?.());
+  const deadLetterCount = new CachedCount(clock, async () => await mesh.broker.deadLetters?.refreshSize?.());
   const subscriptionMetricsText = async (): Promise<string> => {
     const { deadLetters } = mesh.broker;
     if (subscriptions.stats.length > 0 && deadLetters?.refreshSize !== undefined) await deadLetterCount.get();

@@ -10,7 +10,7 @@ import { type HostPort, parseAddress } from "../system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { declareRoutes } from "../model/http_route.ts";
+import { hasHttpRoutes } from "../model/http_route.ts";
 import type { TlsOptions } from "../system/host.ts";
 import type { System } from "../system/platform.ts";
 import type { Components } from "../mesh/components.ts";
@@ -20,7 +20,7 @@ import type { Routes } from "./routes.ts";
 import { type Handled, servedBy, type Subscribed } from "../server/served.ts";
 import { checkExposure, checkTls, listenTls } from "./tls.ts";
 import { tlsReader } from "./tls_renewal.ts";
-import { checkOthers } from "./wait_for.ts";
+import { checkNotWaitingForSelf } from "./wait_for.ts";
 
 /** The options of a process whose only listener is its web site. */
 export interface OnlySite {
@@ -32,7 +32,7 @@ export interface OnlySite {
 }
 
 /** Options of the parts of a service. */
-export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "routes"> {
+export interface ServiceRuntimeOptions extends Pick<ServiceDeclarations, "handled" | "routes"> {
   /** Clock, random numbers and platform. */
   readonly system: System;
   /**
@@ -61,7 +61,7 @@ export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "route
 }
 
 /** What a program has passed to `createService`, `handle`, `subscribe` and `app`. */
-export interface Declared {
+export interface ServiceDeclarations {
   /** Options of the service. */
   readonly options: ServiceOptions;
   /** Definitions and the objects that implement them. */
@@ -91,7 +91,7 @@ export interface StartOptions {
  *   setting.
  */
 export function startOptions(
-  declared: Declared,
+  declared: ServiceDeclarations,
   { system, settings }: { readonly system: System; readonly settings: Settings },
 ): StartOptions {
   const { origins } = settings;
@@ -104,7 +104,7 @@ export function startOptions(
     : { ...listenerTls, renewable: true };
   checkExposure(listen.hostname, { tls, options, origins });
   const hasRoutes = options.web !== undefined || declared.routes.length > 0 ||
-    declareRoutes(declared.handled.map(({ definition }) => definition));
+    hasHttpRoutes(declared.handled.map(({ definition }) => definition));
   const open = publicPort(options, { tls, hasRoutes, origins });
   const hasFetchHandler = declared.hasFetchHandler?.() === true;
   if (hasFetchHandler && !hasRoutes) {
@@ -116,7 +116,7 @@ export function startOptions(
   const warnings = checkTls(system, { tls: options.tls, origins });
   const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
   checkAnswered(handled.map(({ definition }) => definition));
-  checkOthers(options, { services: handled.map(({ definition }) => definition.name), origins });
+  checkNotWaitingForSelf(options, { services: handled.map(({ definition }) => definition.name), origins });
   return {
     parts: {
       options,

@@ -92,7 +92,7 @@ export class Subscriptions {
   }
 
   /** The subscriptions that cannot receive events, by name, each with the reason. The result may be shown to any caller. */
-  get deaf(): Readonly<Record<string, string>> {
+  get problems(): Readonly<Record<string, string>> {
     return Object.fromEntries(this.#openSubscriptions.flatMap((entry) => {
       const problem = problemOf(entry);
       return problem === undefined ? [] : [[nameOf(entry), problem]];

@@ -57,7 +57,7 @@ export function checkWaiting({ waitFor, waitTimeout }: MeshOptions): void {
  * @throws {TypeError} If `waitFor` names one of these services. The message names the service, and the flag or
  *   variable.
  */
-export function checkOthers(
+export function checkNotWaitingForSelf(
   { waitFor = [] }: MeshOptions,
   { services, origins }: { readonly services: readonly string[]; readonly origins: Origins },
 ): void {

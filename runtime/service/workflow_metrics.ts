@@ -10,7 +10,7 @@ import { storedNameOf } from "../model/job.ts";
 import type { WorkflowBacklog, WorkflowInspector } from "../model/workflow.ts";
 import type { Clock } from "../system/clock.ts";
 import { counter, gauge, type Labels } from "../util/metrics_text.ts";
-import { Count } from "./backlog.ts";
+import { CachedCount } from "./backlog.ts";
 
 /** The values from which the metrics of one workflow are written. */
 interface WorkflowSample {
@@ -29,7 +29,11 @@ export async function workflowMetrics(
     services.flatMap(({ name: service, jobs = [] }) =>
       jobs.filter(({ workflow }) => workflow !== undefined).map(async (job) => {
         const { ended, backlog } = await job.workflow!.inspect(mesh, service);
-        return { labels: { service, workflow: storedNameOf(job) }, ended, count: new Count(clock, backlog) };
+        return {
+          labels: { service, workflow: storedNameOf(job) },
+          ended,
+          count: new CachedCount(clock, backlog),
+        };
       })
     ),
   );

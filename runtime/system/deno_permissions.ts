@@ -7,7 +7,7 @@
 
 import { messageOf, MuonError } from "../model/errors.ts";
 import { StartError } from "./start_error.ts";
-import { failedImport, lacksPermission } from "./system_error.ts";
+import { lacksPermission, rethrowImportError } from "./system_error.ts";
 
 const PERMISSION_ADVICE =
   "Run Deno with -A, or with the flags that a default service needs: --allow-net --allow-env --allow-sys --allow-read " +
@@ -24,12 +24,12 @@ export function isForLackOfPermission(error: unknown): boolean {
 }
 
 /**
- * Like `failedImport`, but for muon's first `import()`. With `lazy-dynamic-imports`, Deno needs permission to read
+ * Like `rethrowImportError`, but for muon's first `import()`. With `lazy-dynamic-imports`, Deno needs permission to read
  * muon's own files.
  */
 export function failedFirstImport(cause: unknown): never {
   // Match the message, because Deno gives the reason for a failed import only as text.
-  if (!messageOf(cause).startsWith("Requires read access to ")) failedImport(cause);
+  if (!messageOf(cause).startsWith("Requires read access to ")) rethrowImportError(cause);
   throw new StartError(PERMISSION_ADVICE + messageOf(cause), { cause });
 }
 
@@ -37,7 +37,7 @@ export function failedFirstImport(cause: unknown): never {
  * Rethrows a startup error. If a missing permission has caused the error, the new message begins with all the flags
  * that are needed.
  */
-export function failedStart(error: unknown): never {
+export function rethrowWithPermissionAdvice(error: unknown): never {
   if (!isForLackOfPermission(error)) throw error;
   if (error instanceof StartError) {
     throw new StartError(PERMISSION_ADVICE + error.message, { cause: error.cause });

@@ -17,7 +17,7 @@ export const EDGE_SECRET = "edge_secret";
 /** The metadata key that marks a node on the edge. Its value is the service's `public` option. */
 export const EDGE_NODE = "muon.edge";
 /** Maximum difference between a proof's timestamp and the receiver's clock, in ms. */
-export const PROOF_AGE = 300_000;
+export const MAX_PROOF_AGE = 300_000;
 
 /** Minimum length of a secret, in characters. */
 const MIN_SECRET_LENGTH = 16;
@@ -70,7 +70,7 @@ export class EdgeKey {
     if (signature === undefined || !await this.verify(signedTextOf(address, Number(time)), signature)) {
       return `its proof is of another MUON_EDGE_SECRET, or for another address than ${address}`;
     }
-    const isExpired = Math.abs(this.#clock.wall() - Number(time)) > PROOF_AGE;
+    const isExpired = Math.abs(this.#clock.wall() - Number(time)) > MAX_PROOF_AGE;
     return isExpired ? "its proof has expired: check the clocks" : undefined;
   }
 }

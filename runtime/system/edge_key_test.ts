@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
 import { test } from "node:test";
-import { EdgeKey, PROOF_AGE } from "./edge_key.ts";
+import { EdgeKey, MAX_PROOF_AGE } from "./edge_key.ts";
 
 const SECRET = "0123456789abcdef";
 const OTHER = "fedcba9876543210";
@@ -19,8 +19,8 @@ for (const [when, sign] of [["past", -1], ["future", 1]] as const) {
   test(`a proof may be dated five minutes into the ${when}, and no further`, async () => {
     const problemAt = async (ms: number) =>
       await keyAt(NOW).problemOf(await keyAt(NOW + sign * ms).proofFor(ADDRESS), ADDRESS);
-    assert.equal(await problemAt(PROOF_AGE), undefined);
-    assert.match(String(await problemAt(PROOF_AGE + 1)), /check the clocks/);
+    assert.equal(await problemAt(MAX_PROOF_AGE), undefined);
+    assert.match(String(await problemAt(MAX_PROOF_AGE + 1)), /check the clocks/);
   });
 }
 

@@ -9,7 +9,7 @@ import { textOf } from "../model/errors.ts";
 import type { Clock } from "./clock.ts";
 import { lineOf, type LogArguments, mergeFields, namedError } from "./log_fields.ts";
 import type { LogLine } from "./log_guard.ts";
-import { asOwn, LOG_LEVELS, type LogFields, type Logger, marked, writes } from "./logger.ts";
+import { asOwnLogger, LOG_LEVELS, type LogFields, type Logger, marked, writes } from "./logger.ts";
 import { redactFields } from "./redact.ts";
 
 /** How long a shutdown, or a request on the edge, waits for pending calls of `onError`, in ms. */
@@ -29,7 +29,7 @@ const unloggedErrors = new WeakMap<LogFields, unknown>();
  * Attaches an error to the fields of a warning, so that a process's `onError` receives the error although the log does
  * not show it. Use it for an error whose stack does not belong in the log. Returns the same fields.
  */
-export function alsoReporting(error: unknown, fields: LogFields): LogFields {
+export function attachUnloggedError(error: unknown, fields: LogFields): LogFields {
   if (error !== undefined) unloggedErrors.set(fields, error);
   return fields;
 }
@@ -91,7 +91,7 @@ export class ErrorReports implements AsyncDisposable {
       error: reportingAt("error"),
       with: (fields) => this.#createReportingLogger(log.with(fields), mergeFields(base, fields)),
       enabled: (level) => level === "warn" || level === "error" || writes(log, level),
-      least: Math.min(asOwn(log)?.least ?? 0, LOG_LEVELS.indexOf("warn")),
+      least: Math.min(asOwnLogger(log)?.least ?? 0, LOG_LEVELS.indexOf("warn")),
     });
   }
 

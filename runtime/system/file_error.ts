@@ -18,6 +18,6 @@ const REASON_BY_CODE: Readonly<Record<string, string>> = {
 };
 
 /** Returns why a file could not be read, written or run, for example `permission denied` for `EACCES`. */
-export function fileReason({ code = "", message }: NodeJS.ErrnoException): string {
+export function describeFileError({ code = "", message }: NodeJS.ErrnoException): string {
   return REASON_BY_CODE[code] ?? message;
 }

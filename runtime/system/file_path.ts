@@ -5,7 +5,7 @@
  */
 
 /** Returns the index at which the file name begins in a path. Both `/` and `\` count as separators. */
-export function startOfName(path: string): number {
+export function startOfFileName(path: string): number {
   return Math.max(path.lastIndexOf("/"), path.lastIndexOf("\\")) + 1;
 }
 
@@ -14,7 +14,7 @@ export function startOfName(path: string): number {
  * exists.
  */
 export function folderToCreate(path: string): string {
-  const folder = path.slice(0, Math.max(0, startOfName(path) - 1));
+  const folder = path.slice(0, Math.max(0, startOfFileName(path) - 1));
   return /^([a-z]:)?$/i.test(folder) ? "." : folder;
 }
 

@@ -23,7 +23,7 @@ export interface LogLine {
 export type LogArguments = [message: string, fields?: LogFields];
 
 /** The properties in which the errors of HTTP clients hold API keys and bodies, which must not be logged. */
-export const HTTP_MEMBERS: readonly string[] = ["config", "request", "response"];
+export const HTTP_ERROR_PROPERTIES: readonly string[] = ["config", "request", "response"];
 
 /**
  * Marks an `error` field that muon has filled from an error that the program passed as a plain argument. The symbol's
@@ -65,10 +65,10 @@ export function namedError(fields: LogFields): unknown {
   return Reflect.get(fields, UNNAMED_ERROR) === fields.error ? undefined : fields.error;
 }
 
-/** Returns a copy of an error's data without the {@link HTTP_MEMBERS}. */
-export function withoutHttpMembers(data: object): LogFields {
+/** Returns a copy of an error's data without the {@link HTTP_ERROR_PROPERTIES}. */
+export function withoutHttpErrorProperties(data: object): LogFields {
   return Object.fromEntries(
-    Object.entries(data).filter(([key]) => !HTTP_MEMBERS.includes(key)),
+    Object.entries(data).filter(([key]) => !HTTP_ERROR_PROPERTIES.includes(key)),
   );
 }
 
@@ -77,7 +77,7 @@ export function withoutHttpMembers(data: object): LogFields {
  * got and ky keep the request in `options`. Drizzle keeps the parameters of a statement in `params`.
  */
 function loggableFieldsOf(error: LogFields): LogFields {
-  const hiddenKeys = [...HTTP_MEMBERS, "options", "toJSON"];
+  const hiddenKeys = [...HTTP_ERROR_PROPERTIES, "options", "toJSON"];
   const fields = Object.fromEntries(
     Object.entries(readFieldsSafely(error))
       .filter(([key, value]) => Object(value) !== value || !hiddenKeys.includes(key))

@@ -7,7 +7,7 @@
 import { isPromise } from "../util/async.ts";
 import { lineOf, type LogArguments, type LogLine, mergeFields } from "./log_fields.ts";
 import {
-  asOwn,
+  asOwnLogger,
   LOG_LEVELS,
   type LogFields,
   type Logger,
@@ -39,7 +39,7 @@ export function guardLogger(
     readonly record?: ((line: LogLine) => void) | undefined;
   },
 ): Logger {
-  const muonLogger = asOwn(log);
+  const muonLogger = asOwnLogger(log);
   if (level !== undefined && muonLogger?.atLevel !== undefined) {
     return guardLogger(muonLogger.atLevel(level), { failed, record });
   }

@@ -63,7 +63,7 @@ export function marked(log: OwnLogger): OwnLogger {
 }
 
 /** Returns the logger if muon created it; `undefined` for a user's logger. */
-export function asOwn(log: Logger): OwnLogger | undefined {
+export function asOwnLogger(log: Logger): OwnLogger | undefined {
   return (log as OwnLogger)[OWN_LOGGER] === log ? log as OwnLogger : undefined;
 }
 
@@ -79,7 +79,7 @@ export const SILENT: Logger = marked({
 
 /** Whether a logger can ever write lines of a level. If not, callers can skip creating them. */
 export function mayWrite(log: Logger, level: LogLevel): boolean {
-  return LOG_LEVELS.indexOf(level) >= (asOwn(log)?.least ?? 0);
+  return LOG_LEVELS.indexOf(level) >= (asOwnLogger(log)?.least ?? 0);
 }
 
 /** Rounds a duration for log lines: ms with one decimal. */

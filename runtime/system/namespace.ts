@@ -4,7 +4,7 @@
  * @module
  */
 
-import { startOfName } from "./file_path.ts";
+import { startOfFileName } from "./file_path.ts";
 
 /** The rule for a valid namespace, in words, for error messages. */
 export const NAMESPACE_RULE =
@@ -29,13 +29,13 @@ export function nameIn(namespace: string | undefined, name: string): string {
  *
  * @example
  * ```ts
- * fileIn("staging", "data/kv.db"); // "data/staging/kv.db"
- * fileIn(undefined, "data/kv.db"); // "data/kv.db"
+ * fileInNamespace("staging", "data/kv.db"); // "data/staging/kv.db"
+ * fileInNamespace(undefined, "data/kv.db"); // "data/kv.db"
  * ```
  */
-export function fileIn(namespace: string | undefined, path: string): string {
+export function fileInNamespace(namespace: string | undefined, path: string): string {
   if (namespace === undefined || path === ":memory:") return path;
-  const nameStart = startOfName(path);
+  const nameStart = startOfFileName(path);
   return `${path.slice(0, nameStart)}${namespace}/${path.slice(nameStart)}`;
 }
 

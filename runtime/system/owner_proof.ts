@@ -18,7 +18,7 @@ const PROOF_CACHE_TTL = 5_000;
  * Returns a function that creates the proof for a service at an address. That function resolves to `undefined` if the
  * key file cannot be used.
  */
-export function ownerProofs(
+export function createOwnerProver(
   { system, log }: { readonly system: System; readonly log: Logger },
 ): (service: string, address: string) => Promise<string | undefined> {
   const proofs = new Map<string, Promise<string | undefined>>();

@@ -15,7 +15,7 @@ let pendingImports = 0;
 const endListeners = new Set<() => void>();
 
 /** Waits for the import of a package, and reports the import to each {@link PackageLoads}. */
-export async function trackLoad<T>(loading: Promise<T>): Promise<T> {
+export async function trackPackageLoad<T>(loading: Promise<T>): Promise<T> {
   pendingImports++;
   try {
     return await loading;

@@ -8,7 +8,7 @@ import { messageOf, valueText } from "../model/errors.ts";
 import { unknownName } from "../util/suggest.ts";
 import { importApart } from "./async_context.ts";
 import { installCommand } from "./installer.ts";
-import { trackLoad } from "./package_loads.ts";
+import { trackPackageLoad } from "./package_loads.ts";
 import { StartError } from "./start_error.ts";
 
 /** The packages that {@link loadPackage} loads. Each is an optional peer dependency. */
@@ -112,7 +112,7 @@ export async function loadPackage<T>(
   },
 ): Promise<T> {
   try {
-    const module = await trackLoad(
+    const module = await trackPackageLoad(
       Promise.resolve(providedModules.get(name) ?? importApart(() => load(name))),
     );
     if (isPlaceholder(module)) throw new Error(`The bundler has not found the package "${name}"`);

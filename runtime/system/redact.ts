@@ -6,7 +6,7 @@
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { hideQueryValues, hideStatementParameters, REDACTED } from "./error_texts.ts";
-import { HTTP_MEMBERS, mergeFields, withoutHttpMembers } from "./log_fields.ts";
+import { HTTP_ERROR_PROPERTIES, mergeFields, withoutHttpErrorProperties } from "./log_fields.ts";
 import type { LogFields } from "./logger.ts";
 
 /** A key that contains one of these words names a secret, as in `db_password` or `refreshToken`. */
@@ -197,7 +197,7 @@ function replaceFields(text: string): string {
 }
 
 /** Removes the login and other secrets from a text that is meant as an address, but may be malformed. */
-export function withoutLogin(address: string): string {
+export function redactAddress(address: string): string {
   return redact(
     address.replace(
       /^((?:[a-z]+:)*\/+)?.*@(?=.)/s,
@@ -281,7 +281,9 @@ export function stringify(value: unknown): string | undefined {
       if (!(inner instanceof Map || inner instanceof Set || isError(inner))) {
         // Look in the parent to see whether this value was an error: `toJSON` has already run, so only the parent still
         // holds the original.
-        if (hasErrorProperty(inner) && isError(this[key])) return markAsError(withoutHttpMembers(inner));
+        if (hasErrorProperty(inner) && isError(this[key])) {
+          return markAsError(withoutHttpErrorProperties(inner));
+        }
         return errorObjects.has(this) ? markAsError(inner) : inner;
       }
       if (copied.has(inner)) return redactError(messageOf(inner));
@@ -311,7 +313,7 @@ export function redactedPair(key: string, value: unknown): readonly [string, str
 }
 
 function hasErrorProperty(value: object): boolean {
-  return "message" in value || HTTP_MEMBERS.some((name) => name in value);
+  return "message" in value || HTTP_ERROR_PROPERTIES.some((name) => name in value);
 }
 
 /**

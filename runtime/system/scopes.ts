@@ -23,12 +23,12 @@ export interface InScope extends RunInContext {
 
 /**
  * Returns a function that runs work in a new scope. Each scope is opened in the async context that is current when
- * `scopeRunner` is called. The reason is that an error tracker copies the enclosing scope, and one user's call may
+ * `createScopeRunner` is called. The reason is that an error tracker copies the enclosing scope, and one user's call may
  * start the work of another user.
  *
  * If `withScope` fails, the work still runs exactly once, and the first such failure is logged.
  */
-export function scopeRunner(
+export function createScopeRunner(
   withScope: WithScope,
   { platform, log }: { readonly platform: Pick<Platform, "captureContext">; readonly log: Logger },
 ): InScope {

@@ -49,7 +49,7 @@ export function withCure(error: unknown, relocationAdvice: string): string {
 }
 
 /** Rethrows the error of an `import()`. If the process has too many open files, adds advice on how to raise the limit. */
-export function failedImport(cause: unknown): never {
+export function rethrowImportError(cause: unknown): never {
   if (!isOutOfFiles(cause)) throw cause;
   throw new StartError(`Cannot load a part of muon: ${messageOf(cause)}; ${RAISE_FILE_LIMIT}`, { cause });
 }

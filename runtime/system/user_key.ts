@@ -9,7 +9,7 @@ import { messageOf, MuonError } from "../model/errors.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 import { outsideOfTime } from "./clock.ts";
 import type { FileInfo, FollowsLinks, System } from "./platform.ts";
-import { checkFormat, markerIn } from "../model/stored_format.ts";
+import { checkFormat, formatMarkerIn } from "../model/stored_format.ts";
 import { isOutOfFiles, RAISE_FILE_LIMIT } from "./system_error.ts";
 
 /** The metadata key that carries a proof of the user's key. */
@@ -108,7 +108,7 @@ export class UserKey {
         throw unusableKeyError(`other users may read ${path}`, "remove it, and a new one is created");
       }
       const content = text((await files!.read(path))!);
-      checkFormat(`the key file ${path}`, markerIn(content));
+      checkFormat(`the key file ${path}`, formatMarkerIn(content));
       const key = bytesOf(content);
       if (key.length >= KEY_BYTES) return key;
       throw unusableKeyError(`${path} contains no key`, "remove it, and a new one is created");

@@ -31,7 +31,7 @@ let runtimeSetsTextType: boolean | undefined;
  * Passes a request to a protocol, and returns the response, ready to be sent. A web `Request` is created only if the
  * protocol has no `answer` method.
  */
-export async function answerBy(
+export async function respondWithProtocol(
   protocol: FetchProtocol & SiteProtocol,
   request: HostRequest,
   peer: Peer,

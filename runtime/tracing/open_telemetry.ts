@@ -6,7 +6,7 @@
 
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import type { SpanEnd, SpanStart } from "../model/span.ts";
-import { isInvented, traceIdOf, TRACEPARENT } from "../model/trace.ts";
+import { isSyntheticTrace, traceIdOf, TRACEPARENT } from "../model/trace.ts";
 import type { Logger } from "../system/log.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import type { Platform } from "../system/platform.ts";
@@ -234,7 +234,7 @@ export class OpenTelemetry {
     let active = context.active();
     if (isIncoming) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
     if (trace.getSpanContext(active) !== undefined) return active;
-    const hasSamplingDecision = traceparent !== undefined && !isInvented(traceparent);
+    const hasSamplingDecision = traceparent !== undefined && !isSyntheticTrace(traceparent);
     const headers = metadata.bare.without(TRACEPARENT).toJSON();
     if (hasSamplingDecision) headers[TRACEPARENT] = traceparent;
     const extracted = propagation.extract(active, headers, {

@@ -26,7 +26,7 @@ import type { System } from "../system/platform.ts";
 import { redactError, stackOf } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
-import { Ring } from "../util/ring.ts";
+import { RingBuffer } from "../util/ring.ts";
 import type { OpenTelemetry, TelemetryOptions, TelemetrySpan } from "./open_telemetry.ts";
 import type { Payloads } from "./payloads.ts";
 
@@ -68,7 +68,7 @@ interface EndedSpan extends Pick<Span, "start" | "ms"> {
   readonly begun: SpanStart;
   readonly traceparent: string;
   readonly parent: string | undefined;
-  readonly how: SpanEnd | undefined;
+  readonly spanEnd: SpanEnd | undefined;
 }
 
 /** Records spans and log lines. Each service and each mesh has its own recorder. */
@@ -77,11 +77,11 @@ export class Recorder implements SpanRecorder {
   readonly payloads: Payloads | undefined;
   readonly #system: RecorderSystem;
   readonly #rings = {
-    calls: new Ring<Span>(CAPACITY.calls),
-    spans: new Ring<Span | EndedSpan>(CAPACITY.spans),
+    calls: new RingBuffer<Span>(CAPACITY.calls),
+    spans: new RingBuffer<Span | EndedSpan>(CAPACITY.spans),
     /** The log lines, stored as JSON because their field values may change later. */
-    lines: new Ring<string>(CAPACITY.lines),
-    requests: new Ring<RecordedRequest>(CAPACITY.requests),
+    lines: new RingBuffer<string>(CAPACITY.lines),
+    requests: new RingBuffer<RecordedRequest>(CAPACITY.requests),
   };
   readonly #sampleRate: number;
   /**
@@ -180,7 +180,7 @@ export class Recorder implements SpanRecorder {
         parent,
         start,
         ms: round(clock.now() - startedAt),
-        how: spanEnd && withRedactedDetail(spanEnd),
+        spanEnd: spanEnd && withRedactedDetail(spanEnd),
       };
       if ((spanEnd !== undefined && "status" in spanEnd) || span.ms > SLOW_THRESHOLD) {
         return this.add(toSpan(span));
@@ -256,14 +256,14 @@ export class Recorder implements SpanRecorder {
     signal: AbortSignal,
   ): AsyncGenerator<Recent, void> {
     const { calls, spans, lines, requests } = this.#rings;
-    const firstIndexOf = (ring: Ring<unknown>) => Math.max(0, ring.added - latest);
+    const firstIndexOf = (ring: RingBuffer<unknown>) => Math.max(0, ring.added - latest);
     const seen = {
       calls: firstIndexOf(calls),
       spans: firstIndexOf(spans),
       lines: firstIndexOf(lines),
       requests: firstIndexOf(requests),
     };
-    const takeNew = <T>(kind: keyof typeof seen, ring: Ring<T>): readonly T[] => {
+    const takeNew = <T>(kind: keyof typeof seen, ring: RingBuffer<T>): readonly T[] => {
       const items = (kind === "requests" ? payloads : what.includes(kind)) ? ring.since(seen[kind]) : [];
       seen[kind] = ring.added;
       return items;
@@ -354,7 +354,7 @@ function sampleRateOf(platform: RecorderSystem["platform"], hasPayloads: boolean
 
 function toSpan(span: Span | EndedSpan): Span {
   if (!("begun" in span)) return span;
-  const { begun: spanStart, traceparent, parent, start, ms, how: spanEnd } = span;
+  const { begun: spanStart, traceparent, parent, start, ms, spanEnd } = span;
   const ids = { trace: traceparent.slice(3, 35), id: traceparent.slice(36, 52) };
   const { grpc: _, isInRequest: __, ...fullSpan } = {
     ...spanStart,

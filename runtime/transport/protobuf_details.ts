@@ -6,7 +6,7 @@
  * @module
  */
 
-import { detailType } from "../model/detail_types.ts";
+import { detailEncoderOf } from "../model/detail_types.ts";
 import { type ErrorDetail, MuonError } from "../model/errors.ts";
 import { concat, isBytes, utf8 } from "../util/bytes.ts";
 import { readJson } from "../util/json.ts";
@@ -26,7 +26,7 @@ const STRUCT_TYPE = "google.protobuf.Struct";
 export function asMessage(detail: ErrorDetail): ErrorDetail {
   const { type, value } = detail;
   if (isBytes(value)) return detail;
-  const encode = detailType(detail) ?? standardEncoder(type);
+  const encode = detailEncoderOf(detail) ?? standardEncoder(type);
   if (encode === undefined) {
     return String(type).startsWith("google.") || Object(value).$typeName === type ? asStruct(detail) : detail;
   }
@@ -43,7 +43,7 @@ export function asMessage(detail: ErrorDetail): ErrorDetail {
  */
 export function asPartialMessage(detail: ErrorDetail): ErrorDetail {
   const { type, value } = detail;
-  const encode = detailType(detail) ?? standardEncoder(type);
+  const encode = detailEncoderOf(detail) ?? standardEncoder(type);
   if (encode === undefined || !hasFields(value)) return detail;
   // Encode each field separately and concatenate the results, because protobuf reads concatenated messages as one
   // message.

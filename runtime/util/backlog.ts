@@ -6,7 +6,7 @@
  */
 
 /** How long a stream must go unread before it counts as stalled and may be ended to free capacity, in ms. */
-export const STALLED = 1_000;
+export const STALL_TIMEOUT = 1_000;
 /**
  * The fraction of the limit that is freed in addition to the needed bytes. A search for stalled streams visits all
  * streams, so searches must be rare.
@@ -59,7 +59,7 @@ export class Backlog {
     if (this.bytes + bytes <= this.limit) return true;
     if (now < this.#searchAgainAt) return false;
     const stalled = [...this.sources].flatMap((holders) => [...holders()])
-      .filter(({ stalledSince }) => now - stalledSince >= STALLED)
+      .filter(({ stalledSince }) => now - stalledSince >= STALL_TIMEOUT)
       .sort((a, b) => a.stalledSince - b.stalledSince);
     const targetBytes = this.limit * (1 - EXTRA_FREED_FRACTION) - bytes;
     for (const holder of stalled) {

@@ -22,7 +22,7 @@ const INT64 = 0x12;
 const UINT64 = 0x3f;
 
 /** The fields of a document. */
-export type Fields = Readonly<Record<string, unknown>>;
+export type BsonFields = Readonly<Record<string, unknown>>;
 
 /**
  * Reads the document at the start of `bytes`. Binary data that is valid UTF-8 becomes text. An integer becomes a
@@ -34,7 +34,7 @@ export type Fields = Readonly<Record<string, unknown>>;
 export function readDocument(
   bytes: Uint8Array,
   maxDepth: number,
-): { readonly fields: Fields; readonly rest: Uint8Array } {
+): { readonly fields: BsonFields; readonly rest: Uint8Array } {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let at = 0;
   /** Advances by `length` bytes, and returns the position before the advance. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MAX_BIGINT_BITS, MOST, serializable } from "./serializable.ts";
+import { MAX_BIGINT_BITS, MAX_SERIALIZED_VALUES, serializable } from "./serializable.ts";
 
 const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
 
@@ -30,7 +30,7 @@ const MIN_UNSAFE_DIGITS = 16;
 export function writeJson(value: unknown, maxDepth: number): string | undefined {
   let isPlainValue = false;
   try {
-    visitsLeft = MOST;
+    visitsLeft = MAX_SERIALIZED_VALUES;
     isPlainValue = isPlain(value, maxDepth, true);
   } catch {
     // Ignore a getter that throws. It throws again below, where the path is added to the error.
@@ -61,7 +61,7 @@ export function withoutLoneSurrogates(json: string): string {
  * booleans, null, lists and objects.
  */
 export function isJsonValue(value: unknown, maxDepth: number): boolean {
-  visitsLeft = MOST;
+  visitsLeft = MAX_SERIALIZED_VALUES;
   try {
     return isPlain(value, maxDepth, false);
   } catch {

@@ -9,19 +9,19 @@
  */
 
 /** A node of a {@link LinkedList}. Only the list may change it. */
-export interface Link<T> {
+export interface ListNode<T> {
   /** The value. */
   readonly value: T;
   /** The node of the next older value. */
-  previous: Link<T> | undefined;
+  previous: ListNode<T> | undefined;
   /** The node of the next newer value. */
-  next: Link<T> | undefined;
+  next: ListNode<T> | undefined;
 }
 
 /** A doubly linked list that keeps values in the order in which they were added. */
 export class LinkedList<T> {
-  #first: Link<T> | undefined;
-  #last: Link<T> | undefined;
+  #first: ListNode<T> | undefined;
+  #last: ListNode<T> | undefined;
   #size = 0;
 
   /** Number of values. */
@@ -30,18 +30,18 @@ export class LinkedList<T> {
   }
 
   /** The node of the oldest value. */
-  get first(): Link<T> | undefined {
+  get first(): ListNode<T> | undefined {
     return this.#first;
   }
 
   /** The node of the newest value. */
-  get last(): Link<T> | undefined {
+  get last(): ListNode<T> | undefined {
     return this.#last;
   }
 
   /** Adds a value at the end. Keep the result for {@link LinkedList.delete}. */
-  add(value: T): Link<T> {
-    const link: Link<T> = { value, previous: this.#last, next: undefined };
+  add(value: T): ListNode<T> {
+    const link: ListNode<T> = { value, previous: this.#last, next: undefined };
     if (this.#last === undefined) this.#first = link;
     else this.#last.next = link;
     this.#last = link;
@@ -50,7 +50,7 @@ export class LinkedList<T> {
   }
 
   /** Removes a node, unless it was already removed. */
-  delete(link: Link<T>): void {
+  delete(link: ListNode<T>): void {
     const { previous, next } = link;
     if (previous === undefined && this.#first !== link) return;
     if (previous === undefined) this.#first = next;

@@ -61,10 +61,10 @@ export function giveBack(message: Uint8Array): void {
 }
 
 /**
- * Keeps a lent message intact until {@link release} is called, even if {@link giveBack} is called before. Returns the
+ * Keeps a lent message intact until {@link releaseBuffer} is called, even if {@link giveBack} is called before. Returns the
  * message.
  */
-export function hold(message: Uint8Array): Uint8Array {
+export function holdBuffer(message: Uint8Array): Uint8Array {
   if (message.length <= MAX_SHARED_MESSAGE_BYTES || message.buffer !== lentBuffer) return message;
   heldBuffers.set(lentBuffer, false);
   lentBuffer = lastTakenBuffer = undefined;
@@ -72,12 +72,12 @@ export function hold(message: Uint8Array): Uint8Array {
 }
 
 /** Ensures that the buffer of a held message is never reused. */
-export function holdForGood(message: Uint8Array): void {
+export function holdBufferForever(message: Uint8Array): void {
   heldBuffers.delete(message.buffer);
 }
 
-/** Ends {@link hold}. The buffer goes back to the pool only if {@link giveBack} has already been called for the message. */
-export function release(message: Uint8Array): void {
+/** Ends {@link holdBuffer}. The buffer goes back to the pool only if {@link giveBack} has already been called for the message. */
+export function releaseBuffer(message: Uint8Array): void {
   if (message.length <= MAX_SHARED_MESSAGE_BYTES) return;
   if (heldBuffers.get(message.buffer) === true) addToPool(message.buffer as ArrayBuffer);
   heldBuffers.delete(message.buffer);

@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { giveBack, hold, holdForGood, lend, release, takeBuffer } from "./message_buffer.ts";
+import {
+  giveBack,
+  holdBuffer,
+  holdBufferForever,
+  lend,
+  releaseBuffer,
+  takeBuffer,
+} from "./message_buffer.ts";
 
 test("only the buffer of a lent message is used again, and only once", () => {
   const kept = takeBuffer(20_000);
@@ -25,21 +32,26 @@ test("a message in another buffer than the last one cannot be lent", () => {
 
 test("the buffer of a held message is used again once it is given back and then released", () => {
   const isReused = (...steps) => {
-    const message = hold(lend(takeBuffer(50_000)));
+    const message = holdBuffer(lend(takeBuffer(50_000)));
     for (const step of steps) step(message);
     return takeBuffer(50_000).buffer === message.buffer;
   };
-  assert.ok(isReused(giveBack, release));
+  assert.ok(isReused(giveBack, releaseBuffer));
   for (
-    const steps of [[giveBack], [release], [release, giveBack], [giveBack, holdForGood, giveBack, release]]
+    const steps of [[giveBack], [releaseBuffer], [releaseBuffer, giveBack], [
+      giveBack,
+      holdBufferForever,
+      giveBack,
+      releaseBuffer,
+    ]]
   ) {
     assert.ok(!isReused(...steps), steps.map(({ name }) => name).join());
   }
 });
 
 test("calls that end together all return their buffers, up to a limit", () => {
-  const messages = Array.from({ length: 5 }, () => hold(lend(takeBuffer(500_000))));
-  for (const step of [giveBack, release]) messages.forEach(step);
+  const messages = Array.from({ length: 5 }, () => holdBuffer(lend(takeBuffer(500_000))));
+  for (const step of [giveBack, releaseBuffer]) messages.forEach(step);
   const buffers = messages.map(() => takeBuffer(500_000).buffer);
   assert.equal(messages.filter(({ buffer }) => buffers.includes(buffer)).length, 4);
 });

@@ -15,9 +15,9 @@
  * ring.since(0); // [2, 3]
  * ```
  */
-export class Ring<T> {
+export class RingBuffer<T> {
   /**
-   * How many items were ever added. Pass this count to {@link Ring.since} to get only the items that are added
+   * How many items were ever added. Pass this count to {@link RingBuffer.since} to get only the items that are added
    * afterwards.
    */
   added = 0;

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Ring } from "./ring.ts";
+import { RingBuffer } from "./ring.ts";
 
 test("a ring returns its latest items, the oldest first, and only those that were added later than asked", () => {
-  const ring = new Ring<number>(3);
+  const ring = new RingBuffer<number>(3);
   assert.deepEqual(ring.since(0), []);
   ring.add(1);
   ring.add(2);

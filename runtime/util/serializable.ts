@@ -36,7 +36,7 @@ export interface Converted {
  * Maximum total number of items and fields in a value. The limit stops the conversion of a value that contains the same
  * list many times.
  */
-export const MOST = 16_777_216;
+export const MAX_SERIALIZED_VALUES = 16_777_216;
 /** Maximum length of a bigint in bits, without its sign. The time to parse a bigint grows with the square of its length. */
 export const MAX_BIGINT_BITS = 512;
 
@@ -93,7 +93,7 @@ class ValueConverter {
   readonly #format: SerializableOptions["format"];
   readonly #maxDepth: number;
   readonly #cache: SerializableOptions["known"];
-  #valuesLeft = MOST;
+  #valuesLeft = MAX_SERIALIZED_VALUES;
   /** The current depth of nested `toJSON` calls. */
   #toJsonDepth = 0;
 
@@ -272,7 +272,7 @@ class ValueConverter {
       throw new Refusal(`it is nested deeper than ${this.#maxDepth} levels, or refers to itself`);
     }
     this.#valuesLeft -= size;
-    if (this.#valuesLeft < 0) throw new Refusal(`there are more than ${MOST} values in all`);
+    if (this.#valuesLeft < 0) throw new Refusal(`there are more than ${MAX_SERIALIZED_VALUES} values in all`);
   }
 }
 

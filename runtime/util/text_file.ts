@@ -85,7 +85,7 @@ export function fileJson(text: string, firstLine = 1): unknown {
  * Describes a stray character that copying from a web page or a chat has left in a text. Returns `undefined` if there
  * is none.
  */
-export function pastedIn(text: string): string | undefined {
+export function describePasteArtifact(text: string): string | undefined {
   if (text.startsWith("```")) return "the ``` of a Markdown block";
   return /(?![\t\n\r ])[\s\p{Cf}\p{Cc}]/u.test(text)
     ? "an invisible character, such as a no-break space"
@@ -141,9 +141,8 @@ function jsonProblem(text: string, firstLine: number): string | undefined {
       const rest = (string ?? scalar) === undefined ? text.slice(index, index + 1_000) : "";
       const mistake = isClosingBracket && lastToken === ","
         ? "a comma before a closing bracket"
-        : pastedIn(rest.slice(0, rest.startsWith("`") ? 3 : 1)) ?? COMMON_MISTAKES.find(([pattern]) =>
-          pattern.test(rest)
-        )?.[1] ?? MESSAGE_BY_EXPECTED_TOKEN[expected];
+        : describePasteArtifact(rest.slice(0, rest.startsWith("`") ? 3 : 1)) ??
+          COMMON_MISTAKES.find(([pattern]) => pattern.test(rest))?.[1] ?? MESSAGE_BY_EXPECTED_TOKEN[expected];
       const column = index - text.lastIndexOf("\n", index);
       return `line ${firstLine - 1 + lineAt(text, index)}, column ${column} has ${mistake}`;
     }

@@ -14,7 +14,7 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { DECLARED, declaredOf } from "../../runtime/model/declared_detail.ts";
+import { DECLARED_ERROR_DETAIL, declaredOf } from "../../runtime/model/declared_detail.ts";
 import { declaredError } from "../../runtime/server/declared_error.ts";
 import { lineLogger } from "../../runtime/system/loggers.ts";
 import { seeded } from "../../runtime/system/random.ts";
@@ -278,7 +278,7 @@ test("a route on the edge responds with it as JSON", async () => {
   assert.equal(response.status, 409);
   const [{ type, value }] = (await response.json()).details;
   assert.deepEqual([type, value.type, value.data.since, value.data.prices], [
-    DECLARED,
+    DECLARED_ERROR_DETAIL,
     "Taken",
     "2001-09-09T01:46:40.000Z",
     [5, String(2n ** 70n)],
@@ -303,7 +303,7 @@ test("any data comes back from JSON as it was, and no detail makes the reader th
     const sent = JSON.stringify(declaredError({ type: "Text", data }, { service: "a", endpoint }));
     assert.deepEqual(declaredOf(JSON.parse(sent)), { type: "Text", data }, sent);
     const details = [{
-      type: DECLARED,
+      type: DECLARED_ERROR_DETAIL,
       value: { type: "Text", data, types: pick(["bigint", "bytes", value(2)]) },
     }];
     assert.equal(new MuonError("aborted", "", { details }).status, "aborted");

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { allow, kv, once, Workflow, workflows } from "../../os/mod.ts";
-import { hasUnknownOutcome, isOwnError } from "../../runtime/model/own_errors.ts";
+import { hasUnknownOutcome, isRaisedByMuon } from "../../runtime/model/own_errors.ts";
 
 const notes = kv("notes", z.string());
 
@@ -74,7 +74,7 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
     for (const [kind, ofKind] of Object.entries(calls)) {
       for (const call of ofKind) {
         const error = await errorOf(call());
-        const found = isOwnError(error) ? "own" : "deliberate";
+        const found = isRaisedByMuon(error) ? "own" : "deliberate";
         assert.equal(
           hasUnknownOutcome(error) ? `${found}, with an unknown outcome` : found,
           kind,
@@ -104,6 +104,6 @@ test("the error with which a server of another framework responds is not muon's 
     const address = `${transport}://127.0.0.1:${server.address().port}`;
     const error = await errorOf(mesh.call("shop", "Shop.Get", {}, { address }));
     server.close();
-    assert.deepEqual([error.status, isOwnError(error)], ["not_found", false]);
+    assert.deepEqual([error.status, isRaisedByMuon(error)], ["not_found", false]);
   }
 });

@@ -9,7 +9,7 @@ import { open } from "../../engines/postgres/test_support/brokers.ts";
 import { createService, Service, Subscribe, system, topic } from "../../mod.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { event, kv, Workflow, workflows } from "../../os/mod.ts";
-import { saveStatements, SLOW_BEAT, untilBeat } from "../../runtime/system/beat.ts";
+import { saveStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../runtime/system/poll_tick.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
@@ -64,7 +64,7 @@ async function startInstance(url) {
   }).handle(Shop);
   await service.start();
   /** Waits until a slow beat has just passed, so that no poll helps for several seconds. */
-  const afterBeat = () => sleep(untilBeat(clock, SLOW_BEAT) + 300);
+  const afterBeat = () => sleep(timeUntilPollTick(clock, SLOW_POLL_INTERVAL) + 300);
   return Object.assign(service, { done, lines, afterBeat, kv: await service.use(stores).of("").open() });
 }
 

@@ -6,8 +6,8 @@ import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } fro
 import { createService } from "../../mod.ts";
 import { limit } from "../../os/mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { USABLE } from "../../runtime/edge/lookups.ts";
-import { EDGE_PROOF, EdgeKey, PROOF_AGE } from "../../runtime/system/edge_key.ts";
+import { MAX_LOOKUP_AGE } from "../../runtime/edge/lookups.ts";
+import { EDGE_PROOF, EdgeKey, MAX_PROOF_AGE } from "../../runtime/system/edge_key.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 
@@ -185,7 +185,7 @@ describe('public: "routes"', () => {
       "1.",
     ];
     for (const one of wrong) assert.equal(await status(one), 403, one);
-    await clock.advance(PROOF_AGE + 1);
+    await clock.advance(MAX_PROOF_AGE + 1);
     assert.equal(await status(proof), 403);
   });
 
@@ -277,7 +277,7 @@ describe("what the edge keeps between requests", () => {
     assert.equal(await lookupsAfter(999), first);
     assert.equal(await lookupsAfter(1), first + 1);
     state.away = true;
-    assert.equal(await lookupsAfter(USABLE), first + 2);
+    assert.equal(await lookupsAfter(MAX_LOOKUP_AGE), first + 2);
     assert.match(lines.join("\n"), /known nodes are kept/);
   });
 });

@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { edge, leanEdge, Method, Service, Subscribe, withEvents } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { limit, traces } from "../../os/mod.ts";
-import { announce, PUSH, verified } from "../../runtime/edge/push_wire.ts";
+import { PUSH_ROUTE, signAnnouncement, verifiedAnnouncement } from "../../runtime/edge/push_wire.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { edgeSystem, SECRET } from "../support/worlds/edge_system.ts";
@@ -217,7 +217,7 @@ describe("@Subscribe on the edge", () => {
       const headers = secret
         ? { [EDGE_PROOF]: await new EdgeKey(secret, wall).proofFor(new URL(url).host) }
         : {};
-      const response = await fetch(url + PUSH.path, { method: PUSH.method, headers, body });
+      const response = await fetch(url + PUSH_ROUTE.path, { method: PUSH_ROUTE.method, headers, body });
       return (await response.text(), response.status);
     };
     assert.deepEqual([await push(), await push(`${SECRET}!`), await push(SECRET, "{"), seen], [
@@ -245,7 +245,7 @@ describe("@Subscribe on the edge", () => {
       const nodes = [{
         id: name,
         address: place.address,
-        metadata: await announce(announcement, new EdgeKey(secret, wall)),
+        metadata: await signAnnouncement(announcement, new EdgeKey(secret, wall)),
       }];
       await w.options.registry.register({ name, version: "1", metadata: {}, endpoints: [], nodes }, {
         ttl: 60_000,
@@ -264,9 +264,12 @@ describe("@Subscribe on the edge", () => {
   test("an announcement keeps endless limits and times", async () => {
     const key = new EdgeKey(SECRET, wall);
     const subscription = { timeout: Infinity, options: { from: { time: new Date(5) } } };
-    assert.deepEqual(await verified(await announce({ subscriptions: [subscription] }, key), key), {
-      subscriptions: [{ timeout: Infinity, options: { from: { time: 5 } } }],
-    });
+    assert.deepEqual(
+      await verifiedAnnouncement(await signAnnouncement({ subscriptions: [subscription] }, key), key),
+      {
+        subscriptions: [{ timeout: Infinity, options: { from: { time: 5 } } }],
+      },
+    );
   });
 
   test("the first request says what is missing", async () => {

@@ -3,7 +3,7 @@
 // test: very heavy
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
-import { ROWS } from "../../runtime/model/edition.ts";
+import { EDITION_ROWS } from "../../runtime/model/edition.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { nameOf } from "../fixtures/edition/services.ts";
 import { PLACES } from "./places.ts";
@@ -13,7 +13,7 @@ const COLUMNS = ["without", "with"];
 /** The refusal that has this question and no other. */
 const asks = (row, at) =>
   `is refused: With an edition, muon does not guess:\n  - ${nameOf(row, "with")}, ${at}: ` +
-  `${ROWS[row].what} ${ROWS[row].write}`;
+  `${EDITION_ROWS[row].what} ${EDITION_ROWS[row].write}`;
 
 /** What the service of each row does. The name of a place has what differs there. */
 const EXPECTED = {
@@ -89,7 +89,7 @@ async function observe(reach, row, column) {
 test("the table of this test has each row of the edition", () => {
   assert.deepEqual(
     [...Object.keys(EXPECTED), ...OF_GRPC, ...OF_OPENAPI, ...OF_WEB].sort(),
-    Object.keys(ROWS).sort(),
+    Object.keys(EDITION_ROWS).sort(),
   );
 });
 

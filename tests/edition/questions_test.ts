@@ -6,7 +6,7 @@ import * as z from "zod";
 import { edge } from "../../edge.ts";
 import { createService, definitionOf, Method, Service, Subscribe } from "../../mod.ts";
 import { accountOf, allow, auth, cached, once, outbox, Workflow } from "../../os/mod.ts";
-import { ROWS } from "../../runtime/model/edition.ts";
+import { EDITION_ROWS } from "../../runtime/model/edition.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 
@@ -77,7 +77,7 @@ describe("with the edition", () => {
 
   test("the suggested lines give no caller the response of another, with allow and with a guard of the program", async () => {
     const suggested = (row) =>
-      new Function("accountOf", `return ${/\(ctx\) => .*?(?=\. )/.exec(ROWS[row].write)}`)(accountOf);
+      new Function("accountOf", `return ${/\(ctx\) => .*?(?=\. )/.exec(EDITION_ROWS[row].write)}`)(accountOf);
     const who = (ctx) => accountOf(ctx)?.claims.tenant ?? ctx.metadata.get("user");
     const guard = (next) => (call) => call.metadata.has("user") ? next(call) : assert.fail();
     const [by, compare] = [suggested("sharedBy"), suggested("repeatedBy")];

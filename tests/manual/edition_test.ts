@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { ROWS } from "../../runtime/model/edition.ts";
+import { EDITION_ROWS } from "../../runtime/model/edition.ts";
 import { sourcesOf } from "../../toolkit/cli/project_sources.ts";
 import { pathsIn } from "../../tools/files.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -17,9 +17,9 @@ test("the page on the edition has a line for each row", async () => {
   const page = await read("docs/reference/older_programs.md");
   // A table has two lines before its rows.
   const linesIn = (heading: string) => sectionOf(page, heading)!.match(/^\|/gm)!.length - 2;
-  const questions = Object.values(ROWS).filter(({ asks }) => asks).length;
-  const refusals = Object.values(ROWS).filter((row) => "refusesCall" in row).length;
-  assert.equal(linesIn("What it fills in"), Object.keys(ROWS).length - questions - refusals);
+  const questions = Object.values(EDITION_ROWS).filter(({ asks }) => asks).length;
+  const refusals = Object.values(EDITION_ROWS).filter((row) => "refusesCall" in row).length;
+  assert.equal(linesIn("What it fills in"), Object.keys(EDITION_ROWS).length - questions - refusals);
   assert.equal(linesIn("What it refuses at the call"), refusals);
   // `once` and `cached` share a line.
   assert.equal(linesIn("What it asks"), questions - 1);

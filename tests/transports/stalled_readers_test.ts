@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
-import { STALLED } from "../../runtime/util/backlog.ts";
+import { STALL_TIMEOUT } from "../../runtime/util/backlog.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { testHead } from "../support/worlds/muon_v1.ts";
 
@@ -37,7 +37,7 @@ test("the stream that was not read for longest is ended to make room, on any con
   await using node = await connected();
   const [slow, stalled, later] = [await node.open(), await node.open(), await node.open(node.extra)];
   for (const stream of [slow, slow, stalled]) await stream.send(stream.server);
-  await node.clock.advance(STALLED);
+  await node.clock.advance(STALL_TIMEOUT);
   await slow.read();
   for (const stream of [later, later]) await stream.send(stream.server);
   await assert.rejects(stalled.read(), {
@@ -52,7 +52,7 @@ test("so is an upload that its handler does not read", async () => {
   await using node = await connected();
   const [stalled, later] = [await node.open(), await node.open()];
   for (let i = 0; i < 3; i++) await stalled.send(stalled.client);
-  await node.clock.advance(STALLED);
+  await node.clock.advance(STALL_TIMEOUT);
   await later.send(later.client);
   await assert.rejects(stalled.read(), { status: "resource_exhausted" });
   assert.equal(later.server.over, false);
@@ -62,7 +62,7 @@ test("a stalled stream that gets a further item makes room by its own end", asyn
   await using node = await connected();
   const [stalled, later] = [await node.open(), await node.open()];
   for (let i = 0; i < 3; i++) await stalled.send(stalled.server);
-  await node.clock.advance(STALLED);
+  await node.clock.advance(STALL_TIMEOUT);
   await stalled.send(stalled.server);
   await assert.rejects(stalled.read(), { status: "resource_exhausted" });
   for (let i = 0; i < 3; i++) await later.send(later.server);

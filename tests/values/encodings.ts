@@ -11,7 +11,7 @@ import type { Marshal } from "../../runtime/codec/codec.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { json } from "../../runtime/codec/json.ts";
 import { createMsgpackCodec } from "../../runtime/codec/msgpack.ts";
-import { AS_JSON, PACKED } from "../../runtime/codec/packed/format.ts";
+import { JSON_OUTPUT_MARK, PACKED_MARK } from "../../runtime/codec/packed/format.ts";
 import { decodeEvent, type EncodedEvent, encodeEvent } from "../../runtime/events/event_codec.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { Value } from "../../runtime/protobuf/well_known.ts";
@@ -99,13 +99,13 @@ function through(column: Column, writer: Marshal, reader: Marshal = writer): Enc
 export const ENCODINGS: Readonly<Record<string, Encoding<unknown>>> = {
   "CBOR": through(CBOR, CBOR_CODEC),
   "CBOR that the library writes": { ...through(CBOR, CBOR_CODEC), write: CBOR_CODEC.encodeOther },
-  "packed CBOR": { ...through(CBOR, packed()), hasForm: (bytes: Uint8Array) => bytes[0] === PACKED },
+  "packed CBOR": { ...through(CBOR, packed()), hasForm: (bytes: Uint8Array) => bytes[0] === PACKED_MARK },
   "an output for a gateway": {
     columns: [CBOR, JSON_TEXT],
     write: (value) => packed({ json: "writes" }).encode(value),
     read: (bytes: Uint8Array) =>
       JSON_CODEC.decode(jsonOfOutput(packed({ json: "reads" }).decode(bytes), JSON_CODEC)),
-    hasForm: (bytes: Uint8Array) => bytes[0] === AS_JSON,
+    hasForm: (bytes: Uint8Array) => bytes[0] === JSON_OUTPUT_MARK,
   },
   "JSON": through(JSON_TEXT, JSON_CODEC),
   "JSON as text": {

@@ -5,7 +5,7 @@
  */
 
 import { processKey } from "../../os/nodes/registered_nodes.ts";
-import { type RecentTotals, SLOW_CALL, sumOfTotals } from "../../runtime/model/recent_counts.ts";
+import { type RecentTotals, SLOW_CALL_THRESHOLD, sumOfTotals } from "../../runtime/model/recent_counts.ts";
 import { type Counted, recentOf } from "../dashboard/stats.ts";
 import type { Finding, Survey } from "./findings.ts";
 import type { NodeAnswer } from "./nodes.ts";
@@ -55,7 +55,7 @@ export function checkCalls(snapshot: Survey): readonly Finding[] {
     if (failure !== undefined) return { ...failure, what: `${methodLabel}: ${failure.what}`, about };
     const [count, problem] = isRefusing
       ? [refused, "failed through mistakes of their callers"]
-      : [slow, `took ${SLOW_CALL / 1_000} s or longer`];
+      : [slow, `took ${SLOW_CALL_THRESHOLD / 1_000} s or longer`];
     return {
       ok: "warn",
       what: `${methodLabel}: ${count} of ${requests} calls ${problem} in the last minute`,

@@ -7,12 +7,12 @@
 import type { ServiceRecord } from "../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
 import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/model/event.ts";
-import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
+import { servicesWithOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import {
   losesEvents,
-  SEPARATE_STORES,
-  UNSTORED_QUEUES,
-  withSeparateStores,
+  SEPARATE_STORES_WARNING,
+  servicesWithSeparateStores,
+  UNSTORED_QUEUES_WARNING,
 } from "../../runtime/service/one_host.ts";
 import { UNSHARED_WARNINGS } from "../../runtime/system/unshared_files.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
@@ -35,8 +35,11 @@ const EVENTS_SUBJECT: Subject = { kind: "events" };
 /** Returns a finding for each service that uses a default broker or store that is meant for a single host. */
 export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
   return [
-    ...Array.from(new Set(records.filter(losesEvents).map(({ name }) => name)), finding(UNSTORED_QUEUES)),
-    ...withSeparateStores(records).map(finding(SEPARATE_STORES)),
+    ...Array.from(
+      new Set(records.filter(losesEvents).map(({ name }) => name)),
+      finding(UNSTORED_QUEUES_WARNING),
+    ),
+    ...servicesWithSeparateStores(records).map(finding(SEPARATE_STORES_WARNING)),
   ];
 }
 
@@ -59,7 +62,7 @@ function finding(warning: string): (service: string) => Finding {
 
 /** Returns a finding if services use different brokers. */
 export function checkBrokers(records: readonly ServiceRecord[]): readonly Finding[] {
-  const brokers = withOtherBrokers(records, "");
+  const brokers = servicesWithOtherBrokers(records, "");
   if (brokers.size < 2) return [];
   const groups = Array.from(brokers, ([broker, services]) => `${broker} (${[...services].join(", ")})`);
   return [{

@@ -8,7 +8,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord } from "../../plugin.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
 
-export { checkedOption as checked } from "../../runtime/config/option_error.ts";
+export { withOptionErrors as checked } from "../../runtime/config/option_error.ts";
 
 /** The input and output of a command, and the format of the output. */
 export interface Io {

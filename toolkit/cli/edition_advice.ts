@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Row, ROWS } from "../../runtime/model/edition.ts";
+import { EDITION_ROWS, type EditionRow } from "../../runtime/model/edition.ts";
 import type { Description } from "../../runtime/server/debug.ts";
 import type { Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
@@ -13,7 +13,7 @@ import { clean, styleOf } from "./view/style.ts";
 type EditionInfo = Pick<Description, "name" | "version" | "edition" | "editionRows">;
 
 /** A rule of the edition (a row of its table), with the parts of a service that the rule affects. */
-interface EditionAdvice extends Row {
+interface EditionAdvice extends EditionRow {
   readonly parts: readonly string[];
 }
 
@@ -21,7 +21,7 @@ interface EditionAdvice extends Row {
 export function adviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
   // Validate the value, because the description may come from any kind of node.
   const concerns = Array.isArray(editionRows) ? editionRows.map(Object) : [];
-  return Object.entries(ROWS).flatMap(([name, row]) => {
+  return Object.entries(EDITION_ROWS).flatMap(([name, row]) => {
     const parts = new Set(concerns.filter((concern) => concern.row === name).map(({ at }) => String(at)));
     return parts.size === 0 ? [] : [{ ...row, parts: [...parts] }];
   });

@@ -9,7 +9,7 @@ import { createReadStream } from "node:fs";
 import { readJson } from "../../runtime/util/json.ts";
 import type { ValueRecord } from "../../plugin.ts";
 import { encodingOf, fileJson, fileText } from "../../runtime/util/text_file.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 
 /** The advice in an error message, which lists the accepted input formats. */
@@ -79,7 +79,7 @@ export async function* readItems(
 export async function readInputFile(path: string): Promise<string> {
   return await textOf(createReadStream(path), path).catch((cause: NodeJS.ErrnoException) => {
     if (cause instanceof CommandError) throw cause;
-    throw wrongUse(`Cannot read ${path}: ${fileReason(cause)}`, "check the path after @");
+    throw wrongUse(`Cannot read ${path}: ${describeFileError(cause)}`, "check the path after @");
   });
 }
 

@@ -6,7 +6,7 @@
 
 import { statSync } from "node:fs";
 import { isMissing } from "../../runtime/system/system_error.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { type CommandError, wrongUse } from "./command.ts";
 
 /**
@@ -26,5 +26,5 @@ export function pathExists(path: string): boolean {
 
 /** Returns the error for a file or folder that could not be read. */
 export function unreadableFile(path: string, cause: NodeJS.ErrnoException): CommandError {
-  return wrongUse(`Cannot read ${path}: ${fileReason(cause)}`, "muon help");
+  return wrongUse(`Cannot read ${path}: ${describeFileError(cause)}`, "muon help");
 }

@@ -8,7 +8,7 @@ import { STORE_FACT } from "../../os/config/live.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { normalizedServerName } from "../../runtime/events/broker_name.ts";
 import { until } from "../../runtime/mesh/phases.ts";
-import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
+import { servicesWithOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import { localStoreId } from "../../runtime/service/one_host.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { abortAfter } from "../../runtime/system/clock.ts";
@@ -36,7 +36,7 @@ export async function noteOtherBrokers(io: Io, line: CommonCommandLine): Promise
   if (broker === undefined) return;
   const { name } = broker;
   await withRecords(io, line, (records) => {
-    for (const [otherBackend, services] of withOtherBrokers(records, name)) {
+    for (const [otherBackend, services] of servicesWithOtherBrokers(records, name)) {
       writeNote(
         io,
         `This command uses the broker ${name}, but these services use ${otherBackend}: ${

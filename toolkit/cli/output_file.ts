@@ -5,7 +5,7 @@
  */
 
 import { writeFile } from "node:fs/promises";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import type { Io } from "./command.ts";
 import { wrongUse } from "./command.ts";
 
@@ -27,7 +27,7 @@ export async function writeOutput(
   if (io.guest !== undefined) throw wrongUse("Files cannot be written here", "leave out --out");
   await writeFile(file, text).catch((error: NodeJS.ErrnoException) => {
     throw wrongUse(
-      `Cannot write ${file}: ${fileReason(error)}`,
+      `Cannot write ${file}: ${describeFileError(error)}`,
       "--out FILE in a folder that exists and is writable",
     );
   });

@@ -10,7 +10,7 @@ import process from "node:process";
 import { looseText } from "../../runtime/util/bytes.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 
 /** The name of the project file. */
 export const PROJECT_FILE = "muon.json";
@@ -54,7 +54,7 @@ export async function projectNamespace(folder: string): Promise<string | undefin
 export async function projectEntry(path: string, key: string): Promise<unknown> {
   if (!await isFile(path)) return undefined;
   const bytes = await readFile(path).catch((error) => {
-    throw new UsageError(`Cannot read ${path}: ${fileReason(error)}`);
+    throw new UsageError(`Cannot read ${path}: ${describeFileError(error)}`);
   });
   const { parseConfig } = await import("../../runtime/config/config_formats.ts");
   return await parseConfig(bytes, { path, what: path }).then(({ values }) => values[key], (parseError) => {

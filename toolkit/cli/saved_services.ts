@@ -9,7 +9,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import type { Description } from "../../runtime/server/debug.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { fileText } from "../../runtime/util/text_file.ts";
 import { wrongUse } from "./command.ts";
 import { pathExists } from "./local_file.ts";
@@ -71,7 +71,7 @@ export async function saveServices(file: string, services: readonly SavedService
   const text = `${JSON.stringify({ format: 1, services: stableForm(services) }, null, 2)}\n`;
   await writeFile(file, text).catch((error) => {
     throw wrongUse(
-      `Cannot write ${file}: ${fileReason(error)}`,
+      `Cannot write ${file}: ${describeFileError(error)}`,
       "name a file in a folder that exists and is writable",
     );
   });
@@ -80,7 +80,7 @@ export async function saveServices(file: string, services: readonly SavedService
 /** @throws {CommandError} If the file was not written by {@link saveServices}. The error carries the advice `next`. */
 export async function readServices(file: string, next: string): Promise<readonly SavedService[]> {
   const bytes = await readFile(file).catch((error) => {
-    throw wrongUse(`Cannot read ${file}: ${fileReason(error)}`, next);
+    throw wrongUse(`Cannot read ${file}: ${describeFileError(error)}`, next);
   });
   const { format, services } = Object(parseOrUndefined(bytes));
   if (typeof format === "number") checkFormat(file, format);

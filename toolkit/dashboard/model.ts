@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ListedLetter } from "../../runtime/model/event.ts";
+import type { ListedDeadLetter } from "../../runtime/model/event.ts";
 import type { Span } from "../../runtime/model/span.ts";
 import type { Finding } from "../cli/findings.ts";
 import type { Backlog } from "../inspect/backlog.ts";
@@ -43,7 +43,7 @@ export interface Update {
   /** The event topics, with their publishers and handlers. */
   readonly topics?: readonly TopicView[];
   /** The dead letters, latest first. `null` if they cannot be read. */
-  readonly letters?: readonly ListedLetter[] | null;
+  readonly letters?: readonly ListedDeadLetter[] | null;
   /** Counts of the events that are waiting for delivery. `null` if they cannot be counted. */
   readonly backlog?: Omit<Backlog, "unread"> | null;
   /** The problems that `muon doctor` would report. Checks that pass are omitted. */

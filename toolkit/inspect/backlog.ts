@@ -20,7 +20,7 @@ import {
 } from "../../runtime/model/event.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
-import { fileIn } from "../../runtime/system/namespace.ts";
+import { fileInNamespace } from "../../runtime/system/namespace.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { askBrokers, type UnreadBroker } from "./brokers.ts";
@@ -212,7 +212,7 @@ async function eventsLeftInDefaultBroker(
 /** Returns the path of a file of the default store or broker, if that file exists. */
 export async function defaultFile(line: CommandDependencies, name: string): Promise<string | undefined> {
   const [{ platform }, { namespace }] = [line.system, (await line.mesh()).registry];
-  const path = fileIn(namespace, `${platform.stateDirectory}/muon/${name}`);
+  const path = fileInNamespace(namespace, `${platform.stateDirectory}/muon/${name}`);
   return await platform.files?.stat(path) === undefined ? undefined : path;
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { textOf } from "../../runtime/model/errors.ts";
-import { plainReason } from "../../runtime/model/record/readiness.ts";
+import { readableCheckReason } from "../../runtime/model/record/readiness.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 
 /** The most characters of the formatted text. */
@@ -18,7 +18,7 @@ const MAX_TEXT_LENGTH = 500;
 export function failingText(checks: unknown): string | undefined {
   const failing = Object.entries(isObject(checks) ? checks : {});
   if (failing.length === 0) return undefined;
-  return failing.map(([name, reason]) => `${name}: ${plainReason(textOf(reason))}`).join("; ").slice(
+  return failing.map(([name, reason]) => `${name}: ${readableCheckReason(textOf(reason))}`).join("; ").slice(
     0,
     MAX_TEXT_LENGTH,
   );

@@ -6,7 +6,7 @@
  */
 
 import { BUILT_IN, system as systemOfRuntime } from "../../preset.ts";
-import { asVariables } from "../../runtime/config/command_line.ts";
+import { flagsAsVariables } from "../../runtime/config/command_line.ts";
 import { readOwnFlags, readSettings, withSettings } from "../../runtime/config/flags.ts";
 import type { OwnFlags, OwnFlagValues } from "../../runtime/model/custom_flags.ts";
 import { type MeshOptions, type ServiceOptions } from "../../runtime/config/options.ts";
@@ -166,15 +166,15 @@ export async function readCommandLine<const F extends OwnFlags>(
     }
   }
   if (typeof parsedSettings.own.worker === "string") {
-    const conflictingVariable = Object.keys(asVariables(args)).find((name) =>
+    const conflictingVariable = Object.keys(flagsAsVariables(args)).find((name) =>
       WORKER_REPLACED_VARIABLES.test(name)
     );
     if (conflictingVariable !== undefined || parsedSettings.own.proxy_address !== undefined) {
       const flag = conflictingVariable?.slice("MUON_".length).toLowerCase() ?? "proxy_address";
       throw new UsageError(`--worker and --${flag} name different places: leave one out`);
     }
-    const { settingsAt } = await import("../../runtime/service/worker/settings.ts");
-    parsedSettings = await settingsAt(parsedSettings.own.worker, {
+    const { settingsForWorker } = await import("../../runtime/service/worker/settings.ts");
+    parsedSettings = await settingsForWorker(parsedSettings.own.worker, {
       settings: parsedSettings,
       code,
       system,
@@ -242,7 +242,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     flags: settings.own as OwnFlagValues<F>,
     words: settings.words,
     afterDashes: args.includes("--") ? args.slice(args.indexOf("--") + 1) : [],
-    variables: { ...asVariables(args), ...options.namespace && { MUON_NAMESPACE: options.namespace } },
+    variables: { ...flagsAsVariables(args), ...options.namespace && { MUON_NAMESPACE: options.namespace } },
     options,
     tlsEnabled: settings.tls.enabled,
     notes: settings.notes,

@@ -23,7 +23,7 @@ import type {
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { SiteProtocol } from "../../runtime/system/protocol_router.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
-import { checkedOption, OptionError } from "../../runtime/config/option_error.ts";
+import { OptionError, withOptionErrors } from "../../runtime/config/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
 import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";
@@ -239,7 +239,10 @@ export async function checkListening(
     readonly addressFlag?: string | undefined;
   },
 ): Promise<{ readonly hostname: string; readonly port: number; readonly tls: ReturnType<typeof listenTls> }> {
-  const { hostname, port } = await checkedOption(() => parseAddress(address, flag), `${flag} 127.0.0.1:8080`);
+  const { hostname, port } = await withOptionErrors(
+    () => parseAddress(address, flag),
+    `${flag} 127.0.0.1:8080`,
+  );
   const local = isLoopback(hostname);
   const asksForCertificate = options.tls?.clientCa !== undefined && enabled !== false;
   if (enabled === true && options.tls?.cert === undefined) {
@@ -252,7 +255,7 @@ export async function checkListening(
   // and browsers would not accept it for the loopback name.
   const tls = local && !asksForCertificate && enabled !== true
     ? undefined
-    : await checkedOption(() => listenTls(options.tls, { enabled }), "muon help flags");
+    : await withOptionErrors(() => listenTls(options.tls, { enabled }), "muon help flags");
   if (token !== undefined && token.length < MIN_TOKEN_LENGTH) {
     throw new OptionError(
       `--${name}_token must have at least ${MIN_TOKEN_LENGTH} characters`,

@@ -9,7 +9,7 @@ import type { Mesh } from "../../mod.ts";
 import { registeredTelemetry } from "../../runtime/tracing/recorder.ts";
 import type { Host, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
 import { METRICS_CONTENT_TYPE } from "../../runtime/util/metrics_text.ts";
-import { checkedOption } from "../../runtime/config/option_error.ts";
+import { withOptionErrors } from "../../runtime/config/option_error.ts";
 import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";
@@ -112,7 +112,10 @@ export async function openOps(
 
 async function listen({ system }: Pick<CommandLine, "system">, address: string): Promise<Host> {
   const flag = "--stats_address";
-  const { hostname, port } = await checkedOption(() => parseAddress(address, flag), `${flag} 127.0.0.1:9090`);
+  const { hostname, port } = await withOptionErrors(
+    () => parseAddress(address, flag),
+    `${flag} 127.0.0.1:9090`,
+  );
   return await system.platform.serve({ hostname, port }).catch((cause) => {
     if (!(cause instanceof StartError)) throw cause;
     throw new StartError(cause.message.replaceAll("--server_address", flag), { cause });

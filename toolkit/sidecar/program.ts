@@ -11,7 +11,7 @@ import { constants } from "node:os";
 import process from "node:process";
 import type { Clock } from "../../plugin.ts";
 import { Terminated, wrongUse } from "../cli/command.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { askToStop, killProcess, stoppable } from "../process/child_process.ts";
 
 /** A running program. Disposing it requests that the program stop, and kills the program after its stop timeout. */
@@ -56,7 +56,7 @@ export async function startProgram(
     child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
   });
   await once(child, "spawn").catch((error: NodeJS.ErrnoException) => {
-    const reason = error.code === "ENOENT" ? "there is no such program" : fileReason(error);
+    const reason = error.code === "ENOENT" ? "there is no such program" : describeFileError(error);
     const hint = process.platform === "win32" ? ". A script such as npm needs cmd /c before its name" : "";
     throw wrongUse(`Cannot start ${file}: ${reason}`, `check the command after --${hint}`);
   });

@@ -12,7 +12,7 @@ import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { fileJson, settingsText } from "../../runtime/util/text_file.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsOf } from "./openapi.ts";
 import { freePort } from "./program.ts";
@@ -125,7 +125,7 @@ async function readDocument(file: string): Promise<unknown> {
   const unreadableError = (reason: string): Error =>
     wrongUse(`Cannot read ${file}: ${reason}`, "--sidecar_describe openapi.json");
   const bytes = await readFile(file).catch((error) => {
-    throw unreadableError(fileReason(error));
+    throw unreadableError(describeFileError(error));
   });
   const text = settingsText(bytes, unreadableError);
   try {

@@ -11,7 +11,7 @@ import type { DbField } from "../../os/store/db.ts";
 import { isFieldName, isName } from "../../os/store/names.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { EVERYTHING, isChosen, isPartial, type Selection } from "./selection.ts";
 import { type Copied, namespaceIn, refusal, type Source } from "./transfer.ts";
@@ -84,7 +84,7 @@ export async function writeBackup(
   options: BackupOptions,
 ): Promise<number> {
   const throwWriteError = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot write ${path}: ${fileReason(error)}`);
+    throw refusal(`Cannot write ${path}: ${describeFileError(error)}`);
   };
   const start = await readFilePrefix(path).catch((error) =>
     error.code === "ENOENT" ? "" : throwWriteError(error)
@@ -126,7 +126,7 @@ export function backupSource(path: string, name: string = path): Source {
   let revision = 0;
   let unique: readonly DbField[] = [];
   const throwReadError = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot read ${name}: ${fileReason(error)}`);
+    throw refusal(`Cannot read ${name}: ${describeFileError(error)}`);
   };
   return {
     revision: () => Promise.resolve(revision),

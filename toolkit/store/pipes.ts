@@ -9,7 +9,7 @@ import { appendFile, mkdtemp, open, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { refusal } from "./transfer.ts";
 
@@ -39,7 +39,7 @@ export async function openPipe(
 ): Promise<AsyncDisposable & { write(text: string): Promise<void> | void }> {
   if (name === "-") return { write: (text) => streams.out(text), async [Symbol.asyncDispose]() {} };
   const throwWriteError = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot write ${name}: ${fileReason(error)}`);
+    throw refusal(`Cannot write ${name}: ${describeFileError(error)}`);
   };
   const pipe = await open(name, "a").catch(throwWriteError);
   return {
@@ -87,6 +87,6 @@ export async function spool(
     return { path, [Symbol.asyncDispose]: remove };
   } catch (error) {
     await remove();
-    throw refusal(`Cannot copy ${name} to ${tmpdir()}: ${fileReason(error as NodeJS.ErrnoException)}`);
+    throw refusal(`Cannot copy ${name} to ${tmpdir()}: ${describeFileError(error as NodeJS.ErrnoException)}`);
   }
 }

@@ -12,7 +12,7 @@ import { looseFileText } from "../../runtime/util/text_file.ts";
 import { listOf } from "../../runtime/config/flag_list.ts";
 import { OptionError } from "../../runtime/config/option_error.ts";
 import { methodPatterns } from "../routing/exposure.ts";
-import { fileReason } from "../../runtime/system/file_error.ts";
+import { describeFileError } from "../../runtime/system/file_error.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
 /** The entry of an API key in the key file. */
@@ -47,7 +47,7 @@ export async function openApiKeyFile(
 ): Promise<FindKey> {
   let text: string | undefined = await readText(path).catch((error: NodeJS.ErrnoException) => {
     throw new OptionError(
-      `Cannot read the keys in ${path}: ${fileReason(error)}`,
+      `Cannot read the keys in ${path}: ${describeFileError(error)}`,
       "write it with a line for each key: muon help api",
     );
   });

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isEndOfEndless } from "../../runtime/model/endless.ts";
+import { isEndlessStreamStop } from "../../runtime/model/endless.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
@@ -24,7 +24,7 @@ export function closeWithError(socket: MessageSocket, error: string, code: numbe
 
 /** Returns the close code for the error of a call that the site has admitted. */
 export function closeCodeOf(error: MuonError): number {
-  if (isEndOfEndless(error)) return SERVICE_RESTART;
+  if (isEndlessStreamStop(error)) return SERVICE_RESTART;
   // A logout shows as two errors: a guard ends the open socket (`muon.permission`), and `allow` refuses the next socket
   // (`muon.auth`).
   const isLoggedOut = error.id === "muon.permission" ||

@@ -15,7 +15,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { type Logger, type Mesh, MuonError } from "../../mod.ts";
 import type { System } from "../../plugin.ts";
 import { schemeOf } from "../../runtime/model/token_scheme.ts";
-import { checkedOption, OptionError } from "../../runtime/config/option_error.ts";
+import { OptionError, withOptionErrors } from "../../runtime/config/option_error.ts";
 
 /** Which tokens a server accepts. */
 export interface TokenOptions {
@@ -70,7 +70,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
   const auth = openAuthenticator(mesh);
   const awaitReady = async (provider: { ready(): Promise<void> }) => {
     await checkJose();
-    await checkedOption(() => provider.ready(), help).catch((error) => {
+    await withOptionErrors(() => provider.ready(), help).catch((error) => {
       if (!(error instanceof MuonError)) throw error;
       if (error.status !== "unavailable") throw new OptionError(error.detail, help);
       log.warn("tokens are refused until their issuer responds", { error: error.detail });
@@ -94,7 +94,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       system,
       log,
     });
-  const provider = await checkedOption(createProvider, help);
+  const provider = await withOptionErrors(createProvider, help);
   if (audience === undefined) {
     throw new OptionError(
       "An issuer gives tokens to many programs: say for whom those of this server are",

@@ -7,7 +7,12 @@
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
 import { pinToNodeOptions } from "../../os/nodes/registered_nodes.ts";
 import type { Clock } from "../../plugin.ts";
-import { endOfEndless, isEndOfEndless, leftEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
+import {
+  endlessStreamStoppedError,
+  isEndlessStreamStop,
+  leftEndless,
+  NO_STREAM_RECONNECT,
+} from "../../runtime/model/endless.ts";
 import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
@@ -62,7 +67,7 @@ const RETRY_AFTER_HEADERS = Metadata.from({ "retry-after": String(RETRY_AFTER_SE
  * The call option that stops the mesh from reopening a stream. The client reconnects itself, so that its new call
  * passes through the middleware and is admitted again.
  */
-const NO_REOPEN_OPTION = { [ONE_STREAM]: true } as CallOptions;
+const NO_REOPEN_OPTION = { [NO_STREAM_RECONNECT]: true } as CallOptions;
 
 /** Creates the function that handles the gateway's calls. */
 export function createForwarder(options: ForwardOptions): Forward {
@@ -102,7 +107,7 @@ export function createForwarder(options: ForwardOptions): Forward {
     );
     call.forwarded = meshCall as typeof call.forwarded;
     const cancel = () =>
-      meshCall.cancel(isEndOfEndless(call.signal.reason) ? leftEndless() : call.signal.reason);
+      meshCall.cancel(isEndlessStreamStop(call.signal.reason) ? leftEndless() : call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
     // The client may have disconnected while the call was queued. Cancel the stream then, or it would stay open without
     // a reader.
@@ -226,7 +231,7 @@ function logAndHideError(
   thrown: unknown,
   { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
 ): MuonError {
-  if (isEndOfEndless(thrown)) return endOfEndless();
+  if (isEndlessStreamStop(thrown)) return endlessStreamStoppedError();
   const error = MuonError.from(thrown);
   const outside = errorForOutside(error, service, { details });
   // Do not log an exceeded deadline, which the caller may have set itself, or an input that this process has refused.

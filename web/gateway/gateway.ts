@@ -17,7 +17,7 @@ import type {
   RequestHead,
 } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { routeProcess } from "../../runtime/mesh/own_parts.ts";
+import { routeProcess } from "../../runtime/mesh/mesh_internals.ts";
 import { BackgroundWork } from "../../runtime/mesh/phases.ts";
 import { createDownloadCheck } from "../../runtime/rest/page_warning.ts";
 import { responseOf } from "../../runtime/system/response.ts";

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { z } from "zod";
 import { connect, type Context, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { PACKED_CBOR_FOR_JSON } from "../../runtime/codec/codec.ts";
-import { AS_JSON } from "../../runtime/codec/packed/format.ts";
+import { JSON_OUTPUT_MARK } from "../../runtime/codec/packed/format.ts";
 import { createMemoryTransport, MemoryNetwork } from "../../runtime/transport/memory/memory.ts";
 import { watched } from "../../tests/support/fakes/watched_transport.ts";
 import { nested, randomValue, rowsOf } from "../../tests/support/random_values.ts";
@@ -86,7 +86,7 @@ test("random outputs and items get the same status, headers and body", async () 
     }
   }
   assert.deepEqual(statuses, new Set([200, 204, 500]));
-  const passed = ({ calls }) => calls.filter(({ output }) => output?.[0] === AS_JSON).length;
+  const passed = ({ calls }) => calls.filter(({ output }) => output?.[0] === JSON_OUTPUT_MARK).length;
   assert.ok(passed(passing) > 40 && passed(decoding) === 0);
 });
 

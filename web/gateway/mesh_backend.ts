@@ -6,7 +6,7 @@
 
 import type { Mesh } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { reportGateway } from "../../runtime/mesh/gateway_traffic.ts";
+import { registerGatewayTraffic } from "../../runtime/mesh/gateway_traffic.ts";
 import { checkServiceName } from "../../runtime/model/definition.ts";
 import { Catalog } from "./catalog.ts";
 import type { Exposure } from "../routing/exposure.ts";
@@ -65,7 +65,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
       changed: (catalog) => this.#rebuildRoutes(catalog),
       undescribed: (reason) => log.warn("a service has no routes", { why: reason }),
     });
-    this.#gatewayReport = reportGateway(mesh);
+    this.#gatewayReport = registerGatewayTraffic(mesh);
   }
 
   get routes(): Routes {

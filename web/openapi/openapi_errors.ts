@@ -7,8 +7,8 @@
 import { MuonError, type Status, valueText } from "../../runtime/model/errors.ts";
 import type { AnySchema } from "../../runtime/model/schema/schema.ts";
 import { httpStatusOf as httpStatus } from "../../runtime/transport/http/errors.ts";
-import { DECLARED } from "../../runtime/model/declared_detail.ts";
-import { DECLARABLE } from "../../runtime/model/declared_errors.ts";
+import { DECLARED_ERROR_DETAIL } from "../../runtime/model/declared_detail.ts";
+import { DECLARABLE_STATUSES } from "../../runtime/model/declared_errors.ts";
 import type { EndpointDescription } from "../../plugin.ts";
 import { mapSchema, type Schema } from "./json_schema.ts";
 
@@ -66,7 +66,7 @@ export function errorResponses(
   const customCodes = new Map(Object.entries(statuses));
   const codeOf = (status: Status): number => customCodes.get(status) ?? httpStatus(new MuonError(status, ""));
   const declared = Object.entries(errors ?? {}).flatMap(([type, { status, message, data }]): Cause | [] => {
-    const declarableStatus = DECLARABLE.find((candidate) => candidate === status);
+    const declarableStatus = DECLARABLE_STATUSES.find((candidate) => candidate === status);
     if (declarableStatus === undefined) return [];
     const cause = {
       code: customCodes.get(type) ?? codeOf(declarableStatus),
@@ -77,7 +77,10 @@ export function errorResponses(
       type: { const: type },
       ...data && { data: add(withLargeBigintsAsStrings(data), type) },
     });
-    return { ...cause, detail: { title: type, ...objectSchema({ type: { const: DECLARED }, value }) } };
+    return {
+      ...cause,
+      detail: { title: type, ...objectSchema({ type: { const: DECLARED_ERROR_DETAIL }, value }) },
+    };
   });
   const causes = [
     ...refusals.map((status): Cause => ({ code: codeOf(status), text: REFUSAL_DESCRIPTIONS[status]! })),

@@ -6,7 +6,7 @@
 
 import type { Context } from "hono";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { applies, commonEdition, type LeavesRows } from "../../runtime/model/edition.ts";
+import { applies, commonEdition, type HasEditionRows } from "../../runtime/model/edition.ts";
 import {
   checkWeb,
   OPEN_ENTRY_POINT,
@@ -88,7 +88,9 @@ export function serverNeedsOf({ app, server, websocket, bun, handlers = [] }: We
 }
 
 /** Returns the edition's changes of behavior that the middleware of a site can notice. */
-function editionChangesOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows["editionRows"] {
+function editionChangesOf(
+  { app, trustedProxies, forwardedProto }: WebOptions,
+): HasEditionRows["editionRows"] {
   if (app === undefined) return [];
   const usesDefaultForwardedProto = trustedProxies && forwardedProto === undefined;
   return [

@@ -4,8 +4,13 @@
  * @module
  */
 
-import { type Address, hostAndPort, parseAddress, TEXT } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import {
+  type Address,
+  hostAndPort,
+  parseAddress,
+  TEXT_VALUE,
+} from "../../../runtime/engine_support/address.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import { readNamedFile } from "../../../runtime/engine_support/files.ts";
 import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
@@ -21,7 +26,7 @@ const ADDRESS_USAGE = "cassandra://user:password@host:port/keyspace";
 const TIMEOUT = { request: 6_000, schema: 60_000 } as const;
 
 /** The kind of failure for each Cassandra error code that guarantees that the statement had no effect. */
-const FAILURE_BY_CODE: Readonly<Record<number, Failure>> = {
+const FAILURE_BY_CODE: Readonly<Record<number, EngineFailure>> = {
   0x0100: "login",
   0x2000: "refused",
   0x2100: "denied",
@@ -95,7 +100,13 @@ export function parseCassandraAddress(address: string): Address {
     port: 9042,
     schemes: { cassandra: { secure: false } },
     path: /^\w{1,48}$/,
-    options: { dc: TEXT, consistency: /^(quorum|local_quorum)$/, tls: /^true$/, ca: TEXT, servername: TEXT },
+    options: {
+      dc: TEXT_VALUE,
+      consistency: /^(quorum|local_quorum)$/,
+      tls: /^true$/,
+      ca: TEXT_VALUE,
+      servername: TEXT_VALUE,
+    },
   });
   const { path, options, text } = parsed;
   const invalid = (reason: string) =>
@@ -279,7 +290,7 @@ export class CassandraClient implements AsyncDisposable {
   }
 
   /** Returns an error that names the cluster. */
-  error(failure: Failure, reason: string): EngineError {
+  error(failure: EngineFailure, reason: string): EngineError {
     return new EngineError(failure, reason, { engine: "Cassandra", servers: this.#servers });
   }
 
@@ -350,7 +361,7 @@ export class CassandraClient implements AsyncDisposable {
     }
   }
 
-  #toEngineError(error: unknown, defaultFailure: Failure): EngineError {
+  #toEngineError(error: unknown, defaultFailure: EngineFailure): EngineError {
     const [inner = error] = Object.values(Object(error).innerErrors ?? {});
     const { name, code } = Object(inner);
     const failure = name === "AuthenticationError"

@@ -6,20 +6,24 @@
 
 import {
   type Address,
-  type AddressForm,
+  type AddressFormat,
   parseAddress,
   type Server,
-  TEXT,
+  TEXT_VALUE,
 } from "../../../runtime/engine_support/address.ts";
-import type { EngineError, Failure } from "../../../runtime/engine_support/errors.ts";
-import { type Environment, fileOfVariable } from "../../../runtime/engine_support/files.ts";
+import type { EngineError, EngineFailure } from "../../../runtime/engine_support/errors.ts";
+import { type Environment, readFileFromVariable } from "../../../runtime/engine_support/files.ts";
 import {
   HttpCluster,
   type HttpRequest,
   type HttpResponse,
-  type HttpWait,
+  type HttpWaitOptions,
 } from "../../../runtime/engine_support/http.ts";
-import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
+import {
+  loadRotating,
+  reloadingFetch,
+  rotatingCertificates,
+} from "../../../runtime/engine_support/rotation.ts";
 import { fetchOf, withServerNames } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
@@ -42,7 +46,7 @@ const CERTIFICATE_VARIABLES = {
   key: "CONSUL_CLIENT_KEY",
 } as const;
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "Consul",
   usage: "host:port, https://host:port/path or unix:///path, with a token in CONSUL_HTTP_TOKEN",
   port: 8500,
@@ -54,7 +58,7 @@ const ADDRESS_FORMAT: AddressForm = {
 
 /** Parses the `address` option, or `CONSUL_HTTP_ADDR` if there is no such option. */
 function addressOf({ address, system: { platform }, options }: ConsulOptions): Address {
-  const format = { ...ADDRESS_FORMAT, options: { dc: TEXT, connections: /^[1-9]\d?$/, ...options } };
+  const format = { ...ADDRESS_FORMAT, options: { dc: TEXT_VALUE, connections: /^[1-9]\d?$/, ...options } };
   return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), format);
 }
 
@@ -136,7 +140,7 @@ export class ConsulClient {
     const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
     const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
     const files = await rotatingCertificates(
-      (part) => fileOfVariable(CERTIFICATE_VARIABLES[part], platform),
+      (part) => readFileFromVariable(CERTIFICATE_VARIABLES[part], platform),
       { platform, fallback: tls },
     );
     const token = await tokenSource(platform);
@@ -186,7 +190,7 @@ export class ConsulClient {
   }
 
   /** Sends a GET request. */
-  async get<T>(path: string, { signal, progressed }: HttpWait = {}): Promise<ConsulResponse<T>> {
+  async get<T>(path: string, { signal, progressed }: HttpWaitOptions = {}): Promise<ConsulResponse<T>> {
     return this.#resultOf(await this.#cluster.read(await this.#request(path, { signal, progressed })));
   }
 
@@ -209,7 +213,7 @@ export class ConsulClient {
   async put<T>(
     path: string,
     body: unknown,
-    { signal, progressed }: HttpWait = {},
+    { signal, progressed }: HttpWaitOptions = {},
   ): Promise<ConsulResponse<T>> {
     return this.#resultOf(
       await this.#cluster.write(await this.#request(path, { method: "PUT", body, signal, progressed })),
@@ -225,7 +229,7 @@ export class ConsulClient {
   }
 
   /** Returns an error that names the agents. */
-  error(failure: Failure, reason: string): EngineError {
+  error(failure: EngineFailure, reason: string): EngineError {
     return this.#cluster.error(failure, reason);
   }
 
@@ -252,8 +256,8 @@ export class ConsulClient {
  * Vault replace the file.
  */
 async function tokenSource(platform: Environment): Promise<ClientConfig["token"]> {
-  const tokenFile = await rotating(async () =>
-    (await fileOfVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim()
+  const tokenFile = await loadRotating(async () =>
+    (await readFileFromVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim()
   );
   const tokenFromEnv = platform.env("CONSUL_HTTP_TOKEN");
   return tokenFromEnv || tokenFile.current === undefined
@@ -261,7 +265,7 @@ async function tokenSource(platform: Environment): Promise<ClientConfig["token"]
     : tokenFile.reload;
 }
 
-function classifyFailure({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyFailure({ status, text }: HttpResponse): readonly [EngineFailure, string] | undefined {
   // 409 is not a failure: it is the status of a transaction whose condition does not hold.
   if (status === 200 || status === 404 || status === 409) return undefined;
   // Consul 1.7 responds with 500 instead of 404 for an unknown check or service.

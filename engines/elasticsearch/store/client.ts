@@ -5,14 +5,19 @@
  * @module
  */
 
-import { type Address, BOOLEAN, parseAddress, TEXT } from "../../../runtime/engine_support/address.ts";
-import type { EngineError, Failure } from "../../../runtime/engine_support/errors.ts";
+import {
+  type Address,
+  BOOLEAN_VALUE,
+  parseAddress,
+  TEXT_VALUE,
+} from "../../../runtime/engine_support/address.ts";
+import type { EngineError, EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import { readNamedFile } from "../../../runtime/engine_support/files.ts";
 import {
   HttpCluster,
   type HttpRequest,
   type HttpResponse,
-  type HttpWait,
+  type HttpWaitOptions,
 } from "../../../runtime/engine_support/http.ts";
 import { reloadingFetch, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
@@ -69,7 +74,7 @@ export function parseElasticAddress(address: string): Address {
       ...{ http: { secure: false, port: 80 }, https: { secure: true, port: 443 } },
     },
     path: /^[a-z\d][a-z\d_-]{0,63}$/,
-    options: { tls: /^true$/, ca: TEXT, refresh: BOOLEAN },
+    options: { tls: /^true$/, ca: TEXT_VALUE, refresh: BOOLEAN_VALUE },
   });
   const secure = parsed.secure || parsed.options.has("tls") || parsed.options.has("ca");
   return { ...parsed, secure, servers: parsed.servers.map((server) => ({ ...server, secure })) };
@@ -146,7 +151,10 @@ export class ElasticClient {
    * Sends actions of the bulk API, at most once, and returns the result of each action. The API for single documents is
    * unsuitable: its deletes have no body, so `fetch` may repeat them, and its URLs cannot contain the id `..`.
    */
-  async write(lines: readonly object[], { signal, progressed }: HttpWait = {}): Promise<BulkActionResult[]> {
+  async write(
+    lines: readonly object[],
+    { signal, progressed }: HttpWaitOptions = {},
+  ): Promise<BulkActionResult[]> {
     // Without `require_alias`, the server would create a missing index itself, with a mapping that is not muon's.
     const path = "/_bulk?require_alias=true&timeout=4s";
     const response = await this.#cluster.write({
@@ -174,12 +182,12 @@ export class ElasticClient {
   }
 
   /** Returns an error that names the cluster. */
-  error(failure: Failure, reason: string): EngineError {
+  error(failure: EngineFailure, reason: string): EngineError {
     return this.#cluster.error(failure, reason);
   }
 }
 
-function classifyFailure({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyFailure({ status, text }: HttpResponse): readonly [EngineFailure, string] | undefined {
   if (status === 200) return undefined;
   const reason = reasonIn(text);
   if (/^(index_not_found|resource_already_exists)_exception/.test(reason)) return undefined;
@@ -187,7 +195,7 @@ function classifyFailure({ status, text }: HttpResponse): readonly [Failure, str
   return [failureOf(status, reason), `${status} ${reason}`];
 }
 
-function failureOf(status: number, reason: string): Failure {
+function failureOf(status: number, reason: string): EngineFailure {
   if (status === 401) return "login";
   if (/disk usage exceeded|read-only-allow-delete|maximum.* shards open/.test(reason)) return "full";
   if (status === 403) return "denied";

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { type AddressForm, parseAddress } from "../../../runtime/engine_support/address.ts";
-import { type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
+import { type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
+import { type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import {
   HttpCluster,
   type HttpRequest,
   type HttpResponse,
-  type HttpWait,
+  type HttpWaitOptions,
 } from "../../../runtime/engine_support/http.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
@@ -21,7 +21,7 @@ import { fromBase64, text, toBase64, utf8 } from "../../../runtime/util/bytes.ts
 /** The address of a local etcd server with default settings. */
 const DEFAULT_SERVER = "127.0.0.1:2379";
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "etcd",
   usage: "host:port, or https://user:password@host:port for TLS, or unix:///path",
   sockets: true,
@@ -40,7 +40,7 @@ export const ETCD_FLAGS = {
  * Maps etcd's error messages to a kind of failure and optional advice. The first match wins. Source:
  * `api/v3rpc/rpctypes/error.go` of etcd.
  */
-const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure, string?])[] = [
+const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure, string?])[] = [
   [/authentication failed|invalid auth token|user name is empty|revision (of|in) auth store is old/, "login"],
   [
     /CommonName of client/,
@@ -154,13 +154,13 @@ export class EtcdClient {
   }
 
   /** Calls an API method that is safe to repeat, such as `kv/range`. */
-  async call<T>(method: string, body: unknown, wait?: HttpWait): Promise<T> {
+  async call<T>(method: string, body: unknown, wait?: HttpWaitOptions): Promise<T> {
     const request = requestOf(method, body, wait);
     return this.#cluster.json(await this.#sendWithToken(request, (request) => this.#cluster.read(request)));
   }
 
   /** Calls an API method that must not run twice. If the call fails but may have run, the error's failure is `unknown`. */
-  async write<T>(method: string, body: unknown, wait?: HttpWait): Promise<T> {
+  async write<T>(method: string, body: unknown, wait?: HttpWaitOptions): Promise<T> {
     const request = requestOf(method, body, wait);
     return this.#cluster.json(await this.#sendWithToken(request, (request) => this.#cluster.write(request)));
   }
@@ -323,14 +323,14 @@ export class EtcdClient {
   }
 }
 
-function requestOf(method: string, body: unknown, { signal, progressed }: HttpWait = {}): HttpRequest {
+function requestOf(method: string, body: unknown, { signal, progressed }: HttpWaitOptions = {}): HttpRequest {
   // Require a leader. With this header, a cluster member that is cut off from the others refuses requests at once, and
   // ends its watches.
   const headers = { "grpc-metadata-hasleader": "true" };
   return { path: `/v3/${method}`, method: "POST", headers, body, signal, progressed };
 }
 
-function classifyFailure({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyFailure({ status, text }: HttpResponse): readonly [EngineFailure, string] | undefined {
   if (status === 200) return undefined;
   let message = text.slice(0, 200);
   try {
@@ -345,7 +345,7 @@ function classifyFailure({ status, text }: HttpResponse): readonly [Failure, str
     [status === 401 ? "login" : status === 403 ? "denied" : isTemporary ? "unknown" : "refused", reason];
 }
 
-function failureOfMessage(reason: string): readonly [Failure, string] | undefined {
+function failureOfMessage(reason: string): readonly [EngineFailure, string] | undefined {
   const [, failure, advice] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(reason)) ?? [];
   return failure && [failure, advice === undefined ? reason : `${reason}. ${advice}`];
 }

@@ -6,18 +6,18 @@
  */
 
 import { ENVELOPE_RULE_PATTERN, type EnvelopeRule, envelopeRuleOf } from "../../../runtime/broker/native.ts";
-import { type AddressForm, BOOLEAN, parseAddress } from "../../../runtime/engine_support/address.ts";
+import { type AddressFormat, BOOLEAN_VALUE, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 
 const PROJECT_ID_PATTERN = /^[a-z][a-z\d.:-]*$/;
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "Pub/Sub",
   usage: "a project's id, or host:port/project",
   port: 443,
   schemes: { googlepubsub: { secure: false } },
   path: PROJECT_ID_PATTERN,
-  options: { subscriptions: /^(topic|plain)$/, ordered: BOOLEAN, envelope: ENVELOPE_RULE_PATTERN },
+  options: { subscriptions: /^(topic|plain)$/, ordered: BOOLEAN_VALUE, envelope: ENVELOPE_RULE_PATTERN },
 };
 /** Matches the topic ids and subscription ids that Pub/Sub allows. */
 const VALID_ID_PATTERN = /^(?!goog)[a-z][\w.~+%-]{2,254}$/i;

@@ -5,9 +5,9 @@
  */
 
 import type * as Package from "@google-cloud/pubsub";
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import type { Environment } from "../../../runtime/engine_support/files.ts";
-import { throttled } from "../../../runtime/engine_support/rotation.ts";
+import { throttleReload } from "../../../runtime/engine_support/rotation.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
@@ -19,7 +19,7 @@ import { PubSubClients } from "./clients.ts";
 export const PUBSUB_CALL_TIMEOUT = 10_000;
 /** Status codes of gRPC. */
 export const GRPC_CODES = { canceled: 1, invalid: 3, deadline: 4, missing: 5, exists: 6, denied: 7 } as const;
-const FAILURE_BY_GRPC_CODE: Readonly<Record<number, Failure>> = {
+const FAILURE_BY_GRPC_CODE: Readonly<Record<number, EngineFailure>> = {
   3: "refused",
   5: "refused",
   6: "refused",
@@ -79,7 +79,7 @@ export class PubSubError extends EngineError {
   readonly grpc: number;
 
   constructor(
-    failure: Failure,
+    failure: EngineFailure,
     reason: string,
     details: { readonly servers: string; readonly grpc: number },
   ) {
@@ -159,7 +159,7 @@ export class PubSubApi implements AsyncDisposable {
     this.text = `${servicePath}:${port}/${client.projectId}`;
     this.#projectPath = `projects/${client.projectId}`;
     this.#clients = clients;
-    this.#renewClients = throttled(() => clients.renew(), clock);
+    this.#renewClients = throttleReload(() => clients.renew(), clock);
   }
 
   /** Returns the full name of a topic. */

@@ -6,7 +6,7 @@
  */
 
 import type * as Package from "@google-cloud/pubsub";
-import { type Environment, fileOfVariable } from "../../../runtime/engine_support/files.ts";
+import { type Environment, readFileFromVariable } from "../../../runtime/engine_support/files.ts";
 
 type ClientOptions = ConstructorParameters<typeof Package.v1.PublisherClient>[0];
 
@@ -83,7 +83,7 @@ export class PubSubClients implements AsyncDisposable {
  * reports an unreadable file at startup, and an emulator needs no key file.
  */
 function readServiceAccountKey(platform: Environment): Promise<string | undefined> {
-  return fileOfVariable("GOOGLE_APPLICATION_CREDENTIALS", platform).catch((): undefined => undefined);
+  return readFileFromVariable("GOOGLE_APPLICATION_CREDENTIALS", platform).catch((): undefined => undefined);
 }
 
 async function createClients(v1: typeof Package.v1, config: ClientOptions): Promise<PubSubClientPair> {

@@ -13,11 +13,11 @@ import {
 } from "../../../runtime/broker/native.ts";
 import {
   type Address,
-  type AddressForm,
-  BOOLEAN,
+  type AddressFormat,
+  BOOLEAN_VALUE,
   parseAddress,
   type Server,
-  TEXT,
+  TEXT_VALUE,
 } from "../../../runtime/engine_support/address.ts";
 
 /** The address that is used if `--broker_address` is not set. */
@@ -25,20 +25,20 @@ export const DEFAULT_ADDRESS = "127.0.0.1:9092";
 
 const POSITIVE_INTEGER_PATTERN = /^[1-9]\d{0,3}$/;
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "Kafka",
   usage: "host:port,host:port or kafka://user:password@host:port",
   port: 9092,
   schemes: { kafka: { secure: false }, kafkas: { secure: true } },
   options: {
-    tls: BOOLEAN,
+    tls: BOOLEAN_VALUE,
     mechanism: /^(plain|scram-sha-(256|512)|oauthbearer)$/i,
     oauth_url: /^https?:\/\/[^@]+$/,
-    oauth_scope: TEXT,
+    oauth_scope: TEXT_VALUE,
     oauth_extensions: /^[a-z]+=[\w.:-]+(,[a-z]+=[\w.:-]+)*$/i,
     client_id: /^[!-~]{1,255}$/,
     compression: /^(none|gzip|snappy|lz4|zstd)$/,
-    create_topics: BOOLEAN,
+    create_topics: BOOLEAN_VALUE,
     partitions: POSITIVE_INTEGER_PATTERN,
     replicas: POSITIVE_INTEGER_PATTERN,
     groups: /^(topic|plain)$/,

@@ -9,7 +9,7 @@
 
 import type * as Package from "@platformatic/kafka";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
@@ -96,7 +96,7 @@ export class KafkaError extends EngineError {
   readonly reason: string;
 
   constructor(
-    failure: Failure,
+    failure: EngineFailure,
     reason: string,
     details: { readonly servers: string; readonly kind?: string },
   ) {
@@ -251,7 +251,7 @@ export class KafkaConnections {
   }
 
   /** Creates an error that names the cluster. */
-  error(failure: Failure, reason: string): KafkaError {
+  error(failure: EngineFailure, reason: string): KafkaError {
     return new KafkaError(failure, reason, { servers: this.#options.address.text });
   }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Failure, reasonOf } from "../../../runtime/engine_support/errors.ts";
+import { type EngineFailure, reasonOf } from "../../../runtime/engine_support/errors.ts";
 import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { OAuthClient } from "./address.ts";
@@ -84,7 +84,7 @@ export class AccessTokens {
     }
   }
 
-  #error(failure: Failure, reason: string): KafkaError {
+  #error(failure: EngineFailure, reason: string): KafkaError {
     const { url, id } = this.#client;
     const { servers } = this.#options;
     return new KafkaError(failure, `${new URL(url).origin} gave "${id}" no access token: ${reason}`, {

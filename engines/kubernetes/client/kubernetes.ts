@@ -5,15 +5,23 @@
  */
 
 import {
-  type AddressForm,
+  type AddressFormat,
   hostAndPort,
   parseAddress,
-  TEXT,
+  TEXT_VALUE,
 } from "../../../runtime/engine_support/address.ts";
-import { type EngineError, type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
+import { type EngineError, type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { readNamedFile } from "../../../runtime/engine_support/files.ts";
-import { HttpCluster, type HttpResponse, type Judgement } from "../../../runtime/engine_support/http.ts";
-import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
+import {
+  HttpCluster,
+  type HttpResponse,
+  type ResponseFailure,
+} from "../../../runtime/engine_support/http.ts";
+import {
+  loadRotating,
+  reloadingFetch,
+  rotatingCertificates,
+} from "../../../runtime/engine_support/rotation.ts";
 import { errorReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
@@ -32,7 +40,7 @@ const LIST_POLL_INTERVAL = 1_000;
 /** The HTTP status of a watch whose resource version is too old. */
 const STATUS_GONE = 410;
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "Kubernetes",
   usage: "empty in a pod, or https://host:port/NAMESPACE?token_file=FILE&ca_file=FILE",
   port: 443,
@@ -131,7 +139,7 @@ export class KubernetesClient {
     const scheme = /^\w+:\/\//.test(address) ? "" : "https://";
     const parsed = parseAddress(scheme + (isOwnCluster ? ownClusterServer(platform) : "") + address, {
       ...ADDRESS_FORMAT,
-      options: { token_file: TEXT, ca_file: TEXT, ...options },
+      options: { token_file: TEXT_VALUE, ca_file: TEXT_VALUE, ...options },
     });
     if (parsed.user + parsed.password !== "") {
       throw new TypeError("Kubernetes takes no user or password: name a token with ?token_file=FILE");
@@ -150,7 +158,7 @@ export class KubernetesClient {
       })).trim();
     };
     // Read the token for each request, because Kubernetes replaces it before it expires.
-    const { reload: token } = await rotating(() => readAccountFile("token_file", "token"));
+    const { reload: token } = await loadRotating(() => readAccountFile("token_file", "token"));
     const files = await rotatingCertificates(
       async (part) => part === "ca" ? await readAccountFile("ca_file", "ca.crt") : undefined,
       { platform },
@@ -241,7 +249,7 @@ export class KubernetesClient {
   }
 
   /** Returns an error that names the server. */
-  error(failure: Failure, reason: string): EngineError {
+  error(failure: EngineFailure, reason: string): EngineError {
     return this.#config.cluster.error(failure, reason);
   }
 
@@ -316,7 +324,7 @@ function ownClusterServer(platform: System["platform"]): string {
   );
 }
 
-function classifyFailure({ status, text }: HttpResponse): Judgement | undefined {
+function classifyFailure({ status, text }: HttpResponse): ResponseFailure | undefined {
   if (status === 200) return undefined;
   return [
     ...failureOfStatus(status, messageIn(text)),
@@ -332,7 +340,7 @@ function messageIn(body: string): string {
   }
 }
 
-function failureOfStatus(status: number, message: string): [Failure, string] {
+function failureOfStatus(status: number, message: string): [EngineFailure, string] {
   const reason = `${status} ${message.slice(0, 400)}`;
   if (status === 401) return ["login", `${reason}: the token is missing, wrong or expired`];
   if (status === 403) return ["denied", reason];

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import { timeToSend } from "../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
@@ -51,7 +51,7 @@ export interface Command {
   readonly writes?: boolean;
 }
 
-type ErrorFactory = (failure: Failure, reason: string) => EngineError;
+type ErrorFactory = (failure: EngineFailure, reason: string) => EngineError;
 
 interface PendingCommand {
   readonly resolve: (reply: Reply) => void;
@@ -205,7 +205,7 @@ class Connection {
   }
 
   /** Closes the connection, and rejects the commands that await a reply. */
-  end(reason: string, failure: Failure = "unreachable"): void {
+  end(reason: string, failure: EngineFailure = "unreachable"): void {
     if (!this.isOpen) return;
     this.isOpen = false;
     this.#timer?.cancel();

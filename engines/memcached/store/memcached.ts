@@ -15,8 +15,8 @@ import {
   throwIfAborted,
 } from "../../../os/store/kv.ts";
 import {
-  type AddressForm,
-  BOOLEAN,
+  type AddressFormat,
+  BOOLEAN_VALUE,
   hostAndPort,
   parseAddress,
 } from "../../../runtime/engine_support/address.ts";
@@ -26,13 +26,13 @@ import { nameIn } from "../../../runtime/system/namespace.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { MemcachedClient } from "./client.ts";
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "memcached",
   usage: "memcached://user:password@host:port,host:port, with ?tls=true for TLS, or memcached:unix:///path",
   sockets: true,
   port: 11_211,
   schemes: {},
-  options: { tls: BOOLEAN, max_value: /^[1-9]\d{0,8}$/ },
+  options: { tls: BOOLEAN_VALUE, max_value: /^[1-9]\d{0,8}$/ },
 };
 /**
  * The default maximum size of a value, in bytes. By default, memcached allows 1 MiB for an item, including its key and

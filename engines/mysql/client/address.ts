@@ -4,7 +4,7 @@
  * @module
  */
 
-import { parseAddress, TEXT } from "../../../runtime/engine_support/address.ts";
+import { parseAddress, TEXT_VALUE } from "../../../runtime/engine_support/address.ts";
 import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
 import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
@@ -46,12 +46,12 @@ export async function readMysqlAddress(
     path: /^[^/]+$/,
     options: {
       "ssl-mode": /^(disabled|preferred|required|verify_ca|verify_identity)$/i,
-      "ssl-ca": TEXT,
-      "ssl-cert": TEXT,
-      "ssl-key": TEXT,
+      "ssl-ca": TEXT_VALUE,
+      "ssl-cert": TEXT_VALUE,
+      "ssl-key": TEXT_VALUE,
       "get-server-public-key": /^true$/,
-      socket: TEXT,
-      socketPath: TEXT,
+      socket: TEXT_VALUE,
+      socketPath: TEXT_VALUE,
       max: /^[1-9]\d{0,2}$/,
     },
   });

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import {
   BINLOG_ADVICE,
   codeOf,
   failureOf,
   needsRowLogging,
-  NOT_PERFORMED,
+  NOT_COMMITTED_CODES,
 } from "../../../runtime/engine_support/mysql_errors.ts";
 import { afterSilence, type TransferOptions } from "../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
@@ -135,7 +135,7 @@ export class MysqlClient<State> implements AsyncDisposable {
         if (cause instanceof MuonError) throw cause;
         const failure = failureOf(cause);
         const isOutcomeUnknown = writes && wasSent && failure === "unreachable" &&
-          !NOT_PERFORMED.test(codeOf(cause));
+          !NOT_COMMITTED_CODES.test(codeOf(cause));
         if (failure === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
         const reason = needsRowLogging(cause) ? BINLOG_ADVICE : messageOf(cause) || codeOf(cause);
         throw this.error(isOutcomeUnknown ? "unknown" : failure, reason, cause);
@@ -144,7 +144,7 @@ export class MysqlClient<State> implements AsyncDisposable {
   }
 
   /** Returns an error that names the server. If `failure` is `undefined`, the error's status is `internal`. */
-  error(failure: Failure | undefined, reason: string, cause?: unknown): MuonError {
+  error(failure: EngineFailure | undefined, reason: string, cause?: unknown): MuonError {
     const { text: servers } = this.#options.address;
     // Remove the statement that `mysql2` attaches to its errors, because it contains users' values.
     Reflect.deleteProperty(Object(cause), "sql");

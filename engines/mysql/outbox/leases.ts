@@ -4,7 +4,7 @@
  * @module
  */
 
-import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
+import { MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { MAX_LEASE_DURATION } from "../../../os/outbox/outbox_store.ts";
@@ -15,10 +15,14 @@ import type { MysqlConnection } from "./query.ts";
  * The SQL condition that a lease has not expired. A lease that ends too far in the future is also invalid, because it
  * was taken before the clock was set back.
  */
-const IS_LEASE_VALID = `time BETWEEN ${NOW} AND ${NOW} + ${2 * MAX_LEASE_DURATION * 1_000}`;
-const RENEW_LEASE = `UPDATE muon_outbox_locks SET owner = $2, time = ${NOW} + $3 WHERE name = SHA2($1, 256)
+const IS_LEASE_VALID = `time BETWEEN ${MYSQL_NOW_MICROS} AND ${MYSQL_NOW_MICROS} + ${
+  2 * MAX_LEASE_DURATION * 1_000
+}`;
+const RENEW_LEASE =
+  `UPDATE muon_outbox_locks SET owner = $2, time = ${MYSQL_NOW_MICROS} + $3 WHERE name = SHA2($1, 256)
   AND (owner = $2 OR NOT ${IS_LEASE_VALID})`;
-const INSERT_LEASE = `INSERT IGNORE INTO muon_outbox_locks VALUES (SHA2($1, 256), ${NOW} + $3, $2)`;
+const INSERT_LEASE =
+  `INSERT IGNORE INTO muon_outbox_locks VALUES (SHA2($1, 256), ${MYSQL_NOW_MICROS} + $3, $2)`;
 const EXPIRE_LEASE = "UPDATE muon_outbox_locks SET time = 0 WHERE name = SHA2($1, 256) AND owner = $2";
 
 /**

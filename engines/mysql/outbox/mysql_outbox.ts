@@ -10,7 +10,7 @@
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
-import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
+import { checkFormat, formatMarkerIn } from "../../../runtime/model/stored_format.ts";
 import { type Clock, rejectAfter } from "../../../runtime/system/clock.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
 import { underlyingClientOf } from "../../../os/outbox/orm/layers.ts";
@@ -149,7 +149,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
       this.database,
     ]);
     const comments = new Map(tables.map(({ name, comment }) => [name, comment]));
-    checkFormat("the table muon_outbox", markerIn(String(comments.get("muon_outbox"))));
+    checkFormat("the table muon_outbox", formatMarkerIn(String(comments.get("muon_outbox"))));
     return names.filter((name) => !comments.has(name));
   }
 

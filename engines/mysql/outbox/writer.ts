@@ -12,7 +12,7 @@
  * @module
  */
 
-import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
+import { MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import {
   type Claim,
@@ -35,7 +35,7 @@ import {
   withDatabasePrefix,
 } from "./query.ts";
 
-const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;
+const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${MYSQL_NOW_MICROS})`;
 const DELETE_TOKEN = "DELETE FROM muon_outbox_locks WHERE name = SHA2($1, 256)";
 /**
  * A `FROM` clause that yields one row while the transaction that inserted the token $1 is open, and no row after a
@@ -280,7 +280,7 @@ export class MysqlWriter implements OutboxWriter {
    * @param keepUntil The lock row is retained at least until this time, in ms since the epoch.
    */
   async #lock(name: string, keepUntil = 0): Promise<boolean> {
-    const time = `GREATEST(${NOW}, $2 * 1000)`;
+    const time = `GREATEST(${MYSQL_NOW_MICROS}, $2 * 1000)`;
     const { affectedRows } = await this.#change([
       `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${time}) ON DUPLICATE KEY UPDATE
         owner = IF(LOCATE(${positionRecordPrefix("time")}, owner) = 1, SUBSTRING_INDEX(owner, ' ', -1), NULL),

@@ -15,7 +15,7 @@ import { keyInTableSql } from "../../../os/store/sql_search.ts";
 import type { UniqueConstraint, UniqueConstraints } from "../../../os/store/sql_unique.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
+import { literal, MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import type { MysqlClient } from "../client/mysql.ts";
 import { ALTER_TIMEOUT, type Alterations } from "./alterations.ts";
@@ -115,7 +115,7 @@ export class MysqlConstraints implements UniqueConstraints {
   }
 
   async expired(filter: DbFilter, limit: number): Promise<string[]> {
-    const state = `value IS NOT NULL AND expires <= ${NOW}`;
+    const state = `value IS NOT NULL AND expires <= ${MYSQL_NOW_MICROS}`;
     const rows = await this.#dependencies.search.select<Pick<Row, "key">>(KEY_COLUMN, {
       ...filter,
       limit,

@@ -9,10 +9,10 @@
  */
 
 import type { KvEntry } from "../../../os/store/kv.ts";
-import { creationAdvice, MissingTablesError } from "../../../runtime/engine_support/errors.ts";
+import { MissingTablesError, tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
 import { BINLOG_ADVICE, codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
-import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
+import { MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
+import { checkFormat, formatMarkerIn } from "../../../runtime/model/stored_format.ts";
 import { plainBytes, text } from "../../../runtime/util/bytes.ts";
 import type { Query } from "../client/connection.ts";
 
@@ -23,9 +23,10 @@ export const TOMBSTONE_RETENTION = 600_000;
 /** The name of the key column, in quotes because it is a reserved word. */
 export const KEY_COLUMN = "`key`";
 /** The SQL condition for entries that are neither deleted nor expired. */
-export const IS_ALIVE_SQL: string = `value IS NOT NULL AND (expires IS NULL OR expires > ${NOW})`;
+export const IS_ALIVE_SQL: string =
+  `value IS NOT NULL AND (expires IS NULL OR expires > ${MYSQL_NOW_MICROS})`;
 /** The SQL for the column `remaining` of a {@link Row}. */
-export const REMAINING_TTL_SQL: string = `expires - ${NOW} AS remaining`;
+export const REMAINING_TTL_SQL: string = `expires - ${MYSQL_NOW_MICROS} AS remaining`;
 /** The columns of a {@link Row}. */
 export const ROW_COLUMNS: string = `${KEY_COLUMN}, value, revision, ${REMAINING_TTL_SQL}`;
 
@@ -91,12 +92,12 @@ export async function prepareTable(query: Query, table: string, server: string):
     : ["innodb_flush_log_at_trx_commit is not 1: a crash can lose confirmed writes and locks"];
   if (logsStatements) warnings.push(BINLOG_ADVICE);
   if (comment !== null) {
-    checkFormat(`the table ${table}`, markerIn(comment), TABLE_FORMAT_VERSION);
+    checkFormat(`the table ${table}`, formatMarkerIn(comment), TABLE_FORMAT_VERSION);
     return { packet, warnings };
   }
   await query(tableSql(table)).catch((cause) => {
     if (codeOf(cause) !== "1142") throw cause;
-    throw new MissingTablesError(creationAdvice("store", "mysql"), {
+    throw new MissingTablesError(tableCreationAdvice("store", "mysql"), {
       engine: "MySQL",
       servers: server,
       cause,

@@ -9,7 +9,7 @@ import { valueBytesOf } from "../../../os/store/ranges.ts";
 import { isTransientKey } from "../../../os/store/transient_keys.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
-import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
+import { literal, MYSQL_NOW_MICROS } from "../../../runtime/engine_support/mysql_literal.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Query } from "../client/connection.ts";
@@ -194,7 +194,7 @@ export class MysqlWriter {
     });
     return `START TRANSACTION;
       INSERT INTO ${this.#table} (${KEY_COLUMN}, expires) VALUES ${
-      keys.map((key) => `(${key}, ${NOW})`).join()
+      keys.map((key) => `(${key}, ${MYSQL_NOW_MICROS})`).join()
     }
         ON DUPLICATE KEY UPDATE writer = writer;
       SELECT IF(MAX(${revisionMismatches.join(" OR ") || "0"}), NULL, ${
@@ -213,7 +213,7 @@ export class MysqlWriter {
   async #sweep(): Promise<void> {
     this.#sweepAt = Infinity;
     const deletePage = async (query: Query): Promise<boolean> => {
-      const isOldSql = `expires < ${NOW} - ${
+      const isOldSql = `expires < ${MYSQL_NOW_MICROS} - ${
         TOMBSTONE_RETENTION * 1_000
       } AND revision < ${await readHighestRevision(
         query,
@@ -251,7 +251,7 @@ type WriteStatements = Readonly<Record<"update" | "upsert", string>>;
  * that a store that has lost writes does not reuse their revisions.
  */
 function nextRevisionSql(others: string, writer: number): string {
-  return `(GREATEST(${NOW}, ${others}) DIV ${REVISION_STRIDE} + 1) * ${REVISION_STRIDE} + ${
+  return `(GREATEST(${MYSQL_NOW_MICROS}, ${others}) DIV ${REVISION_STRIDE} + 1) * ${REVISION_STRIDE} + ${
     writer % REVISION_STRIDE
   }`;
 }
@@ -268,7 +268,7 @@ function statementsOf(table: string, writer: number): WriteStatements {
     `writer = ${writerSql}, revision = LAST_INSERT_ID(${nextRevisionSql(others, writer)})`;
   const [integer, content] = [
     "CAST(? AS SIGNED)",
-    `expires = ${NOW} + CAST(? AS SIGNED), value = ?, fields = ?`,
+    `expires = ${MYSQL_NOW_MICROS} + CAST(? AS SIGNED), value = ?, fields = ?`,
   ];
   return {
     update: `UPDATE ${table} SET ${revisionAssignments(`${integer}, revision`)}, ${content}
@@ -280,7 +280,7 @@ function statementsOf(table: string, writer: number): WriteStatements {
 }
 
 function expiryOf(ttl: number | undefined): string {
-  return ttl === undefined ? "NULL" : `${NOW} + ${Math.ceil(ttl * 1_000)}`;
+  return ttl === undefined ? "NULL" : `${MYSQL_NOW_MICROS} + ${Math.ceil(ttl * 1_000)}`;
 }
 
 /**
@@ -289,7 +289,7 @@ function expiryOf(ttl: number | undefined): string {
  */
 function assignmentsOf({ key, value, ttl, keepTtl }: KvStep): string {
   // Mark a transient entry as deleted long ago, so that the next sweep removes it.
-  if (!value) return `expires = ${isTransientKey(key) ? 0 : NOW}, value = NULL, fields = NULL`;
+  if (!value) return `expires = ${isTransientKey(key) ? 0 : MYSQL_NOW_MICROS}, value = NULL, fields = NULL`;
   const expires = keepTtl ? `IF(${IS_ALIVE_SQL}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
   return `expires = ${expires}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
 }

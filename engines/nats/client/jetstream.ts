@@ -8,7 +8,7 @@
 
 import type { JetStreamApiError, StreamConfig } from "@nats-io/jetstream";
 import type { MsgHdrs } from "@nats-io/transport-node";
-import { EngineError, type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { isError, messageOf, type MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -161,7 +161,7 @@ export class JetStreamApi {
   }
 
   /** Creates an error whose message names the servers. */
-  error(failure: Failure, reason: string, cause?: unknown): EngineError {
+  error(failure: EngineFailure, reason: string, cause?: unknown): EngineError {
     return new EngineError(failure, reason, { engine: "NATS", servers: this.#nats.servers, cause });
   }
 

@@ -7,8 +7,12 @@
 
 import type { Authenticator, NodeConnectionOptions } from "@nats-io/transport-node";
 import type { Address } from "../../../runtime/engine_support/address.ts";
-import { type Environment, fileOfVariable, readNamedFile } from "../../../runtime/engine_support/files.ts";
-import { rotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
+import {
+  type Environment,
+  readFileFromVariable,
+  readNamedFile,
+} from "../../../runtime/engine_support/files.ts";
+import { loadRotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
@@ -53,7 +57,7 @@ export async function loginOf(address: Address, dependencies: LoginDependencies)
     address.options.has("nkey");
   const fallbackVariable = (name: string) => hasLoginInAddress ? "" : platform?.env(name) ?? "";
   const certificateFiles = await rotatingCertificates(
-    (part) => fileOfVariable(`NATS_${part.toUpperCase()}`, platform),
+    (part) => readFileFromVariable(`NATS_${part.toUpperCase()}`, platform),
     { platform },
   );
   const certificates = certificateFiles.current;
@@ -96,6 +100,6 @@ async function loadKeyFile(
     }
     return bytes;
   };
-  const key = await rotating(read);
+  const key = await loadRotating(read);
   return { authenticator: authenticatorOf(() => key.current), reload: key.reload };
 }

@@ -15,13 +15,13 @@ import { StartError } from "../../../runtime/system/start_error.ts";
 import { sharedBy } from "../../../runtime/util/shared.ts";
 import {
   type Address,
-  type AddressForm,
-  BOOLEAN,
+  type AddressFormat,
+  BOOLEAN_VALUE,
   hostAndPort,
   parseAddress,
-  TEXT,
+  TEXT_VALUE,
 } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import type { Environment } from "../../../runtime/engine_support/files.ts";
 import { type Authenticators, type Login, loginOf } from "./login.ts";
 import { guardAgainstEarlySocketErrors } from "./early_alerts.ts";
@@ -57,21 +57,21 @@ const CONNECTION_TIMEOUTS = {
 } as const;
 
 const COMMON_ADDRESS_OPTIONS = {
-  creds: TEXT,
-  nkey: TEXT,
+  creds: TEXT_VALUE,
+  nkey: TEXT_VALUE,
   inbox_prefix: /^[^\s.*>]+(\.[^\s.*>]+)*$/,
 } as const;
 
-const TCP_ADDRESS_FORMAT: AddressForm = {
+const TCP_ADDRESS_FORMAT: AddressFormat = {
   engine: "NATS",
   usage: "host:port, nats://host:port or tls://host:port",
   port: 4222,
   schemes: { nats: { secure: false }, tls: { secure: true } },
   urls: true,
-  options: { ...COMMON_ADDRESS_OPTIONS, tls_first: BOOLEAN },
+  options: { ...COMMON_ADDRESS_OPTIONS, tls_first: BOOLEAN_VALUE },
 };
 
-const WEB_SOCKET_ADDRESS_FORMAT: AddressForm = {
+const WEB_SOCKET_ADDRESS_FORMAT: AddressFormat = {
   engine: "NATS",
   usage: "ws://host:port/path or wss://host:port/path, for each server of a list",
   port: 80,
@@ -88,7 +88,7 @@ const WEB_SOCKET_ADDRESS_FORMAT: AddressForm = {
 const OPEN_CONNECTION_COUNTS = { TCP: 0, WebSocket: 0 };
 
 /** The kind of failure for each known error message of the server. Any other error means that the server is unreachable. */
-const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
+const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure])[] = [
   [/permissions violation/i, "denied"],
   [/authorization violation|authentication (expired|revoked)/i, "login"],
 ];

@@ -6,8 +6,8 @@
  */
 
 import { type Address, hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
-import { bufferOf, type Socket, writeTogether } from "../../../runtime/engine_support/node_streams.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
+import { bufferOf, coalesceWrites, type Socket } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
@@ -27,7 +27,7 @@ const CLOSE_TIMEOUT = 1_000;
 const OUTPUT_BUFFER_TIMEOUT = 25;
 
 /** The kind of failure for each known error message of nsqd or TLS. Any other error means that nsqd is unreachable. */
-const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
+const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure])[] = [
   [/E_AUTH_(FIRST|FAILED)|No authorizations found/, "login"],
   [/E_UNAUTHORIZED/, "denied"],
   [/E_(INVALID|BAD_|AUTH_DISABLED)|certificate|altnames|\bSSL|\bTLS/i, "refused"],
@@ -175,7 +175,7 @@ export class NsqConnection {
     await Promise.race([ready.promise, connection.#closed.promise]);
     connection.#timer.cancel();
     if (connection.ended !== undefined) throw nsqError("connect", connection.ended, { host, port });
-    writeTogether(client.conn!);
+    coalesceWrites(client.conn!);
     connection.#watchForSilence();
     return connection;
   }
@@ -256,7 +256,7 @@ function pemToBuffer(text: string | undefined): Uint8Array | null {
 }
 
 /** Classifies the error of a failed request as a kind of failure. */
-export function classifyNsqError(error: unknown): Failure {
+export function classifyNsqError(error: unknown): EngineFailure {
   return FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 

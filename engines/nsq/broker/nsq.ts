@@ -18,11 +18,11 @@ import { ENVELOPE_RULE_PATTERN, envelopeRuleOf, writeNative } from "../../../run
 import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import {
   type Address,
-  type AddressForm,
-  BOOLEAN,
-  COUNT,
+  type AddressFormat,
+  BOOLEAN_VALUE,
   parseAddress,
-  TEXT,
+  TEXT_VALUE,
+  WHOLE_NUMBER_VALUE,
 } from "../../../runtime/engine_support/address.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
@@ -47,21 +47,21 @@ const DEFAULT_MAX_MESSAGE_BYTES = 1_048_576;
 /** Matches the part of an address before its options, if the address names nsqlookupd but no nsqd. */
 const LOOKUPD_ONLY_PATTERN = /^(nsq:\/\/)?([^/?#]*@)?(?=\/?\?(.*&)?lookupd=)/i;
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "NSQ",
   usage: "host:port of nsqd, or nsq://:secret@host:port,host:port?lookupd=host:port",
   port: 4150,
   schemes: { nsq: { secure: false } },
   options: {
-    lookupd: TEXT,
-    tls: BOOLEAN,
+    lookupd: TEXT_VALUE,
+    tls: BOOLEAN_VALUE,
     format: /^(micro|raw)$/,
     envelope: ENVELOPE_RULE_PATTERN,
-    max_msg_size: COUNT,
+    max_msg_size: WHOLE_NUMBER_VALUE,
   },
 };
 
-const LOOKUPD_ADDRESS_FORMAT: AddressForm = {
+const LOOKUPD_ADDRESS_FORMAT: AddressFormat = {
   engine: "nsqlookupd",
   usage: "host:port, or https://host:port",
   port: 4161,

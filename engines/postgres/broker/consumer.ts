@@ -9,7 +9,7 @@ import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
-import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
+import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
@@ -250,12 +250,12 @@ export async function joinQueue(
     const pollIntervalWhileHeld = isPooled ? POOLER_POLL_INTERVAL : FALLBACK_POLL_INTERVAL;
     // Poll slowly only if a lease lasts until the next poll. Another consumer may die while it holds an event that this
     // consumer does not know about.
-    const pollIntervalWhileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_BEAT
-      ? SLOW_BEAT
+    const pollIntervalWhileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_POLL_INTERVAL
+      ? SLOW_POLL_INTERVAL
       : FALLBACK_POLL_INTERVAL;
     const pollInterval = within <= lease ? pollIntervalWhileHeld : pollIntervalWhileIdle;
     for (let mayHaveWork = false; !mayHaveWork;) {
-      const [untilDue, untilPoll] = [due - clock.now(), untilBeat(clock, pollInterval)];
+      const [untilDue, untilPoll] = [due - clock.now(), timeUntilPollTick(clock, pollInterval)];
       await changes.after(seen, { within: Math.min(untilDue, untilPoll), signal });
       if (untilDue <= untilPoll || changes.count !== seen || signal.aborted) return;
       // Treat an error as possible work, so that the next `take` reports the unreachable server.

@@ -8,7 +8,7 @@ import type { ScheduledState } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { countToReachBytes } from "../../../runtime/broker/pages.ts";
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
-import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -96,7 +96,7 @@ export function postgresSchedule(
   server: BrokerDatabase,
   { clock, platform }: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
 ): ScheduleStore {
-  const pollInterval = idlePeriod(clock, POLL_INTERVAL);
+  const pollInterval = idlePollInterval(clock, POLL_INTERVAL);
   let isIdle = false;
   const changes = new OrderedBatches<Change, boolean>({
     platform,
@@ -131,14 +131,14 @@ export function postgresSchedule(
         isIdle &&
         !await server.members.run((session) => session.mayHold(IS_DUE_SOON_SQL, [pollInterval]), { signal })
       ) {
-        return untilBeat(clock, pollInterval);
+        return timeUntilPollTick(clock, pollInterval);
       }
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
         signal,
       });
       const wait = row!.wait ?? Infinity;
       isIdle = wait > pollInterval;
-      return Math.min(untilBeat(clock, pollInterval), wait);
+      return Math.min(timeUntilPollTick(clock, pollInterval), wait);
     },
 
     list: async () => [

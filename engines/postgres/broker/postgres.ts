@@ -9,7 +9,7 @@ import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/tables_location.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { savesStatements } from "../../../runtime/system/beat.ts";
+import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";

@@ -19,7 +19,7 @@ import { startServer } from "../../../tools/servers/server.ts";
 import { open, postgresHarness } from "../test_support/brokers.ts";
 import { machineClock } from "../../../adapters/machine/clock.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
-import { untilBeat } from "../../../runtime/system/beat.ts";
+import { timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { FALLBACK_POLL_INTERVAL } from "./server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
@@ -51,7 +51,10 @@ test("behind PgBouncer, a quick retry reaches another member between two of its 
   await harness.here.publish("mail", messageOf("1"));
   await began.promise;
   await harness.other.subscribe("mail", ({ attempt }) => void attempts.push(attempt), { queue: "q" });
-  await sleep(machineClock, untilBeat(machineClock, FALLBACK_POLL_INTERVAL) + FALLBACK_POLL_INTERVAL + 50);
+  await sleep(
+    machineClock,
+    timeUntilPollTick(machineClock, FALLBACK_POLL_INTERVAL) + FALLBACK_POLL_INTERVAL + 50,
+  );
   outcome.reject(new Error("no disk"));
   await until(() => attempts.length > 0);
 });

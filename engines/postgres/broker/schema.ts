@@ -5,7 +5,7 @@
  */
 
 import type { PostgresSession } from "../client/postgres.ts";
-import { creationAdvice } from "../../../runtime/engine_support/errors.ts";
+import { tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
 import {
   createRefusalError,
   explainDenial,
@@ -151,7 +151,7 @@ export class BrokerSchema {
       throw createRefusalError(
         session,
         `the sequence of muon_broker_event is behind its rows, so new events would not be delivered. ${
-          creationAdvice("broker", "postgres", schema)
+          tableCreationAdvice("broker", "postgres", schema)
         }`,
       );
     }
@@ -204,7 +204,7 @@ export class BrokerSchema {
       if (latest.found.length > found.length) return await this.#update(session, latest.schema, latest.found);
       if (lostTables.length > 0) throw explainDenial(session, error, { part: "broker", schema });
       if (!POSTPONING_ERROR_CODES.includes(Object(error).code)) throw error;
-      const advice = creationAdvice("broker", "postgres", schema);
+      const advice = tableCreationAdvice("broker", "postgres", schema);
       this.#warn(session, `the broker's functions could not be updated (${messageOf(error)}). ${advice}`);
       return revisionOf(found);
     }

@@ -7,7 +7,7 @@
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { ChangeNotifier } from "../../../runtime/broker/changes.ts";
 import { parseStoredHeader } from "../../../runtime/broker/stored_header.ts";
-import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
+import { idlePollInterval, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
@@ -155,7 +155,7 @@ export class BrokerDatabase implements AsyncDisposable {
     if (changes === undefined) {
       this.#changes.set(
         topic,
-        changes = new ChangeNotifier(clock, idlePeriod(clock, FALLBACK_POLL_INTERVAL)),
+        changes = new ChangeNotifier(clock, idlePollInterval(clock, FALLBACK_POLL_INTERVAL)),
       );
     }
     return changes;
@@ -227,7 +227,7 @@ export class BrokerDatabase implements AsyncDisposable {
         lastPositions.set(subject, head);
       }
       isIdle = grown.length === 0;
-      await sleep(clock, untilBeat(clock, POOLER_POLL_INTERVAL), { signal, background: true }).catch(
+      await sleep(clock, timeUntilPollTick(clock, POOLER_POLL_INTERVAL), { signal, background: true }).catch(
         () => {},
       );
     }

@@ -10,7 +10,7 @@ import {
   startQueueDeletionGrace,
   type TopicRole,
 } from "../../../runtime/broker/retention.ts";
-import { savesStatements } from "../../../runtime/system/beat.ts";
+import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { PostgresDeadLetters } from "./dead_letters.ts";

@@ -7,10 +7,10 @@
 
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { settingsText } from "../../../runtime/util/text_file.ts";
-import { type AddressForm, hostAndPort, parseAddress } from "../../../runtime/engine_support/address.ts";
+import { type AddressFormat, hostAndPort, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
 import {
-  rotating,
+  loadRotating,
   rotatingCertificates,
   withCertificates,
 } from "../../../runtime/engine_support/rotation.ts";
@@ -53,7 +53,7 @@ export interface PostgresAddress {
   readonly timeout: number;
 }
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "PostgreSQL",
   usage: "postgres://user:password@host:port/database, with special characters percent-encoded",
   port: 5432,
@@ -186,7 +186,7 @@ export async function readPostgresAddress(
     const port = Number(ports![index] ?? ports![0]) || ADDRESS_FORMAT.port;
     const isSocket = host.startsWith("/") && !addresses![index];
     const login = [isSocket ? "localhost" : host, `${port}`, database, user];
-    const password = await rotating(async () =>
+    const password = await loadRotating(async () =>
       given.password ?? passwordIn(await fileOf(given, "passfile", platform), login)
     );
     const commonOptions = {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
+import { savesStatements, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import {
   IS_READ_ONLY_SQL,
@@ -78,7 +78,7 @@ export class PostgresClientGroup<State> {
     const doNothing = (): Promise<void> => Promise.resolve();
     while (!signal.aborted) {
       try {
-        await sleep(clock, untilBeat(clock, PRIMARY_CHECK_INTERVAL), {
+        await sleep(clock, timeUntilPollTick(clock, PRIMARY_CHECK_INTERVAL), {
           signal,
           background: true,
           routine: true,

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/beat.ts";
+import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import { type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
 import {
   type ConnectionSettings,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
-import { saveStatements } from "../../../runtime/system/beat.ts";
+import { saveStatements } from "../../../runtime/system/poll_tick.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { IDENTIFY_STATEMENT } from "./connection.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import { PendingWork } from "../../../runtime/engine_support/pending_work.ts";
 import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
@@ -216,7 +216,7 @@ export class PostgresClient<State> implements AsyncDisposable {
   }
 
   /** Returns an error that names the servers. If `failure` is `undefined`, the error's status is `internal`. */
-  error(failure: Failure | undefined, reason: string, cause?: unknown): MuonError {
+  error(failure: EngineFailure | undefined, reason: string, cause?: unknown): MuonError {
     return failure === undefined
       ? new MuonError("internal", `PostgreSQL at ${this.#servers}: ${reason}`, {
         id: "muon.postgresql",
@@ -423,7 +423,7 @@ const NOT_PERFORMED_CODES =
  * Maps error codes to kinds of failure. The first match wins. Source:
  * {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}.
  */
-const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure | undefined])[] = [
+const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure | undefined])[] = [
   [NOT_PERFORMED_CODES, "unreachable"],
   [/^(08|57)...$/, "unreachable"],
   [/^5[34]...$/, "full"],
@@ -433,7 +433,7 @@ const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure | undefined])[] = [
   [/^(\d|P0|XX)/, undefined],
 ];
 
-function failureOf(error: unknown): Failure | undefined {
+function failureOf(error: unknown): EngineFailure | undefined {
   if (
     codeOf(error) === POOLER_ERROR_CODE &&
     /authentication failed|no such (user|database)|unsupported startup|SSL required/i.test(messageOf(error))

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/beat.ts";
+import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
 import type { QueryResult, SessionIdentity, Statement } from "./connection.ts";

@@ -4,7 +4,11 @@
  * @module
  */
 
-import { creationAdvice, EngineError, MissingTablesError } from "../../../runtime/engine_support/errors.ts";
+import {
+  EngineError,
+  MissingTablesError,
+  tableCreationAdvice,
+} from "../../../runtime/engine_support/errors.ts";
 import type { PostgresSession } from "./postgres.ts";
 
 /**
@@ -121,7 +125,11 @@ export async function findTablesLocation<ExtraColumns>(
   if (firstSchema === null || wantedSchema !== "$user" && wantedSchema !== name) {
     // Refuse this, because PostgreSQL would fall back to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
-    const advice = creationAdvice(component, "postgres", wantedSchema === "$user" ? "public" : wantedSchema);
+    const advice = tableCreationAdvice(
+      component,
+      "postgres",
+      wantedSchema === "$user" ? "public" : wantedSchema,
+    );
     throw createRefusalError(session, `${reason}. ${advice}. The role also needs USAGE on the schema`);
   }
   // With the default search path, prefer existing tables that the role may read. The role's own schema comes first only
@@ -154,7 +162,7 @@ export function explainDenial(
   { part, schema }: Readonly<Record<"part" | "schema", string>>,
 ): unknown {
   if (Object(cause).code !== "42501") return cause;
-  return new MissingTablesError(creationAdvice(part, "postgres", schema), {
+  return new MissingTablesError(tableCreationAdvice(part, "postgres", schema), {
     engine: "PostgreSQL",
     servers: server,
     cause,
@@ -165,7 +173,7 @@ async function createSchema(session: PostgresSession, schema: string, part: stri
   await session.script(`${SCHEMA_LOCK_SQL}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
     if (error?.code !== "42501") throw error;
     throw new MissingTablesError(
-      `${creationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,
+      `${tableCreationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,
       { engine: "PostgreSQL", servers: session.server, cause: error },
     );
   });

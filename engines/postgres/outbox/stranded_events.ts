@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { StrandedEvents } from "../../../runtime/model/event.ts";
+import type { EventsInOtherSchema } from "../../../runtime/model/event.ts";
 import { waitingMarkOf } from "../../../os/outbox/sql/rows.ts";
 import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
 import type { PostgresConnection, TableSchemas } from "./query.ts";
@@ -30,8 +30,8 @@ const COUNT_DUE = `SELECT count(*) FROM muon_outbox
 export async function findStrandedEvents(
   pool: PostgresConnection,
   { place, broker, now }: { readonly place: TableSchemas; readonly broker: string; readonly now: number },
-): Promise<readonly StrandedEvents[]> {
-  const stranded: StrandedEvents[] = [];
+): Promise<readonly EventsInOtherSchema[]> {
+  const stranded: EventsInOtherSchema[] = [];
   for (const row of await pool.query([OTHER_SCHEMAS, place.muon_outbox])) {
     const schema = String(row.schema);
     const otherOutbox = pool.withSchemas({ muon_outbox: schema, muon_handled: schema });

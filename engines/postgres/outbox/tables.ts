@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
+import { checkFormat, formatMarkerIn } from "../../../runtime/model/stored_format.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { unexpectedRowsError } from "../../../os/outbox/sql/rows.ts";
 import {
@@ -233,7 +233,7 @@ async function readTableState(connection: PostgresConnection, location: OutboxLo
   ]);
   if (typeof row?.indexed !== "boolean") throw unexpectedRowsError();
   // The format version is stored in the table's comment, which every role may read.
-  checkFormat("the table muon_outbox", markerIn(String(row.comment)));
+  checkFormat("the table muon_outbox", formatMarkerIn(String(row.comment)));
   return {
     tables: { ...location, indexed: row.indexed, mayLockRows: row.mayLockRows === true },
     missing: tableNames("postgres").filter((name) => !row[name]),

@@ -11,7 +11,7 @@ import {
   SCHEMA_LOCK_SQL,
   type TablesLocationOptions,
 } from "../client/tables_location.ts";
-import { creationAdvice } from "../../../runtime/engine_support/errors.ts";
+import { tableCreationAdvice } from "../../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
@@ -163,7 +163,7 @@ function adviceFor(
   if (current && canApply || !writes || session.readOnly) return [];
   const advice = current
     ? `Run as the owner: GRANT EXECUTE ON FUNCTION ${schema}.muon_kv_apply TO role`
-    : creationAdvice("store", "postgres", schema);
+    : tableCreationAdvice("store", "postgres", schema);
   return [
     `this role cannot use the store's newest functions, so writes get slower between two vacuums. ${advice}`,
   ];

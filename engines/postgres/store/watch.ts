@@ -9,7 +9,7 @@ import type { Kv, KvEntry } from "../../../os/store/kv.ts";
 import { LIST_PAGE_ENTRIES, readInPages } from "../../../os/store/ranges.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { idlePeriod, savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
+import { idlePollInterval, savesStatements, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
@@ -174,7 +174,7 @@ export class PostgresWatches {
     const due = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
       const untilDue = due - this.#clock.now();
-      const untilPoll = untilBeat(this.#clock, idlePeriod(this.#clock, FALLBACK_POLL_INTERVAL));
+      const untilPoll = timeUntilPollTick(this.#clock, idlePollInterval(this.#clock, FALLBACK_POLL_INTERVAL));
       await feed.wait(Math.min(untilDue, untilPoll));
       if (untilDue <= untilPoll || feed.isWoken) return;
       const condition = hasChangedCondition(seen, rangesOf(feed));
@@ -269,7 +269,7 @@ export class PostgresWatches {
     for (
       ;
       !this.shared.isIdle;
-      await sleep(clock, untilBeat(clock, BUCKET_POLL_INTERVAL), { background: true })
+      await sleep(clock, timeUntilPollTick(clock, BUCKET_POLL_INTERVAL), { background: true })
     ) {
       const rows = await this.#client.run(async (session, { version }) => {
         const { position, changed } = SQL_BY_FORMAT[version]!;

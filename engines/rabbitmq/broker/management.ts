@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine_support/address.ts";
-import type { Failure } from "../../../runtime/engine_support/errors.ts";
+import { type Address, type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
+import type { EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import {
   HttpCluster,
   type HttpClusterOptions,
@@ -14,7 +14,7 @@ import {
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { QueueSettings } from "./policies.ts";
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "RabbitMQ's management API",
   usage: "http://host:port or https://host:port",
   port: 15_672,
@@ -77,7 +77,7 @@ export class RabbitManagementApi {
   }
 }
 
-function classifyResponse({ status }: HttpResponse): readonly [Failure, string] | undefined {
+function classifyResponse({ status }: HttpResponse): readonly [EngineFailure, string] | undefined {
   if (status === 200 || status === 404) return undefined;
   if (status !== 401 && status !== 403) return ["unreachable", `it responds with status ${status}`];
   return ["denied", 'it refuses the account: check the password, and give the user the tag "management"'];

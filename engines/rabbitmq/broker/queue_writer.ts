@@ -6,7 +6,7 @@
 
 import type { Options, Replies } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
+import { type EngineFailure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { givenReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { AMQP_REPLY_CODES, type RabbitMq, replyCodeOf } from "../client/rabbitmq.ts";
@@ -99,7 +99,7 @@ export class QueueWriter {
   }
 }
 
-function adviceFor(failure: Failure | undefined, queue: string): string | undefined {
+function adviceFor(failure: EngineFailure | undefined, queue: string): string | undefined {
   switch (failure) {
     case "denied":
       return `Grant this account "configure" and "read" on "${queue}", and "write" on "amq.default"`;

@@ -17,7 +17,7 @@ import {
 } from "../../../runtime/broker/native.ts";
 import { createPipelinedPublishers } from "../../../runtime/broker/pipeline.ts";
 import { type ExternalMarker, externalMarkerOf, pickExternalMarker } from "../../../runtime/broker/routes.ts";
-import { TEXT } from "../../../runtime/engine_support/address.ts";
+import { TEXT_VALUE } from "../../../runtime/engine_support/address.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
@@ -46,7 +46,7 @@ const ADDRESS_OPTIONS = {
   queue: /\{queue\}/,
   format: MESSAGE_FORMAT_PATTERN,
   envelope: ENVELOPE_RULE_PATTERN,
-  management: TEXT,
+  management: TEXT_VALUE,
   dead_letters: /^(keep|reject)$/,
   bind: /^(true|false)$/,
 };

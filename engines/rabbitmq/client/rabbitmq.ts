@@ -6,8 +6,8 @@
 
 import type { Channel, ChannelModel, ConfirmChannel } from "amqplib";
 import { type Address, parseAddress, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
-import { type Socket, writeTogether } from "../../../runtime/engine_support/node_streams.ts";
+import { EngineError, type EngineFailure } from "../../../runtime/engine_support/errors.ts";
+import { coalesceWrites, type Socket } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, rejectAfter, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
@@ -44,7 +44,7 @@ export const AMQP_REPLY_CODES = { denied: 403, missing: 404, locked: 405, refuse
  * The kind of failure for each known error message of the server or TLS. Any other error means that the server is
  * unreachable.
  */
-const FAILURE_PATTERNS: readonly (readonly [RegExp, Failure])[] = [
+const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure])[] = [
   [/Handshake terminated by server: 403/, "login"],
   [/ACCESS.REFUSED/, "denied"],
   [/No channels left/, "refused"],
@@ -240,7 +240,7 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   /** Returns an error for a failed operation. `action` completes the message "cannot …". */
-  error(action: string, cause: unknown, failure: Failure = classifyAmqpError(cause)): MuonError {
+  error(action: string, cause: unknown, failure: EngineFailure = classifyAmqpError(cause)): MuonError {
     if (cause instanceof MuonError) return cause;
     const message = messageOf(cause);
     const reason = /with message "(.*)"$/s.exec(message)?.[1] ??
@@ -320,7 +320,7 @@ export class RabbitMq implements AsyncDisposable {
 
   #watch(model: ChannelModel): ChannelModel {
     const { address: { text: servers }, log } = this.#options;
-    writeTogether(socketOf(model));
+    coalesceWrites(socketOf(model));
     return model.on("error", ignore).on("blocked", (reason: string) => {
       this.blocked = reason;
       log.warn("RabbitMQ takes no messages for now", { servers, reason });
@@ -353,7 +353,7 @@ export function closeChannel(channel: Channel): Promise<void> {
 }
 
 /** Classifies the error of a failed request as a kind of failure. */
-export function classifyAmqpError(error: unknown): Failure {
+export function classifyAmqpError(error: unknown): EngineFailure {
   return FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 

@@ -7,35 +7,35 @@
 import type { RedisOptions } from "ioredis";
 import {
   type Address,
-  type AddressForm,
-  BOOLEAN,
-  COUNT,
+  type AddressFormat,
+  BOOLEAN_VALUE,
   parseAddress,
   type Server,
-  TEXT,
+  TEXT_VALUE,
+  WHOLE_NUMBER_VALUE,
 } from "../../../runtime/engine_support/address.ts";
 import { isIpHost, nodeTlsOptions } from "../../../runtime/engine_support/tls_options.ts";
 import { withServerNames } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "Redis",
   usage: "host:port, or redis://user:password@host:port/database, with rediss: for TLS, or unix:///path",
   sockets: true,
   port: 6379,
   schemes: { redis: { secure: false }, rediss: { secure: true } },
-  path: COUNT,
+  path: WHOLE_NUMBER_VALUE,
   options: {
-    db: COUNT,
+    db: WHOLE_NUMBER_VALUE,
     family: /^[046]$/,
-    username: TEXT,
-    password: TEXT,
-    tls: BOOLEAN,
-    servername: TEXT,
-    master_name: TEXT,
-    sentinel_username: TEXT,
-    sentinel_password: TEXT,
-    wait: COUNT,
+    username: TEXT_VALUE,
+    password: TEXT_VALUE,
+    tls: BOOLEAN_VALUE,
+    servername: TEXT_VALUE,
+    master_name: TEXT_VALUE,
+    sentinel_username: TEXT_VALUE,
+    sentinel_password: TEXT_VALUE,
+    wait: WHOLE_NUMBER_VALUE,
   },
 };
 

@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { Failure } from "../../../runtime/engine_support/errors.ts";
+import type { EngineFailure } from "../../../runtime/engine_support/errors.ts";
 import { isError, messageOf, MuonError } from "../../../runtime/model/errors.ts";
 
 /**
  * Maps error messages to a kind of failure and advice for the user. Some patterns also match after a dash, because
  * before version 7, Redis puts a text and a dash before the error of a script.
  */
-const KNOWN_ERRORS: readonly (readonly [RegExp, Failure, string])[] = [
+const KNOWN_ERRORS: readonly (readonly [RegExp, EngineFailure, string])[] = [
   [/(^|-)OOM /, "full", ". Give it more memory, or keep less"],
   [/(^|-)MISCONF /, "full", ". Its disk may be full"],
   [

@@ -12,7 +12,11 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { loadPackage, PackageError, rethrow } from "../../../runtime/system/packages.ts";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { certificateAdvice, EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import {
+  certificateAdvice,
+  EngineError,
+  type EngineFailure,
+} from "../../../runtime/engine_support/errors.ts";
 import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { RedisAddress } from "./address.ts";
 import { adviceFor, isPermanentError, isReplyError, isTemporaryError } from "./errors.ts";
@@ -432,7 +436,7 @@ export class RedisConnection implements AsyncDisposable {
     );
   }
 
-  #error(failure: Failure, reason: string, cause?: unknown): EngineError {
+  #error(failure: EngineFailure, reason: string, cause?: unknown): EngineError {
     return new EngineError(failure, reason, { engine: "Redis", servers: this.server, cause });
   }
 }

@@ -10,7 +10,7 @@
 
 import type * as Library from "node-zookeeper-client";
 import { type Address, hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
-import { EngineError, type Failure, reasonOf } from "../../../runtime/engine_support/errors.ts";
+import { EngineError, type EngineFailure, reasonOf } from "../../../runtime/engine_support/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { looseText } from "../../../runtime/util/bytes.ts";
@@ -367,7 +367,7 @@ export class ZooKeeperConnection {
     });
   }
 
-  #end(reason: string, failure: Failure = "unreachable"): void {
+  #end(reason: string, failure: EngineFailure = "unreachable"): void {
     if (this.lost.aborted) return;
     const error = this.#errorOf(failure, reason);
     this.#lossController.abort(error);
@@ -376,7 +376,7 @@ export class ZooKeeperConnection {
     for (const reject of this.#pendingRejections) reject(error);
   }
 
-  #errorOf(failure: Failure, reason: string): EngineError {
+  #errorOf(failure: EngineFailure, reason: string): EngineError {
     return new EngineError(failure, reason, { engine: "ZooKeeper", servers: hostAndPort(this.#server) });
   }
 

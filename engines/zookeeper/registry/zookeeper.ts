@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine_support/address.ts";
+import { type Address, type AddressFormat, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import {
   type Ensemble,
@@ -35,7 +35,7 @@ import { parseCurator, pathOfService } from "./format.ts";
 /** The timeout of the session that is used for reading, in ms. */
 const READ_SESSION_TIMEOUT = 10_000;
 
-const ADDRESS_FORMAT: AddressForm = {
+const ADDRESS_FORMAT: AddressFormat = {
   engine: "ZooKeeper",
   usage:
     "user:password@host:port,host:port/path, with a digest login or none; its client has neither TLS nor SASL",

@@ -9,7 +9,7 @@ import type { Broker, Message, PublishMessageOptions } from "../../../runtime/br
 import type { EdgeCore } from "../../../runtime/edge/core.ts";
 import type { EdgeEnvironment } from "../../../runtime/edge/options.ts";
 import type { EdgeSettings } from "../../../runtime/edge/settings.ts";
-import type { WaitUntil } from "../../../runtime/edge/visit.ts";
+import type { WaitUntil } from "../../../runtime/edge/invocation.ts";
 import { normalizedServerName } from "../../../runtime/events/broker_name.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
@@ -72,7 +72,7 @@ async function withBroker(
 ): Promise<Response> {
   const { core, waitUntil } = await start();
   const visit = core.visit(waitUntil, environment);
-  return new Response(encodeCbor(await visit.during(() => work(visit.mesh.broker))));
+  return new Response(encodeCbor(await visit.keepOpenDuring(() => work(visit.mesh.broker))));
 }
 
 function workerSettings(settings: EdgeSettings): WorkerSettings {

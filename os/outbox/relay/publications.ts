@@ -16,7 +16,7 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { timeToSend } from "../../../runtime/engine_support/silence.ts";
 import { decodeEvent, metadataOf } from "../../../runtime/events/event_codec.ts";
 import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/event_credentials.ts";
-import { partsOf } from "../../../runtime/mesh/own_parts.ts";
+import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
 import { MuonError, type Status } from "../../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/model/stored_format.ts";
@@ -112,7 +112,7 @@ export class PublicationSequence {
       return decodeFailureOf(cause);
     }
     const { form: { external, ...form }, header } = stored;
-    const isExternal = externalBrokerOf(partsOf(this.#context).broker, topic) !== undefined;
+    const isExternal = externalBrokerOf(meshInternalsOf(this.#context).broker, topic) !== undefined;
     if (external && !isExternal) return { error: missingRouteError(topic), kind: "passing" };
     const metadata = metadataOf(header);
     const trustedOptions = {
@@ -153,7 +153,7 @@ export class PublicationSequence {
    * another broker.
    */
   async #findBrokerMismatch(topic: string): Promise<PublishFailure | undefined> {
-    const subscriber = await partsOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
+    const subscriber = await meshInternalsOf(this.#context).findElsewhere?.(topic, MAX_REGISTRY_RECORD_AGE);
     if (subscriber === undefined) return undefined;
     const detail = `The subscriber ${subscriber.service} uses the broker ${subscriber.broker}`;
     const error = new MuonError("failed_precondition", detail, { id: "muon.outbox" });

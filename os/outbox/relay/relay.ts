@@ -6,8 +6,8 @@
 
 import { routesOf } from "../../../runtime/broker/routes.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
-import { partsOf } from "../../../runtime/mesh/own_parts.ts";
-import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
+import { meshInternalsOf } from "../../../runtime/mesh/mesh_internals.ts";
+import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { sleepUntilPoll } from "../../../runtime/system/clock.ts";
 import { type BatchOutcome, OUTBOX_BATCH_SIZE, type OutboxEntry, type RelaySource } from "../outbox_store.ts";
 import { BrokerPublishers } from "./broker_publishers.ts";
@@ -87,7 +87,7 @@ export class Relay implements AsyncDisposable {
     this.#leases = new LaneLeases(store, clock);
     this.#stall = new StallDetector(clock);
     const dependencies = { codecs, context, stall: this.#stall };
-    const routes = routesOf(partsOf(context).broker);
+    const routes = routesOf(meshInternalsOf(context).broker);
     this.#publisher = new PagePublisher(dependencies);
     this.#brokers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
     this.#cleanUp = new OutboxCleanUp(store, { clock, log: context.log, signal: this.#closing.signal });
@@ -174,7 +174,9 @@ export class Relay implements AsyncDisposable {
           untilNext > 0 ? untilNext : Infinity,
           this.#brokers?.longestSleep ?? Infinity,
         );
-        const quietPoll = savesStatements(clock) ? untilBeat(clock, SLOW_BEAT) : QUIET_POLL_INTERVAL;
+        const quietPoll = savesStatements(clock)
+          ? timeUntilPollTick(clock, SLOW_POLL_INTERVAL)
+          : QUIET_POLL_INTERVAL;
         await this.#pause({ poll: round.isQuiet ? quietPoll : POLL_INTERVAL, due }, { unlessWoken: true });
         busyDelay = isBusy ? Math.min(POLL_INTERVAL, 2 * busyDelay) : FIRST_BUSY_DELAY;
       }

@@ -9,7 +9,11 @@
  * @module
  */
 
-import { afterSilence, LOOK, type SilenceOptions } from "../../../runtime/engine_support/silence.ts";
+import {
+  afterSilence,
+  type SilenceOptions,
+  TRANSFER_CHECK_INTERVAL,
+} from "../../../runtime/engine_support/silence.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 
@@ -138,7 +142,8 @@ export class BorrowedPool<On> {
     const borrowed = await this.#withTimeout(borrowing, {
       timeout,
       hasReceived: () =>
-        this.#clock.now() - this.#lastResponseAt <= LOOK && this.#clock.now() - began < MAX_TIMEOUT,
+        this.#clock.now() - this.#lastResponseAt <= TRANSFER_CHECK_INTERVAL &&
+        this.#clock.now() - began < MAX_TIMEOUT,
       giveUp: () => {
         borrowing.then(
           (lateConnection) => (this.#recordLatency(began), lateConnection.end("done")),

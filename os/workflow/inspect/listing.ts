@@ -4,7 +4,7 @@
  * @module
  */
 
-import { savesStatements } from "../../../runtime/system/beat.ts";
+import { savesStatements } from "../../../runtime/system/poll_tick.ts";
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { KvEntry } from "../../store/kv.ts";
 import type { Engine } from "../engine.ts";

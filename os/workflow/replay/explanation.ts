@@ -6,7 +6,7 @@
  */
 
 import type { Status } from "../../../runtime/model/errors.ts";
-import { leadOfOldRun } from "../../../runtime/model/deprecated/old_error_texts.ts";
+import { parseOldRunReason } from "../../../runtime/model/deprecated/old_error_texts.ts";
 import { digest } from "../../responses/digest.ts";
 
 /** The content of a run's `reason` as fields, which do not depend on its wording. */
@@ -53,7 +53,7 @@ export function explainError(
  * the text.
  */
 export function reasonFieldsOf({ reason = "", reasonFields }: RunExplanation): ReasonFields {
-  return reasonFields?.digest === shortDigest(reason) ? reasonFields : leadOfOldRun(reason);
+  return reasonFields?.digest === shortDigest(reason) ? reasonFields : parseOldRunReason(reason);
 }
 
 function shortDigest(reason: string): string {

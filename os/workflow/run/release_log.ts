@@ -5,7 +5,7 @@
  */
 
 import { CallLog } from "../../../runtime/server/call_log.ts";
-import { alsoReporting } from "../../../runtime/system/error_reports.ts";
+import { attachUnloggedError } from "../../../runtime/system/error_reports.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { toLoggableError } from "../replay/journal_entries.ts";
 import type { MethodOutcome } from "../replay/replay.ts";
@@ -26,7 +26,7 @@ export function logRunRelease(
     const fault = outcome?.as === "failed" && CallLog.isFault(outcome.error.status)
       ? outcome.error
       : undefined;
-    log.warn("run failed", alsoReporting(fault, { reason }));
+    log.warn("run failed", attachUnloggedError(fault, { reason }));
   } else if (state === "done" && inbox.length > 0) {
     const signals = [...new Set(inbox.map(({ signal }) => signal))].join(", ");
     log.warn("a run has ended with unread signals; flow.restart would keep them", {

@@ -6,7 +6,7 @@
 
 import { declaredOf } from "../../../runtime/model/declared_detail.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
-import { hasUnknownOutcome, isOwnError } from "../../../runtime/model/own_errors.ts";
+import { hasUnknownOutcome, isRaisedByMuon } from "../../../runtime/model/own_errors.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { isUnexpectedFailure } from "../../responses/failures.ts";
 import { explainError, type RunExplanation } from "../replay/explanation.ts";
@@ -46,7 +46,7 @@ const HOW_TO_UNDO_HINT =
 
 /** Whether the user's code has raised an error on purpose, so that the error may fail a run and start its undos. */
 export function isDeliberate(error: MuonError): boolean {
-  return declaredOf(error) !== undefined || !(isUnexpectedFailure(error) || isOwnError(error));
+  return declaredOf(error) !== undefined || !(isUnexpectedFailure(error) || isRaisedByMuon(error));
 }
 
 /**

@@ -7,7 +7,7 @@
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
-import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
+import { savesStatements, SLOW_POLL_INTERVAL, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../store/announcements.ts";
 import { bucketOf } from "../../store/kv.ts";
@@ -159,7 +159,7 @@ export class WorkflowWorker {
         isFailing = true;
       }
       if (!gates.hasRate) return;
-      const delay = untilBeat(
+      const delay = timeUntilPollTick(
         clock,
         Math.max(LIMITER_CHECK_INTERVAL.least, pages * LIMITER_CHECK_INTERVAL.page),
       );
@@ -195,7 +195,7 @@ export class WorkflowWorker {
     const slotWaitMonitor = new SlotWaitMonitor(this.#dependencies);
     let pollAt = -Infinity;
     const onAnnouncement = (): void => {
-      pollAt = Math.min(pollAt, clock.now() + untilBeat(clock, POLL_INTERVAL));
+      pollAt = Math.min(pollAt, clock.now() + timeUntilPollTick(clock, POLL_INTERVAL));
       wakeup.raise();
     };
     while (!stopping.aborted) {
@@ -203,8 +203,10 @@ export class WorkflowWorker {
       await nextTurn();
       wakeup.clear();
       if (slots.freeSlots > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#nextDueAt)) {
-        const pollInterval = this.#receivesAnnouncements && slots.isEmpty ? SLOW_BEAT : POLL_INTERVAL;
-        pollAt = clock.now() + untilBeat(clock, pollInterval);
+        const pollInterval = this.#receivesAnnouncements && slots.isEmpty
+          ? SLOW_POLL_INTERVAL
+          : POLL_INTERVAL;
+        pollAt = clock.now() + timeUntilPollTick(clock, pollInterval);
         void this.#followAnnouncements(onAnnouncement, stopping);
         await this.#scanDueRuns(job, slots, { ahead: isNotified ? Infinity : pollInterval, stopping });
       }
@@ -234,7 +236,7 @@ export class WorkflowWorker {
    */
   async #followAnnouncements(onAnnouncement: () => void, stopping: AbortSignal): Promise<void> {
     const { runs: { store, keys }, workflow, system: { clock } } = this.#dependencies;
-    if (!savesStatements(clock) || workflow.settings.lease < SLOW_BEAT) return;
+    if (!savesStatements(clock) || workflow.settings.lease < SLOW_POLL_INTERVAL) return;
     const kv = await store.open().catch((): undefined => undefined) as WithAnnouncements | undefined;
     this.#receivesAnnouncements =
       await kv?.[FOLLOW_ANNOUNCEMENTS]?.(bucketOf(keys.of("due")), onAnnouncement, stopping) === true;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { definitionOf, SILENT } from "../../../mod.ts";
-import { hostedJob } from "../../../runtime/mesh/jobs.ts";
+import { createHostedJob } from "../../../runtime/mesh/jobs.ts";
 import { Values } from "../../../runtime/model/context.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import { newTraceparent } from "../../../runtime/model/trace.ts";
@@ -15,7 +15,7 @@ async function edgeWith(world, method, options) {
   const scheduler = (await world.mesh()).use(definition.jobs[0].scheduler);
   const { operations, parts: { system } } = await scheduler.engineOf("shop");
   const how = { system, stopping: new AbortController().signal, components: { log: SILENT } };
-  const job = hostedJob({ definition, implementation: new Shop() }, definition.jobs[0], how);
+  const job = createHostedJob({ definition, implementation: new Shop() }, definition.jobs[0], how);
   const metadata = Metadata.from({ traceparent: newTraceparent(system.entropy) });
   return {
     start: (id) => operations.start({ id }, { metadata, values: new Values(), remaining: () => Infinity }),

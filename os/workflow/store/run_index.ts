@@ -9,7 +9,7 @@
  * @module
  */
 
-import { savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
+import { savesStatements, timeUntilPollTick } from "../../../runtime/system/poll_tick.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { byUtf8, isUnavailable, type KvEntry, type KvStep } from "../../store/kv.ts";
@@ -137,7 +137,7 @@ export class RunIndex {
     // Pause for as long as the round took, so that a full comparison uses at most half of the time.
     if (this.#isComparing) return now - began;
     return this.#writes < ROUND_TRIGGER.writes
-      ? untilBeat(this.#clock, ROUND_TRIGGER.after)
+      ? timeUntilPollTick(this.#clock, ROUND_TRIGGER.after)
       : Math.max(0, this.#nextRound.earliest - now);
   }
 

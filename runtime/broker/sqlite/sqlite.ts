@@ -7,7 +7,7 @@
 import { definePlugin } from "../../plugin/plugin.ts";
 import type { Registry } from "../../registry/registry.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
-import { fileIn } from "../../system/namespace.ts";
+import { fileInNamespace } from "../../system/namespace.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
 import { unsharedFilesOf } from "../../system/unshared_files.ts";
@@ -82,7 +82,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
   const path = (): string =>
-    fileIn(namespace, typeof configuredPath === "string" ? configuredPath : configuredPath());
+    fileInNamespace(namespace, typeof configuredPath === "string" ? configuredPath : configuredPath());
   const onUse = (): void => {
     if (hasDefaultFile()) unsharedFilesOf(broker)?.use("broker");
   };

@@ -11,7 +11,7 @@ import { MuonError } from "../../model/errors.ts";
 import { dateOf, NOT_PLAIN, textIn } from "./plain_reader.ts";
 
 /** The size of the largest bignum that is read, in bytes. The time to read a bignum grows with the square of its length. */
-export const MAX_BIGNUM = 64;
+export const MAX_BIGNUM_BYTES = 64;
 
 const UNSIGNED = 0;
 const NEGATIVE = 1;
@@ -164,8 +164,8 @@ function readTagged(tag: number, { start, depth }: Position): unknown {
     case 2:
     case 3:
       if (major !== BYTES) throw malformedError(`tag ${tag} is a bignum, and holds no bytes`, start);
-      if (offset - contentOffset > MAX_BIGNUM + 2) {
-        throw malformedError(`a bignum of more than ${MAX_BIGNUM} bytes`, start);
+      if (offset - contentOffset > MAX_BIGNUM_BYTES + 2) {
+        throw malformedError(`a bignum of more than ${MAX_BIGNUM_BYTES} bytes`, start);
       }
       return tag === 2 ? bigintOf(value as Uint8Array) : -1n - bigintOf(value as Uint8Array);
     case 258:

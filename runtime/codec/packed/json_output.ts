@@ -7,7 +7,7 @@
 
 import { hasFourDigitYear, isoTime } from "../../util/iso_time.ts";
 import { DEEPEST, encodePlain, LONGEST } from "../cbor/plain_writer.ts";
-import { AS_JSON } from "./format.ts";
+import { JSON_OUTPUT_MARK } from "./format.ts";
 
 const { hasOwnProperty } = Object.prototype;
 
@@ -26,7 +26,7 @@ export class JsonOutput {
  * `JSON.stringify` cannot write correctly, and the remaining parts are shared with the original. Only the copy is
  * encoded, so getters run no more often than for CBOR.
  */
-export class Snapshot {
+export class JsonSnapshot {
   readonly #maxMessage: number;
   readonly #copy: unknown;
   /** Whether `JSON.stringify` writes the copy as a gateway would. */
@@ -71,7 +71,7 @@ export class Snapshot {
       : message;
   }
 
-  /** Returns the copy with its original dates restored. After that, {@link Snapshot.toMessage} must not be called. */
+  /** Returns the copy with its original dates restored. After that, {@link JsonSnapshot.toMessage} must not be called. */
   toValue(): unknown {
     const dates = this.#dates;
     for (let i = 0; i < dates.length; i += 3) {
@@ -151,7 +151,7 @@ export class Snapshot {
 }
 
 /**
- * Returns a message that consists of {@link AS_JSON} and the JSON text. The JSON is encoded as a CBOR text, in a buffer
+ * Returns a message that consists of {@link JSON_OUTPUT_MARK} and the JSON text. The JSON is encoded as a CBOR text, in a buffer
  * of the plain writer, and the marker byte then replaces that text's header.
  */
 function toJsonMessage(json: string): Uint8Array | undefined {
@@ -159,6 +159,6 @@ function toJsonMessage(json: string): Uint8Array | undefined {
   if (text === undefined) return undefined;
   const info = text[0]! & 31;
   const message = text.subarray(info < 24 ? 0 : 1 << (info - 24));
-  message[0] = AS_JSON;
+  message[0] = JSON_OUTPUT_MARK;
   return message;
 }

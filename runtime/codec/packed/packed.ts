@@ -11,8 +11,8 @@ import type { CborMarshal } from "../cbor/cbor.ts";
 import { DEEPEST, encodePlain } from "../cbor/plain_writer.ts";
 import type { Marshal, PackingLimits } from "../codec.ts";
 import type { Packer } from "../codecs.ts";
-import { AS_JSON, PACKED } from "./format.ts";
-import { JsonOutput, Snapshot } from "./json_output.ts";
+import { JSON_OUTPUT_MARK, PACKED_MARK } from "./format.ts";
+import { JsonOutput, JsonSnapshot } from "./json_output.ts";
 import { decodePacked } from "./reader.ts";
 import { PackedWriter } from "./writer.ts";
 
@@ -53,7 +53,7 @@ class PackedMarshal implements Marshal {
     const writer = new PackedWriter(this.#cbor);
     try {
       if (this.#jsonRole === "writes") {
-        const snapshot = new Snapshot(value, this.#limits.maxSent);
+        const snapshot = new JsonSnapshot(value, this.#limits.maxSent);
         const json = snapshot.toMessage();
         if (json !== undefined) return json;
         data = snapshot.toValue();
@@ -76,8 +76,8 @@ class PackedMarshal implements Marshal {
   }
 
   decode(bytes: Uint8Array): unknown {
-    if (bytes[0] === AS_JSON && this.#jsonRole === "reads") return new JsonOutput(bytes.subarray(1));
-    if (bytes[0] !== PACKED) return this.#plain.decode(bytes);
+    if (bytes[0] === JSON_OUTPUT_MARK && this.#jsonRole === "reads") return new JsonOutput(bytes.subarray(1));
+    if (bytes[0] !== PACKED_MARK) return this.#plain.decode(bytes);
     const value = decodePacked(bytes, this.#limits.maxReceived, this.#cbor.maxDepth);
     return this.#plain === this.#cbor ? value : this.#plain.decode(this.#cbor.encode(value));
   }
@@ -89,7 +89,7 @@ class PackedMarshal implements Marshal {
   #withinLimit(message: Uint8Array, keyBytes: number): Uint8Array {
     // An upper bound on the size of the plain CBOR. Only a key of 65,536 bytes or more takes fewer bytes in JSON.
     const maxPlainSize = message.length + keyBytes + (message.length >> 15);
-    return message[0] === PACKED && maxPlainSize > this.#limits.maxSent
+    return message[0] === PACKED_MARK && maxPlainSize > this.#limits.maxSent
       ? unpack(message, this.#cbor)
       : message;
   }
@@ -101,7 +101,7 @@ function maxWriteDepthOf(cbor: CborMarshal): number {
 }
 
 function unpack(message: Uint8Array, cbor: CborMarshal): Uint8Array {
-  if (message[0] !== PACKED) return message.slice();
+  if (message[0] !== PACKED_MARK) return message.slice();
   const data = decodePacked(message, Infinity, maxWriteDepthOf(cbor));
   return encodePlain(data) ?? cbor.encodeData(data);
 }

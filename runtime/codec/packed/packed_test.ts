@@ -15,7 +15,7 @@ import { toHex } from "../../util/bytes.ts";
 import { cbor } from "../cbor/cbor.ts";
 import { readCbor } from "../cbor/reader.ts";
 import type { Marshal } from "../codec.ts";
-import { AS_JSON, HEADER, PACKED } from "./format.ts";
+import { JSON_OUTPUT_MARK, PACKED_HEADER_BYTES, PACKED_MARK } from "./format.ts";
 import { createPacker } from "./packed.ts";
 
 const ROWS = rowsOf(50);
@@ -42,8 +42,8 @@ test("small values, numbers, long texts and bytes stay plain CBOR", () => {
 /** Returns the JSON list of a value's packed message. */
 function jsonOf(value: unknown): unknown {
   const bytes = Buffer.from(packed().encode(value));
-  assert.equal(bytes[0], PACKED);
-  return JSON.parse(PLAIN.decode(bytes.subarray(HEADER + bytes.readUInt32BE(1))) as string);
+  assert.equal(bytes[0], PACKED_MARK);
+  return JSON.parse(PLAIN.decode(bytes.subarray(PACKED_HEADER_BYTES + bytes.readUInt32BE(1))) as string);
 }
 
 test("keys, short texts and small integers travel as JSON, whatever else the value has", () => {
@@ -311,7 +311,7 @@ test("a toJSON of all arrays changes nothing, as in CBOR", () => {
 test("a value whose JSON is shorter than its CBOR is still too large", () => {
   const values = [Array(100).fill(0.5), { ["k".repeat(100)]: undefined }, Array(4).fill("x".repeat(65_536))];
   for (const value of values) {
-    assert.equal(packed({ json: "writes" }).encode(value)[0], AS_JSON);
+    assert.equal(packed({ json: "writes" }).encode(value)[0], JSON_OUTPUT_MARK);
     const plain = PLAIN.encode(value);
     assert.deepEqual(packed({ json: "writes", maxMessage: plain.length - 1 }).encode(value), plain);
   }

@@ -18,14 +18,14 @@ import {
 } from "../cbor/plain_reader.ts";
 import { readCbor } from "../cbor/reader.ts";
 import {
-  EMBEDDED,
-  FIRST_SHAPE,
-  FROM_JSON,
-  HEADER,
-  MAX_KEYS,
+  EMBEDDED_CBOR_MARK,
+  FIRST_SHAPE_MARK,
+  JSON_ITEM_MARK,
   MAX_SHAPE_BYTES,
+  MAX_SHAPE_KEYS,
   MAX_SHAPES,
-  NEW_SHAPE,
+  NEW_SHAPE_MARK,
+  PACKED_HEADER_BYTES,
 } from "./format.ts";
 
 const { hasOwnProperty } = Object.prototype;
@@ -39,11 +39,11 @@ const { hasOwnProperty } = Object.prototype;
  * @throws {MuonError} `invalid_argument` if the message is malformed, `resource_exhausted` if it is too large.
  */
 export function decodePacked(bytes: Uint8Array, maxMessage: number, maxDepth: number): unknown {
-  const end = HEADER + bytes[1]! * 0x1000000 + (bytes[2]! << 16 | bytes[3]! << 8 | bytes[4]!);
+  const end = PACKED_HEADER_BYTES + bytes[1]! * 0x1000000 + (bytes[2]! << 16 | bytes[3]! << 8 | bytes[4]!);
   if (!(end < bytes.length)) throw malformedError("it is cut");
   const reader = new PackedReader(jsonItemsOf(bytes.subarray(end)), maxMessage - bytes.length, maxDepth);
-  const value = decodePlain(bytes.subarray(HEADER, end), maxDepth, reader);
-  if (reader.room < 0) {
+  const value = decodePlain(bytes.subarray(PACKED_HEADER_BYTES, end), maxDepth, reader);
+  if (reader.sizeBudget < 0) {
     throw new MuonError(
       "resource_exhausted",
       `cannot read packed CBOR: with its keys, it has more than ${maxMessage} bytes (limit maxMessage)`,
@@ -84,7 +84,7 @@ interface Shape {
 
 class PackedReader implements MarkReader {
   /** The remaining size budget, in bytes. Each reuse of a shape subtracts the size of its keys. */
-  room: number;
+  sizeBudget: number;
   readonly #jsonItems: readonly unknown[];
   readonly #maxDepth: number;
   #nextJsonIndex = 0;
@@ -93,7 +93,7 @@ class PackedReader implements MarkReader {
   constructor(json: readonly unknown[], sizeBudget: number, maxDepth: number) {
     this.#jsonItems = json;
     this.#maxDepth = maxDepth;
-    this.room = sizeBudget;
+    this.sizeBudget = sizeBudget;
   }
 
   get hasUnusedJson(): boolean {
@@ -101,7 +101,7 @@ class PackedReader implements MarkReader {
   }
 
   readMarked(mark: number, levels: number): unknown {
-    if (mark === FROM_JSON) {
+    if (mark === JSON_ITEM_MARK) {
       const item = this.#jsonItems[this.#nextJsonIndex++];
       if (typeof item === "string") return item;
       if (typeof item !== "object" || item === null || levels === 0) return NOT_PLAIN;
@@ -109,8 +109,8 @@ class PackedReader implements MarkReader {
         ? fillList(item, levels)
         : fillObject(item as Record<string, unknown>, levels);
     }
-    if (mark === EMBEDDED) return readEmbedded(levels, this.#maxDepth);
-    const shape = mark === NEW_SHAPE ? this.#readShape() : this.#knownShape(mark - FIRST_SHAPE);
+    if (mark === EMBEDDED_CBOR_MARK) return readEmbedded(levels, this.#maxDepth);
+    const shape = mark === NEW_SHAPE_MARK ? this.#readShape() : this.#knownShape(mark - FIRST_SHAPE_MARK);
     return shape === undefined || levels === 0 ? NOT_PLAIN : readRow(shape.keys, levels);
   }
 
@@ -120,14 +120,14 @@ class PackedReader implements MarkReader {
    */
   #knownShape(shapeIndex: number): Shape | undefined {
     const shape = this.#shapes[shapeIndex];
-    return shape === undefined || (this.room -= shape.size) < 0 ? undefined : shape;
+    return shape === undefined || (this.sizeBudget -= shape.size) < 0 ? undefined : shape;
   }
 
   /** Reads the keys of a new shape. Returns `undefined` if the shape is malformed, or exceeds a limit. */
   #readShape(): Shape | undefined {
     const unreadBefore = unreadBytes();
     const count = readHead(0x80);
-    if (count === -1 || count > MAX_KEYS || this.#shapes.length === MAX_SHAPES) return undefined;
+    if (count === -1 || count > MAX_SHAPE_KEYS || this.#shapes.length === MAX_SHAPES) return undefined;
     const keys: string[] = [];
     for (let i = 0; i < count; i++) {
       const key = readKey();

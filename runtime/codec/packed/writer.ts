@@ -20,14 +20,14 @@ import {
   writtenBytes,
 } from "../cbor/plain_writer.ts";
 import {
-  EMBEDDED,
-  FIRST_SHAPE,
-  FROM_JSON,
-  MAX_KEYS,
+  EMBEDDED_CBOR_MARK,
+  FIRST_SHAPE_MARK,
+  JSON_ITEM_MARK,
   MAX_SHAPE_BYTES,
+  MAX_SHAPE_KEYS,
   MAX_SHAPES,
-  NEW_SHAPE,
-  PACKED,
+  NEW_SHAPE_MARK,
+  PACKED_MARK,
 } from "./format.ts";
 
 /**
@@ -134,7 +134,7 @@ export class PackedWriter implements ContainerWriter {
     (this.converted ??= new Map()).set(value, { key, data });
     if (data !== value && !(data instanceof Map || data instanceof Set)) return write(data, levels);
     this.#jsonItems ??= [];
-    return writeByte(EMBEDDED) && write(plainBytes(this.#cbor.encodeData(data)), levels);
+    return writeByte(EMBEDDED_CBOR_MARK) && write(plainBytes(this.#cbor.encodeData(data)), levels);
   }
 
   finish(): boolean {
@@ -145,7 +145,7 @@ export class PackedWriter implements ContainerWriter {
     // Do not pack if a key has a lone surrogate. Replacing it with U+FFFD can make two keys equal, and the reader would
     // then fill the wrong fields.
     if (json !== rawJson && items.some(hasIllFormedKey)) return false;
-    return prependLength(PACKED) && writeText(json);
+    return prependLength(PACKED_MARK) && writeText(json);
   }
 
   #writeMap(value: Fields, keys: readonly string[], levels: number): boolean {
@@ -231,7 +231,7 @@ export class PackedWriter implements ContainerWriter {
 
   #addToJson(item: JsonItem, length: number): boolean {
     (this.#jsonItems ??= []).push(item);
-    return (this.#jsonLength += length) <= LONGEST && writeByte(FROM_JSON);
+    return (this.#jsonLength += length) <= LONGEST && writeByte(JSON_ITEM_MARK);
   }
 
   /**
@@ -245,7 +245,7 @@ export class PackedWriter implements ContainerWriter {
     if (existingShape !== undefined || shapes.length === MAX_SHAPES) return existingShape;
     const keys = Object.keys(first);
     if (!canBeShape(keys) || !hasKeys(second, keys)) return undefined;
-    shapes.push({ keys, mark: NEW_SHAPE, size: 0 });
+    shapes.push({ keys, mark: NEW_SHAPE_MARK, size: 0 });
     return shapes.at(-1);
   }
 
@@ -263,11 +263,11 @@ export class PackedWriter implements ContainerWriter {
   /** Writes the marker byte of a shape, followed by its keys if the shape is new. */
   #writeShape(shape: Shape): boolean {
     if (!writeByte(shape.mark) || (this.keyBytes += shape.size) > LONGEST) return false;
-    if (shape.mark !== NEW_SHAPE) return true;
+    if (shape.mark !== NEW_SHAPE_MARK) return true;
     const startOffset = writtenBytes();
     writeHead(0x80, shape.keys.length);
     for (const key of shape.keys) if (!writeText(key)) return false;
-    shape.mark = FIRST_SHAPE + this.#writtenShapes++;
+    shape.mark = FIRST_SHAPE_MARK + this.#writtenShapes++;
     shape.size = writtenBytes() - startOffset;
     return true;
   }
@@ -337,7 +337,7 @@ function hasKeys(value: Fields, keys: readonly string[]): boolean {
 
 /** Whether a list of keys is suitable for a shape, and within its limits. */
 function canBeShape(keys: readonly string[]): boolean {
-  if (keys.length > MAX_KEYS || isCheaperAsCborMap(keys)) return false;
+  if (keys.length > MAX_SHAPE_KEYS || isCheaperAsCborMap(keys)) return false;
   // Estimate the largest possible size: a UTF-16 unit takes up to three bytes, and so does a CBOR header.
   let bytes = 3;
   for (const key of keys) {

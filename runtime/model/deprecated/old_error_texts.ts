@@ -40,7 +40,7 @@ export function reasonInOldText(
  * Parses the failure reason that an old release has stored for a workflow run. Returns the step that the text names,
  * and the index in the text at which the step's error begins.
  */
-export function leadOfOldRun(
+export function parseOldRunReason(
   reason: string,
 ): { readonly step: string | undefined; readonly errorAt: number } {
   const task = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;

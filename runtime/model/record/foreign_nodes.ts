@@ -29,7 +29,7 @@ export const SERVER_NAMES = "muon_server_names";
 export const AUTHORITY = "muon.authority";
 
 /** The prefix of the names of records that describe databases. */
-export const DATABASES = "go.micro.db.";
+export const DATABASE_RECORD_PREFIX = "go.micro.db.";
 
 /** Whether a record lists no methods because the registry does not know them, so only the service's nodes know them. */
 export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
@@ -51,5 +51,5 @@ export function namesNoProtocol({ metadata }: Node): boolean {
  * blocks a host after failed handshakes.
  */
 export function isDatabase({ name, nodes }: Pick<ServiceRecord, "name" | "nodes">): boolean {
-  return name.startsWith(DATABASES) && nodes.some(namesNoProtocol);
+  return name.startsWith(DATABASE_RECORD_PREFIX) && nodes.some(namesNoProtocol);
 }

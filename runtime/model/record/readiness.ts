@@ -43,6 +43,6 @@ export function withUnready(record: ServiceRecord, failingChecks: string | undef
 export const RETURNED_FALSE = "not well";
 
 /** Returns the reason of a failing check as logs and tools show it to people. */
-export function plainReason(reason: string): string {
+export function readableCheckReason(reason: string): string {
   return reason === RETURNED_FALSE ? "the check returned false" : reason;
 }

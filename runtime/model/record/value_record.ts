@@ -96,7 +96,7 @@ function resolve(unresolved: unknown, root: unknown): Readonly<Record<string, un
   let schema = unresolved;
   for (let n = 0; n < MAX_REFERENCES && isObject(schema); n++) {
     const { $ref, type } = schema;
-    if (typeof $ref === "string") schema = pointed($ref, root);
+    if (typeof $ref === "string") schema = resolveJsonPointer($ref, root);
     else if (Array.isArray(type)) {
       const types = type.filter((item) => item !== "null");
       return { ...schema, type: types.length === 1 ? types[0] : undefined };
@@ -116,7 +116,7 @@ function choicesOf(schema: Readonly<Record<string, unknown>>): readonly unknown[
 }
 
 /** Returns the target of a reference such as `#/$defs/User`. */
-export function pointed(reference: string, root: unknown): unknown {
+export function resolveJsonPointer(reference: string, root: unknown): unknown {
   if (!reference.startsWith("#")) return undefined;
   let target = root;
   for (const part of reference.slice(1).split("/").filter((item) => item !== "")) {

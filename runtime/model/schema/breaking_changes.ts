@@ -9,7 +9,12 @@
  */
 
 import type { ErrorDescription } from "./description.ts";
-import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
+import {
+  type JsonSchemaObject,
+  SchemaComparison,
+  type SchemaDifference,
+  withPathPrefix,
+} from "./schema_comparison.ts";
 
 /** Description of a service, such as a response of `Debug.Describe`. */
 export interface DescribedService {
@@ -81,7 +86,7 @@ export function breakingChanges(old: DescribedService, now: DescribedService): B
   return changes;
 }
 
-function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint): Difference[] {
+function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint): SchemaDifference[] {
   const wasStreamed = streamsOutput(before);
   if (wasStreamed !== streamsOutput(after)) {
     return [{ path: "", reason: wasStreamed ? "no longer returns a stream" : "returns a stream now" }];
@@ -97,8 +102,8 @@ function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint
     differences.push({ path: "", reason: "no longer has once(), so a repeated call runs again" });
   }
   if (after.input !== null) {
-    const input = new Comparison({ side: "input", from: before.input ?? {}, to: after.input });
-    differences.push(...below("input", input.run()));
+    const input = new SchemaComparison({ side: "input", from: before.input ?? {}, to: after.input });
+    differences.push(...withPathPrefix("input", input.run()));
     const mayOmitInput = before.input === null || before.inputOptional === true;
     if (mayOmitInput && after.inputOptional !== true && isDescribed(after.input)) {
       differences.push({ path: "input", reason: "is required now" });
@@ -106,22 +111,27 @@ function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint
   }
   if (before.output === null) return differences;
   if (after.output === null) return [...differences, { path: "output", reason: "is gone" }];
-  const output = new Comparison({ side: "output", from: after.output, to: before.output });
-  return [...differences, ...below("output", output.run())];
+  const output = new SchemaComparison({ side: "output", from: after.output, to: before.output });
+  return [...differences, ...withPathPrefix("output", output.run())];
 }
 
 function errorDifferences(
   { errors: old = {} }: DescribedEndpoint,
   { errors = {} }: DescribedEndpoint,
-): Difference[] {
-  return Object.entries(old).flatMap(([name, before]): Difference[] => {
+): SchemaDifference[] {
+  return Object.entries(old).flatMap(([name, before]): SchemaDifference[] => {
     const path = `errors.${name}`;
     if (!Object.hasOwn(errors, name)) return [{ path, reason: "is gone" }];
     const { status, data } = errors[name]!;
     if (status !== before.status) return [{ path, reason: `has the status ${status} now` }];
     if (before.data === null) return [];
     if (data === null) return [{ path: `${path}.data`, reason: "is gone" }];
-    return [...below(`${path}.data`, new Comparison({ side: "output", from: data, to: before.data }).run())];
+    return [
+      ...withPathPrefix(
+        `${path}.data`,
+        new SchemaComparison({ side: "output", from: data, to: before.data }).run(),
+      ),
+    ];
   });
 }
 

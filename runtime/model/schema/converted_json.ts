@@ -7,13 +7,13 @@
  */
 
 import { isPromise } from "../../util/async.ts";
-import { dateUseOf, isPlainObject, withDates } from "./date_places.ts";
+import { dateUseOf, isPlainObject, withDates } from "./date_strings.ts";
 import {
-  DATES,
+  DATE_REPLACEMENT,
   inputShapeOf,
   isStoredDate,
-  LARGE_NUMBERS,
-  NATIVE_TYPES,
+  LARGE_NUMBER_REPLACEMENT,
+  NATIVE_TYPE_REPLACEMENT,
   type Replacement,
   replaceScalars,
 } from "./json_input.ts";
@@ -42,10 +42,13 @@ interface Conversion {
 }
 
 const READ_CONVERSION: Conversion = {
-  replacements: [DATES],
+  replacements: [DATE_REPLACEMENT],
   run: runSchema,
 };
-const EVENT_CONVERSION: Conversion = { replacements: [NATIVE_TYPES, LARGE_NUMBERS], run: runBounded };
+const EVENT_CONVERSION: Conversion = {
+  replacements: [NATIVE_TYPE_REPLACEMENT, LARGE_NUMBER_REPLACEMENT],
+  run: runBounded,
+};
 
 /** Parses JSON text into a {@link Decoded} value. */
 export function decodedJson(json: string): Decoded {
@@ -62,7 +65,7 @@ export function parseStored(schema: AnySchema, stored: Decoded): Result {
  * store instead. Releases up to commit e686ddfc convert no dates. So if they can read the original value, an
  * alternative that needs a date conversion is accepted only if it adds a date as a default.
  */
-export class StoredForms {
+export class StoredValueValidator {
   #original: Decoded | undefined;
   /** Whether the original value needed a date conversion. */
   #hasDates = false;
@@ -107,7 +110,7 @@ export class StoredForms {
     return hasNewPart(before, candidate.again(), (part) => typeof part === "string" && isStoredDate(part)) &&
       hasNewPart(
         before,
-        replaceScalars(inputShapeOf(this.#schema), candidate.again(), DATES),
+        replaceScalars(inputShapeOf(this.#schema), candidate.again(), DATE_REPLACEMENT),
         (part) => part instanceof Date,
       );
   }
@@ -130,7 +133,7 @@ export function validateEvent(schema: AnySchema, event: Decoded, valueLabel: str
  * interceptors may have changed it.
  */
 export function validateDelivered(schema: AnySchema, value: unknown, valueLabel: string): unknown {
-  const savedCopy = inputShapeOf(schema).contains(NATIVE_TYPES.where) ? copyOf(value) : undefined;
+  const savedCopy = inputShapeOf(schema).contains(NATIVE_TYPE_REPLACEMENT.where) ? copyOf(value) : undefined;
   return validateEvent(schema, { value, again: () => savedCopy ?? copyOf(value) }, valueLabel);
 }
 
@@ -151,7 +154,7 @@ function validateStoredValue(schema: AnySchema, row: Decoded, conversion: Conver
   const { run, isWrite } = conversion;
   const { convertsFirst, hasPreprocess } = dateUseOf(schema);
   const withConvertedDates = convertsFirst && !hasPreprocess ? withDates(schema, row.value) : undefined;
-  if (withConvertedDates === undefined || withConvertedDates.hasDoubts) {
+  if (withConvertedDates === undefined || withConvertedDates.hasAmbiguousStrings) {
     return validateThenConvert(schema, row, conversion);
   }
   const result = run(schema, withConvertedDates.value);

@@ -9,8 +9,13 @@
 import type { WorkflowDescription } from "../workflow.ts";
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
-import { dueRewrites } from "./due_rewrites.ts";
-import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
+import { rewriteWarningsOf } from "./rewrite_warnings.ts";
+import {
+  type JsonSchemaObject,
+  SchemaComparison,
+  type SchemaDifference,
+  withPathPrefix,
+} from "./schema_comparison.ts";
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
 export interface DescribedData {
@@ -154,7 +159,7 @@ function compareBuckets(
     }
     const reasons = shortest(schemas.map((to) => incompatibilities("value", value, to)));
     report({ kind, name }, reasons, { breaking, warnings });
-    const rewriteWarnings = shortest(schemas.map((to) => dueRewrites(value, to, readers[0]!.kind)));
+    const rewriteWarnings = shortest(schemas.map((to) => rewriteWarningsOf(value, to, readers[0]!.kind)));
     for (const warning of rewriteWarnings) warnings.push(`${kind} ${name}: ${warning}`);
     if (reasons.length === 0 && schemas.every((from) => incompatibilities("value", from, value).length > 0)) {
       warnings.push(
@@ -214,16 +219,16 @@ function incompatibilities(
   root: string,
   from: JsonSchemaObject,
   to: JsonSchemaObject,
-): readonly Difference[] {
-  return below(root, new Comparison({ side: "stored", from, to }).run());
+): readonly SchemaDifference[] {
+  return withPathPrefix(root, new SchemaComparison({ side: "stored", from, to }).run());
 }
 
 function report(
   { kind, name }: Pick<DataChange, "kind" | "name">,
-  differences: readonly Difference[],
+  differences: readonly SchemaDifference[],
   { breaking, warnings }: DataChanges,
 ): void {
-  for (const { path, reason, isDoubt } of differences) {
+  for (const { path, reason, isUncertain: isDoubt } of differences) {
     if (isDoubt) warnings.push(`${kind} ${name}: ${path} ${reason}`);
     else breaking.push({ kind, name, effect: "unreadable", reason: `${path} ${reason}` });
   }

@@ -70,7 +70,7 @@ const ISO_TIME =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(?:Z|([+-]\d\d)(?::?(\d\d))?))?$/i;
 
 /** Converts strings and numbers to bytes, dates and bigints where the schema expects those types. */
-export const NATIVE_TYPES: Replacement = {
+export const NATIVE_TYPE_REPLACEMENT: Replacement = {
   // Skip schemas that coerce, because they convert values by their own rules.
   where: ({ types, isAny, members }) =>
     !isAny && NATIVE_TYPE_NAMES.some((type) => types.has(type)) &&
@@ -94,8 +94,8 @@ export const NATIVE_TYPES: Replacement = {
 };
 
 /** Converts strings to dates where the schema expects a date, and changes nothing else. */
-export const DATES: Replacement = {
-  where: (shape) => shape.types.has("Date") && NATIVE_TYPES.where(shape),
+export const DATE_REPLACEMENT: Replacement = {
+  where: (shape) => shape.types.has("Date") && NATIVE_TYPE_REPLACEMENT.where(shape),
   replace: (value, { shape }) => typeof value === "string" ? dateOrText(shape, value) : value,
 };
 
@@ -116,7 +116,7 @@ export function dateOrText({ members }: Shape, text: string): Date | string {
  * Converts a bigint back to a number where the schema expects a number: `JSON.stringify(1e20)` writes 21 digits, which
  * are parsed as a bigint. A bigint stays a bigint if the conversion would change its digits.
  */
-export const LARGE_NUMBERS: Replacement = {
+export const LARGE_NUMBER_REPLACEMENT: Replacement = {
   where: ({ types, isAny }) => !isAny && types.has("number") && !types.has("bigint"),
   replace: (value) =>
     typeof value === "bigint" && String(Number(value)) === String(value) ? Number(value) : value,
@@ -141,7 +141,7 @@ export function isStoredDate(text: string): boolean {
 }
 
 /** Whether a value has a date or a bigint at a position where the schema expects a string or a number instead. */
-export function asksForText(shape: Shape, value: unknown): boolean {
+export function hasNativeValueForScalar(shape: Shape, value: unknown): boolean {
   if (shape.isAny) return false;
   const type = value instanceof Date ? "Date" : typeof value;
   if (type === "Date" || type === "bigint") {
@@ -152,13 +152,13 @@ export function asksForText(shape: Shape, value: unknown): boolean {
     ? [...value.entries()]
     : Object.entries(value);
   return parts.some(([key, part]) =>
-    (typeof part === "object" || typeof part === "bigint") && asksForText(shape.part(key), part)
+    (typeof part === "object" || typeof part === "bigint") && hasNativeValueForScalar(shape.part(key), part)
   );
 }
 
 /** Whether {@link withNativeTypes} changes any value of this shape. */
 export function needsNativeTypes(shape: Shape): boolean {
-  return shape.contains(NATIVE_TYPES.where) || shape.contains(LARGE_NUMBERS.where);
+  return shape.contains(NATIVE_TYPE_REPLACEMENT.where) || shape.contains(LARGE_NUMBER_REPLACEMENT.where);
 }
 
 /**
@@ -169,6 +169,8 @@ export function needsNativeTypes(shape: Shape): boolean {
  * @throws {MuonError} `invalid_argument` if a text for bytes is not base64.
  */
 export function withNativeTypes(shape: Shape, value: unknown, mayHaveBigints = true): unknown {
-  const typed = shape.contains(NATIVE_TYPES.where) ? replaceScalars(shape, value, NATIVE_TYPES) : value;
-  return mayHaveBigints ? replaceScalars(shape, typed, LARGE_NUMBERS) : typed;
+  const typed = shape.contains(NATIVE_TYPE_REPLACEMENT.where)
+    ? replaceScalars(shape, value, NATIVE_TYPE_REPLACEMENT)
+    : value;
+  return mayHaveBigints ? replaceScalars(shape, typed, LARGE_NUMBER_REPLACEMENT) : typed;
 }

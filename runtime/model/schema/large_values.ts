@@ -9,8 +9,8 @@
 import { isPromise } from "../../util/async.ts";
 import { runSchema } from "./rejections.ts";
 import {
-  hasInner,
-  innerOf,
+  hasInnerSchemas,
+  innerSchemasOf,
   isZod,
   type ZodContext,
   type ZodPayload,
@@ -153,7 +153,7 @@ function runZod(schema: Validator & ZodSchema, value: unknown): Result {
 function patchToLimitIssues(schema: ZodSchema): void {
   const { _zod: zod } = schema;
   const { def, run } = zod;
-  if (patchedSchemas.has(schema) || !hasInner(schema)) return;
+  if (patchedSchemas.has(schema) || !hasInnerSchemas(schema)) return;
   patchedSchemas.add(schema);
   const hasItemLoop = ["element", "valueType", "catchall", "rest"].some((key) => isZod(def[key]));
   let isInnerPatched = false;
@@ -162,7 +162,7 @@ function patchToLimitIssues(schema: ZodSchema): void {
     else if (context[BOUNDED] !== true) return run(payload, context);
     // Patch the inner schemas only on the first run, because a function may create a new schema for each level.
     if (!isInnerPatched) {
-      for (const innerSchema of innerOf(schema)) patchToLimitIssues(innerSchema);
+      for (const innerSchema of innerSchemasOf(schema)) patchToLimitIssues(innerSchema);
       isInnerPatched = true;
     }
     const collection = context.async === true ? collectionOf(schema, payload.value) : undefined;

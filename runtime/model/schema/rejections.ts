@@ -9,10 +9,10 @@
  */
 
 import {
-  ENDLESS,
-  hasInner,
-  innerOf,
+  hasInnerSchemas,
+  innerSchemasOf,
   isZod,
+  SCHEMA_SIZE_LIMITS,
   type ZodContext,
   type ZodPayload,
   type ZodRun,
@@ -92,11 +92,11 @@ function patchPart(schema: ZodSchema): void {
   for (const check of checks) markHandled(check._zod, "check");
   markHandled(zod.def, "transform");
   if (checks.length > 0 || "transform" in zod.def || zod.def.type === "promise") redirectErrors(schema);
-  if (!hasInner(schema)) return;
+  if (!hasInnerSchemas(schema)) return;
   const { run } = zod;
   let isEntered = false;
   const enter: ZodRun = (payload, context) => {
-    if (!isEntered) { for (const inner of innerOf(schema)) patchPart(inner); }
+    if (!isEntered) { for (const inner of innerSchemasOf(schema)) patchPart(inner); }
     isEntered = true;
     if (zod.run === enter) zod.run = run;
     return run(payload, context);
@@ -168,7 +168,7 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
 function patchZod3(schema: unknown): boolean {
   const depths = new Map([[schema, 0]]);
   for (const [part, depth] of depths) {
-    if (depths.size > ENDLESS.parts || depth > ENDLESS.depth) return false;
+    if (depths.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return false;
     const def = definitionOfZod3(part);
     if (def === undefined || visited.has(def)) continue;
     visited.add(def);

@@ -10,7 +10,7 @@ import { isObject } from "../record/record.ts";
 export type JsonSchemaObject = Readonly<Record<string, unknown>>;
 
 /** A reason why a value of one schema may not fit the other. */
-export interface Difference {
+export interface SchemaDifference {
   /** Path of the field, such as `items[].price`; empty for the value itself. */
   readonly path: string;
   /** What is wrong, such as `is required now`. */
@@ -19,11 +19,11 @@ export interface Difference {
    * Whether this is only a possible difference, because JSON Schema cannot show whether the values fit. It is used only
    * for stored data. @default {false}
    */
-  readonly isDoubt?: boolean;
+  readonly isUncertain?: boolean;
 }
 
 /** Returns the differences with `path` in front of their own paths. */
-export function below(path: string, differences: readonly Difference[]): Difference[] {
+export function withPathPrefix(path: string, differences: readonly SchemaDifference[]): SchemaDifference[] {
   return differences.map((difference) => ({
     ...difference,
     path: `${path}${difference.path === "" || difference.path.startsWith("[") ? "" : "."}${difference.path}`,
@@ -36,11 +36,11 @@ export function below(path: string, differences: readonly Difference[]): Differe
  */
 const MAX_COMPARISONS = 20_000;
 const MAX_DEPTH = 100;
-const NO_DIFFERENCES: readonly Difference[] = [];
-const UNCERTAIN_DIFFERENCE: Difference = {
+const NO_DIFFERENCES: readonly SchemaDifference[] = [];
+const UNCERTAIN_DIFFERENCE: SchemaDifference = {
   path: "",
   reason: "is not fully compared: it has catch, coerce, preprocess or pipe",
-  isDoubt: true,
+  isUncertain: true,
 };
 
 interface Properties {
@@ -53,7 +53,7 @@ interface Properties {
 }
 
 /** Checks whether the values that are sent fit the schema of their receiver. */
-export class Comparison {
+export class SchemaComparison {
   readonly #isInput: boolean;
   readonly #isStored: boolean;
   readonly #from: JsonSchemaObject;
@@ -61,7 +61,7 @@ export class Comparison {
   /**
    * Results by pair of schemas. A pair that is still being compared counts as compatible, so that recursive types end.
    */
-  readonly #results = new Map<unknown, Map<unknown, readonly Difference[]>>();
+  readonly #results = new Map<unknown, Map<unknown, readonly SchemaDifference[]>>();
   readonly #resolved = new Map<unknown, JsonSchemaObject>();
   #comparisonsLeft = MAX_COMPARISONS;
   #depth = 0;
@@ -84,7 +84,7 @@ export class Comparison {
   }
 
   /** Returns why a value of `from` may not fit `to`; an empty list if every value fits. */
-  run(from: unknown = this.#from, to: unknown = this.#to): readonly Difference[] {
+  run(from: unknown = this.#from, to: unknown = this.#to): readonly SchemaDifference[] {
     return this.#compare(from, to);
   }
 
@@ -96,7 +96,7 @@ export class Comparison {
     return this.#members(part, side === "from" ? this.#from : this.#to);
   }
 
-  #compare(sent: unknown, accepted: unknown): readonly Difference[] {
+  #compare(sent: unknown, accepted: unknown): readonly SchemaDifference[] {
     const from = this.#resolve(sent, this.#from);
     const to = this.#resolve(accepted, this.#to);
     let resultsForSender = this.#results.get(from);
@@ -118,11 +118,14 @@ export class Comparison {
   }
 
   /** Checks that the receiver accepts each type that is sent. */
-  #compareTypes(from: readonly JsonSchemaObject[], to: readonly JsonSchemaObject[]): readonly Difference[] {
+  #compareTypes(
+    from: readonly JsonSchemaObject[],
+    to: readonly JsonSchemaObject[],
+  ): readonly SchemaDifference[] {
     if (to.some(isUnknown)) return NO_DIFFERENCES;
     if (from.some(isUnknown)) return this.#isStored ? [this.#unexpectedValue("every value")] : NO_DIFFERENCES;
     if (this.#isInput && to.some((accepted) => accepted["x-coerce"] === true)) return NO_DIFFERENCES;
-    const differences: Difference[] = [];
+    const differences: SchemaDifference[] = [];
     for (const sent of from) {
       if (kindOf(sent) === "never") continue;
       const ofType = to.filter((accepted) => kindOf(accepted) === kindOf(sent));
@@ -152,7 +155,7 @@ export class Comparison {
     return differences;
   }
 
-  #unexpectedValue(description: string): Difference {
+  #unexpectedValue(description: string): SchemaDifference {
     return {
       path: "",
       reason: this.#isInput ? `no longer takes ${description}` : `may be ${description} now`,
@@ -163,7 +166,7 @@ export class Comparison {
     sent: JsonSchemaObject,
     from: readonly JsonSchemaObject[],
     to: readonly JsonSchemaObject[],
-  ): Difference {
+  ): SchemaDifference {
     const names = [...new Set(to.map(nameOf))];
     const name = nameOf(sent);
     if (from.length > 1 || to.length > 1) {
@@ -175,7 +178,7 @@ export class Comparison {
     };
   }
 
-  #compareSameType(from: JsonSchemaObject, to: JsonSchemaObject): readonly Difference[] {
+  #compareSameType(from: JsonSchemaObject, to: JsonSchemaObject): readonly SchemaDifference[] {
     const differences = this.#isInput ? narrowedLimits(from, to) : [];
     if (from.type === "number" && to.type === "integer") {
       differences.push({
@@ -190,8 +193,8 @@ export class Comparison {
     return differences;
   }
 
-  #compareObjects(sent: Properties, accepted: Properties): Difference[] {
-    const differences: Difference[] = [];
+  #compareObjects(sent: Properties, accepted: Properties): SchemaDifference[] {
+    const differences: SchemaDifference[] = [];
     for (const name of accepted.required) {
       if (sent.required.has(name)) continue;
       // Do not treat a field with `catch` as required: zod lists it as required, although its default also replaces a
@@ -209,8 +212,9 @@ export class Comparison {
       const acceptedField = Object.hasOwn(accepted.properties, name)
         ? accepted.properties[name]
         : accepted.additional;
-      if (acceptedField !== false) differences.push(...below(name, this.#compare(schema, acceptedField)));
-      else if (this.#isInput) differences.push({ path: name, reason: "is no longer accepted" });
+      if (acceptedField !== false) {
+        differences.push(...withPathPrefix(name, this.#compare(schema, acceptedField)));
+      } else if (this.#isInput) differences.push({ path: name, reason: "is no longer accepted" });
     }
     const { additional } = sent;
     if (additional === false) return differences;
@@ -220,20 +224,20 @@ export class Comparison {
     // that a later version can add fields.
     for (const [name, schema] of isLoose ? [] : Object.entries(accepted.properties)) {
       if (Object.hasOwn(sent.properties, name) || differences.some(({ path }) => path === name)) continue;
-      differences.push(...below(name, this.#compare(additional, schema)));
+      differences.push(...withPathPrefix(name, this.#compare(additional, schema)));
     }
     if (accepted.additional !== false) {
-      differences.push(...below("*", this.#compare(additional, accepted.additional)));
+      differences.push(...withPathPrefix("*", this.#compare(additional, accepted.additional)));
     } else if (this.#isInput) {
       differences.push({ path: "*", reason: "is no longer accepted: only named fields are" });
     }
     return differences;
   }
 
-  #compareArrays(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
+  #compareArrays(from: JsonSchemaObject, to: JsonSchemaObject): SchemaDifference[] {
     const sent = asArray(from.prefixItems);
     const accepted = asArray(to.prefixItems);
-    const differences: Difference[] = [];
+    const differences: SchemaDifference[] = [];
     for (let i = 0; i < Math.max(sent.length, accepted.length); i++) {
       const path = `[${i}]`;
       const sentItem = i < sent.length ? sent[i] : from.items;
@@ -241,13 +245,13 @@ export class Comparison {
       if (sentItem === false) {
         differences.push({ path, reason: this.#isInput ? "is a new required item" : "is gone" });
       } else if (acceptedItem !== false) {
-        differences.push(...below(path, this.#compare(sentItem, acceptedItem)));
+        differences.push(...withPathPrefix(path, this.#compare(sentItem, acceptedItem)));
       } else if (this.#isInput) {
         differences.push({ path, reason: "is no longer accepted" });
       }
     }
     if (from.items !== false && to.items !== false) {
-      differences.push(...below("[]", this.#compare(from.items, to.items)));
+      differences.push(...withPathPrefix("[]", this.#compare(from.items, to.items)));
     }
     return differences;
   }
@@ -370,7 +374,7 @@ export function hasOtherTag(a: JsonSchemaObject, b: JsonSchemaObject): boolean {
  * Finds ranges, lengths and patterns that became narrower. This is checked only for inputs, because such a change does
  * not alter the type of an output.
  */
-function narrowedLimits(from: JsonSchemaObject, to: JsonSchemaObject): Difference[] {
+function narrowedLimits(from: JsonSchemaObject, to: JsonSchemaObject): SchemaDifference[] {
   const reasons: string[] = [];
   for (const range of RANGES) {
     for (const sign of [1, -1] as const) {

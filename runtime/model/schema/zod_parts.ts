@@ -47,13 +47,13 @@ export function isZod(schema: unknown): schema is ZodSchema {
 const INNER_SCHEMA_KEYS = "element keyType valueType catchall rest items options left right innerType in out"
   .split(" ");
 
-/** Whether a schema contains other schemas. Unlike {@link innerOf}, this calls no function of the program. */
-export function hasInner({ _zod: { def } }: ZodSchema): boolean {
+/** Whether a schema contains other schemas. Unlike {@link innerSchemasOf}, this calls no function of the program. */
+export function hasInnerSchemas({ _zod: { def } }: ZodSchema): boolean {
   return def.type === "lazy" || "shape" in def || INNER_SCHEMA_KEYS.some((key) => key in def);
 }
 
 /** Returns the schemas directly inside a schema. A lazy schema or a getter may create a new schema for each level. */
-export function innerOf({ _zod: { def, innerType } }: ZodSchema): ZodSchema[] {
+export function innerSchemasOf({ _zod: { def, innerType } }: ZodSchema): ZodSchema[] {
   return [innerType, Object.values(def.shape ?? {}), ...INNER_SCHEMA_KEYS.map((key) => def[key])].flat()
     .filter(isZod);
 }
@@ -62,4 +62,4 @@ export function innerOf({ _zod: { def, innerType } }: ZodSchema): ZodSchema[] {
  * The number of parts and the depth above which a schema counts as infinite, which happens if a function creates a new
  * schema for each level. The depth matters because zod later recurses through all levels that a search has created.
  */
-export const ENDLESS = { parts: 10_000, depth: 100 } as const;
+export const SCHEMA_SIZE_LIMITS = { parts: 10_000, depth: 100 } as const;

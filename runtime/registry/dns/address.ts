@@ -4,12 +4,18 @@
  * @module
  */
 
-import { COUNT, hostAndPort, parseAddress, TEXT } from "../../engine_support/address.ts";
+import { hostAndPort, parseAddress, TEXT_VALUE, WHOLE_NUMBER_VALUE } from "../../engine_support/address.ts";
 import { FOREIGN_OPTIONS } from "../foreign.ts";
 
 const USAGE =
   "_muon._tcp.{service}.example for SRV records, or {service}.example:PORT for A and AAAA records";
-const OPTIONS = { ...FOREIGN_OPTIONS, server: TEXT, search: /^[\w.,-]*$/, services: TEXT, interval: COUNT };
+const OPTIONS = {
+  ...FOREIGN_OPTIONS,
+  server: TEXT_VALUE,
+  search: /^[\w.,-]*$/,
+  services: TEXT_VALUE,
+  interval: WHOLE_NUMBER_VALUE,
+};
 const PLACEHOLDER = /\{(service|dashed|namespace)\}/g;
 const DNS_NAME = /^(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?$/;
 const IP_ADDRESS = /^[\d.]+$|:/;

@@ -9,7 +9,7 @@ import { messageOf, MuonError, type Status } from "../../model/errors.ts";
 import { isObject } from "../../model/record/record.ts";
 import { fetchOf, neverConnected } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
-import { OWNER_PROOF, ownerProofs } from "../../system/owner_proof.ts";
+import { createOwnerProver, OWNER_PROOF } from "../../system/owner_proof.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { TokenSource } from "../../system/token_source.ts";
 import { untilAborted } from "../../util/async.ts";
@@ -72,7 +72,7 @@ type Json = Readonly<Record<string, unknown>>;
 export class DiscoveryServers implements Channel {
   readonly #options: ServerOptions;
   readonly #fetch: typeof fetch;
-  readonly #proofFor: ReturnType<typeof ownerProofs>;
+  readonly #proofFor: ReturnType<typeof createOwnerProver>;
   readonly #tokens: TokenSource | undefined;
   readonly #closing = new Ending();
   /** The URLs of the writable and of the read-only servers. In each list, the server that responded last comes first. */
@@ -95,7 +95,7 @@ export class DiscoveryServers implements Channel {
       readers: readers ? urlsOf(readers, "--discovery_readers") : [],
     };
     this.#fetch = fetchOf(system.platform, tls);
-    this.#proofFor = ownerProofs({ system, log });
+    this.#proofFor = createOwnerProver({ system, log });
     this.#tokens = login && new TokenSource({ system, log }, () => this.#logIn(login));
   }
 

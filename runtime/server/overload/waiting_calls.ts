@@ -14,7 +14,7 @@
 import { MuonError } from "../../model/errors.ts";
 import type { PipeliningPeer } from "../../system/host.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
-import { type Link, LinkedList } from "../../util/linked_list.ts";
+import { LinkedList, type ListNode } from "../../util/linked_list.ts";
 import {
   CANCELLATION_CHECK_DELAY,
   DEADLINE_MISS_FRACTION,
@@ -52,14 +52,14 @@ export interface WaitingCall {
   /** Starts the call's handler, or, if `refusal` is given, ends the call with that error. */
   readonly proceed: (refusal?: MuonError) => void;
   /** The call's entry in its method's list of waiting calls, or in its list of orphans. */
-  queueLink: Link<WaitingCall> | undefined;
+  queueLink: ListNode<WaitingCall> | undefined;
   /** Whether the call is an orphan: its caller has gone, but it may still run. */
   isOrphan: boolean;
   /**
    * The call's entry in the list that orders its method's calls on its connection; `undefined` once a later call has
    * overtaken it.
    */
-  connectionOrderLink: Link<WaitingCall> | undefined;
+  connectionOrderLink: ListNode<WaitingCall> | undefined;
 }
 
 /** Receives a call that leaves the waiting calls, with an error if its handler must not run. */
@@ -179,7 +179,7 @@ export class WaitingCalls {
   }
 
   /** Returns the error with which a call must be refused, or `undefined` if it may start. */
-  #refusalFor(link: Link<WaitingCall>, now: number): MuonError | undefined {
+  #refusalFor(link: ListNode<WaitingCall>, now: number): MuonError | undefined {
     const { call, arrived } = link.value;
     const isPastCheckDelay = now - arrived > CANCELLATION_CHECK_DELAY;
     if (!isPastCheckDelay && !this.isOverloaded) return undefined;
@@ -204,7 +204,7 @@ export class WaitingCalls {
     return endError ?? overloadedError();
   }
 
-  #remove(link: Link<WaitingCall>, refusal: MuonError | undefined): void {
+  #remove(link: ListNode<WaitingCall>, refusal: MuonError | undefined): void {
     this.#calls.delete(link);
     this.#release(link.value, refusal);
   }

@@ -19,7 +19,10 @@ import type { WorkerConnection } from "./connection.ts";
 const POLL_INTERVAL = 60_000;
 
 /** Returns mesh options with a registry, a transport and a broker that all use the Worker. */
-export function partsAt(worker: WorkerConnection, { namespace, broker }: WorkerSettings): MeshOptions {
+export function meshOptionsForWorker(
+  worker: WorkerConnection,
+  { namespace, broker }: WorkerSettings,
+): MeshOptions {
   return {
     registry: definePlugin({
       kind: "registry",

@@ -14,7 +14,7 @@ import { splitUrl } from "../../plugin/plugin.ts";
 import type { System } from "../../system/platform.ts";
 import { ADMIN_SECRET, type WorkerSettings } from "../../system/worker_admin.ts";
 import { WorkerConnection } from "./connection.ts";
-import { partsAt } from "./parts.ts";
+import { meshOptionsForWorker } from "./parts.ts";
 
 /**
  * Returns the settings with the namespace, the services, the broker and the stores of a Worker.
@@ -24,7 +24,7 @@ import { partsAt } from "./parts.ts";
  * @throws {UsageError} If the URL or the secret cannot be used, or the process is in another namespace.
  * @throws {MuonError} If the Worker rejects the request, or does not respond.
  */
-export async function settingsAt(
+export async function settingsForWorker(
   url: string,
   options: {
     readonly settings: Settings;
@@ -54,7 +54,11 @@ export async function settingsAt(
   }
   return {
     ...settings,
-    options: { ...settings.options, ...partsAt(worker, workerSettings), namespace: workerSettings.namespace },
+    options: {
+      ...settings.options,
+      ...meshOptionsForWorker(worker, workerSettings),
+      namespace: workerSettings.namespace,
+    },
     resources: withStores(settings.resources, { worker, mayRestore }, workerSettings),
   };
 }

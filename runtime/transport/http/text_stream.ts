@@ -10,7 +10,7 @@ import { concat, utf8 } from "../../util/bytes.ts";
 import { accepts, qualityOf } from "./headers.ts";
 import type { StreamFormat } from "./stream_format.ts";
 import { trailerRecord } from "./stream_protocol.ts";
-import { isEndOfEndless } from "../../model/endless.ts";
+import { isEndlessStreamStop } from "../../model/endless.ts";
 import { ENDED_BY_STOP } from "../../model/http_response.ts";
 
 const EVENT_STREAM_TYPE = "text/event-stream";
@@ -35,7 +35,7 @@ export const SERVER_SENT_EVENTS: StreamFormat = {
   end({ error, trailer }, errorText) {
     const { [ENDED_BY_STOP]: _, ...trailers } = trailerRecord(trailer);
     const data = error === undefined ? JSON.stringify(trailers) : errorText(error);
-    const reconnectField = isEndOfEndless(error) ? "retry: 1000" : `id: ${LAST_EVENT}`;
+    const reconnectField = isEndlessStreamStop(error) ? "retry: 1000" : `id: ${LAST_EVENT}`;
     return utf8(`event: ${error === undefined ? "end" : "error"}\n${reconnectField}\ndata: ${data}\n\n`);
   },
 };

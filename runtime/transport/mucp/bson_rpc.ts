@@ -7,7 +7,7 @@
 
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { concat, EMPTY, looseText } from "../../util/bytes.ts";
-import { type Fields, readDocument, writeDocument } from "../../util/go_bson.ts";
+import { type BsonFields, readDocument, writeDocument } from "../../util/go_bson.ts";
 import { BSON_RPC_TYPE } from "./content_types.ts";
 import type { RpcEnvelope } from "./envelope.ts";
 
@@ -60,7 +60,7 @@ function seqOf(id: string): string | bigint {
   return id.startsWith('"') ? JSON.parse(id) : BigInt(id);
 }
 
-function write(header: Fields, payload: Uint8Array): Uint8Array {
+function write(header: BsonFields, payload: Uint8Array): Uint8Array {
   return concat([writeDocument(header), payload.length === 0 ? EMPTY_DOCUMENT : payload]);
 }
 

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { type Link, LinkedList } from "../../util/linked_list.ts";
+import { LinkedList, type ListNode } from "../../util/linked_list.ts";
 
 /** A large message, which may have to wait before its first part is sent. */
 export interface Large {
@@ -37,7 +37,7 @@ export const OVERTAKING_MESSAGES: { readonly each: number; readonly most: number
 class Lane {
   capacity = 0;
   readonly #waiting = new LinkedList<WaitingMessage>();
-  readonly #links = new Map<Large, Link<WaitingMessage>>();
+  readonly #links = new Map<Large, ListNode<WaitingMessage>>();
   /** The messages that are being sent, and that had waited and were the oldest in the queue when they started. */
   readonly #startedInOrder = new Set<Large>();
   #newestFirstCount = 0;
@@ -86,7 +86,7 @@ class Lane {
     }
   }
 
-  #remove(link: Link<WaitingMessage>): void {
+  #remove(link: ListNode<WaitingMessage>): void {
     this.#links.delete(link.value.message);
     this.#waiting.delete(link);
   }

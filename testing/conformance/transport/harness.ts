@@ -11,7 +11,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import { limitsOf } from "../../../runtime/model/policy.ts";
 import { type ConfiguredPlugin, isConfigured } from "../../../runtime/plugin/plugin.ts";
-import { createPart } from "../../../runtime/mesh/create_plugin.ts";
+import { instantiatePlugin } from "../../../runtime/mesh/create_plugin.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import type {
   CallHandle,
@@ -131,7 +131,7 @@ export async function made(
   const limits = { maxMessage: MAX_MESSAGE };
   const transportOrPlugin = await create({ limits, onConnection, onLink: onConnection });
   if (!isConfigured(transportOrPlugin)) return transportOrPlugin as Transport;
-  const { part } = await createPart(transportOrPlugin as ConfiguredPlugin<"transport">, {
+  const { part } = await instantiatePlugin(transportOrPlugin as ConfiguredPlugin<"transport">, {
     system: await assembler.system(),
     log: SILENT,
     tls: undefined,

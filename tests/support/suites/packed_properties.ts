@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../../runtime/codec/codec.ts";
 import { json } from "../../../runtime/codec/json.ts";
-import { AS_JSON, PACKED } from "../../../runtime/codec/packed/format.ts";
+import { JSON_OUTPUT_MARK, PACKED_MARK } from "../../../runtime/codec/packed/format.ts";
 import { JsonOutput } from "../../../runtime/codec/packed/json_output.ts";
 import { createPacker } from "../../../runtime/codec/packed/packed.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
@@ -79,8 +79,8 @@ export function compareSeeds(first: number, count: number): void {
     }
     // Near the limit, such keys are written once, so the value takes fewer bytes than in plain CBOR.
     if (!hasBrokenKeys(seed)) assertSameLimit(value, `seed ${seed}`);
-    if (packed().encode(value)[0] === PACKED) sent.packed++;
-    if (packed({ json: "writes" }).encode(value)[0] === AS_JSON) sent.json++;
+    if (packed().encode(value)[0] === PACKED_MARK) sent.packed++;
+    if (packed({ json: "writes" }).encode(value)[0] === JSON_OUTPUT_MARK) sent.json++;
   }
   assert.ok(
     sent.packed > count / 5 && sent.json > count / 5 && sent.refused > count / 50,
@@ -114,7 +114,7 @@ export function fuzzSeeds(first: number, count: number): void {
   const seen = { read: 0, refused: 0 };
   for (let seed = first; seed < first + count; seed++) {
     const message = outcomeOf(() => marshal.encode(randomValue(seed))) as Uint8Array;
-    if (message[0] !== PACKED) continue;
+    if (message[0] !== PACKED_MARK) continue;
     const random = seeded(seed);
     for (let round = 0; round < 40; round++) {
       const bytes = message.slice(0, round % 10 === 0 ? 1 + below(random, message.length) : undefined);

@@ -14,7 +14,7 @@ import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { READINESS_PATH } from "../../../runtime/rest/readiness_probe.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
 import { checkNativeServer } from "../../../runtime/system/native_server.ts";
-import { scoped, scopeRunner, type WithScope } from "../../../runtime/system/scopes.ts";
+import { createScopeRunner, scoped, type WithScope } from "../../../runtime/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { type ListedGateway, openGateway } from "../../../web/gateway/gateway.ts";
@@ -185,7 +185,7 @@ async function startGateway(
     });
   }
   // Use `here`, so that the scope opens inside the request's own async context, which may hold the span of a tracer.
-  const inScope = withScope && scopeRunner(withScope, { platform, log: line.log }).here;
+  const inScope = withScope && createScopeRunner(withScope, { platform, log: line.log }).here;
   const routeOf = createRouteNamer(gateway, {
     proxies: isProxy,
     namespace,

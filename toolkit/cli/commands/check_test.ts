@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT, topic } from "../../../mod.ts";
 import { kv, table } from "../../../os/mod.ts";
-import { ROWS } from "../../../runtime/model/edition.ts";
+import { EDITION_ROWS } from "../../../runtime/model/edition.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
@@ -118,8 +118,8 @@ test("events of subscribe() and buckets outside of uses are compared, and --acce
     "→ reads of stored values would fail: let the schema take the old form too, with a default or a union",
     "→ once no such data is left, add --accept plans,renewal.due,invoices: docs/guides/versions.md#stored-data",
     "! billing 1.1.0 has no edition. This would change with edition: 2027",
-    `subscription to "renewal.due": ${ROWS.durableQueue.what}`,
-    `→ ${ROWS.durableQueue.write}`,
+    `subscription to "renewal.due": ${EDITION_ROWS.durableQueue.what}`,
+    `→ ${EDITION_ROWS.durableQueue.write}`,
   ]);
   assert.equal((await check("plans,renewal.due,invoices")).code, 0);
 });
@@ -161,11 +161,14 @@ test("the rows of the edition that concern a class are listed, and the exit code
     assert.equal(code, 0, text);
     return text.trim().split(/\n */).filter((line) => !line.includes("nothing to compare"));
   };
-  const question = [`member "euro", member "yen": ${ROWS.sharedBy.what}`, `→ ${ROWS.sharedBy.write}`];
+  const question = [
+    `member "euro", member "yen": ${EDITION_ROWS.sharedBy.what}`,
+    `→ ${EDITION_ROWS.sharedBy.write}`,
+  ];
   assert.deepEqual(await check(oldProject()), [
     "! rates latest has no edition. This would change with edition: 2027",
-    `subscription to "changed": ${ROWS.durableQueue.what}`,
-    `→ ${ROWS.durableQueue.write}`,
+    `subscription to "changed": ${EDITION_ROWS.durableQueue.what}`,
+    `→ ${EDITION_ROWS.durableQueue.write}`,
     ...question,
   ]);
   assert.deepEqual(await check(oldProject("edition: 2027")), [

@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { checkServiceName } from "../../../runtime/model/definition.ts";
-import { fileReason } from "../../../runtime/system/file_error.ts";
+import { describeFileError } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { withDrizzle } from "../drizzle_project/project.ts";
 import { writeNote } from "../errors.ts";
@@ -63,7 +63,7 @@ export default defineCommand({
           cause,
         });
       }
-      throw new CommandError(`Cannot create the folder ${name}: ${fileReason(cause)}`, {
+      throw new CommandError(`Cannot create the folder ${name}: ${describeFileError(cause)}`, {
         status: "failed_precondition",
         next: "go to a folder that you may write to",
         cause,

@@ -9,7 +9,7 @@ import { age } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Table } from "./table.js";
 
-/** @import { LaterList, ListedLater } from "../../../runtime/model/event.ts" */
+/** @import { LaterList, ListedDelayedEvent } from "../../../runtime/model/event.ts" */
 
 /** The most events that the server lists. */
 const MAX_LISTED_EVENTS = 20;
@@ -66,7 +66,7 @@ export function Later({ now }) {
   `;
 }
 
-/** @param {{ listed: ListedLater, now: number }} props */
+/** @param {{ listed: ListedDelayedEvent, now: number }} props */
 function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
   const [progress, setProgress] = useState("");
   const [error, setError] = useState("");

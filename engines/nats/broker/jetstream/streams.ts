@@ -15,7 +15,7 @@ import { fromHex, text, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
 import { failureOf } from "../../../../runtime/engine_support/errors.ts";
 import { JETSTREAM_CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import { type Nats } from "../../client/nats.ts";
-import { checkFormat, markerIn } from "../../../../runtime/model/stored_format.ts";
+import { checkFormat, formatMarkerIn } from "../../../../runtime/model/stored_format.ts";
 import { subjectPrefixOf } from "../message.ts";
 import { DISK_RETENTION } from "../../../../runtime/broker/retention.ts";
 
@@ -189,7 +189,7 @@ export async function checkStreamFormat({ manager, layout }: JetStream, nats: Na
       throw nats.error("list the streams", error);
     },
   );
-  for (const name of names) checkFormat(`the events in NATS at ${nats.servers}`, markerIn(name));
+  for (const name of names) checkFormat(`the events in NATS at ${nats.servers}`, formatMarkerIn(name));
 }
 
 /**

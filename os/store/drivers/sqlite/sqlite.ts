@@ -43,7 +43,7 @@ import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import type { BucketFeed } from "../../bucket_feed.ts";
 import { SharedWatches } from "../../shared_watches.ts";
 import { WatchRunner } from "../../watches.ts";
-import { fileIn } from "../../../../runtime/system/namespace.ts";
+import { fileInNamespace } from "../../../../runtime/system/namespace.ts";
 import { readInPages } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
 import { TimeBudget } from "./time_budget.ts";
@@ -510,6 +510,9 @@ export default definePlugin({
     if (platform.openDatabase === undefined || platform.files === undefined) {
       throw new TypeError(`${platform.runtime} has no files and no SQLite: choose another store with --kv`);
     }
-    return new SqliteKv(fileIn(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`), system);
+    return new SqliteKv(
+      fileInNamespace(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`),
+      system,
+    );
   },
 });

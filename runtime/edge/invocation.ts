@@ -16,28 +16,28 @@ import type { EdgeEnvironment } from "./options.ts";
 /** Keeps the isolate running until a promise is settled. */
 export type WaitUntil = (promise: Promise<unknown>) => void;
 
-/** Options of {@link Visit}. */
-export interface VisitOptions {
+/** Options of {@link EdgeInvocation}. */
+export interface EdgeInvocationOptions {
   /** Variables and bindings. */
   readonly environment: EdgeEnvironment;
   /** The platform's `waitUntil` function for this invocation. */
   readonly waitUntil: WaitUntil;
   /** Creates the mesh. */
-  readonly open: (invocation: Visit) => MeshCore;
+  readonly open: (invocation: EdgeInvocation) => MeshCore;
   /** Called when the last handler has ended, with the mesh if a mesh was created. It must not reject. */
-  readonly close: (mesh: MeshCore | undefined, invocation: Visit) => Promise<void> | undefined;
+  readonly close: (mesh: MeshCore | undefined, invocation: EdgeInvocation) => Promise<void> | undefined;
 }
 
 /** One invocation by the platform: a request, a WebSocket, a batch of events or a timer. */
-export class Visit {
+export class EdgeInvocation {
   readonly environment: EdgeEnvironment;
   readonly waitUntil: WaitUntil;
-  readonly #options: VisitOptions;
+  readonly #options: EdgeInvocationOptions;
   #mesh: MeshCore | undefined;
   #holdCount = 0;
   #idle: PromiseWithResolvers<void> | undefined;
 
-  constructor(options: VisitOptions) {
+  constructor(options: EdgeInvocationOptions) {
     this.#options = options;
     this.environment = options.environment;
     this.waitUntil = options.waitUntil;
@@ -54,7 +54,7 @@ export class Visit {
   }
 
   /** Runs `work`, and keeps the mesh open until the promise or stream that it returns has ended. */
-  during<T>(work: () => T): T {
+  keepOpenDuring<T>(work: () => T): T {
     const release = this.#hold();
     const releaseAfterOutput = (output: unknown): unknown =>
       isStream(output) ? untilEnded(output, release) : (release(), output);
@@ -73,7 +73,7 @@ export class Visit {
   }
 
   /** Keeps the mesh open until a promise is settled. */
-  until(promise: PromiseLike<unknown>): void {
+  keepOpenUntil(promise: PromiseLike<unknown>): void {
     const release = this.#hold();
     promise.then(release, release);
   }
@@ -92,21 +92,21 @@ export class Visit {
 }
 
 /** Returns the invocation that a handler's context belongs to. */
-export type VisitOf = (context: Context) => Visit;
+export type EdgeInvocationOf = (context: Context) => EdgeInvocation;
 
 /**
  * Returns the `Outgoing` through which each handler calls, publishes and uses resources, on the mesh of its own
  * invocation.
  */
-export function outgoingOf(invocationOf: VisitOf): Outgoing {
+export function outgoingOf(invocationOf: EdgeInvocationOf): Outgoing {
   // The cast is safe, because the `parent` of a handler's calls is the handler's context.
-  const invocationOfParent = invocationOf as (context: object) => Visit;
+  const invocationOfParent = invocationOf as (context: object) => EdgeInvocation;
   return {
     clientFrom: (parent, client) => invocationOfParent(parent).mesh.clientFrom(parent, client),
     callFrom: (parent, call) => invocationOfParent(parent).mesh.callFrom(parent, call),
     publish(topic, event, options) {
       const invocation = invocationOfParent(options.parent);
-      return invocation.during(() => invocation.mesh.publish(topic, event, options));
+      return invocation.keepOpenDuring(() => invocation.mesh.publish(topic, event, options));
     },
     cancelEvent: (topic, id, context) => invocationOfParent(context).mesh.cancelEvent(topic, id),
     read: (topic, options, context) => invocationOfParent(context).mesh.read(topic, options),
@@ -115,15 +115,15 @@ export function outgoingOf(invocationOf: VisitOf): Outgoing {
     detachment: (options, context) => invocationOfParent(context).mesh.detachment(options),
     waitUntil(work, context) {
       const invocation = invocationOfParent(context);
-      invocation.until(work);
+      invocation.keepOpenUntil(work);
       invocation.waitUntil(work);
     },
   };
 }
 
 /** Returns the interceptor that keeps the mesh open while a handler runs. It must be the outermost interceptor. */
-export function holding(invocationOf: VisitOf): Interceptor {
-  return (next: Handler): Handler => (call) => invocationOf(call.context!).during(() => next(call));
+export function keepMeshOpenInterceptor(invocationOf: EdgeInvocationOf): Interceptor {
+  return (next: Handler): Handler => (call) => invocationOf(call.context!).keepOpenDuring(() => next(call));
 }
 
 async function* untilEnded(items: AsyncIterable<unknown>, onEnd: () => void): AsyncGenerator<unknown, void> {

@@ -5,7 +5,7 @@
  */
 
 /** The address at which a service is reached, and whether it uses TLS. */
-export interface Place {
+export interface EdgeAddress {
   /** The address, as `host:port`. */
   readonly address: string;
   /** Whether to use TLS. */
@@ -13,7 +13,7 @@ export interface Place {
 }
 
 /** Returns the address of a URL. If the URL has no port, the default port of its scheme is used. */
-export function placeOf({ hostname, port, protocol }: URL): Place {
+export function edgeAddressOf({ hostname, port, protocol }: URL): EdgeAddress {
   const secure = protocol === "https:";
   return { address: `${hostname}:${port || (secure ? 443 : 80)}`, secure };
 }
@@ -23,9 +23,11 @@ export function placeOf({ hostname, port, protocol }: URL): Place {
  *
  * @throws {TypeError} If the option is not an HTTP or HTTPS URL without a path.
  */
-export function advertisedPlace(advertise: string): Place {
+export function parseAdvertisedAddress(advertise: string): EdgeAddress {
   const url = URL.parse(advertise);
-  if ((url?.protocol === "https:" || url?.protocol === "http:") && url.pathname === "/") return placeOf(url);
+  if ((url?.protocol === "https:" || url?.protocol === "http:") && url.pathname === "/") {
+    return edgeAddressOf(url);
+  }
   throw new TypeError(
     `advertise must be the URL of a host, as https://greeter.example.com: current value is ${
       JSON.stringify(advertise)

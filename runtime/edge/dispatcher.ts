@@ -13,8 +13,8 @@ import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket, failed, ProtocolRouter, toResponse } from "../system/protocol_router.ts";
 import type { EdgeEnvironment } from "./options.ts";
-import { placeOf } from "./place.ts";
-import type { WaitUntil } from "./visit.ts";
+import { edgeAddressOf } from "./address.ts";
+import type { WaitUntil } from "./invocation.ts";
 import type { LocalDoor, Upgrade } from "../rest/web.ts";
 
 /** A request, and what the runtime knows about it. */
@@ -41,10 +41,10 @@ export interface EdgeRequest {
  * Who may use a protocol. `open`: anybody. `inner`: the callers that the option `public` admits. `proved`: only callers
  * that use a service binding, or prove that they know `MUON_EDGE_SECRET`.
  */
-export type Access = "open" | "inner" | "proved";
+export type ProtocolAccess = "open" | "inner" | "proved";
 
-/** Options of {@link Door}. */
-export interface DoorOptions {
+/** Options of {@link EdgeDispatcher}. */
+export interface EdgeDispatcherOptions {
   /** Whether callers of `inner` protocols must prove that they know `MUON_EDGE_SECRET`. */
   readonly closed: boolean;
   /** Whether some of the services require proof of `MUON_EDGE_SECRET`, even if `closed` is false. @default {false} */
@@ -58,22 +58,22 @@ export interface DoorOptions {
 }
 
 /** Passes each request to the protocol that matches it, after checking that the caller may use that protocol. */
-export class Door {
+export class EdgeDispatcher {
   /**
    * The web site, if there is one. It handles the requests of unauthenticated callers, and requests that no protocol
    * matches.
    */
   web: LocalDoor | undefined;
-  readonly #options: DoorOptions;
+  readonly #options: EdgeDispatcherOptions;
   readonly #router: ProtocolRouter;
-  readonly #access = new Map<Protocol, Access>();
+  readonly #access = new Map<Protocol, ProtocolAccess>();
   /**
    * For each peer that reached an `inner` protocol without a valid proof, why its proof is missing or invalid. This is
    * used if only some of the services require a proof.
    */
   readonly #proofProblems = new WeakMap<Peer, string>();
 
-  constructor(options: DoorOptions) {
+  constructor(options: EdgeDispatcherOptions) {
     this.#options = options;
     this.#router = new ProtocolRouter({ onUnserved: notFoundLogger(options.log) });
   }
@@ -83,7 +83,7 @@ export class Door {
    *
    * @param routes The `http` routes, which get the requests to which the protocol would only respond "not found".
    */
-  mount(protocol: Protocol, access: Access, routes?: Protocol): void {
+  mount(protocol: Protocol, access: ProtocolAccess, routes?: Protocol): void {
     if (routes !== undefined && protocol.yields !== undefined) {
       const matches = (head: RequestHead): boolean => protocol.yields!(head) && routes.matches(head);
       this.mount(
@@ -140,7 +140,7 @@ export class Door {
   }
 
   async #proofProblemOf({ request, head }: EdgeRequest): Promise<string | undefined> {
-    const { key, address = placeOf(new URL(request.url)).address } = this.#options;
+    const { key, address = edgeAddressOf(new URL(request.url)).address } = this.#options;
     const proof = head.header(EDGE_PROOF);
     if (proof === null) {
       return "the caller needs a service binding, or the same MUON_EDGE_SECRET as the service";

@@ -5,7 +5,13 @@
  * @module
  */
 
-import { Comparison, hasOtherTag, type JsonSchemaObject, kindOf, propertiesOf } from "./schema_comparison.ts";
+import {
+  hasOtherTag,
+  type JsonSchemaObject,
+  kindOf,
+  propertiesOf,
+  SchemaComparison,
+} from "./schema_comparison.ts";
 
 /** A part of the old schema, and the part of the new schema that reads its values. */
 interface SchemaPair {
@@ -20,13 +26,13 @@ interface SchemaPair {
 const MAX_PAIRS = 2_000;
 
 /** Returns a warning for each field that needs a rewrite. */
-export function dueRewrites(
+export function rewriteWarningsOf(
   from: JsonSchemaObject,
   to: JsonSchemaObject,
   kind: "bucket" | "table",
 ): string[] {
   if (JSON.stringify(from) === JSON.stringify(to)) return [];
-  const comparison = new Comparison({ side: "stored", from, to });
+  const comparison = new SchemaComparison({ side: "stored", from, to });
   const missed = kind === "table" ? fieldsMissedByQueries(comparison, { from, to }) : [];
   return [
     ...missed.map((field) =>
@@ -40,7 +46,7 @@ export function dueRewrites(
  * Yields each object type of the old schema, together with the new object types that have the same tag (`forms`), and
  * the first of these that accepts the old type (`reader`).
  */
-function* matchObjectTypes(comparison: Comparison, pair: SchemaPair): Generator<{
+function* matchObjectTypes(comparison: SchemaComparison, pair: SchemaPair): Generator<{
   readonly old: JsonSchemaObject;
   readonly forms: readonly JsonSchemaObject[];
   readonly reader: JsonSchemaObject;
@@ -49,13 +55,15 @@ function* matchObjectTypes(comparison: Comparison, pair: SchemaPair): Generator<
     comparison.membersOf(pair[side], side).filter((member) => kindOf(member) === "object");
   for (const old of objects("from")) {
     const forms = objects("to").filter((newType) => !hasOtherTag(old, newType));
-    const reader = forms.find((newType) => comparison.run(old, newType).every(({ isDoubt }) => isDoubt)) ??
+    const reader = forms.find((newType) =>
+      comparison.run(old, newType).every(({ isUncertain: isDoubt }) => isDoubt)
+    ) ??
       forms[0];
     if (reader !== undefined) yield { old, forms, reader };
   }
 }
 
-function fieldsMissedByQueries(comparison: Comparison, root: SchemaPair): string[] {
+function fieldsMissedByQueries(comparison: SchemaComparison, root: SchemaPair): string[] {
   const fields: string[] = [];
   for (const { old, forms, reader } of matchObjectTypes(comparison, root)) {
     const { properties, required } = propertiesOf(old);
@@ -83,7 +91,7 @@ function fieldsMissedByQueries(comparison: Comparison, root: SchemaPair): string
 }
 
 /** Whether the new schema may convert the old values of a field, so that a read returns another value than is stored. */
-function isRetyped(comparison: Comparison, field: SchemaPair, convertsRow: boolean): boolean {
+function isRetyped(comparison: SchemaComparison, field: SchemaPair, convertsRow: boolean): boolean {
   if (isUnchanged(field)) return false;
   const members = comparison.membersOf(field.to, "to");
   if (mayConvert(field.to) || members.some(mayConvert)) return true;
@@ -93,7 +101,7 @@ function isRetyped(comparison: Comparison, field: SchemaPair, convertsRow: boole
 }
 
 /** Returns a warning for each field whose data the new schema erases, or may look for under another name. */
-function lostFields(comparison: Comparison, root: SchemaPair): string[] {
+function lostFields(comparison: SchemaComparison, root: SchemaPair): string[] {
   const losses: string[] = [];
   const pairs = [{ ...root, path: "value" }];
   const visit = (path: string, from: unknown, to: unknown): void => {

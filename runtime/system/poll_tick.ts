@@ -13,7 +13,7 @@ import type { Clock } from "./clock.ts";
 const TIMER_TOLERANCE = 2;
 
 /** The poll interval of an idle process that minimizes its database statements, in ms. See {@link saveStatements}. */
-export const SLOW_BEAT = 5_000;
+export const SLOW_POLL_INTERVAL = 5_000;
 
 /** The clocks of the processes that minimize their database statements. */
 const STATEMENT_SAVING_CLOCKS = new WeakSet<Clock>();
@@ -27,7 +27,7 @@ const TICK_ORIGINS = new WeakMap<Clock, number>();
  * Returns the time until the next poll tick, in ms. Poll ticks are the multiples of `period`, counted from an origin
  * that all polls of the process share. On a virtual clock, where load does not matter, returns the whole period.
  */
-export function untilBeat(clock: Clock, period: number): number {
+export function timeUntilPollTick(clock: Clock, period: number): number {
   if (clock.virtual) return period;
   const now = clock.now();
   if (!TICK_ORIGINS.has(clock)) TICK_ORIGINS.set(clock, now);
@@ -51,6 +51,6 @@ export function savesStatements(clock: Clock): boolean {
  * Returns the interval for a poll that only looks for work that a failed process has left behind, in ms. The interval
  * is longer in a process that minimizes its database statements.
  */
-export function idlePeriod(clock: Clock, normalPeriod: number): number {
-  return STATEMENT_SAVING_CLOCKS.has(clock) ? SLOW_BEAT : normalPeriod;
+export function idlePollInterval(clock: Clock, normalPeriod: number): number {
+  return STATEMENT_SAVING_CLOCKS.has(clock) ? SLOW_POLL_INTERVAL : normalPeriod;
 }

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { dateOf, dateOrText, DATES, inputShapeOf } from "./json_input.ts";
+import { DATE_REPLACEMENT, dateOf, dateOrText, inputShapeOf } from "./json_input.ts";
 import { Shape } from "./json_shape.ts";
 import { type AnySchema, jsonSchema, LENIENT, LENIENT_VALIBOT } from "./schema.ts";
-import { ENDLESS, innerOf, isZod, type ZodSchema } from "./zod_parts.ts";
+import { innerSchemasOf, isZod, SCHEMA_SIZE_LIMITS, type ZodSchema } from "./zod_parts.ts";
 
 type Definition = ZodSchema["_zod"]["def"];
 
@@ -87,7 +87,7 @@ function dateShapesFor(schema: AnySchema, value: unknown): DateShapes | undefine
   const cached = dateShapesCache.get(schema);
   if (cached !== undefined || !dateUseOf(schema).convertsFirst || !hasDateText(value)) return cached;
   const declared = inputShapeOf(schema);
-  const isExact = dateUseOf(schema).isExact || !declared.contains(DATES.where);
+  const isExact = dateUseOf(schema).isExact || !declared.contains(DATE_REPLACEMENT.where);
   dateShapesCache.set(schema, { declared, accepted: isExact ? declared : acceptedShapeOf(schema) });
   return dateShapesCache.get(schema);
 }
@@ -116,9 +116,9 @@ function definitionsIn(schema: ZodSchema, shouldEnter: (def: Definition) => bool
   const parts = new Map([[schema, 0]]);
   try {
     for (const [part, depth] of parts) {
-      if (parts.size > ENDLESS.parts || depth > ENDLESS.depth) return [];
+      if (parts.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return [];
       if (!shouldEnter(part._zod.def)) continue;
-      for (const inner of innerOf(part)) if (!parts.has(inner)) parts.set(inner, depth + 1);
+      for (const inner of innerSchemasOf(part)) if (!parts.has(inner)) parts.set(inner, depth + 1);
     }
   } catch {
     return [];
@@ -164,7 +164,7 @@ export interface WithDates {
    * Whether a date string was left unconverted, because a `preprocess` or another member of a union may accept it as a
    * string.
    */
-  readonly hasDoubts: boolean;
+  readonly hasAmbiguousStrings: boolean;
 }
 
 /**
@@ -173,7 +173,9 @@ export interface WithDates {
  */
 export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
   const root = dateShapesFor(schema, rootValue);
-  if (root?.declared.contains(DATES.where) !== true) return { value: rootValue, hasDoubts: false };
+  if (root?.declared.contains(DATE_REPLACEMENT.where) !== true) {
+    return { value: rootValue, hasAmbiguousStrings: false };
+  }
   let hasDoubts = false;
   const ancestors: unknown[] = [];
   const visit = (value: unknown, declared: Shape, accepted: Shape): unknown => {
@@ -194,7 +196,7 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
       const inner = typeof key === "number"
         ? declaredHere.item(key)
         : declaredHere.field(key) ?? declaredHere.others;
-      if (inner === undefined || !inner.contains(DATES.where)) continue;
+      if (inner === undefined || !inner.contains(DATE_REPLACEMENT.where)) continue;
       const part = visit(parts[key], inner, acceptedHere.part(key));
       if (part === parts[key]) continue;
       if (parts === value) parts = Object(isList ? [...value] : { ...parts });
@@ -204,11 +206,11 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
     return parts;
   };
   const value = visit(rootValue, root.declared, root.accepted);
-  return { value, hasDoubts };
+  return { value, hasAmbiguousStrings: hasDoubts };
 }
 
 function dateAt(shape: Shape, text: string): unknown {
-  return DATES.where(shape) ? dateOrText(shape, text) : text;
+  return DATE_REPLACEMENT.where(shape) ? dateOrText(shape, text) : text;
 }
 
 /** Whether a value is an object as `JSON.parse` creates it. */

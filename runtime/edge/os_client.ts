@@ -38,8 +38,8 @@ export interface OsBroker {
   readonly can: BrokerAbilities;
 }
 
-/** Options of {@link OsLink}. */
-export interface OsLinkOptions {
+/** Options of {@link EdgeOsClient}. */
+export interface EdgeOsClientOptions {
   /** Advice for error messages: what the platform offers instead of the broker of `muon os`. @default {""} */
   readonly advice?: string | undefined;
   /** The registry, or `undefined` if there is none. */
@@ -53,7 +53,7 @@ export interface OsLinkOptions {
 }
 
 /** Finds and calls the services of `muon os`, and caches what the isolate has learned about them. */
-export class OsLink {
+export class EdgeOsClient {
   /** The channel that sends requests to the registry's server, or `undefined` if the registry is not `muon`. */
   readonly channel: Channel | undefined;
   /** The credentials for `muon os`. They are sent only to muon's own services, whose names nobody else can register. */
@@ -66,7 +66,7 @@ export class OsLink {
   #isInNamespace = false;
   #cachedBroker: { readonly found: OsBroker | MuonError; readonly until: number } | undefined;
 
-  constructor({ registry, token: fallbackToken, publishes, clock, advice = "" }: OsLinkOptions) {
+  constructor({ registry, token: fallbackToken, publishes, clock, advice = "" }: EdgeOsClientOptions) {
     const channel = this.channel = channelOf(registry);
     this.publishes = publishes;
     this.#clock = clock;

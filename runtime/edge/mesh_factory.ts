@@ -21,20 +21,20 @@ import type { PluginDefinition } from "../plugin/plugin.ts";
 import type { ProbeResults } from "../selector/readiness_probes.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { normalizedServerName } from "../events/broker_name.ts";
-import { createPart } from "../mesh/create_plugin.ts";
+import { instantiatePlugin } from "../mesh/create_plugin.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
-import { OWN_PARTS } from "../mesh/own_parts.ts";
+import { MESH_INTERNALS } from "../mesh/mesh_internals.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import { fetchOf } from "../system/fetch.ts";
 import type { System } from "../system/platform.ts";
 import { createHttpTransport } from "../transport/http/http.ts";
 import { isPromise } from "../util/async.ts";
 import { LazyBroker } from "./lazy_broker.ts";
-import { Lookups, type LookupsOptions } from "./lookups.ts";
-import { OS_ADDRESS, OsLink } from "./os_link.ts";
-import { type Place, placeOf } from "./place.ts";
-import type { Choice, EdgeSettings } from "./settings.ts";
-import type { Visit } from "./visit.ts";
+import { LookupCache, type LookupCacheOptions } from "./lookups.ts";
+import { EdgeOsClient, OS_ADDRESS } from "./os_client.ts";
+import { type EdgeAddress, edgeAddressOf } from "./address.ts";
+import type { ChosenPlugin, EdgeSettings } from "./settings.ts";
+import type { EdgeInvocation } from "./invocation.ts";
 
 /**
  * The placeholder address at which the services of one module call each other. Requests to this address never leave the
@@ -49,8 +49,8 @@ const MAX_CACHED_HANDSHAKES = 1_000;
 
 const plainCaller: Resource<Caller> = { name: "caller", open: ({ caller }) => caller };
 
-/** Options of {@link Meshes}. */
-export interface MeshesOptions extends Pick<LookupsOptions, "registry" | "problem" | "log"> {
+/** Options of {@link EdgeMeshFactory}. */
+export interface EdgeMeshFactoryOptions extends Pick<LookupCacheOptions, "registry" | "problem" | "log"> {
   /** Options and variables. */
   readonly settings: EdgeSettings;
   /** Clock, random numbers and the platform. */
@@ -62,27 +62,27 @@ export interface MeshesOptions extends Pick<LookupsOptions, "registry" | "proble
   /** The services of this module. */
   readonly services: readonly ServiceDefinition[];
   /** Returns the registry records of this module's services, for callers at the given address. */
-  readonly recordsAt: (place: Place) => readonly ServiceRecord[];
+  readonly recordsAt: (place: EdgeAddress) => readonly ServiceRecord[];
   /** The chosen broker plugin, or `undefined` if the options contain a broker object. */
-  readonly broker: Choice<"broker"> | undefined;
+  readonly broker: ChosenPlugin<"broker"> | undefined;
   /** Responds to a request for {@link SELF_ADDRESS}. */
-  readonly answer: (request: Request, invocation: Visit) => Promise<Response>;
+  readonly answer: (request: Request, invocation: EdgeInvocation) => Promise<Response>;
 }
 
 /** Creates the mesh of each request, and holds the caches that these meshes share. */
-export class Meshes {
+export class EdgeMeshFactory {
   /** The client for the services of `muon os`. */
-  readonly os: OsLink;
-  readonly #options: MeshesOptions;
+  readonly os: EdgeOsClient;
+  readonly #options: EdgeMeshFactoryOptions;
   readonly #fetch: typeof fetch;
-  readonly #lookups: Lookups;
+  readonly #lookups: LookupCache;
   readonly #handshakes = new Map<string, { readonly headers: [string, string][]; readonly until: number }>();
   readonly #memory = new Map<unknown, unknown>();
   readonly #probeResults: ProbeResults = new Map();
   readonly #declaredResults: DeclaredResults = new Map();
   #brokerAbilities: BrokerAbilities | undefined;
 
-  constructor(options: MeshesOptions) {
+  constructor(options: EdgeMeshFactoryOptions) {
     this.#options = options;
     let records: readonly ServiceRecord[] | undefined;
     // Build the records on first use, because they describe every schema, and most isolates never need them.
@@ -92,14 +92,14 @@ export class Meshes {
       return records.filter((record) => record.name === name);
     };
     const { registry, settings, system: { clock } } = options;
-    const os = this.os = new OsLink({
+    const os = this.os = new EdgeOsClient({
       advice: settings.host?.advice,
       registry,
       clock,
       token: settings.setting("auth_token")?.value,
       publishes: options.broker?.name === "muon" && registry !== undefined,
     });
-    this.#lookups = new Lookups({ ...options, own: localRecordsOf, os, clock });
+    this.#lookups = new LookupCache({ ...options, own: localRecordsOf, os, clock });
     // Take the abilities of the platform's broker from its plugin, because an outbox must know them before anything has
     // been published.
     const isChosen = ({ kind, name }: PluginDefinition): boolean =>
@@ -115,7 +115,7 @@ export class Meshes {
    *
    * @param options `records`: whether spans are recorded for the calls of the mesh.
    */
-  open(invocation: Visit, { records = true } = {}): MeshCore {
+  open(invocation: EdgeInvocation, { records = true } = {}): MeshCore {
     const { settings, system, log, codecs, broker: chosen } = this.#options;
     const recorder = records ? this.#options.recorder : undefined;
     const { options } = settings;
@@ -132,9 +132,9 @@ export class Meshes {
         registry,
         tls: undefined,
         caller,
-        [OWN_PARTS]: { os: this.os },
+        [MESH_INTERNALS]: { os: this.os },
       };
-      const created = await createPart(await chosen.load(), context);
+      const created = await instantiatePlugin(await chosen.load(), context);
       this.#brokerAbilities = created.part.can;
       return created;
     }, this.#brokerAbilities);
@@ -144,7 +144,7 @@ export class Meshes {
     const keepAliveInterceptor: Interceptor = (next) => (call) => {
       const output = next(call);
       if (!isPromise(output)) return output;
-      invocation.until(output);
+      invocation.keepOpenUntil(output);
       output.then(undefined, () => this.#lookups.callFailed(call.service));
       return output;
     };
@@ -201,9 +201,11 @@ export class Meshes {
   }
 
   /** Queries `muon os` for its broker, which outboxes must know. Never rejects. */
-  async learnBroker(invocation: Visit): Promise<void> {
+  async learnBroker(invocation: EdgeInvocation): Promise<void> {
     if (!this.os.publishes) return;
-    await invocation.during(() => this.os.broker(invocation.mesh.use(plainCaller), invocation.mesh.registry))
+    await invocation.keepOpenDuring(() =>
+      this.os.broker(invocation.mesh.use(plainCaller), invocation.mesh.registry)
+    )
       .catch((error) => this.#options.log.debug("the broker of muon os is not known", { error }));
   }
 
@@ -212,9 +214,9 @@ export class Meshes {
    * handshake before its first call to a node. Each request has a new transport, so without the cache the number of
    * requests would double.
    */
-  async #send(url: string, init: RequestInit, invocation: Visit): Promise<Response> {
+  async #send(url: string, init: RequestInit, invocation: EdgeInvocation): Promise<Response> {
     const { answer, system: { clock } } = this.#options;
-    const { address } = placeOf(new URL(url));
+    const { address } = edgeAddressOf(new URL(url));
     if (address === SELF_ADDRESS) return await answer(new Request(url, init), invocation);
     const isHandshake = init.method === "OPTIONS";
     const cached = isHandshake ? this.#handshakes.get(address) : undefined;

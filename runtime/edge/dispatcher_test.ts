@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { headOf } from "../../adapters/workers/request.ts";
 import { EDGE_PROOF, EdgeKey } from "../system/edge_key.ts";
 import { jsonLogger } from "../system/log.ts";
-import { Door } from "./door.ts";
+import { EdgeDispatcher } from "./dispatcher.ts";
 
 const key = new EdgeKey("0123456789abcdef", { wall: () => 0 });
 const PROVED = { [EDGE_PROOF]: await key.proofFor("shop.example:443") };
@@ -20,7 +20,7 @@ const protocolAt = (name, more) => ({
 
 function start(options = {}) {
   const lines = [];
-  const door = new Door({
+  const door = new EdgeDispatcher({
     closed: true,
     key,
     log: jsonLogger((line) => lines.push(line), { level: "debug" }),

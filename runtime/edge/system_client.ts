@@ -11,26 +11,26 @@ import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Advertised, ConfiguredPlugin } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
-import { checkNamespaceOf, createPart, type PartContext } from "../mesh/create_plugin.ts";
+import { checkNamespaceOf, instantiatePlugin, type PartContext } from "../mesh/create_plugin.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { recordOf } from "../server/records.ts";
 import { EDGE_NODE, type EdgeKey } from "../system/edge_key.ts";
 import type { Protocol } from "../system/host.ts";
 import type { CallHandler } from "../transport/transport.ts";
 import type { EdgeSubscription } from "./events.ts";
-import { Meshes, type MeshesOptions } from "./meshes.ts";
-import { publicOf } from "./options.ts";
-import { EVENT_SERVICE } from "./os_link.ts";
-import type { Place } from "./place.ts";
-import { announce, subscriptionName } from "./push_wire.ts";
+import { EdgeMeshFactory, type EdgeMeshFactoryOptions } from "./mesh_factory.ts";
+import { publicAccessOf } from "./options.ts";
+import { EVENT_SERVICE } from "./os_client.ts";
+import type { EdgeAddress } from "./address.ts";
+import { signAnnouncement, subscriptionName } from "./push_wire.ts";
 import { EdgeRegistration, REGISTER_TTL } from "./registration.ts";
 import type { EdgeBuiltIn } from "./settings.ts";
 import { SpanSender } from "./span_sender.ts";
-import type { Visit } from "./visit.ts";
+import type { EdgeInvocation } from "./invocation.ts";
 
-/** Options of {@link SystemLink}. */
-export interface SystemLinkOptions
-  extends Omit<MeshesOptions, "registry" | "problem" | "broker" | "recordsAt"> {
+/** Options of {@link EdgeSystemClient}. */
+export interface EdgeSystemClientOptions
+  extends Omit<EdgeMeshFactoryOptions, "registry" | "problem" | "broker" | "recordsAt"> {
   /** The loaders of muon's built-in registries and brokers. */
   readonly builtIn: EdgeBuiltIn;
   /** The key that signs the list of subscriptions in the services' records. */
@@ -40,26 +40,26 @@ export interface SystemLinkOptions
   /** Id of the node. */
   readonly node: string;
   /** The address at which other services reach this node, or `undefined` if the node is not registered. */
-  readonly place: Place | undefined;
+  readonly place: EdgeAddress | undefined;
   /** The names of the protocols that this node serves. */
   readonly protocols: readonly string[];
 }
 
 /** Connects the services of an isolate to other services, through the registry and the meshes. */
-export class SystemLink {
+export class EdgeSystemClient {
   /** The registry, or `undefined` if there is none. */
   readonly registry: Registry | undefined;
   /** Why the chosen registry could not be created. */
   readonly problem: string | undefined;
   /** Writes and renews the services' records in the registry. It is `undefined` if the services are not registered. */
   readonly registration: EdgeRegistration | undefined;
-  readonly #options: SystemLinkOptions;
-  readonly #meshFactory: Meshes;
+  readonly #options: EdgeSystemClientOptions;
+  readonly #meshFactory: EdgeMeshFactory;
   readonly #spanSender: SpanSender | undefined;
 
   /** Returns the protocols of the transport plugins, which are served in addition to `http`. */
   static async protocols(
-    options: Pick<SystemLinkOptions, "settings" | "system" | "log">,
+    options: Pick<EdgeSystemClientOptions, "settings" | "system" | "log">,
     { advertised, accept }: { readonly advertised: Advertised; readonly accept: CallHandler },
   ): Promise<readonly Protocol[]> {
     const { plugins = [], codecs = [] } = options.settings.options;
@@ -69,7 +69,7 @@ export class SystemLink {
           { plugin, settings: {} } as ConfiguredPlugin<"transport">,
         );
         const create = async (): Promise<Protocol> => {
-          const { part } = await createPart(configured, { ...contextOf(options), codecs, advertised });
+          const { part } = await instantiatePlugin(configured, { ...contextOf(options), codecs, advertised });
           if (part.protocol !== undefined) return part.protocol(accept);
           throw new TypeError(
             `The edge cannot serve the transport "${plugin.name}", which listens by itself`,
@@ -92,32 +92,32 @@ export class SystemLink {
   }
 
   /**
-   * Creates the registry client and the {@link SystemLink}.
+   * Creates the registry client and the {@link EdgeSystemClient}.
    *
    * @throws {StartError} If a registry or broker object in the options belongs to another namespace.
    */
-  static async open(options: SystemLinkOptions): Promise<SystemLink> {
+  static async open(options: EdgeSystemClientOptions): Promise<EdgeSystemClient> {
     await options.recorder?.useTelemetry(options.log, { startsInRequest: true });
     const chosen = options.settings.choice("registry", options.builtIn);
     if (chosen === undefined) {
       const registry = options.settings.options.registry as Registry | undefined;
       if (registry !== undefined) checkNamespaceOf(registry, options.settings.options.namespace);
-      return new SystemLink(options, registry);
+      return new EdgeSystemClient(options, registry);
     }
-    return await chosen.load().then((plugin) => createPart(plugin, contextOf(options))).then(
-      ({ part }) => new SystemLink(options, part),
-      (error) => new SystemLink(options, undefined, messageOf(error)),
+    return await chosen.load().then((plugin) => instantiatePlugin(plugin, contextOf(options))).then(
+      ({ part }) => new EdgeSystemClient(options, part),
+      (error) => new EdgeSystemClient(options, undefined, messageOf(error)),
     );
   }
 
-  private constructor(options: SystemLinkOptions, registry: Registry | undefined, problem?: string) {
+  private constructor(options: EdgeSystemClientOptions, registry: Registry | undefined, problem?: string) {
     const { settings, builtIn, place: address, system: { clock }, log } = this.#options = options;
     const { namespace, registerTtl: ttl = REGISTER_TTL } = settings.options;
     this.registry = registry;
     this.problem = problem;
     const broker = settings.choice("broker", builtIn, "muon");
     if (broker === undefined) checkNamespaceOf(settings.options.broker as Broker, namespace);
-    this.#meshFactory = new Meshes({
+    this.#meshFactory = new EdgeMeshFactory({
       ...options,
       registry,
       problem,
@@ -146,7 +146,7 @@ export class SystemLink {
     });
   }
 
-  async #waitUntilSubscribed(invocation: Visit): Promise<Record<string, string>> {
+  async #waitUntilSubscribed(invocation: EdgeInvocation): Promise<Record<string, string>> {
     await using mesh = this.#meshFactory.open(invocation, { records: false });
     // Use the plain caller, so that the program's interceptors do not run for this call.
     const caller = mesh.use({ name: "caller", open: ({ caller }) => caller });
@@ -172,21 +172,21 @@ export class SystemLink {
   }
 
   /** Creates the mesh of a request. */
-  mesh(invocation: Visit): MeshCore {
+  mesh(invocation: EdgeInvocation): MeshCore {
     return this.#meshFactory.open(invocation);
   }
 
   /** Finds out which broker `muon os` uses, which outboxes must know before they open. Never rejects. */
-  prepare(invocation: Visit): Promise<void> {
+  prepare(invocation: EdgeInvocation): Promise<void> {
     return this.#meshFactory.learnBroker(invocation);
   }
 
   /** Ends a request: closes its mesh if it has one, and sends its spans. */
-  close(mesh: MeshCore | undefined, invocation: Visit): Promise<void> | undefined {
+  close(mesh: MeshCore | undefined, invocation: EdgeInvocation): Promise<void> | undefined {
     return mesh === undefined && this.#spanSender === undefined ? undefined : this.#close(mesh, invocation);
   }
 
-  async #close(mesh: MeshCore | undefined, invocation: Visit): Promise<void> {
+  async #close(mesh: MeshCore | undefined, invocation: EdgeInvocation): Promise<void> {
     await mesh?.[Symbol.asyncDispose]().catch((error) =>
       this.#options.log.warn("failed while closing", { error })
     );
@@ -194,7 +194,7 @@ export class SystemLink {
   }
 
   /** Returns the registry records of the services, for callers that reach them at the given address. */
-  recordsAt({ address, secure }: Place): readonly ServiceRecord[] {
+  recordsAt({ address, secure }: EdgeAddress): readonly ServiceRecord[] {
     const { settings: { options }, services, node: id, protocols } = this.#options;
     const metadata = {
       ...options.metadata,
@@ -209,7 +209,7 @@ export class SystemLink {
         id,
         address,
         interceptors: options.interceptors,
-        metadata: { ...metadata, [EDGE_NODE]: publicOf(definition, options) },
+        metadata: { ...metadata, [EDGE_NODE]: publicAccessOf(definition, options) },
       })
     );
   }
@@ -218,7 +218,7 @@ export class SystemLink {
    * Returns the records with a signed list of each service's subscriptions. An empty list is signed, too, because it
    * cancels the subscriptions of an earlier deployment.
    */
-  async #signedRecords(address: Place, ttl: number): Promise<readonly ServiceRecord[]> {
+  async #signedRecords(address: EdgeAddress, ttl: number): Promise<readonly ServiceRecord[]> {
     const {
       key,
       subscriptions: allSubscriptions,
@@ -231,7 +231,7 @@ export class SystemLink {
     return await Promise.all(records.map(async (record) => {
       const subscriptions = allSubscriptions.filter(({ service }) => service === record.name)
         .map(({ topic, member, options, timeout }) => ({ topic, member, options, timeout }));
-      const signed = await announce({
+      const signed = await signAnnouncement({
         service: record.name,
         namespace,
         ...address,
@@ -248,7 +248,7 @@ export class SystemLink {
 }
 
 function contextOf(
-  { settings: { options }, system, log }: Pick<SystemLinkOptions, "settings" | "system" | "log">,
+  { settings: { options }, system, log }: Pick<EdgeSystemClientOptions, "settings" | "system" | "log">,
 ): PartContext {
   return { system, log, tls: undefined, limits: limitsOf(options.limits), namespace: options.namespace };
 }

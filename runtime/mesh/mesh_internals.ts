@@ -1,0 +1,60 @@
+/**
+ * The internals of a mesh that muon's built-in resources can access, in addition to the public `ResourceContext`.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { AnyResource, Resource, ResourceContext } from "../model/resource.ts";
+import type { RouteProcess } from "../rest/web.ts";
+import type { Outgoing } from "../server/server_call.ts";
+import type { DialTlsOptions } from "../system/platform.ts";
+import type { Components } from "./components.ts";
+
+/** The key under which a `ResourceContext` holds the {@link MeshInternals}. */
+export const MESH_INTERNALS: unique symbol = Symbol.for("muon.parts");
+
+/** The components and functions of a mesh that only muon's built-in resources use. */
+export type MeshInternals =
+  & Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles">
+  & {
+    readonly tls: DialTlsOptions | undefined;
+    /** Makes the calls of handlers. */
+    readonly outgoing: Outgoing;
+    /** The services that the mesh belongs to. A mesh from `connect` has no services. */
+    readonly services?: readonly ServiceDefinition[] | undefined;
+    /**
+     * Counts an event that this process writes to an outbox, for the metrics. `writer` is the service whose handler
+     * writes the event.
+     */
+    readonly countWritten: (topic: string, writer: string | undefined) => void;
+    /** Whether the resources are currently being checked for the start of a service, and not for `/readyz`. */
+    readonly isStarting?: () => boolean;
+    /** Whether a service or the process lists a resource in `uses`. */
+    readonly isListed?: (resource: AnyResource) => boolean;
+  };
+
+/** Returns the internals of the mesh that opens a resource. The result is empty if the context has no internals. */
+export function meshInternalsOf(context: Partial<ResourceContext>): Partial<MeshInternals> {
+  return (context as { readonly [MESH_INTERNALS]?: MeshInternals })[MESH_INTERNALS] ?? {};
+}
+
+/**
+ * A resource that provides the HTTP routes of a site with their process: its outgoing calls, recorder, services, system
+ * and log.
+ */
+export const routeProcess: Resource<RouteProcess> = {
+  name: "routes",
+  open(context) {
+    const { outgoing, recorder, services } = meshInternalsOf(context);
+    return { outgoing: outgoing!, recorder, services, system: context.system, log: context.log };
+  },
+};
+
+/** Returns the service with this name, among the services of the mesh that opens a resource. */
+export function findServiceInContext(
+  context: Partial<ResourceContext>,
+  name: string,
+): ServiceDefinition | undefined {
+  return meshInternalsOf(context).services?.find((service) => service.name === name);
+}
