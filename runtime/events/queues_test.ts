@@ -6,7 +6,7 @@ import { z } from "zod";
 import { createService, jsonLogger, Method, Service, Subscribe, topic } from "../../mod.ts";
 import { event, Every, kv, outbox } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
-import { checkDefaults } from "../../toolkit/cli/check_events.ts";
+import { checkSingleHostDefaults } from "../../toolkit/cli/check_events.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
 import { localStore } from "../service/one_host.ts";
@@ -207,6 +207,6 @@ test("defaults that end with the second host are warned of, with the flag that m
   assert.deepEqual(await start("a", "http"), [0, 0]);
   assert.deepEqual(await start("a", undefined), [1, 0]);
   assert.deepEqual(await start("b", "http"), [1, 1]);
-  const findings = checkDefaults(await registry.getService("shop"));
+  const findings = checkSingleHostDefaults(await registry.getService("shop"));
   assert.deepEqual(findings.map(({ next }) => next.match(/--\w+/)[0]), ["--broker", "--kv"]);
 });

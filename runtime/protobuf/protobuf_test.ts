@@ -29,7 +29,7 @@ import { Ledger } from "../../tests/fixtures/ledger.ts";
 import { MirrorService } from "../../tests/fixtures/proto/fields_muon.ts";
 import { type Offer, OfferSchema } from "../../tests/fixtures/proto/shop_pb.ts";
 import { ProtoShop } from "../../tests/fixtures/proto_shop.ts";
-import { buf } from "../../toolkit/codegen/buf.ts";
+import { runBuf } from "../../toolkit/codegen/buf.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { PROTOBUF } from "../codec/codec.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
@@ -40,7 +40,7 @@ import { STRUCT_FILE, Value } from "./well_known.ts";
 
 const compiled = createFileRegistry(fromJsonString(
   FileDescriptorSetSchema,
-  await buf(
+  await runBuf(
     [
       "build",
       join(ROOT, "tests/fixtures/ledger.proto"),
@@ -276,7 +276,7 @@ test("buf curl calls over gRPC, with both versions of reflection", async () => {
   const curl = async (version: string, path: string, input: object) => {
     const flags = ["--protocol", "grpc", "--http2-prior-knowledge", "--reflect-protocol", `grpc-${version}`];
     const args = ["curl", ...flags, "--data", JSON.stringify(input), `http://${service.address}/${path}`];
-    return JSON.parse(await buf(args, { signal: new AbortController().signal, next: "" }));
+    return JSON.parse(await runBuf(args, { signal: new AbortController().signal, next: "" }));
   };
   assert.deepEqual(await curl("v1", "prices.Prices/Convert", { euros: 2 }), { cents: 200 });
   assert.deepEqual(await curl("v1alpha", "Mirror/Reflect", { oneSint64: "-5" }), { oneSint64: "-5" });

@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EDITION_ROWS } from "../../runtime/model/edition.ts";
-import { sourcesOf } from "../../toolkit/cli/project_sources.ts";
+import { projectSourcesOf } from "../../toolkit/cli/project_sources.ts";
 import { pathsIn } from "../../tools/files.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { sectionOf } from "../../tools/site/pages.ts";
@@ -39,5 +39,5 @@ test("the guides give each service the edition, and leave its defaults out", asy
 });
 
 test("a new project has the edition", () => {
-  assert.match(sourcesOf("hello")["main.ts"]!, /@Service\("hello", \{ edition: 2027,/);
+  assert.match(projectSourcesOf("hello")["main.ts"]!, /@Service\("hello", \{ edition: 2027,/);
 });

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { imageFilesOf } from "../../toolkit/cli/project_image.ts";
-import { sourcesOf } from "../../toolkit/cli/project_sources.ts";
+import { projectSourcesOf } from "../../toolkit/cli/project_sources.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { buildImage } from "../support/dockerfiles.ts";
@@ -80,7 +80,7 @@ test("Deno runs, checks and tests a project that links a clone, and serves muon'
   assert.doesNotMatch(container.stderr, /download/i);
   const entries = ["os", "os/services", "plugin", "edge", "gateway", "protobuf"];
   const imports = entries.map((entry) => `import "@muon/muon/${entry}";\n`).join("");
-  await project.write("main_test.ts", imports + sourcesOf("greeter")["main_test.ts"]);
+  await project.write("main_test.ts", imports + projectSourcesOf("greeter")["main_test.ts"]);
   await project.sh("deno check && deno test -A");
   await using web = project.start(
     `${/"muon": "(.*)"/.exec(config)![1]} web --web_address 127.0.0.1:0 --json`,

@@ -9,11 +9,16 @@ import { asksForHelp } from "../../runtime/config/command_line.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
 import { CommandError, type Io, wrongUse } from "../cli/command.ts";
 import { COMMANDS, findCommand } from "../cli/commands.ts";
-import { showCommand } from "../cli/commands/help.ts";
-import { allowChange, type Guest, runAsGuest, writeGuestFailure } from "../cli/guest.ts";
+import { showCommandHelp } from "../cli/commands/help.ts";
+import {
+  checkChangeAllowed,
+  type RemoteUser,
+  runAsRemoteUser,
+  writeRemoteUserFailure,
+} from "../cli/remote_user.ts";
 import { allServices, type KnownService, memberOf, methodsOf } from "../cli/services.ts";
-import { clean } from "../cli/view/style.ts";
-import { fields } from "../dashboard/stats.ts";
+import { sanitize } from "../cli/view/style.ts";
+import { objectOrEmpty } from "../dashboard/stats.ts";
 import { wordsOf } from "./words.ts";
 import { fromBase64, looseText } from "../../runtime/util/bytes.ts";
 
@@ -25,11 +30,11 @@ export const BOT_NAMESPACE = "go.micro.bot";
 
 /** Runs a line of text as a `muon` command or as a call to a service, with the permissions of a remote user. */
 export class Bot {
-  readonly #remoteUser: Guest;
+  readonly #remoteUser: RemoteUser;
   readonly #prefix: string;
 
   /** @param namespace The service `NAMESPACE.deploy` serves the command `deploy`. */
-  constructor(remoteUser: Guest, namespace: string = BOT_NAMESPACE) {
+  constructor(remoteUser: RemoteUser, namespace: string = BOT_NAMESPACE) {
     this.#remoteUser = remoteUser;
     this.#prefix = `${namespace}.`;
   }
@@ -42,13 +47,13 @@ export class Bot {
       const [name = "help", ...rest] = words[0] === "muon" ? words.slice(1) : words;
       const commandEntry = await this.#isCommandShadowed(words[0], io) ? undefined : findCommand(name);
       if (commandEntry?.name === "help") {
-        await (rest[0] === undefined ? this.#showHelp(io) : showCommand(io, rest[0]));
+        await (rest[0] === undefined ? this.#showHelp(io) : showCommandHelp(io, rest[0]));
       } else if (commandEntry?.remote !== true) return await this.#callOrDescribeService([name, ...rest], io);
-      else if (asksForHelp(rest)) await showCommand(io, name);
-      else return await runAsGuest([name, ...rest], io, this.#remoteUser);
+      else if (asksForHelp(rest)) await showCommandHelp(io, name);
+      else return await runAsRemoteUser([name, ...rest], io, this.#remoteUser);
       return 0;
     } catch (error) {
-      return writeGuestFailure(error, io, this.#remoteUser);
+      return writeRemoteUserFailure(error, io, this.#remoteUser);
     }
   }
 
@@ -75,7 +80,7 @@ export class Bot {
       ? [word]
       : names.filter((name) => name.endsWith(`.${word}`));
     if (matchingServices.length === 1) {
-      return await runAsGuest(
+      return await runAsRemoteUser(
         [rest.length === 0 ? "get" : "call", ...matchingServices, ...rest],
         io,
         this.#remoteUser,
@@ -99,15 +104,15 @@ export class Bot {
   }
 
   async #runServiceCommand(args: readonly string[], io: Io): Promise<number> {
-    allowChange(this.#remoteUser, args[0]!);
+    checkChangeAllowed(this.#remoteUser, args[0]!);
     const mesh = await this.#remoteUser.line.mesh();
-    const { result, error } = fields(
+    const { result, error } = objectOrEmpty(
       await mesh.call(this.#prefix + args[0], EXEC_ENDPOINT.name, { args }, { signal: io.signal }),
     );
     if (error) throw new CommandError(String(error), { next: "help", status: "unknown" });
     // Go writes bytes as base64 in JSON.
     const bytes = result instanceof Uint8Array ? result : fromBase64(String(result ?? ""));
-    io.out(`${looseText(bytes).split(/\r?\n/).map(clean).join("\n")}\n`);
+    io.out(`${looseText(bytes).split(/\r?\n/).map(sanitize).join("\n")}\n`);
     return 0;
   }
 
@@ -133,14 +138,14 @@ export class Bot {
     rows.push(
       ...await Promise.all((mayChange ? this.#serviceCommandNames(services) : []).map(async (name) => {
         const help = mesh.call(this.#prefix + name, "Command.Help", {}, { signal: io.signal });
-        const { usage = name, description = "" } = fields(
+        const { usage = name, description = "" } = objectOrEmpty(
           await help.catch(() => ({ description: "(does not respond)" })),
         );
         return [String(usage), String(description)] as const;
       })),
     );
     const width = Math.max(...rows.map(([usage]) => usage.length));
-    for (const [usage, summary] of rows) io.out(`${clean(`${usage.padEnd(width)}  ${summary}`)}\n`);
+    for (const [usage, summary] of rows) io.out(`${sanitize(`${usage.padEnd(width)}  ${summary}`)}\n`);
   }
 
   async #listServices({ signal }: Io): Promise<readonly KnownService[]> {

@@ -11,7 +11,7 @@ import type { Io } from "../cli/command.ts";
 import { noStdin } from "../cli/input.ts";
 import { networkReason } from "../process/network_error.ts";
 import type { Bot } from "./bot.ts";
-import type { Input, InputContext, Message } from "./input.ts";
+import type { ChatAdapter, ChatAdapterContext, ChatMessage } from "./chat_adapter.ts";
 
 /** How long a command may run, in ms. This limit is what ends streams, `--watch` and `--follow`. */
 const COMMAND_TIMEOUT = 15_000;
@@ -33,15 +33,15 @@ export interface ChatOptions {
   readonly bot: Pick<Bot, "run">;
   /** The IDs of the users who may use the bot. `*` allows everyone. */
   readonly allowed: readonly string[];
-  /** The stop signal, clock and log that the chat {@link Input} was created with. */
-  readonly context: InputContext;
+  /** The stop signal, clock and log that the chat {@link ChatAdapter} was created with. */
+  readonly context: ChatAdapterContext;
 }
 
 /** Responds to each message from a chat system, until the messages end or the bot stops. */
-export async function serveChat(input: Input, { bot, allowed, context }: ChatOptions): Promise<void> {
+export async function serveChat(input: ChatAdapter, { bot, allowed, context }: ChatOptions): Promise<void> {
   const running = new Set<Promise<void>>();
   const refusedUsers = new Set<string>();
-  const respond = async (message: Message) => {
+  const respond = async (message: ChatMessage) => {
     const { user } = message;
     const text = undoChatFormatting(message.text);
     if (allowed.includes(user) || allowed.includes("*")) {

@@ -10,8 +10,8 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { CommandError } from "../cli/command.ts";
 import { networkReason } from "../process/network_error.ts";
-import { fields } from "../dashboard/stats.ts";
-import type { InputContext } from "./input.ts";
+import { objectOrEmpty } from "../dashboard/stats.ts";
+import type { ChatAdapterContext } from "./chat_adapter.ts";
 
 /** An object from the chat system. Its fields are not checked. */
 export type Json = Readonly<Record<string, unknown>>;
@@ -36,7 +36,7 @@ export async function requestJson(
   { headers, body, context: { clock, signal } }: {
     readonly headers: Readonly<Record<string, string>>;
     readonly body?: Json | undefined;
-    readonly context: InputContext;
+    readonly context: ChatAdapterContext;
   },
 ): Promise<{ readonly status: number; readonly body: Json }> {
   for (let attempt = 1;; attempt++) {
@@ -48,7 +48,10 @@ export async function requestJson(
       }),
       signal: AbortSignal.timeout(REQUEST_TIMEOUT),
     });
-    const result = { status: response.status, body: fields(await response.json().catch(() => undefined)) };
+    const result = {
+      status: response.status,
+      body: objectOrEmpty(await response.json().catch(() => undefined)),
+    };
     if (result.status !== 429 || attempt === MAX_ATTEMPTS) return result;
     const wait = (Number(response.headers.get("retry-after")) || 1) * 1_000;
     // Do not retry if the server asks for a very long wait. Retrying sooner would also count against the bot's rate
@@ -65,9 +68,9 @@ export async function requestJson(
  * @throws {CommandError} If `connect` throws a `CommandError`. Any other error is logged, and the connection is
  *   retried.
  */
-export async function* reconnecting<M>(
+export async function* receiveWithReconnect<M>(
   connect: () => AsyncIterable<M>,
-  { clock, signal, log }: InputContext,
+  { clock, signal, log }: ChatAdapterContext,
 ): AsyncGenerator<M> {
   for (
     let wait = 0;
@@ -97,9 +100,9 @@ export class JsonSocket implements Disposable {
   closeCode: number | undefined;
   readonly #socket: WebSocket;
   readonly #closed = new AbortController();
-  readonly #context: InputContext;
+  readonly #context: ChatAdapterContext;
 
-  constructor(url: string, context: InputContext) {
+  constructor(url: string, context: ChatAdapterContext) {
     this.#context = context;
     // Use the `ws` package, because the standard WebSocket cannot send pings.
     const socket = this.#socket = new WebSocket(url, { maxPayload: LIMITS.maxMessage });
@@ -109,7 +112,7 @@ export class JsonSocket implements Disposable {
     socket.on("message", (data) => {
       isAlive = true;
       try {
-        received.push(fields(JSON.parse(String(data))));
+        received.push(objectOrEmpty(JSON.parse(String(data))));
       } catch {
         received.end(new Error("the server sent a message that is not JSON"));
       }

@@ -9,9 +9,9 @@ import process from "node:process";
 import { sleep } from "../../plugin.ts";
 import { CommandError } from "../cli/command.ts";
 import { VERSION } from "../cli/version.ts";
-import { fields } from "../dashboard/stats.ts";
-import { codeBlock, type Json, JsonSocket, reconnecting, requestJson } from "./connection.ts";
-import type { Input, InputContext, Message } from "./input.ts";
+import { objectOrEmpty } from "../dashboard/stats.ts";
+import { codeBlock, type Json, JsonSocket, receiveWithReconnect, requestJson } from "./connection.ts";
+import type { ChatAdapter, ChatAdapterContext, ChatMessage } from "./chat_adapter.ts";
 
 /** Options of {@link discord}. */
 export interface DiscordOptions {
@@ -22,7 +22,7 @@ export interface DiscordOptions {
 }
 
 /** A message in Discord. */
-export interface DiscordMessage extends Message {
+export interface DiscordMessage extends ChatMessage {
   /** The ID of the message. */
   readonly id: string;
   /** The ID of the channel that the message was sent in. */
@@ -53,7 +53,10 @@ const SESSION_ENDING_CLOSE_CODES = new Set([1000, 4003, 4007, 4009]);
 const MIN_IDENTIFY_INTERVAL = 5_000;
 
 /** Creates the chat adapter for Discord. It receives direct messages, and messages that begin with a mention of the bot. */
-export function discord({ token, url }: DiscordOptions, context: InputContext): Input<DiscordMessage> {
+export function discord(
+  { token, url }: DiscordOptions,
+  context: ChatAdapterContext,
+): ChatAdapter<DiscordMessage> {
   let session: { readonly id: unknown; readonly url: unknown; readonly self: unknown } | undefined;
   let sequence: unknown = null;
   let identifiedAt = -Infinity;
@@ -77,7 +80,7 @@ export function discord({ token, url }: DiscordOptions, context: InputContext): 
     if (remainingDelay > 0) await sleep(clock, remainingDelay, { signal });
     for (;;) {
       const { url: gateway, session_start_limit: limit } = await callApi("/gateway/bot");
-      const { remaining, reset_after: resetAfter } = fields(limit);
+      const { remaining, reset_after: resetAfter } = objectOrEmpty(limit);
       if (!(Number(remaining) <= 0)) return gateway;
       const wait = Math.max(Number(resetAfter) || 0, MIN_IDENTIFY_INTERVAL);
       context.log(`Discord allows no new session today; will connect in ${Math.ceil(wait / 60_000)} min`);
@@ -97,7 +100,7 @@ export function discord({ token, url }: DiscordOptions, context: InputContext): 
     let isHeartbeatAcknowledged = true;
     const sendHeartbeat = () => socket.send({ op: OPCODES.heartbeat, d: sequence });
     for await (const { op, d, s, t } of socket.received) {
-      const data = fields(d);
+      const data = objectOrEmpty(d);
       sequence = s ?? sequence;
       switch (op === OPCODES.dispatch ? t : op) {
         case OPCODES.hello:
@@ -126,8 +129,8 @@ export function discord({ token, url }: DiscordOptions, context: InputContext): 
         case OPCODES.reconnect:
           return;
         case "READY":
-          session = { id: data.session_id, url: data.resume_gateway_url, self: fields(data.user).id };
-          context.log(`connected as ${fields(data.user).username}`);
+          session = { id: data.session_id, url: data.resume_gateway_url, self: objectOrEmpty(data.user).id };
+          context.log(`connected as ${objectOrEmpty(data.user).username}`);
           break;
         case "MESSAGE_CREATE": {
           const message = messageOf(data, session?.self);
@@ -142,7 +145,7 @@ export function discord({ token, url }: DiscordOptions, context: InputContext): 
 
   return {
     name: "discord",
-    messages: () => reconnecting(connect, context),
+    messages: () => receiveWithReconnect(connect, context),
     async reply({ id, channel }, text) {
       await callApi(`/channels/${encodeURIComponent(channel)}/messages`, {
         content: codeBlock(text),
@@ -158,7 +161,7 @@ function messageOf(
   { id, author, content, channel_id, guild_id }: Json,
   botUserId: unknown,
 ): DiscordMessage | undefined {
-  const { id: user, bot } = fields(author);
+  const { id: user, bot } = objectOrEmpty(author);
   if (typeof user !== "string" || typeof content !== "string" || bot === true) return undefined;
   const [mention = "", mentioned = ""] = /^\s*<@!?(\d+)>/.exec(content) ?? [];
   if (guild_id !== undefined && mentioned !== botUserId) return undefined;

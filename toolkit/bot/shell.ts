@@ -9,7 +9,7 @@ import { createInterface } from "node:readline";
 import { iterateUntil } from "../../runtime/util/async.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { type Io, wrongUse } from "../cli/command.ts";
-import { candidates } from "../cli/commands/completion.ts";
+import { completionCandidates } from "../cli/commands/completion.ts";
 import { linesOf } from "../cli/input.ts";
 import type { Bot } from "./bot.ts";
 
@@ -53,7 +53,7 @@ async function* promptForLines(
     prompt: "muon> ",
     completer(text: string, done: (error: null, result: [string[], string]) => void) {
       const words = text.trimStart().split(/\s+/);
-      void candidates(commandLine, words).catch(() => []).then((found) =>
+      void completionCandidates(commandLine, words).catch(() => []).then((found) =>
         done(null, [found.map((word) => `${word.split("\t", 1)[0]} `), words.at(-1)!])
       );
     },

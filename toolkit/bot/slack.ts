@@ -6,9 +6,9 @@
  */
 
 import { CommandError } from "../cli/command.ts";
-import { fields } from "../dashboard/stats.ts";
-import { codeBlock, type Json, JsonSocket, reconnecting, requestJson } from "./connection.ts";
-import type { Input, InputContext, Message } from "./input.ts";
+import { objectOrEmpty } from "../dashboard/stats.ts";
+import { codeBlock, type Json, JsonSocket, receiveWithReconnect, requestJson } from "./connection.ts";
+import type { ChatAdapter, ChatAdapterContext, ChatMessage } from "./chat_adapter.ts";
 
 /** Options of {@link slack}. */
 export interface SlackOptions {
@@ -21,7 +21,7 @@ export interface SlackOptions {
 }
 
 /** A message in Slack. */
-export interface SlackMessage extends Message {
+export interface SlackMessage extends ChatMessage {
   /** The ID of the channel that the message was sent in. */
   readonly channel: string;
   /** The thread for the reply; `undefined` for a direct message outside of a thread. */
@@ -38,7 +38,10 @@ const TOKEN_ERRORS =
 const MAX_SEEN_MESSAGES = 1_000;
 
 /** Creates the chat adapter for Slack. It receives direct messages, and messages that begin with a mention of the bot. */
-export function slack({ token, appToken, url }: SlackOptions, context: InputContext): Input<SlackMessage> {
+export function slack(
+  { token, appToken, url }: SlackOptions,
+  context: ChatAdapterContext,
+): ChatAdapter<SlackMessage> {
   const seenMessages = new Set<string>();
 
   async function callApi(method: string, body: Json = {}): Promise<Json> {
@@ -67,7 +70,7 @@ export function slack({ token, appToken, url }: SlackOptions, context: InputCont
       if (type === "hello") context.log(`connected as ${name}`);
       if (type === "disconnect") return;
       if (type !== "events_api") continue;
-      const event = fields(fields(payload).event);
+      const event = objectOrEmpty(objectOrEmpty(payload).event);
       const message = messageOf(event, String(botUserId));
       const key = `${event.channel} ${event.ts}`;
       if (message === undefined || seenMessages.has(key)) continue;
@@ -80,7 +83,7 @@ export function slack({ token, appToken, url }: SlackOptions, context: InputCont
 
   return {
     name: "slack",
-    messages: () => reconnecting(connect, context),
+    messages: () => receiveWithReconnect(connect, context),
     async reply({ channel, thread }, text) {
       // Escape Slack's markup. Otherwise `<!channel>` in a service's output would notify everyone.
       const escaped = text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");

@@ -9,14 +9,19 @@ import type { BulkAction, BulkOutcome } from "../../os/workflow/inspect/messages
 import { EMPTY_BULK_OUTCOME } from "../../os/workflow/inspect/outcomes.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { BulkChange } from "../inspect/bulk_change.ts";
-import { CommandError, interrupted, type Io, wrongUse } from "./command.ts";
+import { CommandError, type Io, untilInterrupted, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { linesOf } from "./input.ts";
 import { jsonLine } from "./view/json.ts";
-import { clean } from "./view/style.ts";
+import { sanitize } from "./view/style.ts";
 
 /** The past tense of each action, for messages. */
-export const DONE = { retry: "Retried", resume: "Resumed", cancel: "Canceled", delete: "Deleted" } as const;
+export const ACTION_PAST_TENSE = {
+  retry: "Retried",
+  resume: "Resumed",
+  cancel: "Canceled",
+  delete: "Deleted",
+} as const;
 
 /** The shortest time between two progress lines, in ms. */
 const PROGRESS_INTERVAL = 1_000;
@@ -35,7 +40,7 @@ interface Summary extends BulkOutcome {
  *
  * @throws {CommandError} If the user does not confirm the change.
  */
-export async function changeMany(
+export async function changeManyRuns(
   io: Io,
   change: BulkChange,
   { isConfirmed, clock }: { readonly isConfirmed: boolean; readonly clock: Clock },
@@ -78,7 +83,7 @@ async function confirm(io: Io, { action, noEffect }: BulkChange, count: number):
   }
   io.err(`This will ${description}. Go on? [y/N] `);
   const lines = linesOf(io.input());
-  const { value: answer = "" } = await Promise.race([lines.next(), interrupted(io)]);
+  const { value: answer = "" } = await Promise.race([lines.next(), untilInterrupted(io)]);
   await lines.return(undefined);
   if (!/^y(?:es)?$/i.test(answer.trim())) {
     throw new CommandError("Nothing is changed", { next: "answer y, or add --yes", status: "canceled" });
@@ -88,14 +93,14 @@ async function confirm(io: Io, { action, noEffect }: BulkChange, count: number):
 function summaryText({ action, selected, done, skipped, refused, left }: Summary): string {
   if (selected === 0) return `There is no run to ${action} that fits the filter.\n`;
   return [
-    `${DONE[action]} ${done} of ${runsText(selected)}`,
+    `${ACTION_PAST_TENSE[action]} ${done} of ${runsText(selected)}`,
     ...skipped === 0 ? [] : [`${skipped} skipped: no longer what was counted`],
     ...refused.flatMap(({ reason, count, ids }) => [
       `${count} refused: ${reason}`,
       `  ${idsText(ids, count)}`,
     ]),
     ...left === 0 ? [] : [`${left} left: repeat the command to go on`],
-  ].map((line) => `${clean(line)}\n`).join("");
+  ].map((line) => `${sanitize(line)}\n`).join("");
 }
 
 function idsText(ids: readonly string[], count: number): string {

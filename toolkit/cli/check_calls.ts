@@ -6,9 +6,9 @@
 
 import { processKey } from "../../os/nodes/registered_nodes.ts";
 import { type RecentTotals, SLOW_CALL_THRESHOLD, sumOfTotals } from "../../runtime/model/recent_counts.ts";
-import { type Counted, recentOf } from "../dashboard/stats.ts";
-import type { Finding, Survey } from "./findings.ts";
-import type { NodeAnswer } from "./nodes.ts";
+import { type NodeStatistics, recentActivityOf } from "../dashboard/stats.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
+import type { NodeResponse } from "./nodes.ts";
 import { memberOf, methodsOf } from "./services.ts";
 
 /** A method is reported if at least this fraction of its calls fail or are slow. */
@@ -31,13 +31,13 @@ const BAD_NODE_FACTOR = 5;
 
 /** The counters of one node for one method or topic. */
 interface NodeCounters extends RecentTotals {
-  readonly answer: NodeAnswer<Counted>;
+  readonly answer: NodeResponse<NodeStatistics>;
   /** The endpoint or the topic. */
   readonly name: string;
 }
 
 /** Returns a finding for each method whose calls fail, time out, are refused or are slow. */
-export function checkCalls(snapshot: Survey): readonly Finding[] {
+export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
   const { share, least } = snapshot.watching === undefined
     ? REFUSAL_THRESHOLDS.once
     : REFUSAL_THRESHOLDS.watching;
@@ -69,7 +69,7 @@ export function checkCalls(snapshot: Survey): readonly Finding[] {
  * Returns a finding for each site that fails outside of its methods, such as in a middleware or in a route that renders
  * a page.
  */
-export function checkSites(snapshot: Survey): readonly Finding[] {
+export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
   const rows = snapshot.answers.flatMap((answer): NodeCounters | [] => {
     const site = answer.value?.site;
     if (site === undefined) return [];
@@ -87,7 +87,7 @@ export function checkSites(snapshot: Survey): readonly Finding[] {
 }
 
 /** Returns a finding for each subscription whose handler fails. */
-export function checkDeliveries(snapshot: Survey): readonly Finding[] {
+export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
   return groupsOf(snapshot, "events").flatMap((rows): Finding | [] => {
     const { name, answer: { record } } = rows[0]!;
     const failure = failureFindingOf(rows, { survey: snapshot, noun: "deliveries" });
@@ -100,11 +100,11 @@ export function checkDeliveries(snapshot: Survey): readonly Finding[] {
 }
 
 /** Returns a finding for each service that has no node, and to which calls have failed. */
-export function checkMissingServices({ registered, answers, watching }: Survey): readonly Finding[] {
+export function checkMissingServices({ registered, answers, watching }: MeshSnapshot): readonly Finding[] {
   const registeredNames = new Set(registered.map(({ name }) => name));
   // Use one response per process, because all services of a process report the same calls.
   const processes = new Map(answers.map((answer) => [processKey(answer), answer]));
-  const countFailedCalls = (stats: Counted | undefined, missingService: string): number =>
+  const countFailedCalls = (stats: NodeStatistics | undefined, missingService: string): number =>
     (stats?.calls ?? []).reduce(
       (sum, { service, errors }) => sum + (service === missingService ? errors : 0),
       0,
@@ -128,13 +128,16 @@ export function checkMissingServices({ registered, answers, watching }: Survey):
 
 /** Groups the counters of all nodes by method or subscription. The groups with the most errors come first. */
 function groupsOf(
-  { answers, watching }: Survey,
+  { answers, watching }: MeshSnapshot,
   kind: "calls" | "events",
 ): readonly (readonly NodeCounters[])[] {
   const rows = answers.flatMap((answer): NodeCounters[] =>
     answer.value === undefined
       ? []
-      : recentOf(answer.value, watching?.earlier.get(answer.node.id))[kind].map((row) => ({ ...row, answer }))
+      : recentActivityOf(answer.value, watching?.earlier.get(answer.node.id))[kind].map((row) => ({
+        ...row,
+        answer,
+      }))
   );
   return [...Map.groupBy(rows, ({ answer, name }) => `${answer.record.name} ${name}`).values()]
     .map((group) => ({ group, errors: sumOfTotals(group).errors }))
@@ -148,7 +151,7 @@ function groupsOf(
  */
 function failureFindingOf(
   rows: readonly NodeCounters[],
-  { survey: snapshot, noun }: { readonly survey: Survey; readonly noun: string },
+  { survey: snapshot, noun }: { readonly survey: MeshSnapshot; readonly noun: string },
 ): Finding | undefined {
   const failureRateOf = ({ errors, requests }: RecentTotals): number => errors / Math.max(1, requests);
   const worstRate = Math.max(...rows.map(failureRateOf));
@@ -184,7 +187,7 @@ function failureFindingOf(
 /** Returns a text that names the failing nodes. It also names their version if no healthy node runs that version. */
 function describeBadNodes(
   bad: readonly NodeCounters[],
-  { good, survey: snapshot }: { readonly good: readonly NodeCounters[]; readonly survey: Survey },
+  { good, survey: snapshot }: { readonly good: readonly NodeCounters[]; readonly survey: MeshSnapshot },
 ): string {
   const versions = new Set(bad.map(({ answer }) => answer.record.version));
   const nodes = [

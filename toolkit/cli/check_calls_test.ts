@@ -15,7 +15,7 @@ import {
 import { Every, Workflow, workflows } from "../../os/mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
 import { runMuon } from "../../tests/support/command.ts";
-import { Monitor } from "../dashboard/monitor.ts";
+import { MeshMonitor } from "../dashboard/monitor.ts";
 import { readStats } from "../dashboard/stats.ts";
 import { checkCalls } from "./check_calls.ts";
 import { readCommandLine } from "../process/command_line.ts";
@@ -62,7 +62,7 @@ async function openMesh() {
         system,
         code: { ...options, ...ofDashboard },
       });
-      const monitor = new Monitor(line);
+      const monitor = new MeshMonitor(line);
       let shown;
       monitor.listen((update) => shown = JSON.parse(update).findings ?? shown);
       await clock.advance(1_500);

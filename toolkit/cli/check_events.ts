@@ -17,23 +17,23 @@ import {
 import { UNSHARED_WARNINGS } from "../../runtime/system/unshared_files.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
-import { eachOnce } from "../inspect/brokers.ts";
-import { type Missing, readDeadLetters } from "../inspect/dead_letters.ts";
+import { mergeUnreadBrokers } from "../inspect/brokers.ts";
+import { readDeadLetters, type UnreadSources } from "../inspect/dead_letters.ts";
 import { failureOf } from "./errors.ts";
-import type { Finding, Subject, Survey } from "./findings.ts";
-import type { NodeAnswer } from "./nodes.ts";
+import type { Finding, FindingSubject, MeshSnapshot } from "./findings.ts";
+import type { NodeResponse } from "./nodes.ts";
 import { eventCount } from "./view/backlog.ts";
-import { ago } from "./view/duration.ts";
+import { formatDuration } from "./view/duration.ts";
 
 /**
  * A queue that has consumers is reported if its oldest event is older than this, in ms. The limit allows for retries,
  * which take up to 14 minutes.
  */
 const MAX_EVENT_AGE = 900_000;
-const EVENTS_SUBJECT: Subject = { kind: "events" };
+const EVENTS_SUBJECT: FindingSubject = { kind: "events" };
 
 /** Returns a finding for each service that uses a default broker or store that is meant for a single host. */
-export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
+export function checkSingleHostDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
   return [
     ...Array.from(
       new Set(records.filter(losesEvents).map(({ name }) => name)),
@@ -44,7 +44,7 @@ export function checkDefaults(records: readonly ServiceRecord[]): readonly Findi
 }
 
 /** Returns a finding for each service that reports that it uses a default file that other nodes cannot read. */
-export function checkUnsharedFiles({ answers }: Survey): readonly Finding[] {
+export function checkUnsharedFiles({ answers }: MeshSnapshot): readonly Finding[] {
   return [...UNSHARED_WARNINGS].flatMap(([file, warning]) => {
     const usersOfFile = answers.filter(({ value }) => value?.recent?.unsharedFiles?.includes(file));
     return Array.from(new Set(usersOfFile.map(({ record }) => record.name)), finding(warning));
@@ -73,7 +73,7 @@ export function checkBrokers(records: readonly ServiceRecord[]): readonly Findin
 }
 
 /** Returns a finding for each subscription that cannot receive events, or has a warning. */
-export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
+export function checkSubscriptions(answers: readonly NodeResponse<Health>[]): readonly Finding[] {
   const subscribers = answers.filter(({ record }) =>
     record.endpoints.some(({ metadata }) => metadata.subscriber === "true")
   );
@@ -92,7 +92,7 @@ export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): read
 }
 
 /** Returns a finding for each outbox that has published nothing for a while. */
-export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
+export function checkRelays(answers: readonly NodeResponse<Health>[]): readonly Finding[] {
   return answers.flatMap(({ record, node, value }) =>
     Object.entries(Object(value?.stalled)).map(([outbox, reason]) => ({
       ok: false,
@@ -103,10 +103,10 @@ export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Fi
 }
 
 /** Returns findings about dead letters, and about events that have waited too long in a queue or an outbox. */
-export async function checkKeptEvents(snapshot: Survey): Promise<readonly Finding[]> {
+export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonly Finding[]> {
   const { line, records, signal, timeout, watching } = snapshot;
   try {
-    const deadLettersPromise: Promise<LetterList & Partial<Missing>> = watching?.letters ??
+    const deadLettersPromise: Promise<LetterList & Partial<UnreadSources>> = watching?.letters ??
       readDeadLetters(line, { records, signal, timeout, most: 1, connectTimeout: timeout });
     const [deadLetterFindings, backlog] = await Promise.all([
       checkDeadLetters(deadLettersPromise),
@@ -118,8 +118,8 @@ export async function checkKeptEvents(snapshot: Survey): Promise<readonly Findin
       ...queueFindings(backlog, { now, survey: snapshot }),
       ...outboxFindings(backlog, { now, own: broker }),
     ];
-    const { unreadBrokers = [] } = await deadLettersPromise.catch((): Partial<Missing> => ({}));
-    const failures = eachOnce(unreadBrokers, backlog.unreadBrokers ?? []).map(({ name, error }) =>
+    const { unreadBrokers = [] } = await deadLettersPromise.catch((): Partial<UnreadSources> => ({}));
+    const failures = mergeUnreadBrokers(unreadBrokers, backlog.unreadBrokers ?? []).map(({ name, error }) =>
       brokerFailure(`the broker ${name}`, error, "its address")
     );
     return [...failures, ...deadLetterFindings, ...waiting].map((finding) => ({
@@ -162,7 +162,7 @@ async function checkDeadLetters(deadLettersPromise: Promise<LetterList>): Promis
 
 function* queueFindings(
   { queues, left, stranded }: Backlog,
-  { now, survey: snapshot }: { now: number; survey: Survey },
+  { now, survey: snapshot }: { now: number; survey: MeshSnapshot },
 ): Iterable<Omit<Finding, "ok">> {
   // Do not advise `--delete_queue` for an external topic: that would delete the queue on the external broker, instead
   // of on muon's own.
@@ -188,7 +188,7 @@ function* queueFindings(
         value?.handled.some((row) => row.topic === topic && row.queue === queue)
       )?.record.name;
       yield {
-        what: `${what}, the oldest for ${ago((now - oldest) / 1_000)}`,
+        what: `${what}, the oldest for ${formatDuration((now - oldest) / 1_000)}`,
         next: consumerService === undefined
           ? "look at the log of its members, or start more of them"
           : `start more nodes of ${consumerService}, or look at their log: muon logs ${consumerService}`,
@@ -232,7 +232,7 @@ function* outboxFindings(
       yield {
         what: `the outbox ${name} has ${
           eventCount(waiting + scheduled)
-        } for the broker ${broker}, the oldest due for ${ago((now - since) / 1_000)}`,
+        } for the broker ${broker}, the oldest due for ${formatDuration((now - since) / 1_000)}`,
         next: broker === ownBroker || broker === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"
           : `start a service with that broker, or: muon events --reassign ${broker}`,

@@ -5,9 +5,9 @@
  */
 
 import { parseLastRunText, parseNextRunText } from "../../os/sync/last_run.ts";
-import { readUsage } from "../inspect/resources.ts";
-import type { Finding, Survey } from "./findings.ts";
-import { ago } from "./view/duration.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
+import { formatDuration } from "./view/duration.ts";
 
 /** A job is reported if it is overdue by more than this, in ms. */
 const MAX_OVERDUE_TIME = 60_000;
@@ -17,7 +17,9 @@ const MAX_OVERDUE_TIME = 60_000;
  * the nodes. The store has the last scheduled run, even if that run's node has stopped. The nodes also know the manual
  * runs of `muon job`, which are not stored.
  */
-export async function checkJobs({ line, answers, records, signal }: Survey): Promise<readonly Finding[]> {
+export async function checkJobs(
+  { line, answers, records, signal }: MeshSnapshot,
+): Promise<readonly Finding[]> {
   const reportedJobs = answers.flatMap(({ record, node, value }) =>
     (value?.recent?.jobs ?? []).map((job) => ({ ...job, service: record.name, node }))
   );
@@ -27,7 +29,7 @@ export async function checkJobs({ line, answers, records, signal }: Survey): Pro
       const recordToQuery = records.find(({ nodes }) => jobs.some(({ node }) => nodes.includes(node)));
       const { resources = [] } = recordToQuery === undefined
         ? {}
-        : await readUsage(line, recordToQuery, signal, ["schedule "]);
+        : await readResourceUsage(line, recordToQuery, signal, ["schedule "]);
       const facts = resources.flatMap(({ facts }) => facts);
       return Array.from(Map.groupBy(jobs, ({ name }) => name)).flatMap(
         ([name, nodeReports]): Finding | [] => {
@@ -42,7 +44,7 @@ export async function checkJobs({ line, answers, records, signal }: Survey): Pro
             return {
               ok: "warn",
               isUrgent: true,
-              what: `${service} ${method}: the job has been due for ${ago(overdue / 1_000)}${
+              what: `${service} ${method}: the job has been due for ${formatDuration(overdue / 1_000)}${
                 lastStoredRun?.status === "started" ? ", and its last run has not ended" : ""
               }`,
               next: `muon logs ${service} --level warn; a shorter timeout of @Every ends a run that hangs`,
@@ -54,7 +56,7 @@ export async function checkJobs({ line, answers, records, signal }: Survey): Pro
             : [...nodeReports, lastStoredRun];
           const { time = 0, status = "ok" } = runs.toSorted((a, b) => (a.time ?? 0) - (b.time ?? 0)).at(-1)!;
           if (status === "ok") return [];
-          const age = ago(Math.max(0, line.system.clock.wall() - time) / 1_000);
+          const age = formatDuration(Math.max(0, line.system.clock.wall() - time) / 1_000);
           return {
             ok: "warn",
             isUrgent: true,

@@ -5,19 +5,19 @@
  */
 
 import { IGNORED_FACT } from "../../os/config/live.ts";
-import type { Counted } from "../dashboard/stats.ts";
-import { failingText } from "../inspect/failing_checks.ts";
-import { readUsage } from "../inspect/resources.ts";
+import type { NodeStatistics } from "../dashboard/stats.ts";
+import { formatFailingChecks } from "../inspect/failing_checks.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
 import { checkRelays, checkSubscriptions } from "./check_events.ts";
-import type { Finding, Survey } from "./findings.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
 import { healthOfNodes } from "./node_health.ts";
-import { isAlive, type NodeAnswer } from "./nodes.ts";
+import { isAlive, type NodeResponse } from "./nodes.ts";
 
 /** The largest accepted difference between two clocks, in seconds. With more, registry records seem too old or too new. */
 const MAX_CLOCK_SKEW = 2;
 
 /** Returns findings about nodes that do not respond, have a wrong clock, or cannot reach their registry. */
-export function checkNodes({ line, answers, ids, watching }: Survey): readonly Finding[] {
+export function checkNodes({ line, answers, ids, watching }: MeshSnapshot): readonly Finding[] {
   const now = line.system.clock.wall();
   const findings = answers.flatMap((answer) =>
     diagnoseNode(answer, ids.get(answer.node)!, now).map((finding): Finding => ({
@@ -33,7 +33,7 @@ export function checkNodes({ line, answers, ids, watching }: Survey): readonly F
 }
 
 /** Returns the findings about one node. */
-function diagnoseNode(answer: NodeAnswer<Counted>, id: string, now: number): readonly Finding[] {
+function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: number): readonly Finding[] {
   const { record, node, value, error, ms } = answer;
   const nodeLabel = `${record.name} ${id} at ${node.address}`;
   if (!isAlive(answer)) {
@@ -65,7 +65,7 @@ function diagnoseNode(answer: NodeAnswer<Counted>, id: string, now: number): rea
 
 /** Returns findings about nodes that are not ready, and about their subscriptions and outboxes that do not work. */
 export async function checkHealth(
-  { line, answers, ids, signal, watching }: Survey,
+  { line, answers, ids, signal, watching }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const responding = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
   // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
@@ -73,7 +73,9 @@ export async function checkHealth(
   const unready = health.flatMap(({ record, node, failing }): Finding | [] =>
     failing === undefined ? [] : {
       ok: false,
-      what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${failingText(failing)}`,
+      what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${
+        formatFailingChecks(failing)
+      }`,
       next: "check the settings of this node, and that it can reach what the check needs",
       about: { kind: "service", service: record.name },
     }
@@ -86,7 +88,7 @@ export async function checkHealth(
  * queried for the reason.
  */
 export function checkSettings(
-  { line, answers, records, signal, watching }: Survey,
+  { line, answers, records, signal, watching }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const ignoring = answers.flatMap((answer) =>
     Array.from(new Set(answer.value?.recent?.ignoredConfigs), (config) => ({ ...answer, config }))
@@ -101,7 +103,7 @@ export function checkSettings(
         );
         const { resources = [] } = recordToQuery === undefined
           ? {}
-          : await readUsage(line, recordToQuery, signal, [`config ${config}`]);
+          : await readResourceUsage(line, recordToQuery, signal, [`config ${config}`]);
         const reason = resources.filter(({ name }) => name === `config ${config}`).flatMap(({ facts }) =>
           facts
         )

@@ -5,17 +5,17 @@
  */
 
 import { failureOf } from "./errors.ts";
-import type { Finding, Survey } from "./findings.ts";
-import { memberOf, methodsOf, placeOf, unreadableIn } from "./services.ts";
-import { ago } from "./view/duration.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
+import { memberOf, methodsOf, registryLabelOf, unreadableRecordText } from "./services.ts";
+import { formatDuration } from "./view/duration.ts";
 
 const REGISTRY_ADVICE = "check --registry_address and that its server runs";
 
 /** Returns the finding that the registry cannot be read. */
-export function registryFailure(registry: Survey["registry"], error: unknown): Finding {
+export function registryFailure(registry: MeshSnapshot["registry"], error: unknown): Finding {
   return {
     ok: false,
-    what: `the ${placeOf(registry)} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
+    what: `the ${registryLabelOf(registry)} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
     next: REGISTRY_ADVICE,
   };
 }
@@ -24,17 +24,17 @@ export function registryFailure(registry: Survey["registry"], error: unknown): F
  * Returns findings if the registry is unreachable, so that its records are stale, or if some records have a newer
  * format than this release can read.
  */
-export function checkRegistry({ registry }: Survey): readonly Finding[] {
+export function checkRegistry({ registry }: MeshSnapshot): readonly Finding[] {
   const { away = 0 } = registry;
-  const unreadable = unreadableIn(registry);
+  const unreadable = unreadableRecordText(registry);
   const findings: Finding[] = [];
   if (unreadable !== undefined) findings.push({ ok: false, what: unreadable, next: "install a newer muon" });
   if (away > 0) {
     findings.push({
       ok: "warn",
       isUrgent: true,
-      what: `the ${placeOf(registry)} has not responded for ${
-        ago(away / 1_000)
+      what: `the ${registryLabelOf(registry)} has not responded for ${
+        formatDuration(away / 1_000)
       }; these are its last known services`,
       next: REGISTRY_ADVICE,
     });
@@ -43,7 +43,7 @@ export function checkRegistry({ registry }: Survey): readonly Finding[] {
 }
 
 /** Returns a finding for each HTTP route that two methods declare, because `muon api` serves only one of the two. */
-export async function checkRoutes({ registered: records }: Survey): Promise<readonly Finding[]> {
+export async function checkRoutes({ registered: records }: MeshSnapshot): Promise<readonly Finding[]> {
   if (!records.some(({ endpoints }) => endpoints.some(({ metadata }) => metadata.http !== undefined))) {
     return [];
   }
@@ -62,7 +62,7 @@ export async function checkRoutes({ registered: records }: Survey): Promise<read
 }
 
 /** Returns a finding for each method whose schemas differ between the running versions of its service. */
-export function checkVersions({ registered }: Survey): readonly Finding[] {
+export function checkVersions({ registered }: MeshSnapshot): readonly Finding[] {
   return [...Map.groupBy(registered, ({ name }) => name)].flatMap(([name, versions]) => {
     if (versions.length < 2) return [];
     const versionsByEndpoint = Map.groupBy(

@@ -12,13 +12,13 @@ import { stores } from "../../os/kv/stores.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { openAuthenticator } from "../../web/access/tokens.ts";
-import { defaultFile } from "../inspect/backlog.ts";
-import { readUsage } from "../inspect/resources.ts";
-import type { Finding, Survey } from "./findings.ts";
+import { existingDefaultFile } from "../inspect/backlog.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** Compares the stored access rules with the running services, and returns a finding for each rule that has no effect. */
 export async function checkRules(
-  { line, registered: records, records: responding, signal }: Survey,
+  { line, registered: records, records: responding, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   // Without services, no rule can match.
   if (records.length === 0) return [];
@@ -26,7 +26,10 @@ export async function checkRules(
   try {
     const mesh = await line.mesh();
     // Stop if the default store does not exist yet, because reading the rules would create it.
-    if (mesh.use(stores).urlOf(AUTH_BUCKET) === "sqlite:" && await defaultFile(line, "kv.db") === undefined) {
+    if (
+      mesh.use(stores).urlOf(AUTH_BUCKET) === "sqlite:" &&
+      await existingDefaultFile(line, "kv.db") === undefined
+    ) {
       return [];
     }
     rules = await openAuthenticator(mesh).rules.list();
@@ -56,7 +59,9 @@ export async function checkRules(
     [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]): Promise<Finding[]> => {
       const rule = denials.find(({ service }) => service !== "*" && matches(service, name));
       if (rule === undefined) return [];
-      const { node, resources } = await readUsage(line, record!, signal, [authenticatorWithRules.name]);
+      const { node, resources } = await readResourceUsage(line, record!, signal, [
+        authenticatorWithRules.name,
+      ]);
       return node === undefined || resources.some((resource) => resource.name === authenticatorWithRules.name)
         ? []
         : [{

@@ -10,9 +10,9 @@ import { parseStoreUrls } from "../../os/kv/urls.ts";
 import { queryEachNode, registeredNodesOf } from "../../os/nodes/registered_nodes.ts";
 import type { Node, ResourceReport } from "../../plugin.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
-import { readUsage } from "../inspect/resources.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import type { Finding, Survey } from "./findings.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** A process that issues or verifies tokens with the keys in its store. */
 interface KeyUser {
@@ -31,9 +31,9 @@ interface KeyUser {
  * Returns a finding for each node that uses the default store, and so has different signing keys than other processes.
  * Two stores that were chosen with `--kv` are not compared, because different URLs may lead to the same server.
  */
-export async function checkSigningKeys({ line, records, signal }: Survey): Promise<readonly Finding[]> {
+export async function checkSigningKeys({ line, records, signal }: MeshSnapshot): Promise<readonly Finding[]> {
   const nodes = await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
-    const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [
+    const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
       authenticator.name,
       authenticatorWithRules.name,
     ]);

@@ -9,13 +9,13 @@ import type { FailureGroup, RunPage } from "../../os/workflow/inspect/messages.t
 import { taskLabelOf } from "../../os/workflow/replay/tasks.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import {
+  type DeployedWorkflow,
   isUnreachable,
-  type KnownWorkflow,
-  WorkflowNodes,
+  WorkflowOperatorClient,
   type WorkflowOverview,
 } from "../inspect/workflows.ts";
-import type { Finding, Survey } from "./findings.ts";
-import { ago } from "./view/duration.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
+import { formatDuration } from "./view/duration.ts";
 import { countText, orphanAdvice, retryCommand, showCommand } from "./view/workflows.ts";
 
 /**
@@ -39,10 +39,10 @@ const MIN_FAILED_ATTEMPTS = 3;
  * or for their code.
  */
 export async function checkWorkflows(
-  { line, records, signal }: Survey,
+  { line, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const processRecords = records.filter(({ nodes }) => !nodes.every(isOnEdge));
-  const nodes = new WorkflowNodes(line, signal);
+  const nodes = new WorkflowOperatorClient(line, signal);
   const [workflows, orphans] = await Promise.all([
     nodes.overview(processRecords),
     nodes.orphans(processRecords),
@@ -68,7 +68,10 @@ export async function checkWorkflows(
 }
 
 /** Returns why the first blocked run is blocked, or `undefined` if no node reports a reason. */
-function blockedReasonOf(nodes: WorkflowNodes, target: KnownWorkflow): Promise<string | undefined> {
+function blockedReasonOf(
+  nodes: WorkflowOperatorClient,
+  target: DeployedWorkflow,
+): Promise<string | undefined> {
   return nodes.ask(target, { action: "list", state: "blocked", limit: 1 })
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
@@ -77,7 +80,10 @@ function blockedReasonOf(nodes: WorkflowNodes, target: KnownWorkflow): Promise<s
  * Returns one finding if any runs are retrying a step. The finding shows the oldest run whose step keeps failing, as an
  * example.
  */
-async function retryFindingsOf(nodes: WorkflowNodes, target: KnownWorkflow): Promise<readonly Finding[]> {
+async function retryFindingsOf(
+  nodes: WorkflowOperatorClient,
+  target: DeployedWorkflow,
+): Promise<readonly Finding[]> {
   const { service, workflow } = target;
   // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
   const { runs = [] } = await nodes.ask(target, { action: "retried" }).catch((): Partial<RunPage> => ({}));
@@ -182,7 +188,7 @@ function* problemsOf(
   }
   if (overdue > MAX_OVERDUE_TIME) {
     yield {
-      what: `${name} has a run that has been due for ${ago(overdue / 1_000)}`,
+      what: `${name} has a run that has been due for ${formatDuration(overdue / 1_000)}`,
       next: "look at the log of its nodes, start more of them, or raise the workflow's concurrency",
     };
   }

@@ -5,19 +5,24 @@
  */
 
 import { checkCalls, checkDeliveries, checkMissingServices, checkSites } from "./check_calls.ts";
-import { checkBrokers, checkDefaults, checkKeptEvents, checkUnsharedFiles } from "./check_events.ts";
+import {
+  checkBrokers,
+  checkSingleHostDefaults,
+  checkStoredEvents,
+  checkUnsharedFiles,
+} from "./check_events.ts";
 import { checkJobs } from "./check_jobs.ts";
 import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
 import { checkRegistry, checkRoutes, checkVersions } from "./check_records.ts";
 import { checkRules } from "./check_rules.ts";
 import { checkSigningKeys } from "./check_signing_keys.ts";
 import { checkWorkflows } from "./check_workflows.ts";
-import type { Finding, Survey } from "./findings.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** A check, together with its cost, which decides how often the dashboard runs it. */
 export interface Check {
   /** Runs the check, and returns its findings. */
-  readonly find: (snapshot: Survey) => readonly Finding[] | Promise<readonly Finding[]>;
+  readonly find: (snapshot: MeshSnapshot) => readonly Finding[] | Promise<readonly Finding[]>;
   /**
    * What running the check costs. `free`: it needs only the mesh snapshot. `asks`: it calls nodes or reads a store.
    * `deployed`: it queries each node about its resources or compares all routes, and its result changes with a
@@ -41,9 +46,9 @@ export const CHECKS: readonly Check[] = [
   { find: checkHealth, cost: "asks" },
   { find: checkRules, cost: "deployed" },
   { find: ({ registered }) => checkBrokers(registered), cost: "free" },
-  { find: ({ registered }) => checkDefaults(registered), cost: "free" },
+  { find: ({ registered }) => checkSingleHostDefaults(registered), cost: "free" },
   { find: checkUnsharedFiles, cost: "free" },
   { find: checkSigningKeys, cost: "deployed" },
   { find: checkWorkflows, cost: "asks" },
-  { find: checkKeptEvents, cost: "asks" },
+  { find: checkStoredEvents, cost: "asks" },
 ];

@@ -80,7 +80,7 @@ export const WORKER_FLAGS = {
 export const WORKER_COMMANDS: readonly string[] = ["list", "get", "health", "call", "store"];
 
 /** The kind of a command's positional argument, so that shell completion can offer the existing values. */
-export type Word = "command" | "service" | "method" | "topic" | "shell" | "any";
+export type ArgumentKind = "command" | "service" | "method" | "topic" | "shell" | "any";
 
 /** A command of the `muon` command line. */
 export interface Command<F extends OwnFlags = OwnFlags> {
@@ -89,7 +89,7 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   /** The command's positional arguments, as the help shows them: `SERVICE [METHOD]`. */
   readonly usage: string;
   /** The kind of each positional argument, for shell completion. */
-  readonly words: readonly Word[];
+  readonly words: readonly ArgumentKind[];
   /** Example command lines, without the leading `muon`. */
   readonly examples: readonly string[];
   /** The flags that are specific to this command. @default {{}} */
@@ -150,7 +150,7 @@ export function wrongUse(message: string, next: string): CommandError {
 }
 
 /** Returns a promise that rejects at Ctrl-C. A command that runs a server waits for this promise. */
-export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
+export function untilInterrupted({ signal }: Pick<Io, "signal">): Promise<never> {
   return new Promise((_, reject) => {
     if (signal.aborted) reject(signal.reason);
     else signal.addEventListener("abort", () => reject(signal.reason), { once: true });

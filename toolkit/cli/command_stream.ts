@@ -11,7 +11,7 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { Io } from "./command.ts";
 import { type Failure, writeFailure } from "./errors.ts";
-import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";
+import { type CommandOutput, KEEP_ALIVE_INTERVAL, OUTPUT_CONTENT_TYPE } from "./proxy.ts";
 
 /** The most bytes of output that are buffered for a slow client. If there are more, the command is ended. */
 const MAX_BUFFERED_BYTES = 4 * LIMITS.maxMessage;
@@ -63,7 +63,7 @@ export function streamCommand(
     };
     const keepAlive = () => {
       send({});
-      if (!signal.aborted) clock.after(KEEP_ALIVE, keepAlive, { background: true });
+      if (!signal.aborted) clock.after(KEEP_ALIVE_INTERVAL, keepAlive, { background: true });
     };
     const io: Io = {
       out: (out) => send({ out }),
@@ -91,5 +91,5 @@ export function streamCommand(
     { start, cancel: () => ended.abort() },
     { highWaterMark: MAX_BUFFERED_BYTES, size: (chunk) => chunk.length },
   );
-  return { status: 200, headers: { "content-type": OUTPUT_TYPE, "cache-control": "no-store" }, body };
+  return { status: 200, headers: { "content-type": OUTPUT_CONTENT_TYPE, "cache-control": "no-store" }, body };
 }

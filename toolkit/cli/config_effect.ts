@@ -13,12 +13,12 @@ import { type ResourceReport, type ServiceRecord, sleep } from "../../plugin.ts"
 import { until } from "../../runtime/mesh/phases.ts";
 import { abortAfter } from "../../runtime/system/clock.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
-import { readUsage } from "../inspect/resources.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { describeRecord } from "./nodes.ts";
-import { isMuon } from "./other_backends.ts";
+import { hasMuonNodes } from "./other_backends.ts";
 import { allServices } from "./services.ts";
 
 type ConfigCommandLine = CommandLine<typeof COMMON_FLAGS>;
@@ -35,7 +35,7 @@ const UNCONFIRMED_READ_DELAY = 500;
 const DEFAULT_TIMEOUT = 2_000;
 
 /** A change of a config that the store has accepted. */
-export interface Change {
+export interface ConfigChange {
   /** The name of the changed config layer, such as `shop` or `shop@staging`. */
   readonly layer: string;
   /** The layer's version after the change. */
@@ -58,13 +58,17 @@ interface Effect {
  * Writes to stderr which values each service uses after a change, or why the service ignores the change. It never
  * fails.
  */
-export async function noteEffect(io: Io, line: ConfigCommandLine, change: Change): Promise<void> {
+export async function reportConfigEffect(
+  io: Io,
+  line: ConfigCommandLine,
+  change: ConfigChange,
+): Promise<void> {
   const config = change.layer.split("@")[0]!;
   using deadline = abortAfter(line.system.clock, READ_WAIT.most + (line.flags.timeout ?? DEFAULT_TIMEOUT));
   const signal = AbortSignal.any([io.signal, deadline.signal]);
   const effectsPromise = line.registry().then(async (registry) => {
     const records = (await allServices(registry, signal)).flatMap(({ records }) => records)
-      .filter((record) => isMuon(record) && !change.elsewhere.has(record.name));
+      .filter((record) => hasMuonNodes(record) && !change.elsewhere.has(record.name));
     return await Promise.all(records.map((record) => queryEffects(line, record, { config, change, signal })));
   });
   const effectsByService = await until(signal, effectsPromise).catch((): undefined => undefined);
@@ -102,14 +106,16 @@ async function queryEffects(
   record: ServiceRecord,
   { config, change, signal }: {
     readonly config: string;
-    readonly change: Change;
+    readonly change: ConfigChange;
     readonly signal: AbortSignal;
   },
 ): Promise<readonly (Effect & { readonly service: string; readonly node: string })[]> {
   const { clock } = line.system;
   const startedAt = clock.now();
   const resource = `config ${config}`;
-  const { node: respondingNode, resources, error } = await readUsage(line, record, signal, [resource]);
+  const { node: respondingNode, resources, error } = await readResourceUsage(line, record, signal, [
+    resource,
+  ]);
   const described = respondingNode === undefined
     ? (await describeRecord(line, record, signal)).describe
     : undefined;
@@ -119,7 +125,9 @@ async function queryEffects(
   if (!(described?.uses ?? resources.map(({ name }) => name)).includes(resource)) return [];
   const effects = await queryEachNode(registeredNodesOf([record]), async ({ node }) => {
     for (;; await sleep(clock, READ_WAIT.pause, { signal })) {
-      const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [resource]);
+      const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
+        resource,
+      ]);
       const reports = resources.filter(({ name }) => name === resource);
       const facts = reports.flatMap(({ facts }) => facts);
       const waited = clock.now() - startedAt;
@@ -140,7 +148,11 @@ async function queryEffects(
  */
 function effectsOf(
   facts: Facts,
-  { change, waited, service }: { readonly change: Change; readonly waited: number; readonly service: string },
+  { change, waited, service }: {
+    readonly change: ConfigChange;
+    readonly waited: number;
+    readonly service: string;
+  },
 ): readonly Effect[] | undefined {
   const source = `kv ${CONFIG_BUCKET}/${change.layer}`;
   const versions = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");

@@ -11,8 +11,14 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
 import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
 import { firstRuntime, nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
-import { argumentsFor, evalArguments, type Runtime, RUNTIME_VARIABLES, runtimeHint } from "./dev/program.ts";
-import { clean } from "./view/style.ts";
+import {
+  evalArguments,
+  type Runtime,
+  RUNTIME_VARIABLES,
+  runtimeArgumentsFor,
+  runtimeHint,
+} from "./dev/program.ts";
+import { sanitize } from "./view/style.ts";
 
 /** The minimum time that a file gets to describe its services, in ms. A larger `--timeout` extends it. */
 const MIN_DESCRIBE_TIMEOUT = 15_000;
@@ -69,7 +75,7 @@ async function describeOn<T>(
   const [stdout, stderr, hasTimedOut] = await new Promise<[string, string, boolean]>((done) => {
     const args = isWorker
       ? evalArguments(workerScript(path), { file: path, runtime })
-      : [...argumentsFor(path, runtime), path, flag];
+      : [...runtimeArgumentsFor(path, runtime), path, flag];
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
     let isExpired = false;
     const child = execFile(runtime.path, args, options, (_error, out, err) => {
@@ -105,7 +111,7 @@ async function describeOn<T>(
     const hint = runtimeHint(path, runtime);
     const hints = hint === undefined || await nodeCanLoad(path) ? [] : [hint];
     const steps = [...hints, `run ${file} with ${flag} to see the whole error`];
-    throw new CommandError(`${file} failed before it described its services: ${clean(reason)}`, {
+    throw new CommandError(`${file} failed before it described its services: ${sanitize(reason)}`, {
       next: steps.join(", or "),
       status: "failed_precondition",
     });

@@ -9,7 +9,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { describeFile, type DescribeOptions } from "./describe_file.ts";
-import { type Described, describeRecord } from "./nodes.ts";
+import { type DescribedRecord, describeRecord } from "./nodes.ts";
 import { allServices, findService } from "./services.ts";
 import { pathExists } from "./local_file.ts";
 
@@ -36,7 +36,7 @@ export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
 export async function describedServices(
   io: Io,
   line: CommandLine<typeof COMMON_FLAGS>,
-): Promise<readonly Described[]> {
+): Promise<readonly DescribedRecord[]> {
   const { signal } = io;
   const describeRunning = async (name?: string) => {
     const registry = await line.registry();
@@ -52,14 +52,14 @@ export async function describedServices(
     timeout: line.flags.timeout,
     clock: line.system.clock,
   } as const;
-  const described: Described[] = [];
+  const described: DescribedRecord[] = [];
   for (const word of new Set(line.words)) {
     described.push(...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunning(word)));
   }
   return described;
 }
 
-async function servicesOfFile(file: string, options: DescribeOptions): Promise<readonly Described[]> {
+async function servicesOfFile(file: string, options: DescribeOptions): Promise<readonly DescribedRecord[]> {
   const services = await describeFile<Omit<Description, "node">>(file, options);
   return services.map((service) => ({
     name: service.name,

@@ -8,7 +8,7 @@ import { EDITION_ROWS, type EditionRow } from "../../runtime/model/edition.ts";
 import type { Description } from "../../runtime/server/debug.ts";
 import type { Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
-import { clean, styleOf } from "./view/style.ts";
+import { sanitize, styleOf } from "./view/style.ts";
 
 type EditionInfo = Pick<Description, "name" | "version" | "edition" | "editionRows">;
 
@@ -18,7 +18,7 @@ interface EditionAdvice extends EditionRow {
 }
 
 /** Returns the edition's rules that a service does not meet yet, in the order of the edition's table. */
-export function adviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
+export function editionAdviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
   // Validate the value, because the description may come from any kind of node.
   const concerns = Array.isArray(editionRows) ? editionRows.map(Object) : [];
   return Object.entries(EDITION_ROWS).flatMap(([name, row]) => {
@@ -32,7 +32,7 @@ export function adviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
  * nothing if no rule of the edition affects the service.
  */
 export function writeEditionAdvice(io: Io, service: EditionInfo): void {
-  const advice = adviceFor(service);
+  const advice = editionAdviceFor(service);
   if (advice.length === 0) return;
   const { name, version, edition } = service;
   const latest = Math.max(...advice.map(({ since }) => since));
@@ -40,10 +40,10 @@ export function writeEditionAdvice(io: Io, service: EditionInfo): void {
     ? `${name} ${version} has no edition. This would change with edition: ${latest}`
     : `${name} ${version} does not start until it answers the questions of its edition`;
   if (io.json) writeNote(io, title);
-  else io.err(`${styleOf(io).yellow("!")} ${clean(title)}\n`);
+  else io.err(`${styleOf(io).yellow("!")} ${sanitize(title)}\n`);
   for (const { parts, what, write } of advice) {
     const finding = `${parts.join(", ")}: ${what}`;
     if (io.json) writeNote(io, finding, write);
-    else io.err(`    ${clean(finding)}\n        → ${write}\n`);
+    else io.err(`    ${sanitize(finding)}\n        → ${write}\n`);
   }
 }

@@ -15,7 +15,7 @@ import { CommandError, type Io, WORKER_COMMANDS } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
 import { memberOfEndpoint } from "./services.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
-import { clean, styleOf } from "./view/style.ts";
+import { sanitize, styleOf } from "./view/style.ts";
 
 /** An error, prepared for display to the user. */
 export interface Failure {
@@ -61,7 +61,7 @@ export function failureOf(thrown: unknown, command?: CommandFlags): Failure | un
 }
 
 /** Describes an error that {@link failureOf} does not recognize, including the stack that a bug report needs. */
-export function bugOf(thrown: unknown): Failure {
+export function bugFailureOf(thrown: unknown): Failure {
   const frames = thrown instanceof Error ? thrown.stack?.match(/^ +at .*/gm) ?? [] : [];
   return {
     detail: [`Unexpected error: ${String(thrown)}`, ...frames].join("\n"),
@@ -136,8 +136,8 @@ export function writeFailure(io: Io, { detail: rawDetail, next, status = "intern
     return io.err(`${jsonLine({ ...fields, next })}\n`);
   }
   const { red, dim } = styleOf(io);
-  const lines = withDeclaredError(detail, error).split("\n").map(clean).join("\n       ");
-  io.err(`${red("error")}  ${lines}\n${dim(`    → ${clean(next)}`)}\n`);
+  const lines = withDeclaredError(detail, error).split("\n").map(sanitize).join("\n       ");
+  io.err(`${red("error")}  ${lines}\n${dim(`    → ${sanitize(next)}`)}\n`);
 }
 
 /** Adds the name, the status and the data to the text of a declared error. */
@@ -151,11 +151,11 @@ function withDeclaredError(detail: string, error: MuonError | undefined): string
 
 /** Writes an unexpected error with its stack, for a server that keeps running. */
 export function reportBug(io: Io, error: unknown): void {
-  writeFailure(io, bugOf(error));
+  writeFailure(io, bugFailureOf(error));
 }
 
 /** Writes a notice to stderr, with optional advice on what to do next, as text for people or as one JSON object. */
 export function writeNote(io: Io, note: string, next?: string): void {
   if (io.json) io.err(`${jsonLine({ note, next })}\n`);
-  else io.err(`${clean(note)}\n${next === undefined ? "" : `    → ${clean(next)}\n`}`);
+  else io.err(`${sanitize(note)}\n${next === undefined ? "" : `    → ${sanitize(next)}\n`}`);
 }

@@ -11,25 +11,25 @@ import { brokerNameOf, reassignEvents } from "../inspect/backlog.ts";
 import type { UnreadBroker } from "../inspect/brokers.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import {
-  type Asking,
   discardDeadLetters,
+  type NodeQueryOptions,
   readDeadLetters,
   redriveDeadLetters,
-  type Unchanged,
+  type UnreachedDeadLetters,
 } from "../inspect/dead_letters.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
-import { reportUnread } from "./recordings.ts";
+import { reportUnreadNodes } from "./recordings.ts";
 import { eventCount } from "./view/backlog.ts";
 import { jsonLine } from "./view/json.ts";
-import { clean } from "./view/style.ts";
+import { sanitize } from "./view/style.ts";
 
-type EventAction<T> = (io: Io, line: CommandLine, options: Asking & T) => Promise<number>;
+type EventAction<T> = (io: Io, line: CommandLine, options: NodeQueryOptions & T) => Promise<number>;
 
 type DeadLetterSelection = LetterQuery & { readonly id: string };
 
 /** Redelivers dead letters. Returns the exit code. */
-export const again: EventAction<DeadLetterSelection> = async (io, line, options) => {
+export const redeliver: EventAction<DeadLetterSelection> = async (io, line, options) => {
   const { again, skipped = 0, letters = [], notRemoved = [], ...unchanged } = await redriveDeadLetters(
     line,
     options,
@@ -113,7 +113,7 @@ export const reassign: EventAction<{ readonly from: string; readonly to: string 
     throw wrongUse(`${to} is the broker that would get the events`, "choose another with --broker or --to");
   }
   const { moved, unread } = await reassignEvents(line, { ...options, to });
-  reportUnread(io, unread, { all: false });
+  reportUnreadNodes(io, unread, { all: false });
   if (moved === 0) {
     throw new CommandError(`No outbox has events for ${options.from}`, { next: "muon events" });
   }
@@ -131,10 +131,10 @@ export function reportUnreadBrokers(io: Io, brokers: readonly UnreadBroker[]): v
 /** Reports the nodes, brokers and queues whose dead letters an action has not reached. Returns whether there are any. */
 function reportUnchanged(
   io: Io,
-  { unread, unreadBrokers, otherQueues }: Unchanged,
+  { unread, unreadBrokers, otherQueues }: UnreachedDeadLetters,
   { flag, topic }: DeadLetterSelection & { readonly flag: "again" | "discard" },
 ): boolean {
-  reportUnread(io, unread, { all: false });
+  reportUnreadNodes(io, unread, { all: false });
   reportUnreadBrokers(io, unreadBrokers);
   for (const queue of [...otherQueues].sort()) {
     const ownerText = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
@@ -154,7 +154,7 @@ function reportUnchanged(
  */
 async function checkOneTopic(
   line: CommandLine,
-  options: Asking & DeadLetterSelection,
+  options: NodeQueryOptions & DeadLetterSelection,
 ): Promise<readonly UnreadBroker[]> {
   const deadLetters = await readDeadLetters(line, { ...options, most: 1 });
   const topics = deadLetters.topics.map(({ topic }) => topic);
@@ -168,7 +168,7 @@ async function checkOneTopic(
   );
 }
 
-function missingDeadLetterError(id: string, { unreadBrokers }: Unchanged): CommandError {
+function missingDeadLetterError(id: string, { unreadBrokers }: UnreachedDeadLetters): CommandError {
   if (unreadBrokers.length > 0) {
     return new CommandError(
       `The dead letter ${id} may be on a broker that cannot be read. Nothing was changed`,
@@ -182,5 +182,5 @@ function missingDeadLetterError(id: string, { unreadBrokers }: Unchanged): Comma
 }
 
 function printResult(io: Io, json: object, text: string): void {
-  io.out(`${io.json ? jsonLine(json) : clean(text)}\n`);
+  io.out(`${io.json ? jsonLine(json) : sanitize(text)}\n`);
 }

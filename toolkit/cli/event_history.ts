@@ -13,7 +13,7 @@ import { BrokerHistory } from "../../os/event/broker_history.ts";
 import { eventHistory } from "../../os/event/history.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
-import { clean, styleOf } from "./view/style.ts";
+import { sanitize, styleOf } from "./view/style.ts";
 
 const INSPECTION_OPTIONS = { [INSPECT_ONLY]: true };
 
@@ -63,7 +63,7 @@ export async function printEvents(
       io.out(
         io.json
           ? `${jsonLine({ ...record, time })}\n`
-          : `${dim(time)} ${clean(record.topic ?? "")} ${jsonLine(record.event)}\n`,
+          : `${dim(time)} ${sanitize(record.topic ?? "")} ${jsonLine(record.event)}\n`,
       );
       if (++count >= first) break;
     }

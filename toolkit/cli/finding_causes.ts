@@ -7,8 +7,8 @@
 
 import { readRecordings, type Recording, spansOf } from "../../os/nodes/recordings.ts";
 import { isCallersMistake } from "../../runtime/model/call_stats.ts";
-import type { Finding, Survey } from "./findings.ts";
-import { accessOf } from "./recordings.ts";
+import type { Finding, MeshSnapshot } from "./findings.ts";
+import { nodeAccessOf } from "./recordings.ts";
 
 /**
  * Adds the text of the last error to each finding about a method, a job or a subscription. A finding stays unchanged if
@@ -16,8 +16,8 @@ import { accessOf } from "./recordings.ts";
  */
 export async function withCauses(
   findings: readonly Finding[],
-  { line, records, signal }: Pick<Survey, "records" | "signal"> & {
-    readonly line: Parameters<typeof accessOf>[0];
+  { line, records, signal }: Pick<MeshSnapshot, "records" | "signal"> & {
+    readonly line: Parameters<typeof nodeAccessOf>[0];
   },
 ): Promise<readonly Finding[]> {
   const failingServices = new Set(
@@ -25,7 +25,7 @@ export async function withCauses(
   );
   if (failingServices.size === 0) return findings;
   const recordings: Recording[] = [];
-  await readRecordings(await accessOf(line), records.filter(({ name }) => failingServices.has(name)), {
+  await readRecordings(await nodeAccessOf(line), records.filter(({ name }) => failingServices.has(name)), {
     request: { what: ["calls"] },
     signal,
     take: (recording) => recordings.push(recording),

@@ -6,11 +6,11 @@
 
 import type { Node, Registry, ServiceRecord } from "../../plugin.ts";
 import type { LetterList } from "../../runtime/model/event.ts";
-import type { Counted } from "../dashboard/stats.ts";
+import type { NodeStatistics } from "../dashboard/stats.ts";
 import type { Backlog } from "../inspect/backlog.ts";
-import type { Asking } from "../inspect/dead_letters.ts";
-import type { LineWithTimeout } from "../inspect/describe_record.ts";
-import type { NodeAnswer } from "./nodes.ts";
+import type { NodeQueryOptions } from "../inspect/dead_letters.ts";
+import type { CommandLineWithTimeout } from "../inspect/describe_record.ts";
+import type { NodeResponse } from "./nodes.ts";
 
 /** Something that a check has found. `muon doctor` prints `ok`, `what`, `next` and `cause`. */
 export interface Finding {
@@ -31,11 +31,11 @@ export interface Finding {
    * The subject of the finding, so that the dashboard can link to the subject's page.
    * @default {nothing that has a page}
    */
-  readonly about?: Subject;
+  readonly about?: FindingSubject;
 }
 
 /** What a finding is about: a service, one of its methods, jobs, subscriptions or workflows, or events in general. */
-export interface Subject {
+export interface FindingSubject {
   /** The kind of subject. `failure` means failed calls, deliveries or job runs. */
   readonly kind: "service" | "failure" | "events" | "workflow";
   readonly service?: string;
@@ -47,26 +47,26 @@ export interface Subject {
  * A snapshot of the mesh, which is the input of all checks. Its `records` contain only the nodes that the checks may
  * query further.
  */
-export interface Survey extends Asking {
-  readonly line: LineWithTimeout;
+export interface MeshSnapshot extends NodeQueryOptions {
+  readonly line: CommandLineWithTimeout;
   readonly registry: Pick<Registry, "name" | "namespace" | "away" | "unreadable">;
   /** All records in the registry. */
   readonly registered: readonly ServiceRecord[];
   /** The responses to `Debug.Stats`. */
-  readonly answers: readonly NodeAnswer<Counted>[];
+  readonly answers: readonly NodeResponse<NodeStatistics>[];
   /** The short id of each node. */
   readonly ids: ReadonlyMap<Node, string>;
   /** Set by a tool that runs the checks repeatedly, such as the dashboard. @default {the tool runs the checks once} */
-  readonly watching?: Watching;
+  readonly watching?: DashboardState;
 }
 
 /**
  * The data that the dashboard passes to the checks: statistics from earlier polls, and what it has already read for its
  * pages.
  */
-export interface Watching {
+export interface DashboardState {
   /** Each node's counters as they were up to a minute ago, by the node's id. */
-  readonly earlier: ReadonlyMap<string, Counted>;
+  readonly earlier: ReadonlyMap<string, NodeStatistics>;
   readonly letters: Promise<LetterList>;
   readonly backlog: Promise<Backlog>;
 }

@@ -41,7 +41,7 @@ export async function readInput(
   if (words.length === 0) return undefined;
   const [first = ""] = words;
   if (words.length === 1 && first === "-") {
-    const text = await textOf(io.input());
+    const text = await readAllText(io.input());
     return text.trim() === "" ? undefined : parseJsonInput(text, "stdin");
   }
   if (words.length === 1 && first.startsWith("@")) {
@@ -77,7 +77,7 @@ export async function* readItems(
  * @throws {CommandError} If the file cannot be read.
  */
 export async function readInputFile(path: string): Promise<string> {
-  return await textOf(createReadStream(path), path).catch((cause: NodeJS.ErrnoException) => {
+  return await readAllText(createReadStream(path), path).catch((cause: NodeJS.ErrnoException) => {
     if (cause instanceof CommandError) throw cause;
     throw wrongUse(`Cannot read ${path}: ${describeFileError(cause)}`, "check the path after @");
   });
@@ -196,7 +196,7 @@ function parseJsonInput(
  *
  * @throws {CommandError} If the input is too large for a message, or is neither UTF-8 nor UTF-16.
  */
-export async function textOf(chunks: AsyncIterable<Uint8Array>, name = "stdin"): Promise<string> {
+export async function readAllText(chunks: AsyncIterable<Uint8Array>, name = "stdin"): Promise<string> {
   const parts: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of chunks) {

@@ -20,11 +20,11 @@ export function pathExists(path: string): boolean {
     return true;
   } catch (error) {
     if (isMissing(error)) return false;
-    throw unreadableFile(path, error as NodeJS.ErrnoException);
+    throw unreadableFileError(path, error as NodeJS.ErrnoException);
   }
 }
 
 /** Returns the error for a file or folder that could not be read. */
-export function unreadableFile(path: string, cause: NodeJS.ErrnoException): CommandError {
+export function unreadableFileError(path: string, cause: NodeJS.ErrnoException): CommandError {
   return wrongUse(`Cannot read ${path}: ${describeFileError(cause)}`, "muon help");
 }

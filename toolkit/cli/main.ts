@@ -9,7 +9,7 @@ import { nearest } from "../../runtime/util/suggest.ts";
 import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { globalTakesValue } from "./global_flags.ts";
-import { fail, hasFlag, type MainOptions, run, withLine } from "./run_command.ts";
+import { hasFlag, type MainOptions, reportFailure, run, withCommandLine } from "./run_command.ts";
 
 export type { MainOptions };
 
@@ -31,7 +31,7 @@ export async function main(args: readonly string[], baseIo: Io, options: MainOpt
   try {
     return await runCommand(args, io, options);
   } catch (error) {
-    return fail(io, error);
+    return reportFailure(io, error);
   }
 }
 
@@ -43,14 +43,14 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
       return await run(findCommand("version")!, [], io, options);
     }
     if (asksForHelp(args)) return await run(findCommand("help")!, [], io, options);
-    const { overview } = await import("./overview.ts");
+    const { printOverview } = await import("./overview.ts");
     const flags = { ...COMMON_FLAGS, ...PROXY_FLAGS };
-    return await withLine(
+    return await withCommandLine(
       rest,
       { flags, signal: io.signal, ...options },
       (line) =>
         line.flags.proxy_address === undefined
-          ? overview(io, line)
+          ? printOverview(io, line)
           : run(findCommand("list")!, rest, io, options),
     );
   }

@@ -7,10 +7,10 @@
 import type { ServiceRecord } from "../../plugin.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import type { Health } from "../../runtime/server/debug.ts";
-import { eachNode, type NodeAnswer } from "./nodes.ts";
+import { callEachNode, type NodeResponse } from "./nodes.ts";
 
 /** A node's response to `Debug.Health`, together with its failing checks. */
-export interface HealthAnswer extends NodeAnswer<Health> {
+export interface HealthResponse extends NodeResponse<Health> {
   /** The reason for each failing check, by the check's name. It is `undefined` if no check fails. */
   readonly failing: Readonly<Record<string, unknown>> | undefined;
 }
@@ -20,18 +20,18 @@ export interface HealthAnswer extends NodeAnswer<Health> {
  * because an idle node has only a stale result, and older releases store no result.
  */
 export async function healthOfNodes(
-  line: Parameters<typeof eachNode>[0],
+  line: Parameters<typeof callEachNode>[0],
   records: readonly ServiceRecord[],
   { runsChecks = true, ...options }: {
     readonly signal: AbortSignal;
     readonly warm?: boolean;
     readonly runsChecks?: boolean;
   },
-): Promise<readonly HealthAnswer[]> {
-  const responses = await eachNode<Health>(line, records, { ...options, endpoint: "Debug.Health" });
+): Promise<readonly HealthResponse[]> {
+  const responses = await callEachNode<Health>(line, records, { ...options, endpoint: "Debug.Health" });
   const recordsToCheck = responses.filter(({ value }) => runsChecks && value?.status === "ok")
     .map(({ record, node }) => ({ ...record, nodes: [node] }));
-  const readyResponses = await eachNode<{ readonly failing?: unknown }>(line, recordsToCheck, {
+  const readyResponses = await callEachNode<{ readonly failing?: unknown }>(line, recordsToCheck, {
     endpoint: "Debug.Ready",
     signal: options.signal,
   });

@@ -14,16 +14,16 @@ import {
   registeredNodesOf,
 } from "../../os/nodes/registered_nodes.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
-import { type Described, describeRecord } from "../inspect/describe_record.ts";
+import { type DescribedRecord, describeRecord } from "../inspect/describe_record.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
-export { type Described, describeRecord, pinToNodeOptions };
+export { type DescribedRecord, describeRecord, pinToNodeOptions };
 
 /** The default timeout for a node's response, in ms. */
 const NODE_TIMEOUT = 2_000;
 
 /** The result of calling one node: its response, or an error. */
-export interface NodeAnswer<T> {
+export interface NodeResponse<T> {
   /** The service record that lists the node. */
   readonly record: ServiceRecord;
   /** The node that was called. */
@@ -37,7 +37,7 @@ export interface NodeAnswer<T> {
 }
 
 /** Calls an endpoint on every node directly, and returns the response or error of each node. */
-export async function eachNode<T>(
+export async function callEachNode<T>(
   line: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
   records: readonly ServiceRecord[],
   { endpoint, signal, warm = false, patience = NODE_TIMEOUT }: {
@@ -48,7 +48,7 @@ export async function eachNode<T>(
     /** The timeout of each call if `--timeout` is not set, in ms. */
     readonly patience?: number;
   },
-): Promise<readonly NodeAnswer<T>[]> {
+): Promise<readonly NodeResponse<T>[]> {
   const mesh = await line.caller();
   const { clock } = line.system;
   const timeout = line.flags.timeout ?? patience;
@@ -74,13 +74,13 @@ export async function eachNode<T>(
  * Returns whether a node responded. An error that says that the node has no `Debug` endpoint counts as a response,
  * because the nodes of some Go Micro versions lack it.
  */
-export function isAlive({ node, error }: NodeAnswer<unknown>): boolean {
+export function isAlive({ node, error }: NodeResponse<unknown>): boolean {
   if (error === undefined || lacksEndpoint(error)) return true;
   return isWebServer(node) && MuonError.from(error.cause ?? error).code === 404;
 }
 
 /** Returns a short text that says why a call to a node failed. */
-export function reasonOf({ status, detail }: MuonError): string {
+export function shortReasonOf({ status, detail }: MuonError): string {
   const reason = detail.slice(detail.lastIndexOf(": ") + 1).trim();
   return reason.length > 0 && reason.length < 60 ? `${status}: ${reason}` : status;
 }

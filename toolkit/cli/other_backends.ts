@@ -12,7 +12,7 @@ import { servicesWithOtherBrokers } from "../../runtime/service/mesh_warnings.ts
 import { localStoreId } from "../../runtime/service/one_host.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { abortAfter } from "../../runtime/system/clock.ts";
-import { readUsage } from "../inspect/resources.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
@@ -30,7 +30,7 @@ const DEFAULT_STORE = "sqlite";
  * Warns about the services that use a different kind of broker than the command. Addresses cannot be compared, because
  * the services' records do not have the broker's address.
  */
-export async function noteOtherBrokers(io: Io, line: CommonCommandLine): Promise<void> {
+export async function warnOfOtherBrokers(io: Io, line: CommonCommandLine): Promise<void> {
   // Ignore a broker that cannot be opened, because the command itself reports that error.
   const broker = await line.broker().catch((): undefined => undefined);
   if (broker === undefined) return;
@@ -49,7 +49,7 @@ export async function noteOtherBrokers(io: Io, line: CommonCommandLine): Promise
 }
 
 /** Warns about the services that read a config from a different store than the one at `url`, and returns their names. */
-export async function noteOtherStores(
+export async function warnOfOtherStores(
   io: Io,
   line: CommonCommandLine,
   { config, url }: { readonly config: string; readonly url: string },
@@ -59,7 +59,7 @@ export async function noteOtherStores(
   const servicesByStore = new Map<string, Set<string>>();
   await withRecords(io, line, (records, signal) =>
     Promise.all(
-      records.filter(isMuon).map(async (record) => {
+      records.filter(hasMuonNodes).map(async (record) => {
         const store = await otherStoreOf(line, record, { config, own: commandStore, signal });
         if (store === undefined) return;
         servicesByStore.set(store, (servicesByStore.get(store) ?? new Set<string>()).add(record.name));
@@ -91,7 +91,7 @@ async function otherStoreOf(
   },
 ): Promise<string | undefined> {
   const resource = `config ${config}`;
-  const { resources } = await readUsage(line, record, signal);
+  const { resources } = await readResourceUsage(line, record, signal);
   const report = resources.find(({ name }) => name === resource);
   const url = report?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
   if (url !== undefined && storeName(url) !== DEFAULT_STORE) {
@@ -112,7 +112,7 @@ async function otherStoreOf(
 }
 
 /** Returns whether any node of a service runs muon. */
-export function isMuon({ nodes }: ServiceRecord): boolean {
+export function hasMuonNodes({ nodes }: ServiceRecord): boolean {
   return nodes.some(({ metadata }) => metadata.server === "muon");
 }
 

@@ -11,7 +11,7 @@ import { system } from "../../preset.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { assertGolden, runMuon } from "../../tests/support/command.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
-import { noteOtherBrokers, noteOtherStores } from "./other_backends.ts";
+import { warnOfOtherBrokers, warnOfOtherStores } from "./other_backends.ts";
 
 /** Starts a service with the config `prices`. Processes of different users have different default files. */
 async function startShop(kv: string) {
@@ -96,7 +96,7 @@ test("the note names a store without its credentials", async () => {
     registry: () => Promise.resolve(mesh.registry),
     caller: () => mesh,
   };
-  await noteOtherStores(io, line, {
+  await warnOfOtherStores(io, line, {
     config: "prices",
     url: "postgres://ada:hunter2@db/shop?password=hunter2",
   });
@@ -121,8 +121,8 @@ test("a registry that fails or does not respond causes no note and no error", as
       broker: () => Promise.resolve({ name: "sqlite" }),
     };
     const notes = [
-      noteOtherBrokers(io, line),
-      noteOtherStores(io, line, { config: "prices", url: "sqlite:" }),
+      warnOfOtherBrokers(io, line),
+      warnOfOtherStores(io, line, { config: "prices", url: "sqlite:" }),
     ];
     await clock.advance(0);
     await clock.advance(1_000);

@@ -11,10 +11,10 @@ import { failureOf } from "./errors.ts";
 import { allServices, type KnownService } from "./services.ts";
 import { VERSION } from "./version.ts";
 import { jsonLine } from "./view/json.ts";
-import { clean, styleOf } from "./view/style.ts";
+import { sanitize, styleOf } from "./view/style.ts";
 
 /** Prints the overview, and returns the exit code. */
-export async function overview(io: Io, line: CommandLine): Promise<number> {
+export async function printOverview(io: Io, line: CommandLine): Promise<number> {
   const { bold, dim } = styleOf(io);
   const registry = await line.registry();
   const registryLabel = `registry ${registry.name}`;
@@ -46,7 +46,7 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
   );
   const [first] = services;
   if (problem !== undefined) {
-    io.out(`The ${registryLabel} cannot be read: ${clean(problem)}\nTry  ${bold("muon doctor")}\n`);
+    io.out(`The ${registryLabel} cannot be read: ${sanitize(problem)}\nTry  ${bold("muon doctor")}\n`);
   } else if (first === undefined) {
     io.out(
       `Nothing is running here (${registryLabel}).\n` +
@@ -57,7 +57,7 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
   } else {
     io.out(
       `Here: ${countText(services.length, "service")} on ${countText(nodes, "node")} (${registryLabel}). ` +
-        `Try  ${bold(`muon get ${clean(first.name)}`)}  or  ${bold("muon web")}\n`,
+        `Try  ${bold(`muon get ${sanitize(first.name)}`)}  or  ${bold("muon web")}\n`,
     );
   }
   io.out(

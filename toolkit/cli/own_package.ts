@@ -19,7 +19,7 @@ export interface OwnPackage {
 }
 
 /** The folder in which a project keeps its own copy of muon. */
-export const VENDOR = "./vendor/muon";
+export const VENDOR_FOLDER = "./vendor/muon";
 
 /**
  * Makes the running copy of muon available to a project. A built package is copied into the project, because its own
@@ -34,7 +34,7 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
     return { path: relative(project, ownPackage.home).replaceAll(sep, "/"), isClone: true };
   }
   for (const name of ["dist", "LICENSE"]) {
-    await cp(join(ownPackage.home, name), join(project, VENDOR, name), {
+    await cp(join(ownPackage.home, name), join(project, VENDOR_FOLDER, name), {
       recursive: true,
       dereference: true,
       filter: (path) => existsSync(path) && !path.endsWith(".mts"),
@@ -48,12 +48,12 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
     devDependencies: undefined,
     overrides: undefined,
   };
-  await writeFile(join(project, VENDOR, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
+  await writeFile(join(project, VENDOR_FOLDER, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   await writeFile(
-    join(project, VENDOR, ".gitignore"),
+    join(project, VENDOR_FOLDER, ".gitignore"),
     "# Most projects ignore dist, but this one is muon.\n!dist\n",
   );
-  return { path: VENDOR, isClone: false };
+  return { path: VENDOR_FOLDER, isClone: false };
 }
 
 /**
@@ -61,8 +61,8 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
  * the types. npm links that folder, and outside of `node_modules`, Deno finds a declaration file only by its full name.
  * tsc accepts such names only with `skipLibCheck`.
  */
-export async function nameDeclarationsInFull(project: string): Promise<void> {
-  const dist = join(project, VENDOR, "dist");
+export async function useFullDeclarationNames(project: string): Promise<void> {
+  const dist = join(project, VENDOR_FOLDER, "dist");
   for (const file of await readdir(dist, { recursive: true })) {
     if (!file.endsWith(".d.ts")) continue;
     const text = await readFile(join(dist, file), "utf8");

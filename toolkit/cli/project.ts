@@ -19,7 +19,7 @@ export const PROJECT_FILE = "muon.json";
  * Returns the namespace of the project that contains the working directory. Returns `undefined` if that directory was
  * deleted.
  */
-export async function namespaceHere(): Promise<string | undefined> {
+export async function currentProjectNamespace(): Promise<string | undefined> {
   let folder: string;
   try {
     folder = process.cwd();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type OwnPackage, VENDOR } from "./own_package.ts";
+import { type OwnPackage, VENDOR_FOLDER } from "./own_package.ts";
 
 /** The base image for a runtime, and the commands that install and start a project in it. */
 interface DockerImage {
@@ -56,9 +56,9 @@ const DOCKERIGNORE = `# The image installs its own packages, and must contain no
 /** Returns the `Dockerfile` and `.dockerignore` of a server project, by file name. */
 export function imageFilesOf(runtime: string, { path }: OwnPackage): Readonly<Record<string, string>> {
   const { from, install, entrypoint } = IMAGES[runtime]!;
-  const outsideContextWarning = path === VENDOR
+  const outsideContextWarning = path === VENDOR_FOLDER
     ? ""
-    : `# Docker copies only this folder, and muon is in ${path}. First move muon to ${VENDOR}, and change its path in the manifest.\n`;
+    : `# Docker copies only this folder, and muon is in ${path}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;
   return {
     "Dockerfile": `${outsideContextWarning}FROM ${from}
 WORKDIR /app

@@ -4,12 +4,12 @@
  * @module
  */
 
-import { type OwnPackage, VENDOR } from "./own_package.ts";
-import type { EdgeTemplate, Template } from "./project_template.ts";
+import { type OwnPackage, VENDOR_FOLDER } from "./own_package.ts";
+import type { EdgeTemplate, ProjectTemplate } from "./project_template.ts";
 
 /** The choices with which a project is created. */
 export interface NewProject {
-  readonly template: Template & Partial<EdgeTemplate>;
+  readonly template: ProjectTemplate & Partial<EdgeTemplate>;
   readonly runtime: string;
   /** The muon package that the project uses, or `undefined` if the user still has to clone muon. */
   readonly muon: OwnPackage | undefined;
@@ -59,7 +59,7 @@ function howToUpdate({ template: { install, dev, muon: command }, runtime, muon 
     return `This project uses a clone of muon. Delete the project's \`node_modules\`, and run:
 
 \`\`\`sh
-git -C "${muon?.path ?? VENDOR}" pull
+git -C "${muon?.path ?? VENDOR_FOLDER}" pull
 ${install}
 \`\`\``;
   }

@@ -8,13 +8,13 @@ import { isNamespace } from "../../runtime/system/namespace.ts";
 import { PROJECT_FILE } from "./project.ts";
 
 /** The contents of files, by file name. */
-export type Files = Readonly<Record<string, string>>;
+export type ProjectFiles = Readonly<Record<string, string>>;
 
 /** The default line width of `deno fmt`. */
 const LINE_WIDTH = 80;
 
 /** Returns the text of a JSON file. */
-export function json(value: object): string {
+export function jsonFileText(value: object): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
@@ -41,7 +41,7 @@ export function namespaceOf(name: string): string {
 }
 
 /** Returns the name of a service's class, and the source text of its option `handler` if the service needs that option. */
-export function namesOf(name: string): { readonly type: string; readonly handler: readonly string[] } {
+export function classNamesOf(name: string): { readonly type: string; readonly handler: readonly string[] } {
   const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
   const pascal = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
   // Prefix a name with `The` if it is not a valid class name, or if it clashes with another name in the generated file.
@@ -51,13 +51,16 @@ export function namesOf(name: string): { readonly type: string; readonly handler
 }
 
 /**
- * Returns the source files for a service of this name: the service, its test, its site, and `muon.json`.
+ * Returns the source files for a service of this name: the service, its test, its site, and `muon.jsonFileText`.
  *
  * @param options `route`: whether the method gets an `http` route and the constructor a setting, as in the edge
  *   templates.
  */
-export function sourcesOf(name: string, { route = false }: { readonly route?: boolean } = {}): Files {
-  const { type, handler } = namesOf(name);
+export function projectSourcesOf(
+  name: string,
+  { route = false }: { readonly route?: boolean } = {},
+): ProjectFiles {
+  const { type, handler } = classNamesOf(name);
   const http = route ? '\n    http: "GET /hello/:name",' : "";
   const constructor = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
   const greeting = route ? "${this.greeting}" : "Hello";
@@ -105,13 +108,13 @@ ${withParentheses(`  const client = mesh.client<${type}>`, `"${name}"`)}
   assert.deepEqual(reply, { greeting: "Hello John" });
 });
 `,
-    "web.ts": siteOf(name, { isForEdge: route, method: "hello" }),
-    [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
+    "web.ts": siteSourceOf(name, { isForEdge: route, method: "hello" }),
+    [PROJECT_FILE]: jsonFileText({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
   };
 }
 
 /** Returns the text of `web.ts`, which makes one method of the service public. */
-export function siteOf(
+export function siteSourceOf(
   name: string,
   { isForEdge, method }: { readonly isForEdge: boolean; readonly method: string },
 ): string {

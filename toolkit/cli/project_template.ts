@@ -6,19 +6,19 @@
 
 import type { OwnPackage } from "./own_package.ts";
 import { PROJECT_FILE } from "./project.ts";
-import { type Files, json, namesOf, withBraces } from "./project_sources.ts";
+import { classNamesOf, jsonFileText, type ProjectFiles, withBraces } from "./project_sources.ts";
 import { VERSION } from "./version.ts";
 
 /**
  * The project template for a runtime: the commands that install the project, run `muon` and run the tests, and the
  * project's manifests.
  */
-export interface Template {
+export interface ProjectTemplate {
   readonly install: string;
   readonly muon: string;
   readonly test: string;
   /** Returns the files that list the project's dependencies and scripts. */
-  manifests(name: string, muon: OwnPackage): Files;
+  manifests(name: string, muon: OwnPackage): ProjectFiles;
 }
 
 const ZOD_VERSION = "^4.0.0";
@@ -27,7 +27,7 @@ const NODE_TYPES = { "@types/node": "^24.0.0" };
 const NODE_TEST_COMMAND = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
 const GITIGNORE = "node_modules\n.env\n.env.*\n!.env.example\n";
 
-const TSCONFIG = json({
+const TSCONFIG = jsonFileText({
   compilerOptions: {
     // Set `target` instead of `lib`, because with `lib` Deno would lack its own types.
     target: "esnext",
@@ -43,13 +43,13 @@ const TSCONFIG = json({
 });
 
 /** The templates, by runtime. */
-export const TEMPLATES: Readonly<Record<string, Template>> = {
+export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
   node: {
     install: "npm install",
     muon: "npx muon",
     test: "npm test",
     manifests: (name, muon) => ({
-      "package.json": json({
+      "package.json": jsonFileText({
         // Add tsx, because Node runs TypeScript, but not decorators.
         ...packageJsonOf(name, muon, { tsx: "^4.23.0" }),
         devDependencies: NODE_TYPES,
@@ -66,7 +66,7 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
     muon: "bunx --bun muon",
     test: "bun run test",
     manifests: (name, muon) => ({
-      "package.json": json({
+      "package.json": jsonFileText({
         ...packageJsonOf(name, muon),
         devDependencies: NODE_TYPES,
         scripts: {
@@ -90,13 +90,13 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
     muon: "deno task muon",
     test: "deno task test",
     manifests: (_, muon) => ({
-      "deno.json": json(denoConfigOf(muon)),
+      "deno.json": jsonFileText(denoConfigOf(muon)),
       ".gitignore": GITIGNORE,
     }),
   },
 };
 
-/** The parts of a `deno.json` that a template extends. */
+/** The parts of a `deno.jsonFileText` that a template extends. */
 type DenoConfig = Readonly<Record<string, unknown> & Record<"imports" | "tasks", object>>;
 
 function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
@@ -125,7 +125,7 @@ function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
 }
 
 /** A project template for `muon new --edge`. */
-export interface EdgeTemplate extends Template {
+export interface EdgeTemplate extends ProjectTemplate {
   /** The command that serves the site on this machine. */
   readonly dev: string;
   /** The port on which `dev` serves the site. */
@@ -140,15 +140,21 @@ const DENO_DEPLOY: EdgeTemplate = {
     const config = denoConfigOf(muon);
     return {
       "deploy.ts": `import { denoDeploy } from "@muon/muon/deno";
-import { ${namesOf(name).type} } from "./main.ts";
+import { ${classNamesOf(name).type} } from "./main.ts";
 import project from "./${PROJECT_FILE}" with { type: "json" };
 import web from "./web.ts";
 
 // Strangers reach only what \`web\` serves. On Deno Deploy, assign a PostgreSQL database to the app.
-${withBraces(`await denoDeploy([${namesOf(name).type}], `, ["namespace: project.namespace", "web"], ");")}
+${
+        withBraces(
+          `await denoDeploy([${classNamesOf(name).type}], `,
+          ["namespace: project.namespace", "web"],
+          ");",
+        )
+      }
 `,
       ...TEMPLATES.deno!.manifests(name, muon),
-      "deno.json": json({
+      "deno.json": jsonFileText({
         ...config,
         // Use a workspace instead of `links`, because Deno Deploy runs Deno 2.5, which links only packages that are
         // also on npm.
@@ -184,12 +190,12 @@ const CLOUDFLARE: EdgeTemplate = {
   manifests: (name, muon) => ({
     "worker.ts": `import { cloudflare } from "@muon/muon/cloudflare";
 import { fromEnv } from "@muon/muon/edge";
-import { ${namesOf(name).type} } from "./main.ts";
+import { ${classNamesOf(name).type} } from "./main.ts";
 import web from "./web.ts";
 
 // Env has the variables and bindings of wrangler.jsonc. \`npm run check\` generates this type.
-const service = fromEnv(${namesOf(name).type}, (env: Cloudflare.Env) => new ${
-      namesOf(name).type
+const service = fromEnv(${classNamesOf(name).type}, (env: Cloudflare.Env) => new ${
+      classNamesOf(name).type
     }(env.GREETING));
 
 // Strangers reach only what \`web\` serves. Other Workers reach all methods, through \`internal\`.
@@ -200,7 +206,7 @@ export const { internal, MuonObject } = app;
 `,
     "wrangler.jsonc": wranglerConfigOf(name),
     ...TEMPLATES.node!.manifests(name, muon),
-    "package.json": json({
+    "package.json": jsonFileText({
       ...packageJsonOf(name, muon),
       devDependencies: {
         ...NODE_TYPES,

@@ -10,7 +10,7 @@ import { blocksOf } from "../../tests/support/snippets.ts";
 import { withDrizzle } from "./drizzle_project/project.ts";
 import { drizzleSourcesOf } from "./drizzle_project/sources.ts";
 import { readmeOf } from "./project_readme.ts";
-import { sourcesOf } from "./project_sources.ts";
+import { projectSourcesOf } from "./project_sources.ts";
 import { EDGE_TEMPLATES, TEMPLATES } from "./project_template.ts";
 
 test("each project for Deno turns off the warning about the signal of a request", () => {
@@ -32,7 +32,7 @@ test("a project for Deno passes deno fmt --check and deno lint, whatever its nam
         ? { path: `../${name}/muon`, isClone: true }
         : { path: "./vendor/muon", isClone: false };
       const plain = {
-        ...sourcesOf(name, { route }),
+        ...projectSourcesOf(name, { route }),
         ...template.manifests(name, muon),
         "README.md": readmeOf(name, { template, runtime: "deno", muon }),
       };

@@ -10,15 +10,15 @@ import type { OwnFlags } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
 import { CommandError, type Io, type PROXY_FLAGS, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
-import { linesOf, readInputFile, textOf } from "./input.ts";
+import { linesOf, readAllText, readInputFile } from "./input.ts";
 import { writeOutput } from "./output_file.ts";
 
 /** The URL path at which a sidecar runs commands. */
 export const COMMAND_PATH = "/-/command";
 /** The content type of a command's streamed output. */
-export const OUTPUT_TYPE = "application/x-ndjson";
+export const OUTPUT_CONTENT_TYPE = "application/x-ndjson";
 /** A sidecar sends a line at least this often, in ms, so that proxies keep the connection open. */
-export const KEEP_ALIVE = 5_000;
+export const KEEP_ALIVE_INTERVAL = 5_000;
 
 /** One line of a sidecar's response. */
 export interface CommandOutput {
@@ -71,7 +71,7 @@ export async function runAtProxy(
       line.words.map((word) => word.startsWith("@") ? readInputFile(word.slice(1)) : word),
     ),
   ];
-  const stdin = line.words.includes("-") ? await textOf(io.input()) : undefined;
+  const stdin = line.words.includes("-") ? await readAllText(io.input()) : undefined;
   const { terminal, width, colour, signal } = io;
   let text = "";
   try {
@@ -96,7 +96,7 @@ async function* requestOutput(
   { url, body, signal }: { readonly url: URL; readonly body: string; readonly signal: AbortSignal },
 ): AsyncGenerator<CommandOutput> {
   const idleController = new AbortController();
-  const startIdleTimer = () => clock.after(4 * KEEP_ALIVE, () => idleController.abort());
+  const startIdleTimer = () => clock.after(4 * KEEP_ALIVE_INTERVAL, () => idleController.abort());
   let timer = startIdleTimer();
   try {
     const send = (tls && platform.fetchWith?.(tls)) ?? fetch;
@@ -110,7 +110,7 @@ async function* requestOutput(
       redirect: "manual",
       signal: AbortSignal.any([signal, idleController.signal]),
     });
-    if (response.headers.get("content-type") !== OUTPUT_TYPE) throw await refusalOf(response, url);
+    if (response.headers.get("content-type") !== OUTPUT_CONTENT_TYPE) throw await refusalOf(response, url);
     for await (const text of linesOf(response.body!)) {
       timer.cancel();
       yield JSON.parse(text);

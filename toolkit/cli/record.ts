@@ -11,7 +11,7 @@ import { type Io, wrongUse } from "./command.ts";
 import { readInput } from "./input.ts";
 
 /** An example record, for error messages and help. */
-export const EXAMPLE = `'{"name":"foo","nodes":[{"id":"foo-1","address":"10.0.0.5:90"}]}'`;
+export const EXAMPLE_RECORD = `'{"name":"foo","nodes":[{"id":"foo-1","address":"10.0.0.5:90"}]}'`;
 
 /**
  * Reads a record in Go Micro's format from the command line, a file or stdin.
@@ -22,7 +22,7 @@ export async function readRecord(
   io: Io,
   { words, command }: { readonly words: readonly string[]; readonly command: string },
 ): Promise<ServiceRecord> {
-  const next = `muon ${command} service ${EXAMPLE}`;
+  const next = `muon ${command} service ${EXAMPLE_RECORD}`;
   const value = await readInput(words[0] === "service" ? words.slice(1) : words, { io });
   if (value === undefined) {
     throw wrongUse(`Which service? Write its record after ${command}`, next);

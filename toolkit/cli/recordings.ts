@@ -19,7 +19,7 @@ import { CommandError, type COMMON_FLAGS, type Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
 
 /** Returns the client, system and timeout that a command needs in order to query nodes. */
-export async function accessOf(line: CommandLine<typeof COMMON_FLAGS>): Promise<NodeAccess> {
+export async function nodeAccessOf(line: CommandLine<typeof COMMON_FLAGS>): Promise<NodeAccess> {
   return { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
 }
 
@@ -34,12 +34,12 @@ export async function readRecordings(
   { request, io }: { readonly request: RecentRequest; readonly io: Io },
 ): Promise<readonly Recording[]> {
   const recordings: Recording[] = [];
-  const failures = await read(await accessOf(line), records, {
+  const failures = await read(await nodeAccessOf(line), records, {
     request,
     signal: io.signal,
     take: (recording) => recordings.push(recording),
   });
-  reportUnread(io, failures, { all: failures.length === processesOf(records).length });
+  reportUnreadNodes(io, failures, { all: failures.length === processesOf(records).length });
   // Sort by node id, because nodes respond in any order. Entries with the same time must appear in the same order in
   // every run.
   return recordings.sort((a, b) => a.node.id.localeCompare(b.node.id, "en"));
@@ -50,7 +50,7 @@ export async function readRecordings(
  *
  * @throws {CommandError} If `all` is true, which means that no node could be read.
  */
-export function reportUnread(
+export function reportUnreadNodes(
   io: Io,
   failures: readonly NodeReadFailure[],
   { all }: { readonly all: boolean },

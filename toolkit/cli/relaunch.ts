@@ -9,8 +9,8 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import process from "node:process";
 import { nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
-import { commandArguments, commandFor } from "./dev/own_command.ts";
-import { argumentsFor, OWN_RUNTIME } from "./dev/program.ts";
+import { muonRuntimeArguments, muonScriptFor } from "./dev/own_command.ts";
+import { OWN_RUNTIME, runtimeArgumentsFor } from "./dev/program.ts";
 
 /**
  * The environment variable that marks a relaunched process. The command relaunches only once, because two files may
@@ -31,15 +31,20 @@ export async function relaunchFor(
   const file = resolve(specifier);
   if (process.env[RELAUNCHED_VARIABLE] !== undefined || !existsSync(file)) return;
   const runtime = await nextRuntime(file, { failed: OWN_RUNTIME }) ?? OWN_RUNTIME;
-  const runtimeArgs = argumentsFor(file, runtime);
+  const runtimeArgs = runtimeArgumentsFor(file, runtime);
   if (runtime === OWN_RUNTIME) {
     const wouldAddTsx = runtime.name === "node" && !hasTsx && runtimeArgs.length > 0;
     if (!wouldAddTsx || await nodeCanLoad(file)) return;
   }
-  const command = commandFor(file, runtime);
+  const command = muonScriptFor(file, runtime);
   // Do not relaunch a compiled binary, because it has no script that another runtime could run.
   if (/\$bunfs|~BUN/.test(command)) return;
-  const args = [...runtimeArgs, ...commandArguments(file, { runtime }), command, ...process.argv.slice(2)];
+  const args = [
+    ...runtimeArgs,
+    ...muonRuntimeArguments(file, { runtime }),
+    command,
+    ...process.argv.slice(2),
+  ];
   const env = { ...process.env, [RELAUNCHED_VARIABLE]: "true" };
   // Prefer `execve`, which keeps the process id, so that signals reach the new runtime. Windows and Deno lack that
   // function, and start a child process instead.

@@ -21,9 +21,9 @@ import {
   WORKER_FLAGS,
 } from "./command.ts";
 import type { CommandEntry } from "./commands.ts";
-import { bugOf, failureOf, writeFailure, writeNote } from "./errors.ts";
+import { bugFailureOf, failureOf, writeFailure, writeNote } from "./errors.ts";
 import { type CommandFlags, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
-import { namespaceHere } from "./project.ts";
+import { currentProjectNamespace } from "./project.ts";
 import { COMMAND_VARIABLES } from "../../runtime/config/unknown_variables.ts";
 
 /** Options for running a command. */
@@ -41,9 +41,9 @@ export interface MainOptions {
 const CLOSE_TIMEOUT = 1_000;
 
 /** Writes an error to stderr, and returns the exit code. */
-export function fail(io: Io, error: unknown, command?: CommandFlags): number {
+export function reportFailure(io: Io, error: unknown, command?: CommandFlags): number {
   if (io.signal.aborted) return 130;
-  const failure = failureOf(error, command) ?? bugOf(error);
+  const failure = failureOf(error, command) ?? bugFailureOf(error);
   writeFailure(io, failure);
   return failure.exitCode;
 }
@@ -81,7 +81,7 @@ export async function run(
   // Only a server applies `--timeout` to its whole mesh. The other commands pass the flag to each call, because some of
   // their calls have their own default.
   const timeoutFlag = command.serves ? "timeout" : undefined;
-  return await withLine(
+  return await withCommandLine(
     rest,
     {
       flags,
@@ -107,7 +107,7 @@ export async function run(
     },
   ).catch((error) => {
     if (command.serves && error instanceof Terminated) return 0;
-    return fail(io, error, { name, flags: [...Object.keys(commandFlags), ...serviceFlags] });
+    return reportFailure(io, error, { name, flags: [...Object.keys(commandFlags), ...serviceFlags] });
   });
 }
 
@@ -119,7 +119,7 @@ function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {
  * Parses a command line, runs an action with it, and then closes everything that the action has opened through the
  * command line.
  */
-export async function withLine<F extends OwnFlags>(
+export async function withCommandLine<F extends OwnFlags>(
   args: readonly string[],
   { code, signal, ...options }:
     & { readonly flags: F; readonly signal: AbortSignal; readonly serviceFlags?: readonly string[] }
@@ -131,7 +131,7 @@ export async function withLine<F extends OwnFlags>(
   const line = await readCommandLine(args, {
     ownVariables: COMMAND_VARIABLES,
     ...options,
-    code: { logLevel: "error", namespace: await namespaceHere(), ...code },
+    code: { logLevel: "error", namespace: await currentProjectNamespace(), ...code },
   }).catch((error) => {
     // Report this as a usage error: nothing has started yet, so a flag must name a file or a plugin that cannot be
     // read.
@@ -142,7 +142,7 @@ export async function withLine<F extends OwnFlags>(
   } catch (error) {
     // Do not log an interruption as a failure, because Ctrl-C is the normal way to end a server.
     if (!signal.aborted) {
-      noteInLogFile(line.system, (failureOf(error) ?? bugOf(error)).detail, line.options.logFile);
+      noteInLogFile(line.system, (failureOf(error) ?? bugFailureOf(error)).detail, line.options.logFile);
     }
     throw error;
   } finally {

@@ -23,7 +23,7 @@ const USER_KEYED_MEMBERS: readonly string[] = ["properties", "$defs", "signals",
  * Returns descriptions in the format in which they are saved: sorted, and with placeholders for default values, which
  * may be random or depend on the time.
  */
-export function stableForm(services: readonly SavedService[]): SavedService[] {
+export function toStableFormat(services: readonly SavedService[]): SavedService[] {
   const byName = ({ name }: { readonly name: string }): string => name;
   return sorted(services, ({ name, version }) => `${name} ${version}`).map(({ editionRows: _, ...service }) =>
     withoutDefaults({
@@ -68,7 +68,7 @@ function placeholderOf(value: unknown): unknown {
 export async function saveServices(file: string, services: readonly SavedService[]): Promise<void> {
   // Overwrite only a file of saved services, so that `muon check --save main.ts` does not destroy the source file.
   if (pathExists(file)) await readServices(file, "name another file after --save, or delete this file");
-  const text = `${JSON.stringify({ format: 1, services: stableForm(services) }, null, 2)}\n`;
+  const text = `${JSON.stringify({ format: 1, services: toStableFormat(services) }, null, 2)}\n`;
   await writeFile(file, text).catch((error) => {
     throw wrongUse(
       `Cannot write ${file}: ${describeFileError(error)}`,

@@ -42,7 +42,7 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
       .sort((a, b) => compareNaturally(a.name, b.name));
   }
   signal?.throwIfAborted();
-  throw new CommandError(`The ${placeOf(registry)} does not respond`, {
+  throw new CommandError(`The ${registryLabelOf(registry)} does not respond`, {
     next: "muon doctor",
     status: "unavailable",
   });
@@ -60,10 +60,10 @@ export async function findService(
 ): Promise<readonly ServiceRecord[]> {
   const records = await registry.getService(name, { signal });
   if (records.length > 0) return records.toSorted((a, b) => compareNaturally(a.version, b.version));
-  const unreadable = unreadableIn(registry, name);
+  const unreadable = unreadableRecordText(registry, name);
   if (unreadable !== undefined) throw new CommandError(unreadable, { next: "muon doctor" });
   const missingReason = registry.whyMissing?.(name);
-  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}${
+  const detail = `No node of service "${name}" is known to the ${registryLabelOf(registry)}${
     missingReason ? `. ${missingReason}` : ""
   }`;
   // Suggest no similar name for a read-only registry, which may be unable to list its services.
@@ -93,7 +93,10 @@ export async function findService(
  * Describes a record that the registry's last read skipped because its format is too new. Returns `undefined` if there
  * is none.
  */
-export function unreadableIn(registry: Pick<Registry, "unreadable">, service?: string): string | undefined {
+export function unreadableRecordText(
+  registry: Pick<Registry, "unreadable">,
+  service?: string,
+): string | undefined {
   const record = registry.unreadable?.(service);
   return record && `Cannot read the registry record ${record}`;
 }
@@ -103,7 +106,7 @@ export function unreadableIn(registry: Pick<Registry, "unreadable">, service?: s
  * can be called.
  */
 export async function servicesOf(line: CommandLine, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-  const [name, unexpectedWord] = withoutWord(line.words, "service");
+  const [name, unexpectedWord] = withoutLeadingWord(line.words, "service");
   if (unexpectedWord !== undefined) {
     throw wrongUse(
       `Expected one service, but also got ${unexpectedWord}`,
@@ -120,12 +123,12 @@ export async function servicesOf(line: CommandLine, signal: AbortSignal): Promis
 }
 
 /** Returns the message that a command prints instead of an empty table. */
-export function nothingIn(registry: Registry): string {
-  return `Nothing is registered in the ${placeOf(registry)}.\n`;
+export function emptyRegistryText(registry: Registry): string {
+  return `Nothing is registered in the ${registryLabelOf(registry)}.\n`;
 }
 
 /** Returns the name of a registry for messages, such as `file registry`. */
-export function placeOf({ name, namespace }: Pick<Registry, "name" | "namespace">): string {
+export function registryLabelOf({ name, namespace }: Pick<Registry, "name" | "namespace">): string {
   return `${name} registry${namespace === undefined ? "" : ` of the namespace "${namespace}"`}`;
 }
 
@@ -133,7 +136,7 @@ export function placeOf({ name, namespace }: Pick<Registry, "name" | "namespace"
  * Removes an optional first word from the arguments. Go Micro writes `get service greeter` where muon writes `get
  * greeter`.
  */
-export function withoutWord(words: readonly string[], word: string): readonly string[] {
+export function withoutLeadingWord(words: readonly string[], word: string): readonly string[] {
   return words.length > 1 && words[0] === word ? words.slice(1) : words;
 }
 

@@ -14,12 +14,12 @@ import { type AnyQuery, compileQuery } from "../../os/store/query.ts";
 import { isStoredDate } from "../../runtime/model/schema/json_input.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { OpenedStores } from "../store/opened_stores.ts";
-import { countsIn, type OpenStore, type TransferContext } from "../store/transfer.ts";
+import { countEntriesByBucket, type OpenStore, type TransferContext } from "../store/transfer.ts";
 import { checked, CommandError, type Io, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { readInput } from "./input.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
-import { clean } from "./view/style.ts";
+import { sanitize } from "./view/style.ts";
 import { table } from "./view/table.ts";
 
 /** Number of rows that `find` prints if the query has no limit. */
@@ -45,7 +45,7 @@ export async function printBuckets(
 ): Promise<0> {
   const bucketCounts: { readonly bucket: string; readonly entries: number; readonly store: string }[] = [];
   for (const store of openStores) {
-    const counts = await countsIn(store, context);
+    const counts = await countEntriesByBucket(store, context);
     if (counts.size === 0) context.note(`${store.url} has no entries: check its address and namespace`);
     for (const bucket of [...counts.keys()].sort()) {
       bucketCounts.push({ bucket, entries: counts.get(bucket)!, store: store.url });
@@ -99,7 +99,7 @@ export async function printRows(
   for await (const row of rows) {
     io.signal.throwIfAborted();
     if (++count > limit) break;
-    io.out(`${io.json ? jsonLine(row) : `${clean(row.key)}  ${jsonLine(row.value)}`}\n`);
+    io.out(`${io.json ? jsonLine(row) : `${sanitize(row.key)}  ${jsonLine(row.value)}`}\n`);
   }
   if (count === 0) {
     writeNote(

@@ -30,12 +30,12 @@ const REQUIRED_STATES: Readonly<Partial<Record<BulkAction, RunState>>> = {
 type RunAction = BulkAction | "export";
 
 /** The parsed positional arguments of `muon workflows`. */
-export interface Words extends Readonly<Partial<Record<"service" | "workflow" | "id", string>>> {
+export interface WorkflowArguments extends Readonly<Partial<Record<"service" | "workflow" | "id", string>>> {
   readonly action: RunAction | undefined;
 }
 
 /** The flags of `muon workflows`. */
-export const FLAGS = {
+export const WORKFLOW_FLAGS = {
   state: { type: "string", help: "Only runs in this state, such as waiting, blocked or failed" },
   prefix: { type: "string", help: "Only runs whose ids begin with this text" },
   step: { type: "string", help: "Only runs that have failed or are blocked in this step" },
@@ -55,7 +55,7 @@ export const FLAGS = {
 } as const;
 
 /** The values of the flags of `muon workflows`. */
-export type Flags = OwnFlagValues<typeof FLAGS>;
+export type WorkflowFlags = OwnFlagValues<typeof WORKFLOW_FLAGS>;
 
 /** Returns whether an action can change many runs at once. */
 export function isBulk(action: RunAction | undefined): action is BulkAction {
@@ -63,7 +63,7 @@ export function isBulk(action: RunAction | undefined): action is BulkAction {
 }
 
 /** @throws {CommandError} If an action has neither an id nor a filter. */
-export function readWords(words: readonly string[], flags: Flags): Words {
+export function readWorkflowArguments(words: readonly string[], flags: WorkflowFlags): WorkflowArguments {
   const action = [...RUN_CHANGING_ACTIONS, "export"].find((name) => name === words[0]) as
     | RunAction
     | undefined;
@@ -85,8 +85,8 @@ export function readWords(words: readonly string[], flags: Flags): Words {
 }
 
 /** @throws {CommandError} If a flag cannot be used with the given arguments. */
-export function checkFlags({ action, workflow, id }: Words, flags: Flags): void {
-  const isGiven = (name: keyof Flags): boolean => flags[name] !== undefined && flags[name] !== false;
+export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: WorkflowFlags): void {
+  const isGiven = (name: keyof WorkflowFlags): boolean => flags[name] !== undefined && flags[name] !== false;
   const filter = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isGiven);
   if (filter !== undefined && (workflow === undefined || id !== undefined)) {
     throw wrongUse(
@@ -132,7 +132,10 @@ export function checkFlags({ action, workflow, id }: Words, flags: Flags): void 
  * @throws {CommandError} If only an operator may perform the action. That applies even if remote users may otherwise
  *   make changes.
  */
-export function checkGuest({ action, id }: Words, { values, no_effect: noEffect }: Flags): void {
+export function checkRemoteUserAction(
+  { action, id }: WorkflowArguments,
+  { values, no_effect: noEffect }: WorkflowFlags,
+): void {
   const next = "run muon itself, as the user who runs the service";
   if (action === "export" || values) {
     throw wrongUse("A journal has all values of its run, so it cannot be exported here", next);
@@ -144,7 +147,9 @@ export function checkGuest({ action, id }: Words, { values, no_effect: noEffect 
 }
 
 /** Returns the criteria by which the flags select runs. */
-export function criteriaOf({ state, prefix, step, group, account, older_than: age }: Flags): RunCriteria {
+export function criteriaOf(
+  { state, prefix, step, group, account, older_than: age }: WorkflowFlags,
+): RunCriteria {
   if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
     throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP_COMMAND);
   }
@@ -159,7 +164,7 @@ export function criteriaOf({ state, prefix, step, group, account, older_than: ag
 }
 
 /** Returns the filter and the paging options for a list of runs. */
-export function filterOf(flags: Flags): RunFilter & { readonly limit: number } {
+export function filterOf(flags: WorkflowFlags): RunFilter & { readonly limit: number } {
   const { after, first = PAGE_SIZE.usual } = flags;
   const criteria = criteriaOf(flags);
   if (!Number.isInteger(first) || first < 1) {

@@ -10,13 +10,13 @@ import { dirname, join } from "node:path";
 import process from "node:process";
 import { installCommand } from "../../runtime/system/installer.ts";
 import { CommandError } from "../cli/command.ts";
-import { argumentsFor, RUNTIME_VARIABLES } from "../cli/dev/program.ts";
+import { RUNTIME_VARIABLES, runtimeArgumentsFor } from "../cli/dev/program.ts";
 
 /** A program in the package `@bufbuild/<name>`. */
-export type Tool = "buf" | "protoc-gen-es";
+export type ProtobufTool = "buf" | "protoc-gen-es";
 
 /** Exit code of buf if it found problems in the files. */
-export const FOUND_PROBLEMS = 100;
+export const BUF_PROBLEMS_EXIT_CODE = 100;
 
 /**
  * Returns the path of a tool's script. Searches the packages of the current project first, and then those installed
@@ -24,7 +24,7 @@ export const FOUND_PROBLEMS = 100;
  *
  * @throws {CommandError} If it is not installed.
  */
-export function findTool(name: Tool): string {
+export function findProtobufTool(name: ProtobufTool): string {
   for (const from of [join(process.cwd(), "x"), import.meta.url]) {
     try {
       return join(dirname(createRequire(from).resolve(`@bufbuild/${name}/package.json`)), "bin", name);
@@ -38,11 +38,11 @@ export function findTool(name: Tool): string {
 }
 
 /** Returns the command that runs a tool with the current JavaScript runtime, because the machine may not have Node. */
-export function commandOf(name: Tool): [string, ...string[]] {
-  const script = findTool(name);
+export function protobufToolCommand(name: ProtobufTool): [string, ...string[]] {
+  const script = findProtobufTool(name);
   // Choose the runtime's arguments as for a `.js` file. The scripts are JavaScript, although their names have no
   // extension.
-  return [process.execPath, ...argumentsFor(`${script}.js`), script];
+  return [process.execPath, ...runtimeArgumentsFor(`${script}.js`), script];
 }
 
 /**
@@ -52,11 +52,11 @@ export function commandOf(name: Tool): [string, ...string[]] {
  * @returns What buf printed to stdout.
  * @throws {CommandError} If buf is not installed or fails. The message has buf's output.
  */
-export function buf(
+export function runBuf(
   args: readonly string[],
   { signal, next, allow }: { readonly signal: AbortSignal; readonly next: string; readonly allow?: number },
 ): Promise<string> {
-  const [program, ...leadingArgs] = commandOf("buf");
+  const [program, ...leadingArgs] = protobufToolCommand("buf");
   const options = { env: { ...process.env, ...RUNTIME_VARIABLES }, signal, maxBuffer: Infinity };
   return new Promise((resolve, reject) => {
     execFile(program, [...leadingArgs, ...args], options, (error, stdout, stderr) => {

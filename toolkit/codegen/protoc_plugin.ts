@@ -8,10 +8,10 @@ import { createRequire } from "node:module";
 import type { DescService } from "@bufbuild/protobuf";
 import type { Plugin, Schema } from "@bufbuild/protoplugin";
 import { VERSION } from "../cli/version.ts";
-import { findTool } from "./buf.ts";
+import { findProtobufTool } from "./buf.ts";
 
 /** The packages that the plugin needs. */
-export interface Packages {
+export interface ProtobufPackages {
   /** The module `@bufbuild/protoplugin`. */
   readonly protoplugin: typeof import("@bufbuild/protoplugin");
   /** The module `@bufbuild/protobuf`. */
@@ -25,8 +25,8 @@ export interface Packages {
  *
  * @throws {CommandError} If `protoc-gen-es` is not installed.
  */
-export function loadPackages(): Packages {
-  const load = createRequire(findTool("protoc-gen-es"));
+export function loadPackages(): ProtobufPackages {
+  const load = createRequire(findProtobufTool("protoc-gen-es"));
   return {
     protoplugin: load("@bufbuild/protoplugin"),
     protobuf: load("@bufbuild/protobuf"),
@@ -35,7 +35,7 @@ export function loadPackages(): Packages {
 }
 
 /** Creates the plugin. It has the options that all plugins of protobuf-es have, such as `target` and `import_extension`. */
-export function createPlugin({ protoplugin }: Packages): Plugin {
+export function createPlugin({ protoplugin }: ProtobufPackages): Plugin {
   return protoplugin.createEcmaScriptPlugin({
     name: "protoc-gen-muon",
     version: `v${VERSION}`,

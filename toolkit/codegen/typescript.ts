@@ -6,7 +6,7 @@
 
 import type { EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { clean } from "../cli/view/style.ts";
+import { sanitize } from "../cli/view/style.ts";
 import { isObject, isVoid, refTargetOf, type Schema, unionMembersOf } from "../../web/openapi/json_schema.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 
@@ -41,10 +41,10 @@ export function interfaceName(service: string): string {
  *
  * @example
  * ```ts
- * typesFile([{ ...record, describe }]); // "… export interface ShopOrders {\n  place(input: …"
+ * generateTypesFile([{ ...record, describe }]); // "… export interface ShopOrders {\n  place(input: …"
  * ```
  */
-export function typesFile(services: readonly ServiceTypes[]): string {
+export function generateTypesFile(services: readonly ServiceTypes[]): string {
   const names = new TypeNameAllocator();
   const interfaces = services.map((service) => ({ service, name: names.take(interfaceName(service.name)) }));
   const usage = interfaces.slice(0, 1).map(({ service, name }) =>
@@ -292,5 +292,5 @@ function memberKey(name: string): string {
  * sent it.
  */
 function sanitizeComment(text: string): string {
-  return clean(text.replaceAll("*/", "*∕").replaceAll(/\s+/g, " "));
+  return sanitize(text.replaceAll("*/", "*∕").replaceAll(/\s+/g, " "));
 }

@@ -10,7 +10,7 @@ import { definition, endpoints, name, serviceOf, version } from "../../tests/fix
 import { SCHEMAS } from "../../tests/fixtures/schemas.ts";
 import { typeErrors } from "../../tests/support/type_errors.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { typesFile } from "./typescript.ts";
+import { generateTypesFile } from "./typescript.ts";
 
 const USE = `
 import { type Mesh, safe } from "../../mod.ts";
@@ -52,7 +52,7 @@ async function compile(files: Record<string, string>) {
 }
 
 test("a caller compiles against the types of a running service, which equal those of the schemas", async () => {
-  const text = typesFile([
+  const text = generateTypesFile([
     { name, version, endpoints, describe: describeService(definition) },
     serviceOf("all", SCHEMAS),
     // These hide types of the language, or have the name of another interface.

@@ -7,12 +7,12 @@ import { protoSources } from "../../runtime/protobuf/print.ts";
 import { definition, endpoints, name, serviceOf, version } from "../../tests/fixtures/described_services.ts";
 import { SCHEMAS } from "../../tests/fixtures/schemas.ts";
 import { typeText } from "../cli/view/type.ts";
-import { interfaceName, typesFile } from "./typescript.ts";
+import { generateTypesFile, interfaceName } from "./typescript.ts";
 
 test("texts of a service stay texts", () => {
   const odd = "\x1b[31m\x9b\u202e\u2028alert(1) */ *\u200b/";
   const schema = z.object({ [odd]: z.literal(odd) }).meta({ id: odd });
-  const text = typesFile([serviceOf(odd, { [odd]: schema }, odd)]);
+  const text = generateTypesFile([serviceOf(odd, { [odd]: schema }, odd)]);
   assert.doesNotMatch(text.replaceAll("\n", ""), /[\p{Cc}\u202e\u2028]/u);
   assert.doesNotMatch(text.replaceAll(/"(?:\\.|[^"\\\n])*"|\/\/.*|\/\*.*?\*\//g, ""), /alert\(/);
   const parts = {
@@ -28,7 +28,7 @@ test("muon get shows a list of a union in parentheses", () => {
 });
 
 test("without schemas, the types come from the record, as for services of Go Micro", () => {
-  const text = typesFile([{ name, version, endpoints, describe: null }]);
+  const text = generateTypesFile([{ name, version, endpoints, describe: null }]);
   assert.match(text, /get\(input: { id\?: string }\): Promise</);
   assert.match(text, /watch\(input: { id\?: string }\): AsyncIterable<{ n\?: number; at\?: unknown }>;/);
   assert.match(text, / {2}ping\(\): Promise<void>;/);
@@ -36,7 +36,7 @@ test("without schemas, the types come from the record, as for services of Go Mic
 
 test("a method without an output schema may return anything", () => {
   const describe = { endpoints: definition.endpoints.map(describeEndpoint) };
-  assert.match(typesFile([{ name, version, endpoints, describe }]), / {2}ping\(\): Promise<any>;/);
+  assert.match(generateTypesFile([{ name, version, endpoints, describe }]), / {2}ping\(\): Promise<any>;/);
 });
 
 test("the name of an interface comes from the service's", () => {

@@ -6,7 +6,7 @@
 
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 
 /**
  * Returns a service's routes, by querying one node of each version. A node that cannot report routes, such as an older
@@ -25,5 +25,5 @@ export async function appRoutesOf(
       callAsOwner(access, target, { endpoint: "Debug.Routes", signal }).catch(() => ({}))
     ),
   );
-  return [...new Set(responses.flatMap((response) => fields(response).routes ?? []).map(String))];
+  return [...new Set(responses.flatMap((response) => objectOrEmpty(response).routes ?? []).map(String))];
 }

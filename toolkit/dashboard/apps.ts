@@ -16,12 +16,12 @@ import { proxy } from "../../web/handlers/proxy.ts";
 import { goMicroServiceOf } from "../../web/handlers/seed_paths.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
 import type { GuardOptions } from "../serving/guard.ts";
-import { type Section, serveGuarded } from "../serving/guarded_server.ts";
+import { serveGuarded, type ServerSection } from "../serving/guarded_server.ts";
 import type { Ops } from "../serving/ops.ts";
 import { MuonError } from "../../mod.ts";
 
-/** Options of {@link serveApps}. `name` and `token` are the same as the dashboard's. */
-export interface AppsOptions extends Pick<GuardOptions, "name" | "token"> {
+/** Options of {@link serveWebApps}. `name` and `token` are the same as the dashboard's. */
+export interface WebAppProxyOptions extends Pick<GuardOptions, "name" | "token"> {
   /** `host:port` for the pages of apps. */
   readonly address: string;
   /** The host names by which browsers reach the apps' port. */
@@ -35,11 +35,11 @@ export interface AppsOptions extends Pick<GuardOptions, "name" | "token"> {
 }
 
 /** The running proxy. Disposing it closes its port. */
-export interface Apps extends AsyncDisposable {
+export interface WebAppProxy extends AsyncDisposable {
   /** The URL at which the pages of apps are served. */
   readonly url: string;
   /** Handles the requests for apps that arrive on the dashboard's port. */
-  readonly section: Section;
+  readonly section: ServerSection;
 }
 
 /**
@@ -55,7 +55,7 @@ const APP_PATH = /^\/(?!packages\/)[a-zA-Z0-9][\w-]*(?:[/?]|$)/;
 const APP_HEADERS = { "content-security-policy": "frame-ancestors 'self'", "referrer-policy": "same-origin" };
 
 /** Opens the port for the pages of apps. */
-export async function serveApps(line: CommandLine, options: AppsOptions): Promise<Apps> {
+export async function serveWebApps(line: CommandLine, options: WebAppProxyOptions): Promise<WebAppProxy> {
   const { namespace, origins, hosts, token } = options;
   const { log, system: { clock } } = line;
   const proxyToApp = proxy({
@@ -91,7 +91,7 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
     preflights: true,
     fetch: (request, peer) => gateway.fetch(request, { peer }),
     upgrade: (request, peer) => gateway.upgrade(request, peer),
-  } satisfies Omit<Section, "matches">;
+  } satisfies Omit<ServerSection, "matches">;
   const server = await serveGuarded(line, { ...options, ...appHandlers, addressFlag: "--web_apps_address" })
     .catch(async (error) => {
       await gateway[Symbol.asyncDispose]();

@@ -13,9 +13,9 @@ import { runMuon } from "../../tests/support/command.ts";
 import { createGateway } from "../../web/gateway/mod.ts";
 import { readCommandLine } from "../process/command_line.ts";
 import type { Update } from "./model.ts";
-import { Monitor } from "./monitor.ts";
+import { MeshMonitor } from "./monitor.ts";
 import { readStats } from "./stats.ts";
-import { Traffic } from "./traffic.ts";
+import { TrafficAggregator } from "./traffic.ts";
 
 @Service("orders")
 class Orders {
@@ -47,7 +47,7 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
     system: options.system,
     code: { broker: "memory" },
   });
-  await using monitor = new Monitor(line);
+  await using monitor = new MeshMonitor(line);
   const updates: Update[] = [];
   const page = monitor.listen((update) => void updates.push(JSON.parse(update)));
   const advanceUntil = (isDone: () => boolean) =>
@@ -138,7 +138,7 @@ for (const other of ["archive", "warehouse"]) {
         [undefined, "Place", 1, 0],
       ],
     );
-    const traffic = new Traffic();
+    const traffic = new TrafficAggregator();
     traffic.add({ record: { name: other }, node: { id: "1" } }, counted, {
       time: 1,
       share: 1,

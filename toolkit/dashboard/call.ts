@@ -14,7 +14,7 @@ import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
 /** The line width, in columns, for the JSON values that the page shows. */
@@ -40,8 +40,12 @@ export type CallEvent =
  * @param signal Cancels the call.
  * @throws {MuonError} `invalid_argument`, if a field of the request is missing or invalid.
  */
-export async function tryCall(line: CommandLine, request: unknown, signal: AbortSignal): Promise<Response> {
-  const { service, endpoint, input, inputs, node, asJson, token = "" } = fields(request);
+export async function streamTestCall(
+  line: CommandLine,
+  request: unknown,
+  signal: AbortSignal,
+): Promise<Response> {
+  const { service, endpoint, input, inputs, node, asJson, token = "" } = objectOrEmpty(request);
   if (typeof service !== "string" || typeof endpoint !== "string") {
     throw new MuonError("invalid_argument", "service and endpoint must be texts");
   }
@@ -72,7 +76,7 @@ export async function tryCall(line: CommandLine, request: unknown, signal: Abort
         ...nodeOptions,
         ...asJson === true && { contentType: "application/json" },
         ...bearer === ""
-          ? tokenFor(mesh, service as string)
+          ? tokenCallOptions(mesh, service as string)
           : { credentials: () => ({ authorization: `Bearer ${bearer}` }) },
         metadata,
         signal: AbortSignal.any([signal, clientDisconnect.signal]),
@@ -114,7 +118,7 @@ export async function tryCall(line: CommandLine, request: unknown, signal: Abort
  * Returns the call options that send this process's token, if it has one. Calls to the services of `muon os` get no
  * credentials, because the key file would give every visitor of the page the owner's rights.
  */
-export function tokenFor(mesh: Mesh, service: string): CallOptions {
+export function tokenCallOptions(mesh: Mesh, service: string): CallOptions {
   return isOsService(service) ? {} : { credentials: mesh.use(osCredentials) };
 }
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { readCommandLine } from "../process/command_line.ts";
 import { serving } from "../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
-import { tryCall } from "./call.ts";
+import { streamTestCall } from "./call.ts";
 
 test("calls from the page carry the token of muon web, but never the owner's proof", async () => {
   await using cluster = new VirtualCluster();
@@ -15,7 +15,7 @@ test("calls from the page carry the token of muon web, but never the owner's pro
       sent.push([...metadata].filter(([key]) => key !== "traceparent"));
     }));
     const endpoint = (await registry.getService(service))[0]!.endpoints[0]!.name;
-    await (await tryCall(line, { service, endpoint }, new AbortController().signal)).text();
+    await (await streamTestCall(line, { service, endpoint }, new AbortController().signal)).text();
   }
   assert.deepEqual(sent, [[["authorization", "Bearer s3cret"]], []]);
 });

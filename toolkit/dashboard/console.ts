@@ -11,7 +11,7 @@ import { Bot } from "../bot/bot.ts";
 import { streamCommand } from "../cli/command_stream.ts";
 import { noStdin } from "../cli/input.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 
 /**
  * Runs a command, and streams its output as the response. An unconfirmed command that may change something is not run:
@@ -22,7 +22,7 @@ import { fields } from "./stats.ts";
  * @throws {MuonError} `invalid_argument`, if there is no text.
  */
 export function runInConsole(line: CommandLine, request: Request, input: unknown): Response {
-  const { text, width, confirmed } = fields(input);
+  const { text, width, confirmed } = objectOrEmpty(input);
   if (typeof text !== "string") throw new MuonError("invalid_argument", "text must be a command");
   const clientOptions = {
     clock: line.system.clock,

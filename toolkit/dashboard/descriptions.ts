@@ -12,7 +12,7 @@ import { typeText } from "../cli/view/type.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 import { directCallOptions } from "./targets.ts";
 import { withDescribedMethods } from "../../web/gateway/unlisted_methods.ts";
 
@@ -22,7 +22,7 @@ const DESCRIBE_TIMEOUT = 2_000;
 const MAX_CONCURRENT_QUERIES = 8;
 
 /** A cache of the input and output types of each service version. Each version is queried once. */
-export class Descriptions {
+export class ServiceDescriptionCache {
   readonly #line: Pick<CommandLine, "mesh">;
   readonly #detailsByVersion = new Map<string, VersionDetails>();
   readonly #pendingVersions = new Set<string>();
@@ -100,7 +100,7 @@ export class Descriptions {
       );
       return Array.isArray(found?.endpoints) ? found : undefined;
     });
-    const asObjectList = (value: unknown) => Array.isArray(value) ? value.map(fields) : [];
+    const asObjectList = (value: unknown) => Array.isArray(value) ? value.map(objectOrEmpty) : [];
     const endpointDescriptions = asObjectList(description?.endpoints);
     const subscriptions = asObjectList(description?.subscriptions);
     const uses = Array.isArray(description?.uses) ? description.uses.map(String) : [];
@@ -121,7 +121,7 @@ export class Descriptions {
 }
 
 /** Whether a method is declared read-only. */
-export function reads({ metadata }: EndpointRecord): boolean {
+export function isReadOnlyMethod({ metadata }: EndpointRecord): boolean {
   return metadata.readOnly === "true";
 }
 
@@ -129,13 +129,13 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
   const { name: endpoint, metadata: { kind, stream }, request, response } = method;
   const input = endpointDescription === undefined
     ? schemaOfValueRecord(request)
-    : fields(endpointDescription.input);
+    : objectOrEmpty(endpointDescription.input);
   return {
     endpoint,
     member: memberOf(method),
     kind: kind ?? (stream === "true" ? "server" : "unary"),
     description: typeof endpointDescription?.description === "string" ? endpointDescription.description : "",
-    reads: reads(method),
+    reads: isReadOnlyMethod(method),
     input: Object.keys(input).length === 0 ? null : input,
     takes: typeText(input),
     returns: typeText(

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { Descriptions } from "./descriptions.ts";
+import { ServiceDescriptionCache } from "./descriptions.ts";
 
 const field = (name, type) => ({ name, type, values: null });
 const request = {
@@ -26,7 +26,7 @@ function withNode(status) {
     node.calls++;
     return node.status ? Promise.reject(new MuonError(node.status, "no")) : Promise.resolve(described);
   };
-  const descriptions = new Descriptions({ mesh: () => Promise.resolve({ call }) });
+  const descriptions = new ServiceDescriptionCache({ mesh: () => Promise.resolve({ call }) });
   const signature = async () => {
     descriptions.look(records);
     const [{ methods: [{ takes, returns }] }] = await descriptions.of("shop");

@@ -7,8 +7,8 @@
 import type { Clock } from "../../plugin.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import { type Check, CHECKS } from "../cli/checks.ts";
-import type { Finding, Survey, Watching } from "../cli/findings.ts";
-import type { Counted } from "./stats.ts";
+import type { DashboardState, Finding, MeshSnapshot } from "../cli/findings.ts";
+import type { NodeStatistics } from "./stats.ts";
 
 /**
  * Limits on a check that queries nodes or stores. It runs at most once in `every` ms, and for at most the fraction
@@ -39,21 +39,28 @@ export class LiveFindings {
   readonly #checkStates = new Map<Check, CheckState>(
     CHECKS.map((check) => [check, { findings: [], due: 0 }]),
   );
-  #counterSnapshots = { older: new Map<string, Counted>(), newer: new Map<string, Counted>(), until: 0 };
+  #counterSnapshots = {
+    older: new Map<string, NodeStatistics>(),
+    newer: new Map<string, NodeStatistics>(),
+    until: 0,
+  };
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** The counters of each node as they were up to a minute ago, by node ID. */
-  get earlier(): ReadonlyMap<string, Counted> {
+  get earlier(): ReadonlyMap<string, NodeStatistics> {
     return this.#counterSnapshots.older;
   }
 
   /** Starts the checks that are due, and returns the latest findings that report a problem. */
-  look(polled: Omit<Survey, "watching">, eventReadings: Omit<Watching, "earlier">): readonly Finding[] {
+  refresh(
+    polled: Omit<MeshSnapshot, "watching">,
+    eventReadings: Omit<DashboardState, "earlier">,
+  ): readonly Finding[] {
     this.#snapshotCounters(polled);
-    const snapshot: Survey = { ...polled, watching: { ...eventReadings, earlier: this.earlier } };
+    const snapshot: MeshSnapshot = { ...polled, watching: { ...eventReadings, earlier: this.earlier } };
     const deployment = snapshot.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
     // Run the checks of cost `deployed` only on nodes of a recent muon release. When queried about one resource, a node
     // of an earlier release would run the checks of all its resources.
@@ -78,7 +85,7 @@ export class LiveFindings {
 
   async #run(
     { find, cost }: Check,
-    { result, survey: snapshot }: { readonly result: CheckState; readonly survey: Survey },
+    { result, survey: snapshot }: { readonly result: CheckState; readonly survey: MeshSnapshot },
   ): Promise<void> {
     const startedAt = this.#clock.now();
     result.due = Infinity;
@@ -100,7 +107,7 @@ export class LiveFindings {
       : now + Math.max(QUERY_CHECK_LIMITS.every, (now - startedAt) / QUERY_CHECK_LIMITS.share);
   }
 
-  #snapshotCounters({ answers }: Pick<Survey, "answers">): void {
+  #snapshotCounters({ answers }: Pick<MeshSnapshot, "answers">): void {
     const now = this.#clock.now();
     if (this.#counterSnapshots.until <= now) {
       this.#counterSnapshots = {

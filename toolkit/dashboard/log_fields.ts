@@ -17,7 +17,7 @@ type Field = readonly [name: string, value: unknown];
  * Returns one `name=value` line for each field. Stack traces come last, so that truncation does not cut off the cause
  * of an error.
  */
-export function fieldsText(fields: readonly Field[]): string {
+export function formatLogFields(fields: readonly Field[]): string {
   const isStack = ([name]: Field): number => Number(name.endsWith(".stack"));
   const lines = fields.flatMap((field) => flattenField(field, 0))
     .sort((a, b) => isStack(a) - isStack(b))

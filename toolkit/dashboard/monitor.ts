@@ -14,22 +14,22 @@ import type { LetterList } from "../../runtime/model/event.ts";
 import { hasProtocol, isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { type Backlog, readBacklog } from "../inspect/backlog.ts";
 import { registryFailure } from "../cli/check_records.ts";
-import { isAlive, type NodeAnswer } from "../cli/nodes.ts";
+import { isAlive, type NodeResponse } from "../cli/nodes.ts";
 import { allBrokersOf } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
-import type { LineWithTimeout } from "../inspect/describe_record.ts";
-import { Descriptions } from "./descriptions.ts";
+import type { CommandLineWithTimeout } from "../inspect/describe_record.ts";
+import { ServiceDescriptionCache } from "./descriptions.ts";
 import { LiveFindings } from "./live_findings.ts";
 import type { Line, Point, ServiceView, Update } from "./model.ts";
-import { KeptPayloads } from "./payloads.ts";
-import { KEPT, Series } from "./rates.ts";
-import { Recordings } from "./recordings.ts";
-import { KeptRequests } from "./requests.ts";
-import { type Counted, type Counts, readStats } from "./stats.ts";
-import { directCallOptions, processOf, type RegisteredNode, sample } from "./targets.ts";
-import { Traces } from "./traces.ts";
-import { sumOf, Traffic } from "./traffic.ts";
-import { nodesOf, servicesOf } from "./views.ts";
+import { PayloadStore } from "./payloads.ts";
+import { HISTORY_POINTS, PointAggregator } from "./rates.ts";
+import { RecordingStreams } from "./recordings.ts";
+import { RequestStore } from "./requests.ts";
+import { type EndpointCounts, type NodeStatistics, readStats } from "./stats.ts";
+import { directCallOptions, processOf, type RegisteredNode, sampleNodes } from "./targets.ts";
+import { TraceStore } from "./traces.ts";
+import { sumCounts, TrafficAggregator } from "./traffic.ts";
+import { nodeViewsOf, serviceViewsOf } from "./views.ts";
 
 /** The time between two polls, in ms. */
 const POLL_INTERVAL = 1_000;
@@ -61,14 +61,14 @@ const IDLE_STOP_DELAY = 3_000;
  * using listening = monitor.listen((update) => console.log(update));
  * ```
  */
-export class Monitor implements AsyncDisposable {
+export class MeshMonitor implements AsyncDisposable {
   /** The input and output types of the services. */
-  readonly descriptions: Descriptions;
+  readonly descriptions: ServiceDescriptionCache;
   /** The inputs and outputs of the latest calls. */
-  readonly payloads: KeptPayloads = new KeptPayloads();
+  readonly payloads: PayloadStore = new PayloadStore();
   /** The latest HTTP requests of the site. */
-  readonly requests: KeptRequests;
-  readonly #line: LineWithTimeout;
+  readonly requests: RequestStore;
+  readonly #line: CommandLineWithTimeout;
   readonly #listeners = new Set<(update: string) => void>();
   /** The latest value of each field of {@link Update} that was sent to the pages, and its JSON text. */
   #sentFields = new Map<string, { readonly part: unknown; readonly text: string }>();
@@ -97,9 +97,9 @@ export class Monitor implements AsyncDisposable {
   readonly #nodesDenyingBacklog = new Set<string>();
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
-  #series = new Series();
-  #traffic = new Traffic();
-  #traces = new Traces();
+  #series = new PointAggregator();
+  #traffic = new TrafficAggregator();
+  #traces = new TraceStore();
   #stopController: AbortController | undefined;
   #idleStopTimer: Timer | undefined;
   #running: Promise<void> = Promise.resolve();
@@ -108,11 +108,11 @@ export class Monitor implements AsyncDisposable {
    * @param requests Receives the HTTP requests that nodes have recorded. A gateway is not a node, so it adds its
    *   requests to this store itself.
    */
-  constructor(line: CommandLine, requests: KeptRequests = new KeptRequests()) {
+  constructor(line: CommandLine, requests: RequestStore = new RequestStore()) {
     this.requests = requests;
-    this.#line = line as LineWithTimeout;
+    this.#line = line as CommandLineWithTimeout;
     this.#findings = new LiveFindings(line.system.clock);
-    this.descriptions = new Descriptions(line);
+    this.descriptions = new ServiceDescriptionCache(line);
   }
 
   /**
@@ -161,7 +161,7 @@ export class Monitor implements AsyncDisposable {
     this.#reset();
     const registry = await this.#line.registry();
     await using cache = createCachedRegistry({ registry, system: this.#line.system });
-    const recordings = new Recordings(this.#line, {
+    const recordings = new RecordingStreams(this.#line, {
       signal,
       to: {
         span: (trace, span) => {
@@ -204,9 +204,9 @@ export class Monitor implements AsyncDisposable {
     this.#unsentLines = [];
     this.#sentLines = [];
     this.#findings = new LiveFindings(this.#line.system.clock);
-    this.#series = new Series();
-    this.#traffic = new Traffic();
-    this.#traces = new Traces();
+    this.#series = new PointAggregator();
+    this.#traffic = new TrafficAggregator();
+    this.#traces = new TraceStore();
   }
 
   async #poll(
@@ -214,7 +214,7 @@ export class Monitor implements AsyncDisposable {
     { signal, round, recordings }: {
       readonly signal: AbortSignal;
       readonly round: number;
-      readonly recordings: Recordings;
+      readonly recordings: RecordingStreams;
     },
   ): Promise<void> {
     const { clock } = this.#line.system;
@@ -225,7 +225,7 @@ export class Monitor implements AsyncDisposable {
     const registeredNodes = records.flatMap((record) =>
       record.nodes.map((node): RegisteredNode => ({ record, node }))
     );
-    const polledNodes = sample(registeredNodes);
+    const polledNodes = sampleNodes(registeredNodes);
     const mesh = await this.#line.mesh();
     const responses = await Promise.all(
       polledNodes.map((target) => this.#fetchNodeStats(mesh, target, signal)),
@@ -235,11 +235,11 @@ export class Monitor implements AsyncDisposable {
     this.descriptions.look(records);
     if (!areSameRecords(records, this.#records)) {
       this.#records = records;
-      this.#services = servicesOf(records);
+      this.#services = serviceViewsOf(records);
     }
-    const nodes = nodesOf(registeredNodes, responses, this.#findings.earlier);
+    const nodes = nodeViewsOf(registeredNodes, responses, this.#findings.earlier);
     const ids = new Map(nodes.map(({ short }, at) => [registeredNodes[at]!.node, short]));
-    recordings.look(responses.filter(({ value }) => value !== undefined), ids);
+    recordings.followOnly(responses.filter(({ value }) => value !== undefined), ids);
     const topics = this.#traffic.topics(records, this.descriptions);
     if (round % DEAD_LETTER_READ_POLLS.every === 0) {
       // Read even if the count is unchanged, because the client of an external broker may not know that the number of
@@ -250,7 +250,7 @@ export class Monitor implements AsyncDisposable {
     }
     if (this.#backlog.stale <= clock.now()) void this.#readBacklog(polledNodes, signal);
     const muonResponses = responses.filter(({ record }) => hasProtocol(record));
-    const findings = this.#findings.look({
+    const findings = this.#findings.refresh({
       line: this.#line,
       registry,
       registered: records.filter(hasProtocol),
@@ -263,7 +263,7 @@ export class Monitor implements AsyncDisposable {
       signal,
     }, this.#latestReads);
     const points = this.#series.take();
-    this.#history = [...this.#history, points].slice(-KEPT);
+    this.#history = [...this.#history, points].slice(-HISTORY_POINTS);
     this.#send({
       time: clock.wall(),
       registry: { name: registry.name, away: Math.round(registry.away / POLL_INTERVAL) * POLL_INTERVAL },
@@ -284,7 +284,7 @@ export class Monitor implements AsyncDisposable {
   }
 
   /** Makes the monitor read the dead letters again soon, even if their number stays the same. */
-  lettersChanged(): void {
+  invalidateDeadLetters(): void {
     this.#deadLetters = { ...this.#deadLetters, size: NaN };
   }
 
@@ -348,7 +348,7 @@ export class Monitor implements AsyncDisposable {
     mesh: Mesh,
     target: RegisteredNode,
     signal: AbortSignal,
-  ): Promise<NodeAnswer<Counted>> {
+  ): Promise<NodeResponse<NodeStatistics>> {
     const { record, node } = target;
     try {
       const options = { ...directCallOptions(node), timeout: NODE_TIMEOUT, signal };
@@ -365,7 +365,7 @@ export class Monitor implements AsyncDisposable {
   }
 
   #recordCounters(
-    responses: readonly NodeAnswer<Counted>[],
+    responses: readonly NodeResponse<NodeStatistics>[],
     registeredNodes: readonly RegisteredNode[],
   ): void {
     const now = this.#line.system.clock.now();
@@ -391,7 +391,7 @@ export class Monitor implements AsyncDisposable {
         const options = { to: ["", name], seconds, buckets: [], share: sampleScale };
         this.#series.add(`${node.id} site`, { ...stats.site, latency: [] }, options);
       }
-      const deliveries: Counts = { ...sumOf(stats.handled), latency: [] };
+      const deliveries: EndpointCounts = { ...sumCounts(stats.handled), latency: [] };
       this.#series.add(`${node.id} events`, deliveries, {
         to: [" events", `${name} events`],
         seconds,

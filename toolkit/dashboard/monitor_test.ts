@@ -5,7 +5,7 @@ import { readCommandLine } from "../process/command_line.ts";
 import { createService, type Interceptor } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
 import type { Update } from "./model.ts";
-import { Monitor } from "./monitor.ts";
+import { MeshMonitor } from "./monitor.ts";
 
 test("nodes are asked once a second however many pages are open, and not at all when none is", async () => {
   // The monitor connects in its first look. That takes more microtasks than the clock waits for by default.
@@ -25,7 +25,7 @@ test("nodes are asked once a second however many pages are open, and not at all 
     system: machine(2),
     code: { broker: "memory", callInterceptors: [counting] },
   });
-  await using monitor = new Monitor(line);
+  await using monitor = new MeshMonitor(line);
   const seconds = async (count: number) => {
     for (let second = 0; second < count; second++) await clock.advance(1_000);
     return asked.splice(0).filter((endpoint) => endpoint === "Debug.Stats").length;
@@ -60,7 +60,7 @@ test("pages get the failing check of a node with its reason, and not as a label"
   });
   await service.subscribe("a", () => {}).start();
   await using line = await readCommandLine([], { flags: {}, system, code: { broker: "memory" } });
-  await using monitor = new Monitor(line);
+  await using monitor = new MeshMonitor(line);
   const first = Promise.withResolvers<string>();
   using _page = monitor.listen(first.resolve);
   const { nodes }: Update = JSON.parse(await first.promise);

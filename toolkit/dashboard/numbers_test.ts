@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { SpanView } from "./model.ts";
-import { Rates, Series } from "./rates.ts";
-import { type Counts, readStats } from "./stats.ts";
-import { sample } from "./targets.ts";
-import { Traces } from "./traces.ts";
+import { PointAggregator, RateAggregator } from "./rates.ts";
+import { type EndpointCounts, readStats } from "./stats.ts";
+import { sampleNodes } from "./targets.ts";
+import { TraceStore } from "./traces.ts";
 
 test("Debug.Stats of a foreign program may return anything", () => {
   const wrong = [undefined, null, 7, "ok", [], { endpoints: null }, {
@@ -26,14 +26,14 @@ test("Debug.Stats of a foreign program may return anything", () => {
 });
 
 describe("counters become rates", () => {
-  const counts = (requests: number, latency: readonly number[] = []): Counts => ({
+  const counts = (requests: number, latency: readonly number[] = []): EndpointCounts => ({
     requests,
     errors: 0,
     latency,
   });
 
   test("with medians over the last calls, also after a node has started again", () => {
-    const series = new Series();
+    const series = new PointAggregator();
     const how = { to: ["all"], seconds: 1, buckets: [0.1, 1], share: 1 };
     series.add("node", counts(100, [100, 0, 0]), how);
     assert.deepEqual(series.take(), {});
@@ -45,7 +45,7 @@ describe("counters become rates", () => {
   });
 
   test("over ten seconds, and a counter that is new since the last look began at 0", () => {
-    const rates = new Rates<"to">();
+    const rates = new RateAggregator<"to">();
     const add = (requests: number, time: number, before?: number) =>
       rates.add({ to: "a" }, { requests, errors: 0 }, { node: "n", time, before, share: 2 });
     add(6, 2_000, 1_000);
@@ -66,14 +66,14 @@ test("with many nodes, some of each service are asked, always the same", () => {
   const places = [record("a", 90), record("b", 1)].flatMap((each) =>
     each.nodes.map((node) => ({ record: each, node }))
   );
-  const asked = sample(places);
+  const asked = sampleNodes(places);
   assert.equal(asked.length, 26);
   assert.ok(asked.some(({ record: { name } }) => name === "b"));
   assert.deepEqual(
-    sample(places.toReversed()).map(({ node }) => node.id).sort(),
+    sampleNodes(places.toReversed()).map(({ node }) => node.id).sort(),
     asked.map(({ node }) => node.id).sort(),
   );
-  assert.equal(sample(places.slice(0, 50)).length, 50);
+  assert.equal(sampleNodes(places.slice(0, 50)).length, 50);
 });
 
 describe("requests", () => {
@@ -88,7 +88,7 @@ describe("requests", () => {
   });
 
   test("are shown once all processes had time to send their part", () => {
-    const traces = new Traces();
+    const traces = new TraceStore();
     traces.add("t", span(2, { kind: "client", from: "shop" }));
     for (let look = 0; look < 3; look++) assert.deepEqual(traces.take(), []);
     traces.add("t", span(1, { service: "shop" }));
@@ -98,7 +98,7 @@ describe("requests", () => {
   });
 
   test("are forgotten, the oldest first, and do not come back", () => {
-    const traces = new Traces();
+    const traces = new TraceStore();
     for (let at = 1; at <= 1_300; at++) traces.add(`t${at}`, span(at));
     traces.add("t1", span(1, { service: "late" }));
     traces.take();

@@ -9,7 +9,7 @@ import type { RecordedValues } from "../../runtime/model/span.ts";
 import { jsonText } from "../cli/view/json.ts";
 import { readJson } from "../../runtime/util/json.ts";
 import type { PayloadView } from "./model.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 
 /** The most payloads that are stored. */
 const MAX_PAYLOADS = 1_000;
@@ -22,12 +22,12 @@ const MAX_PAYLOAD_LENGTH = 8_000;
 const JSON_WIDTH = 64;
 
 /** Stores the latest payloads by the ID of their span. */
-export class KeptPayloads {
+export class PayloadStore {
   readonly #payloadsBySpan = new Map<string, Readonly<Record<keyof PayloadView, RecordedValues>>>();
 
   /** Stores a payload that a node has sent. */
   add(span: string, payload: unknown): void {
-    const { input, output } = fields(payload);
+    const { input, output } = objectOrEmpty(payload);
     this.#payloadsBySpan.set(span, { input: limitLength(input), output: limitLength(output) });
     if (this.#payloadsBySpan.size > MAX_PAYLOADS) {
       this.#payloadsBySpan.delete(this.#payloadsBySpan.keys().next().value!);
@@ -44,7 +44,7 @@ export class KeptPayloads {
 }
 
 function limitLength(values: unknown): RecordedValues {
-  const { text, isCut } = fields(values);
+  const { text, isCut } = objectOrEmpty(values);
   return typeof text === "string" && text.length <= MAX_PAYLOAD_LENGTH
     ? { text, isCut: isCut === true }
     : { text: "", isCut: true };

@@ -6,10 +6,10 @@
 
 import { quantile } from "../cli/view/duration.ts";
 import type { Point } from "./model.ts";
-import type { Counts } from "./stats.ts";
+import type { EndpointCounts } from "./stats.ts";
 
 /** The number of data points that are retained: one a second for two minutes. */
-export const KEPT = 120;
+export const HISTORY_POINTS = 120;
 /**
  * The number of polls over which latencies and rates are computed. One second is too short: with few calls, the slowest
  * 1 % would be a single call.
@@ -25,8 +25,8 @@ function counterIncrease(now: number, before: number): number {
 }
 
 /** Sums the counters of several nodes into one data point per poll, for each key such as `shop.orders Orders.Place`. */
-export class Series {
-  readonly #previousCounts = new Map<string, Counts>();
+export class PointAggregator {
+  readonly #previousCounts = new Map<string, EndpointCounts>();
   readonly #latencies = new Map<string, (readonly number[])[]>();
   #currentSums = new Map<string, { rate: number; errors: number; latency: number[] }>();
   #seenCounters = new Set<string>();
@@ -39,7 +39,7 @@ export class Series {
    * @param options `to` has the keys that the counts are added to. `seconds` is the time since the last poll. `share`
    *   is the number of nodes that this node represents, if only a sample is polled.
    */
-  add(counterId: string, counts: Counts, options: {
+  add(counterId: string, counts: EndpointCounts, options: {
     readonly to: readonly string[];
     readonly seconds: number;
     readonly buckets: readonly number[];
@@ -68,11 +68,11 @@ export class Series {
       const { rate, errors, latency } = this.#currentSums.get(key) ?? { rate: 0, errors: 0, latency: [] };
       const recent = [...this.#latencies.get(key) ?? [], latency].slice(-WINDOW_POLLS);
       const histogram = sumHistograms(recent);
-      const latencyAt = (q: number) => rounded(quantile(histogram, this.#buckets, q) ?? null);
+      const latencyAt = (q: number) => roundToThreeDigits(quantile(histogram, this.#buckets, q) ?? null);
       if (histogram.some((count) => count > 0)) this.#latencies.set(key, recent);
       else this.#latencies.delete(key);
       if (rate > 0 || this.#latencies.has(key)) {
-        points[key] = [rounded(rate), rounded(errors), latencyAt(0.5), latencyAt(0.99)];
+        points[key] = [roundToThreeDigits(rate), roundToThreeDigits(errors), latencyAt(0.5), latencyAt(0.99)];
       }
     }
     this.#currentSums = new Map();
@@ -103,7 +103,7 @@ export interface Rate {
  * calls.all; // [{ from: "orders", to: "users", rate: 0, errors: 0, count: 0 }]
  * ```
  */
-export class Rates<N extends string> {
+export class RateAggregator<N extends string> {
   readonly #readings = new Map<
     string,
     { readonly time: number; readonly requests: number; readonly errors: number }[]
@@ -171,6 +171,6 @@ function sumHistograms(histograms: readonly (readonly number[])[]): readonly num
 }
 
 /** Rounds a number to three significant digits, because the pages show no more. */
-export function rounded<T extends number | null>(value: T): T {
+export function roundToThreeDigits<T extends number | null>(value: T): T {
   return value === null ? value : Number(value.toPrecision(3)) as T;
 }

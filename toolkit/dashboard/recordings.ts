@@ -9,7 +9,7 @@ import { recordingOf } from "../../os/nodes/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
 import { isCallersMistake } from "../../runtime/model/call_stats.ts";
 import type { Span } from "../../runtime/model/span.ts";
-import { fieldsText } from "./log_fields.ts";
+import { formatLogFields } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
 import { processOf, type RegisteredNode } from "./targets.ts";
 
@@ -21,7 +21,7 @@ const INITIAL_RECORD_COUNT = 500;
 const STANDARD_LOG_FIELDS = new Set(["time", "level", "message", "service", "trace"]);
 
 /** The callbacks that receive what the nodes have recorded. */
-export interface Recorded {
+export interface RecordingReceiver {
   /** Called for each call or event, with the id of its trace. */
   span(trace: string, span: SpanView): void;
   /** Called for each input and output, with the id of their span. */
@@ -33,9 +33,9 @@ export interface Recorded {
 }
 
 /** Keeps a stream of recordings open to each process. */
-export class Recordings {
+export class RecordingStreams {
   readonly #line: Pick<CommandLine, "mesh" | "system">;
-  readonly #receiver: Recorded;
+  readonly #receiver: RecordingReceiver;
   readonly #signal: AbortSignal;
   readonly #openStreams = new Map<string, AbortController>();
   /**
@@ -47,7 +47,7 @@ export class Recordings {
   /** @param options `to` receives the recordings. Aborting `signal` ends all streams. */
   constructor(
     line: Pick<CommandLine, "mesh" | "system">,
-    options: { readonly to: Recorded; readonly signal: AbortSignal },
+    options: { readonly to: RecordingReceiver; readonly signal: AbortSignal },
   ) {
     this.#line = line;
     this.#receiver = options.to;
@@ -55,7 +55,7 @@ export class Recordings {
   }
 
   /** Opens streams to the processes of these nodes, and closes the streams to all other processes. */
-  look(targets: readonly RegisteredNode[], names: ReadonlyMap<RegisteredNode["node"], string>): void {
+  followOnly(targets: readonly RegisteredNode[], names: ReadonlyMap<RegisteredNode["node"], string>): void {
     const processes = new Map(targets.map((target) => [processOf(target), target]));
     for (const [process, stop] of this.#openStreams) if (!processes.has(process)) stop.abort();
     for (const [process, target] of processes) {
@@ -123,7 +123,7 @@ function lineOf(
     message: text(line.message),
     service: typeof line.service === "string" ? line.service : record.name,
     node: name,
-    fields: fieldsText(otherFields),
+    fields: formatLogFields(otherFields),
     ...(typeof line.trace === "string" ? { trace: line.trace } : {}),
   };
 }

@@ -5,7 +5,7 @@
  */
 
 import type { RecordedRequest, Span } from "../../runtime/model/span.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 
 /** The most requests that are stored. */
 const MAX_REQUESTS = 300;
@@ -21,7 +21,7 @@ const MAX_ACCOUNTS = 3_000;
 const MAX_TEXT_LENGTH = 200;
 
 /** Stores the latest HTTP requests, and the accounts that guards identified for the calls of those requests. */
-export class KeptRequests {
+export class RequestStore {
   /** The stored requests, oldest first. */
   #requests: RecordedRequest[] = [];
   /**
@@ -35,7 +35,7 @@ export class KeptRequests {
    * dashboard resumes polling.
    */
   add(sent: unknown): void {
-    const { id, start, ms, verb, path, status, service, member, account, trace } = fields(sent);
+    const { id, start, ms, verb, path, status, service, member, account, trace } = objectOrEmpty(sent);
     const request: RecordedRequest = {
       id: truncatedText(id) ?? "",
       start: Number(start) || 0,

@@ -7,7 +7,7 @@ import { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { inMemory } from "../../testing.ts";
 import { openGateway } from "../../web/gateway/gateway.ts";
 import { defineWeb } from "../../web/site/mod.ts";
-import { KeptRequests } from "./requests.ts";
+import { RequestStore } from "./requests.ts";
 
 @Service("shop")
 class Shop {
@@ -67,7 +67,7 @@ test("a call without a recorded request, as over a plain gateway's WebSocket, st
 });
 
 test("the dashboard keeps the latest requests once, whatever a node sends", () => {
-  const kept = new KeptRequests();
+  const kept = new RequestStore();
   for (const round of [1, 2]) {
     for (let start = 400; start > 0; start--) {
       kept.add({ id: `${start}`, start, path: "x".repeat(round * 1_000), verb: {} });
@@ -80,7 +80,7 @@ test("the dashboard keeps the latest requests once, whatever a node sends", () =
 });
 
 test("a request has the account of its own call, and old accounts are forgotten", () => {
-  const kept = new KeptRequests();
+  const kept = new RequestStore();
   kept.addAccount({ trace: TRACE, service: "shop", account: "ada" });
   kept.add({ id: "1", trace: TRACE, service: "shop", account: "a partner's key" });
   kept.addAccount({ trace: TRACE, service: "billing", account: "the shop's token" });

@@ -18,16 +18,16 @@ import { pinToNodeOptions } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../inspect/dead_letters.ts";
-import { deliverEventNow, readLater } from "../inspect/later_events.ts";
+import { deliverEventNow, readLater } from "../inspect/delayed_events.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
-import { readUsage } from "../inspect/resources.ts";
-import { WorkflowNodes } from "../inspect/workflows.ts";
+import { readResourceUsage } from "../inspect/resources.ts";
+import { WorkflowOperatorClient } from "../inspect/workflows.ts";
 import { appRoutesOf } from "./app_routes.ts";
-import { tokenFor, tryCall } from "./call.ts";
+import { streamTestCall, tokenCallOptions } from "./call.ts";
 import { runInConsole } from "./console.ts";
-import type { Monitor } from "./monitor.ts";
+import type { MeshMonitor } from "./monitor.ts";
 import { pageFile } from "../../web/static/page_files.ts";
-import { fields } from "./stats.ts";
+import { objectOrEmpty } from "./stats.ts";
 
 /** The largest request body, in bytes. */
 const MAX_BODY_SIZE = 4_194_304;
@@ -40,7 +40,7 @@ const MAX_QUEUED_UPDATES = 30;
 /** The dependencies of the dashboard's routes. */
 export interface WebServerOptions {
   readonly line: CommandLine;
-  readonly monitor: Monitor;
+  readonly monitor: MeshMonitor;
 }
 
 type Route = (request: Request, url: URL) => Response | Promise<Response>;
@@ -65,7 +65,9 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows`. The action `values` decodes an export |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
  */
-export function webServer({ line, monitor }: WebServerOptions): (request: Request) => Promise<Response> {
+export function createDashboardHandler(
+  { line, monitor }: WebServerOptions,
+): (request: Request) => Promise<Response> {
   const routes: Readonly<Record<string, Route>> = {
     "GET /-/live": (request) => streamUpdates(monitor, request.signal),
     "GET /-/service": async (_, url) =>
@@ -74,16 +76,18 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       const records = await (await line.registry()).getService(url.searchParams.get("name") ?? "", {
         signal,
       });
-      return jsonResponse(await Promise.all(records.map((record) => readUsage(line, record, signal))));
+      return jsonResponse(
+        await Promise.all(records.map((record) => readResourceUsage(line, record, signal))),
+      );
     },
     "GET /-/routes": async ({ signal }, url) =>
       jsonResponse(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
     "GET /-/payload": (_, url) => jsonResponse(monitor.payloads.of(url.searchParams.get("span") ?? "")),
     "GET /-/requests": () => jsonResponse(monitor.requests.latest),
-    "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
+    "POST /-/call": async (request) => await streamTestCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {
-      const { id } = fields(await bodyOf(request));
+      const { id } = objectOrEmpty(await bodyOf(request));
       const records = await recordsOf(await line.registry());
       const {
         again,
@@ -97,7 +101,7 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
         id: String(id),
         signal: request.signal,
       });
-      monitor.lettersChanged();
+      monitor.invalidateDeadLetters();
       const failed = unread[0] ?? unreadBrokers[0];
       if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
       if (unremovedLetter !== undefined) throw new MuonError("failed_precondition", unremovedLetter.reason);
@@ -124,14 +128,16 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       return jsonResponse(await readLater(line, { topic, id }, { records, signal }));
     },
     "POST /-/deliver": async (request) => {
-      const { topic, id } = fields(await bodyOf(request));
+      const { topic, id } = objectOrEmpty(await bodyOf(request));
       const records = await recordsOf(await line.registry());
       return jsonResponse({
         topic: await deliverEventNow(line, { topic, id }, { records, signal: request.signal }),
       });
     },
     "GET /-/workflows": async ({ signal }) =>
-      jsonResponse(await new WorkflowNodes(line, signal).overview(await recordsOf(await line.registry()))),
+      jsonResponse(
+        await new WorkflowOperatorClient(line, signal).overview(await recordsOf(await line.registry())),
+      ),
     "POST /-/runs": async (request) => await forwardRunsRequest(line, await bodyOf(request), request.signal),
     "GET /-/registry": async (_, url) => await listRegistry(line, url.searchParams.get("service")),
     "POST /-/rpc": async (request) => await handleRpc(line, await bodyOf(request), request.signal),
@@ -158,7 +164,7 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
 }
 
 /** Returns an event stream that sends an update each second, until the page is closed. */
-function streamUpdates(monitor: Monitor, disconnectSignal: AbortSignal): Response {
+function streamUpdates(monitor: MeshMonitor, disconnectSignal: AbortSignal): Response {
   const encoder = new TextEncoder();
   let subscription: Disposable | undefined;
   const end = () => {
@@ -192,8 +198,8 @@ function streamUpdates(monitor: Monitor, disconnectSignal: AbortSignal): Respons
 
 /** Forwards a request about runs to a node that has the workflow. The node validates the request's fields. */
 async function forwardRunsRequest(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
-  const { service, workflow, ...request } = fields(body);
-  const nodes = new WorkflowNodes(line, signal);
+  const { service, workflow, ...request } = objectOrEmpty(body);
+  const nodes = new WorkflowOperatorClient(line, signal);
   const foundWorkflow = await nodes.named(
     await findService(await line.registry(), String(service), signal),
     String(workflow),
@@ -229,7 +235,7 @@ async function listRegistry(line: CommandLine, service: string | null): Promise<
  * that contains JSON.
  */
 async function handleRpc(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
-  const { service, endpoint, method = endpoint, request, address } = fields(body);
+  const { service, endpoint, method = endpoint, request, address } = objectOrEmpty(body);
   if (typeof service !== "string" || typeof method !== "string") {
     throw new MuonError("invalid_argument", "service and method must be texts", { id: "go.micro.rpc" });
   }
@@ -239,7 +245,7 @@ async function handleRpc(line: CommandLine, body: unknown, signal: AbortSignal):
     ? pinToNodeOptions(findNode(await findService(mesh.registry, service, signal), address))
     : {};
   return jsonResponse(
-    await mesh.call(service, method, input, { ...node, ...tokenFor(mesh, service), signal }),
+    await mesh.call(service, method, input, { ...node, ...tokenCallOptions(mesh, service), signal }),
   );
 }
 

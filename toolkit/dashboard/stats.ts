@@ -8,13 +8,13 @@ import type { Stats } from "../../plugin.ts";
 import type { RecentTotals } from "../../runtime/model/recent_counts.ts";
 import type { SiteReport } from "../../runtime/model/site_stats.ts";
 import type { RecentStats } from "../../runtime/server/debug.ts";
-import { failingText } from "../inspect/failing_checks.ts";
+import { formatFailingChecks } from "../inspect/failing_checks.ts";
 
 /** The most endpoints, and the most rows of traffic, that are read from one node's response. */
 const MAX_ROWS = 500;
 
 /** Counts of one endpoint since the node started. */
-export interface Counts {
+export interface EndpointCounts {
   readonly requests: number;
   /**
    * The number of failed calls. Calls that failed through the caller's fault are excluded, because they say nothing
@@ -35,13 +35,13 @@ interface Sender {
 type NamedTotals = RecentTotals & { readonly name: string };
 
 /** The recent activity of a service on one node. */
-export interface Recent extends Pick<RecentStats, "jobs" | "ignoredConfigs" | "unsharedFiles"> {
+export interface RecentActivity extends Pick<RecentStats, "jobs" | "ignoredConfigs" | "unsharedFiles"> {
   readonly calls: readonly NamedTotals[];
   readonly events: readonly NamedTotals[];
 }
 
 /** The statistics of a node. The counters are totals since the node started. */
-export interface Counted {
+export interface NodeStatistics {
   /** When the process started, in seconds since the epoch. */
   readonly started: number | undefined;
   /** The current time on the node, in seconds since the epoch. @default {the node does not report it} */
@@ -51,7 +51,7 @@ export interface Counted {
   /** The resident memory of the process, in bytes. @default {the node does not report it} */
   readonly memory?: number;
   /** The node's activity in the last minute. @default {the node does not count that} */
-  readonly recent?: Recent;
+  readonly recent?: RecentActivity;
   /**
    * Counts of the HTTP requests that the node's site served without calling a method.
    * @default {the node has no site, or does not count that}
@@ -60,30 +60,30 @@ export interface Counted {
   readonly inflight: number;
   /** The failing checks with their reasons. @default {the node is ready} */
   readonly unready?: string;
-  /** The upper bounds of the buckets of {@link Counts.latency}, in seconds. */
+  /** The upper bounds of the buckets of {@link EndpointCounts.latency}, in seconds. */
   readonly buckets: readonly number[];
-  readonly endpoints: ReadonlyMap<string, Counts>;
+  readonly endpoints: ReadonlyMap<string, EndpointCounts>;
   readonly calls: readonly (Stats["traffic"]["calls"][number] & Sender)[];
   readonly published: readonly (Stats["traffic"]["published"][number] & Sender)[];
   readonly handled: readonly Stats["traffic"]["handled"][number][];
 }
 
 /** Parses a response of `Debug.Stats`. A field that is missing or malformed is treated as zero or empty. */
-export function readStats(value: unknown): Counted {
-  const stats = fields(value);
-  const traffic = fields(stats.traffic);
-  const endpoints = Object.entries(fields(stats.endpoints)).slice(0, MAX_ROWS).map(
-    ([name, raw]): [string, Counts] => {
-      const { requests, errors, latency } = fields(raw);
+export function readStats(value: unknown): NodeStatistics {
+  const stats = objectOrEmpty(value);
+  const traffic = objectOrEmpty(stats.traffic);
+  const endpoints = Object.entries(objectOrEmpty(stats.endpoints)).slice(0, MAX_ROWS).map(
+    ([name, raw]): [string, EndpointCounts] => {
+      const { requests, errors, latency } = objectOrEmpty(raw);
       return [name, {
         requests: asCount(requests),
-        errors: asCount(asCount(errors) - asCount(fields(stats.mistakes)[name])),
-        latency: asList(fields(latency).counts).map(asCount),
+        errors: asCount(asCount(errors) - asCount(objectOrEmpty(stats.mistakes)[name])),
+        latency: asList(objectOrEmpty(latency).counts).map(asCount),
       }];
     },
   );
   const rows = <K extends string>(raw: unknown, names: readonly K[]) =>
-    asList(raw).map(fields).flatMap((row) => {
+    asList(raw).map(objectOrEmpty).flatMap((row) => {
       const texts = names.map((name): [K, unknown] => [name, row[name]]);
       if (texts.some(([, asText]) => typeof asText !== "string")) return [];
       const named = Object.fromEntries(texts) as Record<K, string>;
@@ -94,14 +94,14 @@ export function readStats(value: unknown): Counted {
         errors: asCount(asCount(row.errors) - asCount(row.mistakes)),
       }];
     });
-  const unready = failingText(stats.unready);
+  const unready = formatFailingChecks(stats.unready);
   return {
     ...unready !== undefined && { unready },
     ...typeof stats.timestamp === "number" && { timestamp: stats.timestamp },
     ...asCount(stats.registryAway) > 0 && { registryAway: asCount(stats.registryAway) },
     ...asCount(stats.memory) > 0 && { memory: asCount(stats.memory) },
-    ...stats.recent !== undefined && { recent: readRecent(fields(stats.recent)) },
-    ...stats.site !== undefined && { site: readSite(fields(stats.site)) },
+    ...stats.recent !== undefined && { recent: readRecent(objectOrEmpty(stats.recent)) },
+    ...stats.site !== undefined && { site: readSite(objectOrEmpty(stats.site)) },
     started: asCount(stats.started) || undefined,
     inflight: asCount(stats.inflight),
     buckets: asList(stats.buckets).map(asCount),
@@ -124,25 +124,25 @@ function readTotals(row: Readonly<Record<string, unknown>>): RecentTotals {
   };
 }
 
-function readSite(site: Readonly<Record<string, unknown>>): NonNullable<Counted["site"]> {
+function readSite(site: Readonly<Record<string, unknown>>): NonNullable<NodeStatistics["site"]> {
   return {
     requests: asCount(site.requests),
     errors: asCount(site.errors),
-    recent: readTotals(fields(site.recent)),
+    recent: readTotals(objectOrEmpty(site.recent)),
     recentCalls: asCount(site.recentCalls),
   };
 }
 
 function readRecent(
   { calls, events, jobs, ignoredConfigs, unsharedFiles }: Readonly<Record<string, unknown>>,
-): Recent {
+): RecentActivity {
   const totals = (raw: unknown, key: string): NamedTotals[] =>
-    asList(raw).map(fields).map((row) => ({ name: asText(row[key]), ...readTotals(row) }))
+    asList(raw).map(objectOrEmpty).map((row) => ({ name: asText(row[key]), ...readTotals(row) }))
       .filter(({ requests }) => requests > 0);
   return {
     calls: totals(calls, "endpoint"),
     events: totals(events, "topic"),
-    jobs: asList(jobs).map(fields).map(({ method, name, time, status }) => (
+    jobs: asList(jobs).map(objectOrEmpty).map(({ method, name, time, status }) => (
       { method: asText(method), name: asText(name), time: asCount(time), status: asText(status) || "ok" }
     )),
     ignoredConfigs: asList(ignoredConfigs).map(asText),
@@ -154,9 +154,12 @@ function readRecent(
  * Returns a node's recent calls and deliveries. If the node does not count its last minute, returns those since the
  * `earlier` statistics, or else since the node started.
  */
-export function recentOf(now: Counted, earlier: Counted | undefined): Pick<Recent, "calls" | "events"> {
+export function recentActivityOf(
+  now: NodeStatistics,
+  earlier: NodeStatistics | undefined,
+): Pick<RecentActivity, "calls" | "events"> {
   if (now.recent !== undefined) return now.recent;
-  type Sum = Pick<Counts, "requests" | "errors">;
+  type Sum = Pick<EndpointCounts, "requests" | "errors">;
   const increaseSince = (name: string, { requests, errors }: Sum, before: Sum | undefined): NamedTotals[] => {
     const increase = {
       requests: asCount(requests - (before?.requests ?? 0)),
@@ -183,15 +186,15 @@ export function recentOf(now: Counted, earlier: Counted | undefined): Pick<Recen
 
 /** Attributes an outbox's events to the process that wrote them, and not to the process that relayed them. */
 function withoutRelayedEvents(row: unknown): readonly unknown[] {
-  const { topic, requests, errors, relayed, written, shares } = fields(row);
+  const { topic, requests, errors, relayed, written, shares } = objectOrEmpty(row);
   const publishedCount = asCount(requests) - asCount(relayed) + asCount(written);
   return publishedCount > 0 ? [{ topic, requests: publishedCount, errors, shares }] : [];
 }
 
 /** Splits a row of traffic by sender: one row for each other service in the process, and one for the remainder. */
 function splitBySender(row: unknown): readonly unknown[] {
-  const { shares: raw, mistakes, ...whole } = fields(row);
-  const shares = asList(raw).map(fields);
+  const { shares: raw, mistakes, ...whole } = objectOrEmpty(row);
+  const shares = asList(raw).map(objectOrEmpty);
   if (shares.length === 0) return [row];
   const rest = (of: "requests" | "errors") =>
     shares.reduce((remainder, share) => remainder - asCount(share[of]), asCount(whole[of]));
@@ -204,7 +207,7 @@ function splitBySender(row: unknown): readonly unknown[] {
 }
 
 /** Returns a value as an object with unknown fields, or an empty object if the value is not an object. */
-export function fields(value: unknown): Readonly<Record<string, unknown>> {
+export function objectOrEmpty(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null ? value as Record<string, unknown> : {};
 }
 

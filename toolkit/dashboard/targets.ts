@@ -15,7 +15,7 @@ const MAX_POLLED_NODES = 50;
  * Returns the nodes to poll. If there are too many to poll them all, returns an equal number from each service: at
  * least one, and always the same nodes.
  */
-export function sample(allNodes: readonly RegisteredNode[]): readonly RegisteredNode[] {
+export function sampleNodes(allNodes: readonly RegisteredNode[]): readonly RegisteredNode[] {
   if (allNodes.length <= MAX_POLLED_NODES) return allNodes;
   const services = Map.groupBy(allNodes, ({ record }) => record.name);
   const nodesPerService = Math.max(1, Math.floor(MAX_POLLED_NODES / services.size));

@@ -18,7 +18,7 @@ const MAX_WAIT_POLLS = 10;
 const MAX_NEW_TRACES_PER_POLL = { failed: 10, slow: 5, latest: 10 } as const;
 
 /** Stores the latest traces, and selects those that are sent to the pages. */
-export class Traces {
+export class TraceStore {
   readonly #spansByTrace = new Map<string, SpanView[]>();
   #changedIds = new Set<string>();
   /** The traces that have not been sent to the pages yet, with the number of polls that each has waited. */

@@ -5,10 +5,10 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import type { Descriptions } from "./descriptions.ts";
+import type { ServiceDescriptionCache } from "./descriptions.ts";
 import type { Edge, SpanView, TopicView } from "./model.ts";
-import { Rates, rounded } from "./rates.ts";
-import type { Counted } from "./stats.ts";
+import { RateAggregator, roundToThreeDigits } from "./rates.ts";
+import type { NodeStatistics } from "./stats.ts";
 import type { RegisteredNode } from "./targets.ts";
 
 /**
@@ -22,11 +22,11 @@ const OUTSIDE_CALLS_THRESHOLD = { share: 0.15, least: 5 } as const;
 const MAX_TRACED_CONNECTIONS = 2_000;
 
 /** Adds up the traffic between services. */
-export class Traffic {
-  readonly #calls = new Rates<"from" | "to">();
-  readonly #inbound = new Rates<"to">();
-  readonly #published = new Rates<"service" | "topic">();
-  readonly #handled = new Rates<"service" | "topic" | "queue">();
+export class TrafficAggregator {
+  readonly #calls = new RateAggregator<"from" | "to">();
+  readonly #inbound = new RateAggregator<"to">();
+  readonly #published = new RateAggregator<"service" | "topic">();
+  readonly #handled = new RateAggregator<"service" | "topic" | "queue">();
   /** When each node was last polled, in ms. */
   readonly #lastPolledAt = new Map<string, number>();
   /**
@@ -50,7 +50,7 @@ export class Traffic {
    */
   add(
     { record: { name: service }, node: { id: node } }: RegisteredNode,
-    { endpoints, calls, published, handled, site }: Counted,
+    { endpoints, calls, published, handled, site }: NodeStatistics,
     { shared, ...options }: { readonly time: number; readonly share: number; readonly shared: boolean },
   ): void {
     if (options.time !== this.#time) {
@@ -60,7 +60,7 @@ export class Traffic {
     const reading = { ...options, node, before: this.#lastPolledAt.get(node) };
     this.#lastPolledAt.set(node, options.time);
     if (calls.length + published.length > 0) this.#countingServices.add(service);
-    this.#inbound.add({ to: service }, sumOf([...endpoints.values(), ...site ? [site] : []]), reading);
+    this.#inbound.add({ to: service }, sumCounts([...endpoints.values(), ...site ? [site] : []]), reading);
     for (const row of handled) {
       const { topic, queue } = row;
       this.#handled.add({ service, topic, queue }, row, reading);
@@ -69,12 +69,12 @@ export class Traffic {
     const senderOf = ({ from = service }: { readonly from?: string }) => from;
     for (const [from, senderCalls] of Map.groupBy(calls, senderOf)) {
       for (const [to, rows] of Map.groupBy(senderCalls, (call) => call.service)) {
-        this.#calls.add({ from, to }, sumOf(rows), reading);
+        this.#calls.add({ from, to }, sumCounts(rows), reading);
       }
     }
     for (const [from, senderEvents] of Map.groupBy(published, senderOf)) {
       for (const [topic, rows] of Map.groupBy(senderEvents, (row) => row.topic)) {
-        this.#published.add({ service: from, topic }, sumOf(rows), reading);
+        this.#published.add({ service: from, topic }, sumCounts(rows), reading);
       }
     }
   }
@@ -103,7 +103,7 @@ export class Traffic {
   /** The topics that services subscribe to or have published to. */
   topics(
     records: readonly ServiceRecord[],
-    descriptions: Pick<Descriptions, "subscription">,
+    descriptions: Pick<ServiceDescriptionCache, "subscription">,
   ): readonly TopicView[] {
     const handlers = new Map<string, Map<string, { readonly service: string; readonly queue: string }>>();
     for (const { name: service, endpoints } of records) {
@@ -128,8 +128,8 @@ export class Traffic {
         ],
         handlers: [...handlers.get(topic)?.values() ?? []],
         // Also consider the handlers' rates, because a program that is not a service may publish too.
-        rate: rounded(Math.max(publishRate, ...handled.map(({ rate }) => rate))),
-        errors: rounded(handled.reduce((sum, { errors }) => sum + errors, 0)),
+        rate: roundToThreeDigits(Math.max(publishRate, ...handled.map(({ rate }) => rate))),
+        errors: roundToThreeDigits(handled.reduce((sum, { errors }) => sum + errors, 0)),
         type: descriptions.subscription(topic)?.type ?? "any",
       };
     });
@@ -170,8 +170,8 @@ export class Traffic {
       from,
       to,
       ...(topic === undefined ? {} : { topic }),
-      rate: rounded(rate),
-      errors: rounded(errors),
+      rate: roundToThreeDigits(rate),
+      errors: roundToThreeDigits(errors),
     }));
   }
 
@@ -182,7 +182,7 @@ export class Traffic {
 }
 
 /** Adds up the counts of some rows. */
-export function sumOf(
+export function sumCounts(
   rows: readonly { readonly requests: number; readonly errors: number }[],
 ): { readonly requests: number; readonly errors: number } {
   let requests = 0;

@@ -7,12 +7,12 @@
 import type { ServiceRecord } from "../../plugin.ts";
 import { UNREADY } from "../../runtime/model/record/readiness.ts";
 import { sumOfTotals } from "../../runtime/model/recent_counts.ts";
-import { isAlive, type NodeAnswer, reasonOf } from "../cli/nodes.ts";
+import { isAlive, type NodeResponse, shortReasonOf } from "../cli/nodes.ts";
 import { memberOf, methodsOf, shortIds } from "../cli/services.ts";
-import { reads } from "./descriptions.ts";
-import { rounded } from "./rates.ts";
+import { isReadOnlyMethod } from "./descriptions.ts";
+import { roundToThreeDigits } from "./rates.ts";
 import type { NodeView, ServiceView } from "./model.ts";
-import { type Counted, recentOf } from "./stats.ts";
+import { type NodeStatistics, recentActivityOf } from "./stats.ts";
 import type { RegisteredNode } from "./targets.ts";
 
 /** The keys of node metadata that muon and Go Micro write. All other keys are shown as labels. */
@@ -32,7 +32,7 @@ const BUILT_IN_METADATA_KEYS = new Set([
 ]);
 
 /** Returns a view of each service in the records, with its versions merged. */
-export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceView[] {
+export function serviceViewsOf(records: readonly ServiceRecord[]): readonly ServiceView[] {
   return [...Map.groupBy(records, ({ name }) => name)].map(([name, versions]) => ({
     name,
     versions: versions.map(({ version }) => version).sort((a, b) =>
@@ -42,7 +42,7 @@ export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceV
     methods: methodsOf(versions).map((method) => ({
       endpoint: method.name,
       member: memberOf(method),
-      reads: reads(method),
+      reads: isReadOnlyMethod(method),
       ...method.metadata.http && { route: method.metadata.http },
     })),
     topics: [
@@ -58,10 +58,10 @@ export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceV
  *
  * @param earlier The statistics of each node as they were up to a minute ago, by node ID.
  */
-export function nodesOf(
+export function nodeViewsOf(
   registeredNodes: readonly RegisteredNode[],
-  responses: readonly NodeAnswer<Counted>[],
-  earlier: ReadonlyMap<string, Counted>,
+  responses: readonly NodeResponse<NodeStatistics>[],
+  earlier: ReadonlyMap<string, NodeStatistics>,
 ): readonly NodeView[] {
   const responsesByNode = new Map(responses.map((response) => [response.node, response]));
   const shortIdsByNode = new Map(
@@ -93,15 +93,15 @@ export function nodesOf(
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
       ...(unready === undefined ? {} : { unready }),
-      ...(state === "down" ? { error: reasonOf(response!.error!) } : {}),
+      ...(state === "down" ? { error: shortReasonOf(response!.error!) } : {}),
       ...(stats === undefined ? {} : statisticsFieldsOf(stats, earlier.get(node.id) ?? stats)),
     };
   });
 }
 
-function statisticsFieldsOf(stats: Counted, earlier: Counted): Partial<NodeView> {
+function statisticsFieldsOf(stats: NodeStatistics, earlier: NodeStatistics): Partial<NodeView> {
   const { started, inflight, memory, site } = stats;
-  const { calls, events } = recentOf(stats, earlier);
+  const { calls, events } = recentActivityOf(stats, earlier);
   const { requests, errors } = sumOfTotals([...calls, ...events, ...site ? [site.recent] : []]);
-  return { started, inflight, memory: memory && rounded(memory), recent: { requests, errors } };
+  return { started, inflight, memory: memory && roundToThreeDigits(memory), recent: { requests, errors } };
 }

@@ -23,8 +23,8 @@ import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { fileInNamespace } from "../../runtime/system/namespace.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { askBrokers, type UnreadBroker } from "./brokers.ts";
-import { type Asking, askNodes } from "./dead_letters.ts";
+import { queryBrokers, type UnreadBroker } from "./brokers.ts";
+import { type NodeQueryOptions, queryEachProcess } from "./dead_letters.ts";
 
 type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 
@@ -73,7 +73,7 @@ export interface Backlog {
  */
 export async function readBacklog(
   line: CommandDependencies,
-  { patience = DEFAULT_COUNT_TIMEOUT, topic, ...options }: Asking & {
+  { patience = DEFAULT_COUNT_TIMEOUT, topic, ...options }: NodeQueryOptions & {
     readonly patience?: number | undefined;
     /** If set, external brokers that do not carry this topic are skipped. @default {all brokers} */
     readonly topic?: string | undefined;
@@ -106,13 +106,13 @@ export async function readBacklog(
       });
     });
   const [{ results: stored, unreadBrokers }, nodes, kvOutboxes, left] = await Promise.all([
-    askBrokers(line, brokersForTopic(broker, topic), {
+    queryBrokers(line, brokersForTopic(broker, topic), {
       ask: countOnBroker,
       signal: options.signal,
       timeout: patience,
     }),
-    askNodes(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
-    withDeadline("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
+    queryEachProcess(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
+    withDeadline("kv", withKvOutboxes(line, (open) => open.states())).catch((error): OutboxState[] => [
       { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
     ]),
     // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
@@ -153,10 +153,10 @@ export async function readBacklog(
  */
 export async function reassignEvents(
   line: CommandDependencies,
-  { from, to, ...options }: Asking & { readonly from: string; readonly to: string },
+  { from, to, ...options }: NodeQueryOptions & { readonly from: string; readonly to: string },
 ): Promise<{ readonly moved: number; readonly unread: readonly NodeReadFailure[] }> {
-  const movedInKv = await withOwnStore(line, (open) => open.reassign(from, to)) ?? 0;
-  const { results, unread } = await askNodes(line, {
+  const movedInKv = await withKvOutboxes(line, (open) => open.reassign(from, to)) ?? 0;
+  const { results, unread } = await queryEachProcess(line, {
     ...options,
     timeout: options.timeout ?? DEFAULT_COUNT_TIMEOUT,
     endpoint: "Debug.Reassign",
@@ -178,13 +178,13 @@ export async function brokerNameOf(line: Pick<CommandDependencies, "mesh">): Pro
  * Runs `work` on the outbox in the store of `--kv`, without publishing its events. Returns `undefined` if the store is
  * the default file and that file does not exist.
  */
-export async function withOwnStore<T>(
+export async function withKvOutboxes<T>(
   line: CommandDependencies,
   work: (open: Outboxes) => Promise<T>,
 ): Promise<T | undefined> {
   const mesh = await line.mesh();
   const url = mesh.use(stores).urlOf("");
-  if (url === "sqlite:" && await defaultFile(line, "kv.db") === undefined) return undefined;
+  if (url === "sqlite:" && await existingDefaultFile(line, "kv.db") === undefined) return undefined;
   const store = mesh.use(stores).create(url, KV_STORE_KIND);
   try {
     store.leaveEvents();
@@ -199,7 +199,9 @@ async function eventsLeftInDefaultBroker(
   line: CommandDependencies,
   { name }: Broker,
 ): Promise<Backlog["left"]> {
-  const path = name === "sqlite" || name === "memory" ? undefined : await defaultFile(line, "events.db");
+  const path = name === "sqlite" || name === "memory"
+    ? undefined
+    : await existingDefaultFile(line, "events.db");
   if (path === undefined) return undefined;
   const { createSqliteBroker } = await import("../../runtime/broker/sqlite/sqlite.ts");
   await using broker = createSqliteBroker({ system: line.system, path });
@@ -210,7 +212,10 @@ async function eventsLeftInDefaultBroker(
 }
 
 /** Returns the path of a file of the default store or broker, if that file exists. */
-export async function defaultFile(line: CommandDependencies, name: string): Promise<string | undefined> {
+export async function existingDefaultFile(
+  line: CommandDependencies,
+  name: string,
+): Promise<string | undefined> {
   const [{ platform }, { namespace }] = [line.system, (await line.mesh()).registry];
   const path = fileInNamespace(namespace, `${platform.stateDirectory}/muon/${name}`);
   return await platform.files?.stat(path) === undefined ? undefined : path;

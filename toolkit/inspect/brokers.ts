@@ -21,8 +21,8 @@ export interface UnreadBroker {
   readonly error: unknown;
 }
 
-/** Options of {@link askBrokers}. */
-export interface BrokerQuestion<T> {
+/** Options of {@link queryBrokers}. */
+export interface BrokerQueryOptions<T> {
   /** Runs the query on one broker. */
   readonly ask: (broker: Broker) => Promise<T>;
   /** Cancels the wait. */
@@ -37,10 +37,10 @@ export interface BrokerQuestion<T> {
  * @throws {MuonError} The broker's error, if no topic is routed to an external broker, so that there is only one
  *   broker.
  */
-export async function askBrokers<T>(
+export async function queryBrokers<T>(
   line: Pick<CommandLine, "broker" | "system">,
   brokers: readonly Broker[],
-  { ask, signal, timeout }: BrokerQuestion<T>,
+  { ask, signal, timeout }: BrokerQueryOptions<T>,
 ): Promise<{ readonly results: readonly T[]; readonly unreadBrokers: readonly UnreadBroker[] }> {
   const isOnlyBroker = routesOf(await line.broker()) === undefined;
   using deadline = timeout === undefined ? undefined : deadlineIn(line.system.clock, timeout);
@@ -65,6 +65,6 @@ export async function askBrokers<T>(
 }
 
 /** Merges lists of failed brokers, so that each broker appears once. */
-export function eachOnce(...lists: readonly (readonly UnreadBroker[])[]): readonly UnreadBroker[] {
+export function mergeUnreadBrokers(...lists: readonly (readonly UnreadBroker[])[]): readonly UnreadBroker[] {
   return [...new Map(lists.flat().map((unread) => [unread.name, unread])).values()];
 }

@@ -18,14 +18,14 @@ import { EMPTY_BULK_OUTCOME, sumOfOutcomes } from "../../os/workflow/inspect/out
 import { sleep } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { isUnreachable, type KnownWorkflow, WorkflowNodes } from "./workflows.ts";
+import { type DeployedWorkflow, isUnreachable, WorkflowOperatorClient } from "./workflows.ts";
 
 /** The pause before each retry of a request, in ms. Each retry uses the nodes that are registered at that time. */
 const RETRY_DELAYS = [0, 500, 1_000, 2_000, 4_000, 8_000];
 
 /** Options of {@link BulkChange}: the workflow, the action, and the filter for its runs. */
 export interface BulkChangeOptions {
-  readonly known: KnownWorkflow;
+  readonly known: DeployedWorkflow;
   readonly action: BulkAction;
   readonly criteria: RunCriteria;
   /** With `resume`: declares that the step which waits for an operator has not taken effect. Sent in each request. */
@@ -38,16 +38,16 @@ export class BulkChange {
   readonly action: BulkAction;
   readonly noEffect: true | undefined;
   readonly #line: CommandLine;
-  readonly #nodes: WorkflowNodes;
+  readonly #nodes: WorkflowOperatorClient;
   readonly #criteria: RunCriteria;
   readonly #signal: AbortSignal;
-  #workflow: KnownWorkflow;
+  #workflow: DeployedWorkflow;
 
   constructor(line: CommandLine, { known, action, criteria, noEffect, signal }: BulkChangeOptions) {
     this.action = action;
     this.noEffect = noEffect;
     this.#line = line;
-    this.#nodes = new WorkflowNodes(line, signal);
+    this.#nodes = new WorkflowOperatorClient(line, signal);
     // Always send `olderThan` with `delete`. A node that cannot delete in bulk does not know this field and refuses the
     // request as too new, so another node gets it.
     this.#criteria = action === "delete" ? { ...criteria, olderThan: criteria.olderThan ?? 0 } : criteria;

@@ -10,7 +10,7 @@ import { runMuon } from "../../tests/support/command.ts";
 import { startNotes } from "../../tests/support/notes.ts";
 import { Catalog } from "../../web/gateway/catalog.ts";
 import { readCommandLine } from "../process/command_line.ts";
-import { Monitor } from "../dashboard/monitor.ts";
+import { MeshMonitor } from "../dashboard/monitor.ts";
 
 const NAME = "go.micro.db.shop";
 
@@ -39,7 +39,7 @@ test("no command, page, gateway or client dials a database", async () => {
   await using catalog = await Catalog.open({ mesh: world.mesh, clock: (await system()).clock });
   assert.deepEqual(catalog.recordsOf(NAME), []);
   await using line = await readCommandLine([], { flags: {}, code: world.code });
-  await using monitor = new Monitor(line);
+  await using monitor = new MeshMonitor(line);
   const updates = [];
   using _page = monitor.listen((update) => void updates.push(JSON.parse(update)));
   const { nodes: shown } = await until(() => updates.find(({ nodes }) => nodes?.length > 0));

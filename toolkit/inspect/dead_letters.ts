@@ -21,14 +21,14 @@ import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import { isOnEdge, processesOf, queryEachNode } from "../../os/nodes/registered_nodes.ts";
 import type { NodeReadFailure } from "../../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { askBrokers, type UnreadBroker } from "./brokers.ts";
+import { queryBrokers, type UnreadBroker } from "./brokers.ts";
 import { ownQueuesOn } from "./own_queues.ts";
 
 type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 type ChangeDependencies = CommandDependencies & Pick<CommandLine, "caller">;
 
 /** Options for querying nodes, which is necessary if the broker is not durable. */
-export interface Asking {
+export interface NodeQueryOptions {
   /** The registry records of the nodes to query. */
   readonly records: readonly ServiceRecord[];
   /** Cancels the calls. */
@@ -38,7 +38,7 @@ export interface Asking {
 }
 
 /** Options that select dead letters, and that say how to reach the brokers and nodes that hold them. */
-type DeadLetterSelection = Asking & LetterQuery & {
+type DeadLetterSelection = NodeQueryOptions & LetterQuery & {
   /** How long an external broker may take to connect, in ms. @default {as long as its driver waits} */
   readonly connectTimeout?: number | undefined;
   /** The brokers that have already failed during this command. They are not queried again. @default {none} */
@@ -46,7 +46,7 @@ type DeadLetterSelection = Asking & LetterQuery & {
 };
 
 /** The nodes and brokers whose dead letters are missing from a result. */
-export interface Missing {
+export interface UnreadSources {
   /** The nodes that could not be queried. */
   readonly unread: readonly NodeReadFailure[];
   /** The brokers that could not be queried. */
@@ -54,7 +54,7 @@ export interface Missing {
 }
 
 /** The nodes, brokers and queues that a redelivery or deletion of dead letters did not reach. */
-export interface Unchanged extends Missing {
+export interface UnreachedDeadLetters extends UnreadSources {
   /** The queues whose dead letters were skipped in spite of the ID `all`, because they may belong to another team. */
   readonly otherQueues: ReadonlySet<string>;
 }
@@ -67,7 +67,7 @@ export interface Unchanged extends Missing {
 export async function readDeadLetters(
   line: CommandDependencies,
   { most, ...options }: DeadLetterSelection & { readonly most: number },
-): Promise<LetterList & Missing> {
+): Promise<LetterList & UnreadSources> {
   const query = queryOf(options);
   const { results, ...missing } = await applyToDeadLetterStores(line, options, {
     stored: (letters) => listDeadLetters(letters, most, query),
@@ -88,7 +88,7 @@ export async function readDeadLetters(
 export async function redriveDeadLetters(
   line: ChangeDependencies,
   options: DeadLetterSelection & { readonly id: string },
-): Promise<Redriven & Unchanged> {
+): Promise<Redriven & UnreachedDeadLetters> {
   await assertSupportsDeadLetters(line);
   const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await applyToDeadLetterStores<Redriven, Redriven>(line, options, {
@@ -111,7 +111,7 @@ export async function redriveDeadLetters(
 export async function discardDeadLetters(
   line: ChangeDependencies,
   options: DeadLetterSelection & { readonly id: string },
-): Promise<{ readonly removed: number } & Unchanged> {
+): Promise<{ readonly removed: number } & UnreachedDeadLetters> {
   await assertSupportsDeadLetters(line);
   const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await applyToDeadLetterStores(line, options, {
@@ -130,7 +130,7 @@ interface SkippedQueues {
   readonly unread: Set<NodeReadFailure>;
 }
 
-function unchangedOf({ unread, unreadBrokers }: Missing, leftOut: SkippedQueues): Unchanged {
+function unchangedOf({ unread, unreadBrokers }: UnreadSources, leftOut: SkippedQueues): UnreachedDeadLetters {
   const byNode = new Map([...unread, ...leftOut.unread].map((item) => [item.node.id, item]));
   return { unread: [...byNode.values()], unreadBrokers, otherQueues: leftOut.queues };
 }
@@ -184,7 +184,7 @@ async function applyToDeadLetterStores<R, T>(
     readonly input: unknown;
     readonly read: (response: R) => T;
   },
-): Promise<{ readonly results: readonly T[] } & Missing> {
+): Promise<{ readonly results: readonly T[] } & UnreadSources> {
   const broker = await line.broker();
   const brokers = brokersForTopic(broker, options.topic);
   const durable = brokers.filter(({ can }) => can.durable);
@@ -194,14 +194,14 @@ async function applyToDeadLetterStores<R, T>(
   );
   // Connect all brokers first. Only then can two brokers know for sure whether they are the same server, and so have
   // the same dead letters.
-  const connected = await askBrokers(line, brokersToQuery, { ask: connect, signal, timeout });
-  const { results: brokerResults, unreadBrokers: failed } = await askBrokers(line, connected.results, {
+  const connected = await queryBrokers(line, brokersToQuery, { ask: connect, signal, timeout });
+  const { results: brokerResults, unreadBrokers: failed } = await queryBrokers(line, connected.results, {
     ask: (candidate) => stored(deadLettersOfBrokers(broker, [candidate]), candidate),
     signal,
   });
   const unreadBrokers = [...alreadyFailed, ...connected.unreadBrokers, ...failed];
   if (durable.length === brokers.length) return { results: brokerResults, unread: [], unreadBrokers };
-  const { results, unread } = await askNodes(line, { ...options, ...call });
+  const { results, unread } = await queryEachProcess(line, { ...options, ...call });
   // A node whose brokers are all durable responds with `failed_precondition`. That does not mean that dead letters are
   // missing.
   const isMissing = ({ error }: NodeReadFailure): boolean =>
@@ -222,9 +222,9 @@ async function assertSupportsDeadLetters(line: CommandDependencies): Promise<voi
 }
 
 /** Calls an owner-only endpoint once on each process. `read` validates and converts each response. */
-export async function askNodes<R, T>(
+export async function queryEachProcess<R, T>(
   line: CommandDependencies,
-  { records, signal, timeout, endpoint, input, read }: Asking & {
+  { records, signal, timeout, endpoint, input, read }: NodeQueryOptions & {
     readonly endpoint: string;
     readonly input?: unknown;
     readonly read: (response: R, service: string) => T;

@@ -15,7 +15,7 @@ import { describeNodes } from "../../web/gateway/describe_nodes.ts";
 import { withDescribedMethods } from "../../web/gateway/unlisted_methods.ts";
 
 /** The command line of a command that has the flag `--timeout`. */
-export type LineWithTimeout = CommandLine<
+export type CommandLineWithTimeout = CommandLine<
   { readonly timeout: { readonly type: "duration"; readonly help: string } }
 >;
 
@@ -23,17 +23,17 @@ export type LineWithTimeout = CommandLine<
 const DESCRIBE_TIMEOUT = 1_000;
 
 /** A service's registry record, with the schemas that its nodes report. */
-export interface Described extends ServiceRecord {
+export interface DescribedRecord extends ServiceRecord {
   /** The schemas, or `null` if no node responds or none has schemas. */
   readonly describe: Description | null;
 }
 
 /** Fetches the schemas of a service from the nodes in its record, because the registry does not store schemas. */
 export async function describeRecord(
-  line: LineWithTimeout,
+  line: CommandLineWithTimeout,
   record: ServiceRecord,
   signal: AbortSignal,
-): Promise<Described> {
+): Promise<DescribedRecord> {
   const mesh = await line.mesh();
   const timeout = line.flags.timeout ?? DESCRIBE_TIMEOUT;
   const { description = null } = await describeNodes(record, async (nodes) => {
@@ -60,7 +60,7 @@ export async function describeAt(
   mesh: Pick<Caller, "call">,
   name: string,
   options: CallOptions,
-): Promise<Described> {
+): Promise<DescribedRecord> {
   const describe = await mesh.call<Description>(name, "Debug.Describe", undefined, options);
   const record = { name, version: "", metadata: { [UNLISTED]: "true" }, endpoints: [], nodes: [] };
   return withDescribedMethods({ ...record, describe }, describe);

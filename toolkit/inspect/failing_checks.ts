@@ -15,7 +15,7 @@ const MAX_TEXT_LENGTH = 500;
  * Returns a text that lists each failing check with its reason, or `undefined` if none fails. The input is not trusted,
  * because a node that is not muon's may report anything.
  */
-export function failingText(checks: unknown): string | undefined {
+export function formatFailingChecks(checks: unknown): string | undefined {
   const failing = Object.entries(isObject(checks) ? checks : {});
   if (failing.length === 0) return undefined;
   return failing.map(([name, reason]) => `${name}: ${readableCheckReason(textOf(reason))}`).join("; ").slice(

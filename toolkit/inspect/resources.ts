@@ -29,7 +29,7 @@ export interface Usage {
  * @param only Prefixes of the names of the wanted resources, so that the checks of other resources do not run. Nodes of
  *   earlier releases ignore this filter.
  */
-export async function readUsage(
+export async function readResourceUsage(
   line: Pick<CommandLine, "caller" | "system">,
   record: ServiceRecord,
   signal: AbortSignal,

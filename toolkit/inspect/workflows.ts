@@ -23,13 +23,13 @@ import { WORKFLOW_ERROR_ID } from "../../os/workflow/replay/journal_entries.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
-import { describeRecord, type LineWithTimeout } from "./describe_record.ts";
+import { type CommandLineWithTimeout, describeRecord } from "./describe_record.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
 /** A workflow that some nodes run. */
-export interface KnownWorkflow {
+export interface DeployedWorkflow {
   readonly service: string;
   /** The name of the workflow's method. */
   readonly workflow: string;
@@ -39,7 +39,7 @@ export interface KnownWorkflow {
 
 /** A workflow with its summary, or with the reason why it has none. */
 export interface WorkflowOverview
-  extends Omit<KnownWorkflow, "records">, Partial<WorkflowSummary>, Partial<FailureCount> {
+  extends Omit<DeployedWorkflow, "records">, Partial<WorkflowSummary>, Partial<FailureCount> {
   readonly error?: string;
   /** The reason why the failed runs could not be counted, although the summary could be read. */
   readonly uncounted?: string;
@@ -61,8 +61,8 @@ const PREVIEW_4_SUPPORT: Readonly<Record<"actions" | "fields", readonly string[]
 };
 
 /** A client through which an operator's tools query and change the workflows of a mesh. */
-export class WorkflowNodes {
-  readonly #line: LineWithTimeout;
+export class WorkflowOperatorClient {
+  readonly #line: CommandLineWithTimeout;
   readonly #signal: AbortSignal;
   /**
    * For each node ID, the sequence number of the node's last failed request. Nodes are tried in this order, so the node
@@ -72,7 +72,7 @@ export class WorkflowNodes {
   #failureCount = 0;
 
   constructor(line: CommandLine, signal: AbortSignal) {
-    this.#line = line as LineWithTimeout;
+    this.#line = line as CommandLineWithTimeout;
     this.#signal = signal;
   }
 
@@ -81,14 +81,14 @@ export class WorkflowNodes {
    *
    * @throws {CommandError} If the service has no workflow with that name.
    */
-  async named(records: readonly ServiceRecord[], workflow: string): Promise<KnownWorkflow> {
+  async named(records: readonly ServiceRecord[], workflow: string): Promise<DeployedWorkflow> {
     const target = (await this.#findWorkflows(records)).find((candidate) => candidate.workflow === workflow);
     if (target !== undefined) return target;
     throw new CommandError(`${records[0]!.name} has no workflow ${workflow}`, { next: "muon workflows" });
   }
 
   /** Returns the workflows of some services, in the order of their names. */
-  async #findWorkflows(records: readonly ServiceRecord[]): Promise<KnownWorkflow[]> {
+  async #findWorkflows(records: readonly ServiceRecord[]): Promise<DeployedWorkflow[]> {
     const found = await Promise.all(
       records.map(async (record) =>
         [...new Set(await this.#workflowNamesIn(record))].map((workflow) => ({ record, workflow }))
@@ -109,7 +109,7 @@ export class WorkflowNodes {
    * @throws {MuonError} The error of the last node, or `unimplemented` if all nodes are too old for the request.
    */
   async ask<A extends OperatorAction>(
-    target: KnownWorkflow,
+    target: DeployedWorkflow,
     request: OperatorRequest<A>,
   ): Promise<OperatorResponses[A]> {
     if (request.action === "summary") return await this.#sendWithFailover(target, request);
@@ -123,7 +123,7 @@ export class WorkflowNodes {
   }
 
   async #sendWithFailover<A extends OperatorAction>(
-    { service, workflow, records }: KnownWorkflow,
+    { service, workflow, records }: DeployedWorkflow,
     request: OperatorRequest<A>,
   ): Promise<OperatorResponses[A]> {
     const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
@@ -169,7 +169,7 @@ export class WorkflowNodes {
    */
   async orphans(records: readonly ServiceRecord[]): Promise<OrphanedWorkflow[]> {
     const knownWorkflows = await this.#findWorkflows(records);
-    const nameOf = ({ service, workflow }: Omit<KnownWorkflow, "records">): string =>
+    const nameOf = ({ service, workflow }: Omit<DeployedWorkflow, "records">): string =>
       `${service}/${workflow}`;
     const served = knownWorkflows.map(nameOf);
     const found = await Promise.all(
@@ -189,7 +189,9 @@ export class WorkflowNodes {
     return [...new Map(found.flat().map((orphan) => [nameOf(orphan), orphan])).values()];
   }
 
-  async #countFailures(target: KnownWorkflow): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
+  async #countFailures(
+    target: DeployedWorkflow,
+  ): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
     try {
       return await countFailures((request) => this.ask(target, request), COUNT_LIMITS);
     } catch (error) {
@@ -202,7 +204,7 @@ export class WorkflowNodes {
    * Queries each version of the service, and returns the summary of the newest workflow version. Only the newest code
    * can tell that no node is able to execute a run.
    */
-  async #summarize({ records, ...names }: KnownWorkflow): Promise<WorkflowOverview> {
+  async #summarize({ records, ...names }: DeployedWorkflow): Promise<WorkflowOverview> {
     const summaries = await Promise.all(
       [...Map.groupBy(records, ({ version }) => version).values()].map(
         async (ofVersion): Promise<WorkflowOverview> => {

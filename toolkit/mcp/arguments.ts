@@ -23,7 +23,7 @@ import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { schemaOfValueRecord } from "../../web/routing/value_schema.ts";
 
 /** The schema of a tool's arguments, and their conversion to the method's input. */
-export interface Arguments {
+export interface ToolArguments {
   /** The JSON Schema of the arguments. */
   readonly schema: Schema;
   /**
@@ -47,7 +47,10 @@ const ANY_FIELDS: Fields = { properties: new Map(), required: new Set() };
  * Returns the tool arguments for a method. They are the fields of its input, if possible. Otherwise the whole input is
  * one argument `input`, and a stream is a list `items`.
  */
-export function argumentsOf(endpoint: EndpointRecord, described: EndpointDescription | undefined): Arguments {
+export function toolArgumentsOf(
+  endpoint: EndpointRecord,
+  described: EndpointDescription | undefined,
+): ToolArguments {
   const original = described?.input ?? schemaOfValueRecord(endpoint.request);
   const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(original), value);
   const root = makeNestable(original);

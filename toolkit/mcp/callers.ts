@@ -18,16 +18,16 @@ import {
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { McpServer } from "./protocol.ts";
-import { Tools, type ToolsOptions } from "./tools.ts";
+import { MeshTools, type MeshToolsOptions } from "./tools.ts";
 
 const METADATA_PATH = "/.well-known/oauth-protected-resource";
 
-/** Options of {@link forEachCaller}. */
-export interface CallersOptions {
+/** Options of {@link createPerCallerHandler}. */
+export interface PerCallerHandlerOptions {
   /** Identifies the caller from the credentials of a request. */
   readonly identify: Identify;
   /** The options for the full set of tools, from which each caller gets those that it may use. */
-  readonly tools: ToolsOptions;
+  readonly tools: MeshToolsOptions;
   /** URLs of the providers at which clients can sign in. */
   readonly issuers: readonly string[];
   /** The host name by which clients reach the server through a proxy that terminates TLS. */
@@ -45,9 +45,9 @@ interface Session {
 }
 
 /** Returns a request handler that identifies the caller, and passes the request to that caller's own MCP server. */
-export function forEachCaller(
+export function createPerCallerHandler(
   respond: (request: Request, server: McpServer) => Promise<Response>,
-  { identify, tools, issuers, host }: CallersOptions,
+  { identify, tools, issuers, host }: PerCallerHandlerOptions,
 ): (request: Request) => Promise<Response> {
   const sessions = new Map<string, Session>();
   return async (request) => {
@@ -83,12 +83,12 @@ export function forEachCaller(
 }
 
 function openSession(
-  toolsOptions: ToolsOptions,
+  toolsOptions: MeshToolsOptions,
   { caller, current }: IdentifiedCaller,
   metadata: Readonly<Record<string, string>>,
 ): Session {
   const latest = { caller };
-  const mesh: ToolsOptions["mesh"] = {
+  const mesh: MeshToolsOptions["mesh"] = {
     use: (resource) => toolsOptions.mesh.use(resource),
     call: (...[service, endpoint, input, options]: Parameters<Mesh["call"]>) =>
       toolsOptions.mesh.call(service, endpoint, input, { ...options, metadata }),
@@ -99,7 +99,7 @@ function openSession(
     if (refusal !== undefined) throw refusal;
   };
   return {
-    server: new McpServer(new Tools({ ...toolsOptions, mesh, exposure, recheck }), { notifies: false }),
+    server: new McpServer(new MeshTools({ ...toolsOptions, mesh, exposure, recheck }), { notifies: false }),
     latest,
     requests: 0,
   };

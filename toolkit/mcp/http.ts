@@ -7,7 +7,7 @@
 import { randomUUID } from "node:crypto";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { readBody } from "../../runtime/util/body.ts";
-import { CODES, MAX_MESSAGE, type McpServer } from "./protocol.ts";
+import { JSON_RPC_ERROR_CODES, MAX_MCP_MESSAGE_SIZE, type McpServer } from "./protocol.ts";
 
 const SESSION_HEADER = "mcp-session-id";
 
@@ -17,7 +17,7 @@ const SESSION_HEADER = "mcp-session-id";
  * Each client gets a random session ID. A cancellation needs it to find the right request, because different clients
  * use the same request IDs. Nothing is stored for a session, so its ID stays valid after a restart.
  */
-export async function respond(request: Request, server: McpServer): Promise<Response> {
+export async function handleMcpRequest(request: Request, server: McpServer): Promise<Response> {
   if (new URL(request.url).pathname !== "/mcp") {
     return new Response("The tools are at /mcp\n", { status: 404 });
   }
@@ -25,7 +25,7 @@ export async function respond(request: Request, server: McpServer): Promise<Resp
   if (request.method !== "POST") return new Response(null, { status: 405, headers: { allow: "POST" } });
   let body: Uint8Array;
   try {
-    body = await readBody(request, { limit: MAX_MESSAGE, what: "input", id: "muon.mcp" });
+    body = await readBody(request, { limit: MAX_MCP_MESSAGE_SIZE, what: "input", id: "muon.mcp" });
   } catch (error) {
     return Response.json(MuonError.from(error), { status: 413 });
   }
@@ -33,7 +33,9 @@ export async function respond(request: Request, server: McpServer): Promise<Resp
   const response = await server.handle(body, { signal: request.signal, session, headers: request.headers });
   if (response === undefined) return new Response(null, { status: 202 });
   const code = "error" in response ? Object(response.error).code : undefined;
-  if (code === CODES.header || code === CODES.version) return Response.json(response, { status: 400 });
+  if (code === JSON_RPC_ERROR_CODES.header || code === JSON_RPC_ERROR_CODES.version) {
+    return Response.json(response, { status: 400 });
+  }
   const isInitializeResult = "result" in response && "protocolVersion" in Object(response.result);
   return Response.json(response, { headers: isInitializeResult ? { [SESSION_HEADER]: session } : {} });
 }

@@ -12,7 +12,7 @@ import { readJson } from "../../runtime/util/json.ts";
 import { isObject } from "../../web/openapi/json_schema.ts";
 import { errorForOutside } from "../../web/gateway/outside_error.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import type { Tools } from "./tools.ts";
+import type { MeshTools } from "./tools.ts";
 
 /** The protocol version that has no `initialize` handshake. Each request names its version instead. */
 const STATELESS_VERSION = "2026-07-28";
@@ -24,10 +24,10 @@ const SERVER_INFO = { name: "muon", version: VERSION };
 const HANDSHAKE_VERSIONS = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"] as const;
 
 /** The largest message that is read, in bytes. It also limits the total size of the results of a batch. */
-export const MAX_MESSAGE = 4_194_304;
+export const MAX_MCP_MESSAGE_SIZE = 4_194_304;
 
 /** The JSON-RPC error codes. */
-export const CODES = {
+export const JSON_RPC_ERROR_CODES = {
   parse: -32700,
   request: -32600,
   method: -32601,
@@ -47,7 +47,7 @@ const INSTRUCTIONS =
   "wrong: correct it and call again.";
 
 const BATCH_TOO_LARGE_MESSAGE = "The request has run, but its result was left out: " +
-  `the results of a batch may have ${MAX_MESSAGE} bytes together`;
+  `the results of a batch may have ${MAX_MCP_MESSAGE_SIZE} bytes together`;
 
 /** Information about the client that sent a message. */
 export interface Sender {
@@ -67,7 +67,7 @@ interface McpRequest {
 
 /** Handles the messages of clients. */
 export class McpServer {
-  readonly #tools: Tools;
+  readonly #tools: MeshTools;
   /** The abort controllers of the running requests, by session and request ID. */
   readonly #runningRequests = new Map<string, AbortController>();
   readonly #notifies: boolean;
@@ -81,7 +81,7 @@ export class McpServer {
    * @param options `notifies` is set if the server has a single client, which is sent the notifications of
    *   {@link McpServer.toolsChanged}.
    */
-  constructor(tools: Tools, { notifies }: { readonly notifies: boolean }) {
+  constructor(tools: MeshTools, { notifies }: { readonly notifies: boolean }) {
     this.#tools = tools;
     this.#notifies = notifies;
   }
@@ -109,13 +109,13 @@ export class McpServer {
         typeof text === "string" ? text : new TextDecoder("utf-8", { fatal: true }).decode(text),
       );
     } catch {
-      return errorResponse(null, CODES.parse, "The message is not JSON");
+      return errorResponse(null, JSON_RPC_ERROR_CODES.parse, "The message is not JSON");
     }
     if (!Array.isArray(message)) return await this.#handleMessage(message, sender);
     if (message.length <= MAX_BATCH) return await this.#handleBatch(message, sender);
     return errorResponse(
       null,
-      CODES.request,
+      JSON_RPC_ERROR_CODES.request,
       `A batch may have ${MAX_BATCH} messages, and has ${message.length}`,
     );
   }
@@ -124,12 +124,14 @@ export class McpServer {
     messages: readonly unknown[],
     sender: Sender,
   ): Promise<readonly McpMessage[] | undefined> {
-    let remainingBytes = MAX_MESSAGE;
+    let remainingBytes = MAX_MCP_MESSAGE_SIZE;
     const responses = await Promise.all(messages.map(async (message) => {
       const response = await this.#handleMessage(message, sender);
       if (response?.result === undefined) return response;
       const size = utf8(JSON.stringify(response)).length;
-      if (size > remainingBytes) return errorResponse(response.id, CODES.internal, BATCH_TOO_LARGE_MESSAGE);
+      if (size > remainingBytes) {
+        return errorResponse(response.id, JSON_RPC_ERROR_CODES.internal, BATCH_TOO_LARGE_MESSAGE);
+      }
       remainingBytes -= size;
       return response;
     }));
@@ -144,7 +146,7 @@ export class McpServer {
     if (!isObject(message) || typeof message.method !== "string") {
       // Ignore a response message, because this server never sends requests.
       if (isObject(message) && ("result" in message || "error" in message)) return undefined;
-      return errorResponse(null, CODES.request, "The message is not a request of JSON-RPC");
+      return errorResponse(null, JSON_RPC_ERROR_CODES.request, "The message is not a request of JSON-RPC");
     }
     const { method } = message;
     const id = typeof message.id === "bigint" ? Number(message.id) : message.id;
@@ -168,7 +170,7 @@ export class McpServer {
     } catch (error) {
       // The client has cancelled the request, and waits for no response.
       if (combinedSignal.aborted) return undefined;
-      return errorResponse(id, CODES.internal, errorForOutside(error, "muon.mcp").detail);
+      return errorResponse(id, JSON_RPC_ERROR_CODES.internal, errorForOutside(error, "muon.mcp").detail);
     } finally {
       this.#runningRequests.delete(keyOf(id));
     }
@@ -195,12 +197,12 @@ export class McpServer {
       case "tools/call": {
         const { name, arguments: toolArguments } = parameters;
         if (typeof name !== "string") {
-          return errorResponse(id, CODES.parameters, "A call needs the name of a tool");
+          return errorResponse(id, JSON_RPC_ERROR_CODES.parameters, "A call needs the name of a tool");
         }
         return result(await this.#tools.call(name, isObject(toolArguments) ? toolArguments : {}, signal));
       }
       default:
-        return errorResponse(id, CODES.method, `This server has no ${method}`);
+        return errorResponse(id, JSON_RPC_ERROR_CODES.method, `This server has no ${method}`);
     }
   }
 
@@ -257,7 +259,7 @@ function refusalOf(request: McpRequest, headers: Sender["headers"]): McpMessage 
     return {
       jsonrpc: "2.0",
       id,
-      error: { code: CODES.version, message: "This version is not spoken here", data },
+      error: { code: JSON_RPC_ERROR_CODES.version, message: "This version is not spoken here", data },
     };
   }
   const expected = {
@@ -268,7 +270,11 @@ function refusalOf(request: McpRequest, headers: Sender["headers"]): McpMessage 
   const mismatchedHeader = headers &&
     Object.entries(expected).find(([name, value]) => headers.get(name) !== value);
   return mismatchedHeader &&
-    errorResponse(id, CODES.header, `The header ${mismatchedHeader[0]} must say what the message does`);
+    errorResponse(
+      id,
+      JSON_RPC_ERROR_CODES.header,
+      `The header ${mismatchedHeader[0]} must say what the message does`,
+    );
 }
 
 function subscriptionMetaOf(id: unknown): Json {

@@ -15,7 +15,7 @@ import type { Exposure } from "../../web/routing/exposure.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { errorForOutside } from "../../web/gateway/outside_error.ts";
 import { isObject, type Schema } from "../../web/openapi/json_schema.ts";
-import { type Arguments, argumentsOf } from "./arguments.ts";
+import { type ToolArguments, toolArgumentsOf } from "./arguments.ts";
 
 /** A tool, as `tools/list` returns it. */
 export interface Tool {
@@ -44,8 +44,8 @@ export interface ToolResult {
   readonly isError?: boolean;
 }
 
-/** Options of {@link Tools}. */
-export interface ToolsOptions {
+/** Options of {@link MeshTools}. */
+export interface MeshToolsOptions {
   /** The registered services and their schemas. */
   readonly catalog: Pick<Catalog, "records" | "describe">;
   /** The mesh through which the services are called. */
@@ -67,7 +67,7 @@ interface ToolMethod {
   readonly service: string;
   readonly endpoint: string;
   readonly called: Called;
-  readonly inputOf: Arguments["inputOf"];
+  readonly inputOf: ToolArguments["inputOf"];
 }
 
 /** The most tools that are listed directly, because an assistant reads the whole list before each conversation. */
@@ -108,10 +108,10 @@ const CALL_TOOL: Omit<Tool, "annotations"> = {
 };
 
 /** Lists and calls the tools for the services that are currently registered. */
-export class Tools {
-  readonly #options: ToolsOptions;
+export class MeshTools {
+  readonly #options: MeshToolsOptions;
 
-  constructor(options: ToolsOptions) {
+  constructor(options: MeshToolsOptions) {
     this.#options = options;
   }
 
@@ -290,7 +290,7 @@ function methodOf(
     readonly found: EndpointDescription | undefined;
   },
 ): ToolMethod {
-  const { schema: inputSchema, inputOf } = argumentsOf(endpoint, found);
+  const { schema: inputSchema, inputOf } = toolArgumentsOf(endpoint, found);
   const readOnlyHint = isReadOnly(endpoint);
   return {
     service,

@@ -11,9 +11,9 @@ import { runningSystem } from "../../tests/support/running_clock.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { Catalog } from "../../web/gateway/catalog.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
-import { respond } from "./http.ts";
+import { handleMcpRequest } from "./http.ts";
 import { McpServer } from "./protocol.ts";
-import { Tools } from "./tools.ts";
+import { MeshTools } from "./tools.ts";
 
 async function serve(target, more = {}) {
   const stack = new AsyncDisposableStack();
@@ -24,11 +24,18 @@ async function serve(target, more = {}) {
   const mesh = stack.use(await connect(options));
   const { clock } = system;
   const catalog = stack.use(await Catalog.open({ mesh, clock }));
-  const tools = new Tools({ catalog, mesh, clock, exposure: exposureOf("*"), allowChanges: true, ...more });
+  const tools = new MeshTools({
+    catalog,
+    mesh,
+    clock,
+    exposure: exposureOf("*"),
+    allowChanges: true,
+    ...more,
+  });
   const server = new McpServer(tools, { notifies: false });
   const post = (message, headers = {}) => {
     const body = typeof message === "string" ? message : JSON.stringify({ jsonrpc: "2.0", ...message });
-    return respond(new Request("http://127.0.0.1/mcp", { method: "POST", body, headers }), server);
+    return handleMcpRequest(new Request("http://127.0.0.1/mcp", { method: "POST", body, headers }), server);
   };
   const call = async (name, given) =>
     (await (await post({ id: 1, method: "tools/call", params: { name, arguments: given } })).json()).result;

@@ -304,7 +304,7 @@ export async function readCommandLine<const F extends OwnFlags>(
 }
 
 /** The text of `--help` on the flags that choose the registry, the broker and the rest. */
-export async function flagsHelp(): Promise<string> {
+export async function meshFlagsHelpText(): Promise<string> {
   const [{ helpText }, { platform }] = await Promise.all([
     import("../../runtime/config/help.ts"),
     systemOfRuntime(),

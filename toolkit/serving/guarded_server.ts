@@ -47,7 +47,7 @@ export interface GuardedServer extends AsyncDisposable {
 }
 
 /** The handlers of the requests that a guard lets through. */
-export interface Handlers extends Pick<SiteProtocol, "hasApp" | "native"> {
+export interface GuardedHandlers extends Pick<SiteProtocol, "hasApp" | "native"> {
   /** Responds to a request. */
   readonly fetch: NonNullable<SiteProtocol["fetch"]>;
   /** Responds like `fetch`, but without creating a web `Request`, which is cheaper on Node. */
@@ -65,7 +65,8 @@ export interface Handlers extends Pick<SiteProtocol, "hasApp" | "native"> {
  * A group of a server's paths that has its own handlers, allowed origins and content types. The server's host names and
  * token still apply.
  */
-export interface Section extends Handlers, Pick<GuardOptions, "origins" | "types" | "preflights"> {
+export interface ServerSection
+  extends GuardedHandlers, Pick<GuardOptions, "origins" | "types" | "preflights"> {
   /** Whether a request belongs to this section. */
   readonly matches: (head: RequestHead) => boolean;
 }
@@ -91,7 +92,7 @@ export async function serveGuarded(
   line: Pick<CommandLine, "system" | "options" | "tlsEnabled"> & Partial<Pick<CommandLine, "log">>,
   { address, addressFlag, sockets, hasTypedSockets, section, ops, limits = LIMITS, ...serverOptions }:
     & GuardOptions
-    & Handlers
+    & GuardedHandlers
     & {
       readonly address: string;
       /** The flag that sets the address, to name in error messages. @default {`--NAME_address`} */
@@ -101,7 +102,7 @@ export async function serveGuarded(
       /** Adds the paths for operators, such as `/healthz`, which need no token. Also counts the requests. */
       readonly ops?: Ops;
       /** A group of paths that is served with different rules. */
-      readonly section?: Section | undefined;
+      readonly section?: ServerSection | undefined;
       /** Handles WebSockets that carry text messages. */
       readonly sockets?: {
         takesSocket(path: string): boolean;
@@ -199,7 +200,7 @@ export async function serveGuarded(
 function guardedProtocol(
   guard: Guard,
   { name, matches, fetch, answer, upgrade, door, hasApp, isReady }:
-    & Section
+    & ServerSection
     & Pick<GuardOptions, "name" | "door">,
 ): SiteProtocol {
   const refuse = (request: BareRequest): Response | undefined => {

@@ -19,14 +19,14 @@ import { RequestStats } from "./request_stats.ts";
 import { pathOfUrl, withoutQuery } from "../../runtime/system/request_path.ts";
 
 /** Defines the flag `--stats_address`, which every long-running command has. */
-export const STATS_ADDRESS = {
+export const STATS_ADDRESS_FLAG = {
   stats_address: { type: "string", help: "Separate host:port for /healthz, /metrics and /stats" },
 } as const;
 
 /** Defines the monitoring flags of a command that listens on a port. */
 export const OPS_FLAGS = {
   enable_stats: { type: "boolean", help: "Serve /metrics and /stats to this machine" },
-  ...STATS_ADDRESS,
+  ...STATS_ADDRESS_FLAG,
 } as const;
 
 /** Options of {@link openOps}. */

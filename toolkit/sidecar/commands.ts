@@ -11,18 +11,18 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { wrongUse } from "../cli/command.ts";
-import { type Guest, runAsGuest } from "../cli/guest.ts";
+import { type RemoteUser, runAsRemoteUser } from "../cli/remote_user.ts";
 import { streamCommand } from "../cli/command_stream.ts";
-import { fields } from "../dashboard/stats.ts";
+import { objectOrEmpty } from "../dashboard/stats.ts";
 
 /** Runs the command in a request, and responds with its output. */
 export async function serveCommand(
   request: Request,
-  remoteUser: Guest,
+  remoteUser: RemoteUser,
   recheck: Recheck | undefined,
 ): Promise<BareAnswer> {
   const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" });
-  const { args, stdin, terminal, width, colour } = fields(JSON_CODEC.decode(bytes));
+  const { args, stdin, terminal, width, colour } = objectOrEmpty(JSON_CODEC.decode(bytes));
   if (!Array.isArray(args) || args.some((word) => typeof word !== "string")) {
     throw new TypeError("args must be a list of strings");
   }
@@ -39,5 +39,5 @@ export async function serveCommand(
       }
       yield utf8(stdin);
     },
-  }, (io) => runAsGuest(args, io, remoteUser));
+  }, (io) => runAsRemoteUser(args, io, remoteUser));
 }

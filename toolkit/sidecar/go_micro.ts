@@ -47,7 +47,7 @@ interface BrokerQuery {
 }
 
 /** Serves `GET /registry[?service=NAME]`, `POST /registry?ttl=30s` and `DELETE /registry`. */
-export async function registryRequest(
+export async function serveRegistryRequest(
   request: Request,
   { registry, query }: RegistryQuery,
 ): Promise<BareAnswer> {
@@ -71,7 +71,7 @@ export async function registryRequest(
 }
 
 /** Sends changes of the registry as `{"Action","Service"}`, starting with a `create` for each record. */
-export function registrySocket(socket: MessageSocket, { registry, query }: RegistryQuery): void {
+export function serveRegistrySocket(socket: MessageSocket, { registry, query }: RegistryQuery): void {
   const closed = new AbortController();
   socket.listen({ message() {}, drain() {}, close: () => closed.abort() });
   closeAfter(socket, async () => {
@@ -126,7 +126,7 @@ export async function publishRaw(
  * Serves the WebSocket `/broker?topic=NAME[&queue=NAME]`. Sends events as `{"Header","Body"}`, and publishes the
  * messages that it receives. With `keep`, the sent events retain their credential headers.
  */
-export function brokerSocket(
+export function serveBrokerSocket(
   socket: MessageSocket,
   { broker, query, publisher, contentType, keep }: BrokerQuery & {
     readonly contentType: string;

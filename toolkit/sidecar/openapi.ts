@@ -12,7 +12,7 @@ import type { AnySchema } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { memberOfEndpoint } from "../cli/services.ts";
 import { mapSchema } from "../../web/openapi/json_schema.ts";
-import { fields } from "../dashboard/stats.ts";
+import { objectOrEmpty } from "../dashboard/stats.ts";
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -22,14 +22,14 @@ type Json = Readonly<Record<string, unknown>>;
  *
  * @throws {CommandError} If there is no such operation, or a `$ref` points to nothing in the document.
  */
-export function endpointsOf(document: unknown, service: string): ServiceDefinition["endpoints"] {
-  const endpoints = Object.entries(fields(fields(document).paths)).flatMap(([path, item]) => {
+export function endpointsFromOpenApi(document: unknown, service: string): ServiceDefinition["endpoints"] {
+  const endpoints = Object.entries(objectOrEmpty(objectOrEmpty(document).paths)).flatMap(([path, item]) => {
     const route = routeOf(path);
-    const { post } = fields(item);
+    const { post } = objectOrEmpty(item);
     if (route?.service !== service || post === undefined) return [];
-    const { requestBody, responses, summary, description = summary, ...extensions } = fields(post);
+    const { requestBody, responses, summary, description = summary, ...extensions } = objectOrEmpty(post);
     const input = bodySchema(requestBody, document);
-    const output = bodySchema(fields(responses)["200"], document);
+    const output = bodySchema(objectOrEmpty(responses)["200"], document);
     const readOnly = extensions["x-muon-read-only"] === true;
     return [{
       name: route.endpoint,
@@ -54,11 +54,11 @@ export function endpointsOf(document: unknown, service: string): ServiceDefiniti
  * program validates its own input.
  */
 function bodySchema(body: unknown, document: unknown): AnySchema | undefined {
-  const { $ref } = fields(body);
-  const { content } = typeof $ref === "string" ? resolveReference($ref, document) : fields(body);
-  const { schema } = fields(fields(content)["application/json"]);
+  const { $ref } = objectOrEmpty(body);
+  const { content } = typeof $ref === "string" ? resolveReference($ref, document) : objectOrEmpty(body);
+  const { schema } = objectOrEmpty(objectOrEmpty(content)["application/json"]);
   if (schema === undefined) return undefined;
-  const jsonSchema = extractSchema(fields(schema), document);
+  const jsonSchema = extractSchema(objectOrEmpty(schema), document);
   return {
     "~standard": {
       version: 1,
@@ -97,8 +97,8 @@ function extractSchema({ $ref, ...schema }: Json, document: unknown): Json {
 
 function resolveReference(reference: string, document: unknown): Json {
   const [start, ...keys] = reference.split("/").map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
-  const found = keys.reduce((value, key) => fields(value)[key], document);
-  if (start === "#" && found !== undefined) return fields(found);
+  const found = keys.reduce((value, key) => objectOrEmpty(value)[key], document);
+  if (start === "#" && found !== undefined) return objectOrEmpty(found);
   throw wrongUse(
     `The document of --sidecar_describe refers to ${reference}, which it does not contain`,
     "put all schemas into one file",

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { describeEndpoint } from "../../runtime/model/schema/description.ts";
-import { endpointsOf } from "./openapi.ts";
+import { endpointsFromOpenApi } from "./openapi.ts";
 
 const documentWith = (schemas: object) => ({
   paths: {
@@ -21,7 +21,7 @@ const documentWith = (schemas: object) => ({
 
 test("a recursive schema is copied with what it refers to, and other paths are left out", () => {
   const node = (prefix: string) => ({ type: "object", properties: { next: { $ref: `${prefix}/Node` } } });
-  const [walk, ...others] = endpointsOf(
+  const [walk, ...others] = endpointsFromOpenApi(
     documentWith({ Node: node("#/components/schemas"), Unused: {} }),
     "tree",
   );
@@ -31,11 +31,14 @@ test("a recursive schema is copied with what it refers to, and other paths are l
 });
 
 test("a reference to a missing schema is an error", () => {
-  assert.throws(() => endpointsOf(documentWith({}), "tree"), /refers to #\/components\/schemas\/Node/);
+  assert.throws(
+    () => endpointsFromOpenApi(documentWith({}), "tree"),
+    /refers to #\/components\/schemas\/Node/,
+  );
 });
 
 test("nullable of OpenAPI 3.0 becomes a union with null", () => {
-  const [walk] = endpointsOf(
+  const [walk] = endpointsFromOpenApi(
     documentWith({ Node: { properties: { a: { type: "string", nullable: true } } } }),
     "tree",
   );

@@ -24,7 +24,7 @@ import { encodeValue } from "../../runtime/transport/header_values.ts";
 import { isTransport } from "../../runtime/transport/http/headers.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";
-import { Turns } from "./turns.ts";
+import { Semaphore } from "./semaphore.ts";
 import type { Workload } from "./workload.ts";
 
 /** How long callers need to learn from the registry that a node has left, in ms. */
@@ -59,7 +59,7 @@ export class ProgramNode implements AsyncDisposable {
   readonly #line: CommandLine;
   readonly #program: ProgramDescription;
   readonly #deliveries = new Set<Promise<void>>();
-  readonly #deliverySlots: Turns;
+  readonly #deliverySlots: Semaphore;
   #record: ServiceRecord | undefined;
   #registration: AsyncDisposable | undefined;
   /** Whether the program has failed its health check. Its stored events are then delivered to other nodes. */
@@ -70,7 +70,7 @@ export class ProgramNode implements AsyncDisposable {
   constructor(line: CommandLine, program: ProgramDescription) {
     this.#line = line;
     this.#program = program;
-    this.#deliverySlots = new Turns(program.concurrency ?? Infinity);
+    this.#deliverySlots = new Semaphore(program.concurrency ?? Infinity);
   }
 
   /**

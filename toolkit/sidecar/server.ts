@@ -30,7 +30,7 @@ import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
-import { allowChange, exposedMethod, type Guest } from "../cli/guest.ts";
+import { checkChangeAllowed, exposedMethod, type RemoteUser } from "../cli/remote_user.ts";
 import { COMMAND_PATH } from "../cli/proxy.ts";
 import { findNode, findService } from "../cli/services.ts";
 import {
@@ -49,7 +49,7 @@ import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";
 import { createExposedMethod, type ExposedMethod } from "../../web/routing/routes.ts";
 import { checkAuditTopic, encodeEventAccount, publishOptionsFor } from "../../web/access/publishing.ts";
 import { serveCommand } from "./commands.ts";
-import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
+import { publishRaw, serveBrokerSocket, serveRegistryRequest, serveRegistrySocket } from "./go_micro.ts";
 import type { HealthCheck } from "./health.ts";
 import { adaptForCallByName } from "../../web/routing/by_name.ts";
 import { SchemaLoader } from "../../web/gateway/schemas.ts";
@@ -81,7 +81,7 @@ interface EventTarget extends RestTarget {
 
 /** One client of the sidecar, and its permissions. */
 interface Client {
-  readonly guest: Guest;
+  readonly guest: RemoteUser;
   /** The request headers that are not copied into the call's metadata. */
   readonly without: readonly string[];
   /**
@@ -100,7 +100,7 @@ export interface SidecarServerOptions {
   /** The services of the mesh. */
   readonly catalog: Catalog;
   /** The permissions that clients have as remote users. */
-  readonly guest: Guest;
+  readonly guest: RemoteUser;
   /** Origins whose pages may call. */
   readonly origins: readonly string[];
   /** The request headers that are not copied into metadata, because they hold the sidecar's token. */
@@ -186,14 +186,14 @@ export class SidecarServer {
     });
   }
 
-  #serveSocket(socket: MessageSocket, head: RequestHead, guest: Guest): void {
+  #serveSocket(socket: MessageSocket, head: RequestHead, guest: RemoteUser): void {
     const { registry, broker } = this.#options.service;
     const { pathname, searchParams: query } = new URL(head.path, "http://sidecar");
-    if (pathname === "/registry") registrySocket(socket, { registry, query });
+    if (pathname === "/registry") serveRegistrySocket(socket, { registry, query });
     else {
-      allowChange(guest, "A WebSocket at /broker");
+      checkChangeAllowed(guest, "A WebSocket at /broker");
       const { keep } = this.#options.service.use(eventCredentials);
-      brokerSocket(socket, {
+      serveBrokerSocket(socket, {
         broker,
         query,
         keep,
@@ -208,7 +208,7 @@ export class SidecarServer {
     await Promise.all([this.#calls.drain(signal), this.#events.drain(signal)]);
   }
 
-  #remoteUserOf(caller: Caller | undefined): Guest {
+  #remoteUserOf(caller: Caller | undefined): RemoteUser {
     const { guest, guardsAudit } = this.#options;
     if (caller === undefined && !guardsAudit) return guest;
     const account = caller?.account;
@@ -263,15 +263,15 @@ export class SidecarServer {
       case "POST /rpc":
         return await this.#call(request, { peer, client, ...await readRpc(request) });
       case "POST /broker":
-        allowChange(guest, "Publishing");
+        checkChangeAllowed(guest, "Publishing");
         client.check(query.get("topic") ?? "");
         return await publishRaw(request, { service, query, without, publisher: guest.publisher });
       case "GET /registry":
       case "POST /registry":
       case "DELETE /registry":
         client.check(SIDECAR_ACCESS_NAME);
-        if (method !== "GET") allowChange(guest, "Changing the registry");
-        return await registryRequest(request, { registry: await guest.line.registry(), query });
+        if (method !== "GET") checkChangeAllowed(guest, "Changing the registry");
+        return await serveRegistryRequest(request, { registry: await guest.line.registry(), query });
     }
     const [, first, second] = /^\/([^/]+)\/([^/]+)$/.exec(path)?.map(decodeURIComponent) ?? [];
     if (method !== "POST" || first === undefined || second === undefined) {
@@ -283,7 +283,7 @@ export class SidecarServer {
     if (first !== "publish") {
       return await this.#call(request, { peer, client, service: first, endpoint: second });
     }
-    allowChange(guest, "Publishing");
+    checkChangeAllowed(guest, "Publishing");
     client.check(second);
     const { publisher } = guest;
     publisher?.check(second);

@@ -14,7 +14,7 @@ import { wrongUse } from "../cli/command.ts";
 import { fileJson, settingsText } from "../../runtime/util/text_file.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
-import { endpointsOf } from "./openapi.ts";
+import { endpointsFromOpenApi } from "./openapi.ts";
 import { freePort } from "./program.ts";
 import type { ProgramDescription } from "./program_node.ts";
 import { Workload } from "./workload.ts";
@@ -116,7 +116,7 @@ export async function readProgramSettings(
     workload,
     listens: { hostname, port },
     address: advertise ?? advertisedAddress(withPort(hostname), { platform, log: SILENT }),
-    endpoints: file === undefined ? [] : endpointsOf(await readDocument(file), name),
+    endpoints: file === undefined ? [] : endpointsFromOpenApi(await readDocument(file), name),
     check: (signal) => workload.check(check, signal),
   };
 }

@@ -13,8 +13,8 @@ import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
-import { EVERYTHING, isChosen, isPartial, type Selection } from "./selection.ts";
-import { type Copied, namespaceIn, refusal, type Source } from "./transfer.ts";
+import { ALL_BUCKETS, type BucketSelection, isKeySelected, isPartial } from "./selection.ts";
+import { namespaceIn, preconditionError, type TransferEntry, type TransferSource } from "./transfer.ts";
 
 const BACKUP_FILE_PREFIX = '{"muon_backup":';
 /** The format version of a backup that has only some of the buckets. */
@@ -29,7 +29,7 @@ export interface BackupOptions {
   /** The time of the backup, in ms since the epoch. It is recorded for human readers. */
   readonly time: number;
   /** The buckets that the source was limited to. @default {all} */
-  readonly selection?: Selection;
+  readonly selection?: BucketSelection;
   /** Aborted when the command is interrupted. @default {none} */
   readonly signal?: AbortSignal;
   /** Called with the number of entries written so far. */
@@ -39,11 +39,11 @@ export interface BackupOptions {
 /** Generates a backup, and passes it to `write` in chunks. Returns the number of entries. */
 export async function streamBackup(
   write: (lines: string) => Promise<void> | void,
-  source: Source,
+  source: TransferSource,
   options: BackupOptions,
 ): Promise<number> {
   const hash = createHash("sha256");
-  const { store, time, selection = EVERYTHING } = options;
+  const { store, time, selection = ALL_BUCKETS } = options;
   // Give a partial backup a higher format version. An earlier release would otherwise treat it as complete, and
   // `--replace` would delete the other buckets.
   const format = isPartial(selection)
@@ -80,17 +80,17 @@ export async function streamBackup(
  */
 export async function writeBackup(
   path: string,
-  source: Source,
+  source: TransferSource,
   options: BackupOptions,
 ): Promise<number> {
   const throwWriteError = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot write ${path}: ${describeFileError(error)}`);
+    throw preconditionError(`Cannot write ${path}: ${describeFileError(error)}`);
   };
   const start = await readFilePrefix(path).catch((error) =>
     error.code === "ENOENT" ? "" : throwWriteError(error)
   );
   if (start !== "" && start !== BACKUP_FILE_PREFIX) {
-    throw refusal(`${path} exists, and is no backup: choose another file`);
+    throw preconditionError(`${path} exists, and is no backup: choose another file`);
   }
   // If the path is a symbolic link, write to its target, so that the link is preserved.
   const target = await realpath(path).catch(() => path);
@@ -120,18 +120,18 @@ export async function writeBackup(
  *
  * @param name The name of the backup in error messages.
  */
-export function backupSource(path: string, name: string = path): Source {
-  let selection = EVERYTHING;
+export function backupSource(path: string, name: string = path): TransferSource {
+  let selection = ALL_BUCKETS;
   let store = "";
   let revision = 0;
   let unique: readonly DbField[] = [];
   const throwReadError = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot read ${name}: ${describeFileError(error)}`);
+    throw preconditionError(`Cannot read ${name}: ${describeFileError(error)}`);
   };
   return {
     revision: () => Promise.resolve(revision),
     unique: () => Promise.resolve(unique),
-    covers: (key) => isChosen(selection, key),
+    covers: (key) => isKeySelected(selection, key),
     isPartial: () => isPartial(selection),
     origin: () => ({
       name: `${name} ${JSON.stringify(selection)}`,
@@ -140,7 +140,7 @@ export function backupSource(path: string, name: string = path): Source {
     }),
     async *entries() {
       if (await readFilePrefix(path).catch(throwReadError) !== BACKUP_FILE_PREFIX) {
-        throw refusal(`${name} is no backup of muon store`);
+        throw preconditionError(`${name} is no backup of muon store`);
       }
       const file = await open(path).catch(throwReadError);
       try {
@@ -161,7 +161,7 @@ export function backupSource(path: string, name: string = path): Source {
           if (line.entry !== undefined) yield line.entry;
           else revision = line.revision ?? revision;
         }
-        if (!isChecksumValid) throw refusal(`The backup ${name} is damaged or incomplete${cause}`);
+        if (!isChecksumValid) throw preconditionError(`The backup ${name} is damaged or incomplete${cause}`);
       } finally {
         await file.close();
       }
@@ -173,7 +173,7 @@ export function backupSource(path: string, name: string = path): Source {
  * Returns the JSON line for an entry. A value that is valid UTF-8 is written as readable text, and any other value as
  * base64.
  */
-function lineOf({ key, value, revision, expires }: Copied): string {
+function lineOf({ key, value, revision, expires }: TransferEntry): string {
   let readable: string | undefined;
   try {
     readable = text(value);
@@ -190,9 +190,9 @@ function lineOf({ key, value, revision, expires }: Copied): string {
 interface BackupLine {
   readonly muon_backup?: number;
   readonly store?: unknown;
-  readonly selection?: Selection;
+  readonly selection?: BucketSelection;
   readonly unique?: readonly DbField[];
-  readonly entry?: Copied;
+  readonly entry?: TransferEntry;
   readonly revision?: number;
   readonly sha256?: string;
 }

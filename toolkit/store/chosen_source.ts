@@ -4,8 +4,14 @@
  * @module
  */
 
-import { groupOf, isChosen, isPartial, matches, type Selection } from "./selection.ts";
-import { refusal, type Source, type TransferContext } from "./transfer.ts";
+import {
+  bucketGroupOf,
+  type BucketSelection,
+  isKeySelected,
+  isPartial,
+  matchesBucketGroup,
+} from "./selection.ts";
+import { preconditionError, type TransferContext, type TransferSource } from "./transfer.ts";
 
 /** The most bucket names that a message lists. */
 const MAX_LISTED_BUCKETS = 20;
@@ -14,8 +20,8 @@ const INTERNAL_BUCKETS_PATTERN = "muon.*";
 /** Matches the keys of the events that wait in a store's outbox. */
 const OUTBOX_EVENT_KEY = /^muon\.outbox(\.(for|later|refused))?\//;
 
-/** Options of {@link chosenSource}. */
-export interface ChoiceOptions extends Pick<TransferContext, "note"> {
+/** Options of {@link sourceWithSelection}. */
+export interface SourceSelectionOptions extends Pick<TransferContext, "note"> {
   /**
    * Whether a named bucket, or the whole selection, may be empty. Otherwise an empty one is treated as a mistake in the
    * names.
@@ -29,15 +35,19 @@ export interface ChoiceOptions extends Pick<TransferContext, "note"> {
  * Returns a source with only the selected buckets. Reading it fails after the last entry if a bucket's name is unknown,
  * or if no entry is selected.
  */
-export function chosenSource(source: Source, selection: Selection, options: ChoiceOptions): Source {
+export function sourceWithSelection(
+  source: TransferSource,
+  selection: BucketSelection,
+  options: SourceSelectionOptions,
+): TransferSource {
   if (!isPartial(selection)) return source;
   const { origin } = source;
   let isChecked = false;
   return {
     revision: () => source.revision(),
     unique: async () =>
-      (await source.unique?.() ?? []).filter(({ table }) => isChosen(selection, `${table}/`)),
-    covers: (key) => isChosen(selection, key) && (source.covers?.(key) ?? true),
+      (await source.unique?.() ?? []).filter(({ table }) => isKeySelected(selection, `${table}/`)),
+    covers: (key) => isKeySelected(selection, key) && (source.covers?.(key) ?? true),
     isPartial: () => true,
     origin: origin && (() => ({ ...origin(), name: `${origin().name} ${JSON.stringify(selection)}` })),
     async *entries() {
@@ -45,8 +55,8 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
       let isEmpty = true;
       let omitsOutboxEvents = false;
       for await (const entry of source.entries()) {
-        groups.add(groupOf(entry.key));
-        if (isChosen(selection, entry.key)) {
+        groups.add(bucketGroupOf(entry.key));
+        if (isKeySelected(selection, entry.key)) {
           isEmpty = false;
           yield entry;
         } else {
@@ -56,7 +66,7 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
       if (isChecked) return;
       await checkNames(selection, groups, options);
       if (isEmpty && !options.allowsEmpty) {
-        throw refusal("--except leaves out all entries. Correct the names, or add --force");
+        throw preconditionError("--except leaves out all entries. Correct the names, or add --force");
       }
       if (omitsOutboxEvents) options.note("The events that wait in muon.outbox are left out");
       isChecked = true;
@@ -65,15 +75,15 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
 }
 
 async function checkNames(
-  { buckets, except }: Selection,
+  { buckets, except }: BucketSelection,
   groups: ReadonlySet<string>,
-  options: ChoiceOptions,
+  options: SourceSelectionOptions,
 ): Promise<void> {
   const { allowsEmpty, groupsOfTarget, note } = options;
   const notInSource = (name: string): string =>
     `The source has no entries in ${name}. Its buckets are: ${listOf(groups)}`;
   const refuse = (problem: string): void => {
-    if (!allowsEmpty) throw refusal(`${problem}. Correct the name, or add --force`);
+    if (!allowsEmpty) throw preconditionError(`${problem}. Correct the name, or add --force`);
     note(problem);
   };
   for (const name of missingIn(groups, buckets)) refuse(notInSource(name));
@@ -94,7 +104,7 @@ async function checkNames(
 }
 
 function missingIn(groups: ReadonlySet<string>, names: readonly string[]): string[] {
-  return names.filter((name) => ![...groups].some((group) => matches(name, group)));
+  return names.filter((name) => ![...groups].some((group) => matchesBucketGroup(name, group)));
 }
 
 function listOf(groups: ReadonlySet<string>): string {

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { describeFileError } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
-import { refusal } from "./transfer.ts";
+import { preconditionError } from "./transfer.ts";
 
 /** The standard streams of a command. */
 export interface StandardStreams {
@@ -39,7 +39,7 @@ export async function openPipe(
 ): Promise<AsyncDisposable & { write(text: string): Promise<void> | void }> {
   if (name === "-") return { write: (text) => streams.out(text), async [Symbol.asyncDispose]() {} };
   const throwWriteError = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot write ${name}: ${describeFileError(error)}`);
+    throw preconditionError(`Cannot write ${name}: ${describeFileError(error)}`);
   };
   const pipe = await open(name, "a").catch(throwWriteError);
   return {
@@ -70,7 +70,7 @@ export async function temporaryFolder(
  * Copies a pipe's content to a temporary file that only the current user can read, because a restore must read its
  * backup twice.
  */
-export async function spool(
+export async function spoolToTemporaryFile(
   name: string,
   streams: StandardStreams,
 ): Promise<AsyncDisposable & { readonly path: string }> {
@@ -87,6 +87,8 @@ export async function spool(
     return { path, [Symbol.asyncDispose]: remove };
   } catch (error) {
     await remove();
-    throw refusal(`Cannot copy ${name} to ${tmpdir()}: ${describeFileError(error as NodeJS.ErrnoException)}`);
+    throw preconditionError(
+      `Cannot copy ${name} to ${tmpdir()}: ${describeFileError(error as NodeJS.ErrnoException)}`,
+    );
   }
 }

@@ -10,14 +10,14 @@ import { type LiveStore, liveStoreOf } from "../../os/store/live_store.ts";
 import { notUniqueField } from "../../os/store/unique.ts";
 import { utf8Length } from "../../runtime/util/bytes.ts";
 import { onInterruption } from "./interruption.ts";
-import { readRecord, type RestoreRecord } from "./restore_record.ts";
+import { readRestoreRecord, type RestoreRecord } from "./restore_record.ts";
 import {
   checkEmpty,
   deleteWhere,
-  refusal,
-  type Source,
+  preconditionError,
   type TransferOptions,
-  type Transferred,
+  type TransferResult,
+  type TransferSource,
 } from "./transfer.ts";
 import { addUniqueFields } from "./unique_fields.ts";
 import { type TargetStore, transferWithWorkflows } from "./workflows.ts";
@@ -30,24 +30,32 @@ const JOBS_KEY_PREFIX = "muon.jobs/";
 const RUNS_KEY_PREFIX = "muon.flow/";
 
 /** Writes the entries, the runs and the unique fields of a source to any store. */
-export function restore(source: Source, target: TargetStore, options: TransferOptions): Promise<Transferred> {
+export function restore(
+  source: TransferSource,
+  target: TargetStore,
+  options: TransferOptions,
+): Promise<TransferResult> {
   const live = liveStoreOf(target.kv);
   return live === undefined
     ? writeAll(source, target, options)
     : restoreLive(source, { ...target, live }, options);
 }
 
-async function writeAll(source: Source, target: TargetStore, options: TransferOptions): Promise<Transferred> {
+async function writeAll(
+  source: TransferSource,
+  target: TargetStore,
+  options: TransferOptions,
+): Promise<TransferResult> {
   const result = await transferWithWorkflows(source, target, options);
   await addUniqueFields(source, target, options);
   return result;
 }
 
 async function restoreLive(
-  source: Source,
+  source: TransferSource,
   target: TargetStore & { readonly live: LiveStore },
   options: TransferOptions,
-): Promise<Transferred> {
+): Promise<TransferResult> {
   const { live, url } = target;
   const { existing, signal, note } = options;
   // The restore's ID depends on the source's keys. So a restore with the same ID overwrites everything that the
@@ -57,14 +65,14 @@ async function restoreLive(
   const origin = createHash("sha256").update(source.origin?.().name ?? id).digest("hex");
   const covers = (key: string): boolean => source.covers?.(key) ?? true;
   const unfinishedId = await live.restoring(options);
-  const record = await readRecord(target, options);
+  const record = await readRestoreRecord(target, options);
   const { found } = record;
   const earlier = unfinishedId !== undefined && found?.ids.includes(unfinishedId) ? found : undefined;
   const mayContinue = [undefined, id, `refuse ${keysHash}`].includes(unfinishedId) ||
     (existing === "replace" && !source.isPartial?.()) ||
     (earlier?.origin === origin && mayContinueWithOtherKeys(earlier, source, options));
   if (!mayContinue) {
-    throw refusal(
+    throw preconditionError(
       `Another restore into ${url} has not ended. Repeat that command, or restore all buckets with --replace`,
     );
   }
@@ -153,7 +161,7 @@ async function restoreLive(
  */
 function mayContinueWithOtherKeys(
   earlier: RestoreRecord,
-  source: Source,
+  source: TransferSource,
   { existing }: TransferOptions,
 ): boolean {
   if (existing === "replace" || earlier.existing === "refuse") return true;
@@ -167,7 +175,7 @@ function mayContinueWithOtherKeys(
  * would fail at that key after the services had been locked out.
  */
 async function hashOfKeys(
-  source: Source,
+  source: TransferSource,
   { live, url }: { readonly live: LiveStore; readonly url: string },
   { signal }: TransferOptions,
 ): Promise<string> {
@@ -175,7 +183,7 @@ async function hashOfKeys(
   for await (const { key } of source.entries()) {
     signal.throwIfAborted();
     if (utf8Length(key) > live.maxKey) {
-      throw refusal(
+      throw preconditionError(
         `A key that begins with ${key.slice(0, 64)} is too long: ${url} takes at most ${live.maxKey} bytes`,
       );
     }

@@ -11,9 +11,9 @@ import type { LiveStore } from "../../os/store/live_store.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { PROBES, type TransferOptions } from "./transfer.ts";
+import { PROBE_KEY_PREFIX, type TransferOptions } from "./transfer.ts";
 
-const RESTORE_RECORD_KEY = `${PROBES}restore`;
+const RESTORE_RECORD_KEY = `${PROBE_KEY_PREFIX}restore`;
 
 /** A restore or a copy that has begun. */
 export interface RestoreRecord {
@@ -34,7 +34,7 @@ export interface RestoreRecord {
 }
 
 /** Access to the restore record in a store. */
-export interface StoredRecord {
+export interface StoredRestoreRecord {
   /** The record that the store had when it was first read. */
   readonly found: RestoreRecord | undefined;
   /**
@@ -49,10 +49,10 @@ export interface StoredRecord {
 }
 
 /** Reads a store's restore record. */
-export async function readRecord(
+export async function readRestoreRecord(
   { kv, live }: { readonly kv: Kv; readonly live: LiveStore },
   { signal }: TransferOptions,
-): Promise<StoredRecord> {
+): Promise<StoredRestoreRecord> {
   const entry = await kv.get(RESTORE_RECORD_KEY, { signal });
   const found = entry && JSON.parse(text(entry.value));
   checkFormat("the record of a restore", found?.format);

@@ -7,7 +7,7 @@
 import { internalBucketOf } from "../../os/store/abilities.ts";
 
 /** The values of `--buckets` and `--except`. A name that ends in `*` matches all names with that prefix. */
-export interface Selection {
+export interface BucketSelection {
   /** The buckets to include. If the list is empty, all are included. */
   readonly buckets: readonly string[];
   /** The buckets to exclude. */
@@ -15,10 +15,10 @@ export interface Selection {
 }
 
 /** The selection of all buckets. */
-export const EVERYTHING: Selection = { buckets: [], except: [] };
+export const ALL_BUCKETS: BucketSelection = { buckets: [], except: [] };
 
 /** Whether a selection may leave out a bucket. */
-export function isPartial({ buckets, except }: Selection): boolean {
+export function isPartial({ buckets, except }: BucketSelection): boolean {
   return buckets.length + except.length > 0;
 }
 
@@ -26,18 +26,18 @@ export function isPartial({ buckets, except }: Selection): boolean {
  * Returns the name by which a key is selected, usually that of its bucket. The buckets of one muon feature form one
  * group: `muon.config.log` belongs to `muon.config`.
  */
-export function groupOf(key: string): string {
+export function bucketGroupOf(key: string): string {
   return internalBucketOf(key) ?? key.split("/", 1)[0]!;
 }
 
-/** Whether a name or pattern in a {@link Selection} matches a result of {@link groupOf}. */
-export function matches(name: string, group: string): boolean {
+/** Whether a name or pattern in a {@link BucketSelection} matches a result of {@link bucketGroupOf}. */
+export function matchesBucketGroup(name: string, group: string): boolean {
   return name.endsWith("*") ? group.startsWith(name.slice(0, -1)) : group === name;
 }
 
 /** Whether a selection includes a key. */
-export function isChosen({ buckets, except }: Selection, key: string): boolean {
-  const group = groupOf(key);
-  const isNamed = (name: string): boolean => matches(name, group);
+export function isKeySelected({ buckets, except }: BucketSelection, key: string): boolean {
+  const group = bucketGroupOf(key);
+  const isNamed = (name: string): boolean => matchesBucketGroup(name, group);
   return (buckets.length === 0 || buckets.some(isNamed)) && !except.some(isNamed);
 }

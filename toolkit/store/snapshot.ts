@@ -11,7 +11,7 @@ import type { LiveStore } from "../../os/store/live_store.ts";
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
 import { temporaryFolder } from "./pipes.ts";
-import type { Copied, TransferContext } from "./transfer_types.ts";
+import type { TransferContext, TransferEntry } from "./transfer_types.ts";
 
 /**
  * The most bytes of changes that are buffered in memory, and the overhead that is counted for each change in addition
@@ -24,7 +24,7 @@ export interface Snapshot extends AsyncDisposable {
   /** Whether some changes were unknown, so that the entries are not all from the same moment. */
   readonly lacksChanges: boolean;
   /** Reads the entries. Each call starts again from the first entry. */
-  entries(): AsyncIterable<Copied>;
+  entries(): AsyncIterable<TransferEntry>;
 }
 
 /** What {@link takeSnapshot} needs. */
@@ -65,17 +65,17 @@ async function writeFiles(
   { system: { clock }, progress }: SnapshotContext,
 ): Promise<Pick<Snapshot, "lacksChanges" | "entries">> {
   const files = { pages: join(folder, "pages.jsonl"), changes: join(folder, "changes.jsonl") };
-  const write = (path: string, entries: () => AsyncIterable<Copied>): Promise<number> =>
+  const write = (path: string, entries: () => AsyncIterable<TransferEntry>): Promise<number> =>
     writeBackup(path, { entries, revision: () => Promise.resolve(0) }, {
       store: "",
       time: 0,
       progress: path === files.pages ? progress : () => {},
     });
-  const bufferedChanges = new Map<string, Copied>();
+  const bufferedChanges = new Map<string, TransferEntry>();
   let bytes = 0;
   let hasChangesFile = false;
   let lacksChanges = false;
-  const changes = (): AsyncIterable<Copied> =>
+  const changes = (): AsyncIterable<TransferEntry> =>
     overlay(
       hasChangesFile ? backupSource(files.changes).entries() : [],
       [...bufferedChanges.values()].sort((a, b) => byUtf8(a.key, b.key)),
@@ -83,7 +83,7 @@ async function writeFiles(
   await write(files.pages, async function* () {
     for await (const page of pages) {
       const now = clock.wall();
-      const toCopied = ({ key, value, revision, ttl }: KvDumped): Copied => ({
+      const toCopied = ({ key, value, revision, ttl }: KvDumped): TransferEntry => ({
         key,
         value,
         revision,
@@ -115,11 +115,11 @@ async function writeFiles(
   };
 }
 
-type Entries = AsyncIterable<Copied> | Iterable<Copied>;
+type Entries = AsyncIterable<TransferEntry> | Iterable<TransferEntry>;
 
 /** Merges two sequences that are sorted by key. If both have a key, the entry from `newer` is used. */
-async function* overlay(older: Entries, newer: Entries): AsyncGenerator<Copied, void> {
-  const newerEntries = (async function* (): AsyncGenerator<Copied, undefined> {
+async function* overlay(older: Entries, newer: Entries): AsyncGenerator<TransferEntry, void> {
+  const newerEntries = (async function* (): AsyncGenerator<TransferEntry, undefined> {
     yield* newer;
   })();
   try {

@@ -13,14 +13,20 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { onInterruption } from "./interruption.ts";
-import { groupOf } from "./selection.ts";
-import type { Copied, OpenStore, Source, TransferContext, TransferOptions } from "./transfer_types.ts";
+import { bucketGroupOf } from "./selection.ts";
+import type {
+  OpenStore,
+  TransferContext,
+  TransferEntry,
+  TransferOptions,
+  TransferSource,
+} from "./transfer_types.ts";
 import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
 
-export type { Copied, OpenStore, Source, TransferContext, TransferOptions };
+export type { OpenStore, TransferContext, TransferEntry, TransferOptions, TransferSource };
 
 /** The key prefix of the command's temporary entries, such as those that it writes to learn a store's revision. */
-export const PROBES = "muon.probe/";
+export const PROBE_KEY_PREFIX = "muon.probe/";
 /**
  * The key prefix of outbox events. Their order must be preserved, because events are published in the order of their
  * revisions.
@@ -46,16 +52,16 @@ const CLOCK_REVISIONS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
 export function storeSource(
   store: OpenStore,
   context: TransferContext & { readonly withoutExpiries: boolean },
-  snapshot?: Pick<Source, "entries">,
-): Source {
+  snapshot?: Pick<TransferSource, "entries">,
+): TransferSource {
   const { kv, url } = store;
   const { system: { clock }, signal, note } = context;
   if (kv.dump === undefined && !context.withoutExpiries) {
-    throw refusal(
+    throw preconditionError(
       `The store ${url} cannot tell when its entries expire. Name the store behind it, or add --without_expiries to keep them for ever`,
     );
   }
-  const dump = async function* (): AsyncIterable<Copied> {
+  const dump = async function* (): AsyncIterable<TransferEntry> {
     const entries: AsyncIterable<KvDumped> = kv.dump?.({ signal }) ?? kv.list("", { signal });
     for await (const { key, value, revision, ttl } of entries) {
       yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
@@ -91,7 +97,7 @@ export function namespaceIn(url: string): string {
 }
 
 /** The numbers of entries that {@link transfer} has written, skipped and deleted. */
-export interface Transferred {
+export interface TransferResult {
   /** The number of entries written to the target. */
   readonly entries: number;
   /** The number of entries skipped because they had expired. */
@@ -107,10 +113,10 @@ export interface Transferred {
  * @throws {MuonError} `failed_precondition`, if a check fails.
  */
 export async function transfer(
-  source: Source,
+  source: TransferSource,
   target: OpenStore,
   options: TransferOptions,
-): Promise<Transferred> {
+): Promise<TransferResult> {
   const { system: { clock }, existing, progress, signal } = options;
   if (target.kv.can.evicts) {
     throw new MuonError("unimplemented", `${target.url} is a cache, which may drop the entries`, {
@@ -123,9 +129,9 @@ export async function transfer(
   for await (const { key, value } of source.entries()) {
     signal.throwIfAborted();
     total++;
-    if (!canStoreHold(target.kv, key)) unsupportedBuckets.add(groupOf(key));
+    if (!canStoreHold(target.kv, key)) unsupportedBuckets.add(bucketGroupOf(key));
     if (value.length <= target.kv.can.maxValue) continue;
-    throw refusal(
+    throw preconditionError(
       `The value of ${key} has ${value.length} bytes, and ${target.url} takes at most ${target.kv.can.maxValue}`,
     );
   }
@@ -134,7 +140,7 @@ export async function transfer(
   }
   if (existing === "refuse") await checkEmpty(target, options, covers);
   if (total === 0 && existing === "replace") {
-    throw refusal(`The source has no entries: --replace would only empty ${target.url}`);
+    throw preconditionError(`The source has no entries: --replace would only empty ${target.url}`);
   }
   const conflictingKeys = await checkUniqueFields(source, target, options);
   // Skip the check of fencing tokens for a store with per-key revisions. It grants no tokens, and one key's revision
@@ -144,14 +150,14 @@ export async function transfer(
   const result = { entries: 0, expired: 0, deleted: 0 };
   const writer = new BatchWriter(target.kv, options);
   const writtenKeys = new Set<string>();
-  const write = async ({ key, value, expires }: Copied) => {
+  const write = async ({ key, value, expires }: TransferEntry) => {
     const ttl = expires === undefined ? undefined : expires - clock.wall();
     if (ttl !== undefined && ttl <= 0) return void result.expired++;
     if (existing === "replace") writtenKeys.add(key);
     await writer.add({ key, value, ...(ttl === undefined ? {} : { ttl }) });
     progress(++result.entries, total);
   };
-  const events: Copied[] = [];
+  const events: TransferEntry[] = [];
   const advice = `${target.url} has only a part of the entries: repeat the command with --force`;
   await options.beforeWrites?.();
   signal.throwIfAborted();
@@ -212,16 +218,22 @@ export async function hasEntries(store: OpenStore, context: TransferContext): Pr
 }
 
 /** Returns the buckets in which a store has entries, under the names by which they are selected. */
-export async function groupsIn(store: OpenStore, context: TransferContext): Promise<ReadonlySet<string>> {
-  return new Set((await countsIn(store, context)).keys());
+export async function bucketGroupsIn(
+  store: OpenStore,
+  context: TransferContext,
+): Promise<ReadonlySet<string>> {
+  return new Set((await countEntriesByBucket(store, context)).keys());
 }
 
 /** Returns the number of entries in each bucket of a store, under the names by which buckets are selected. */
-export function countsIn({ kv }: OpenStore, context: TransferContext): Promise<ReadonlyMap<string, number>> {
+export function countEntriesByBucket(
+  { kv }: OpenStore,
+  context: TransferContext,
+): Promise<ReadonlyMap<string, number>> {
   return withIdleTimeout(context, async (signal, progressed) => {
     const groups = new Map<string, number>();
     for await (const { key } of kv.list("", { signal, progressed })) {
-      if (isData(key)) groups.set(groupOf(key), (groups.get(groupOf(key)) ?? 0) + 1);
+      if (isData(key)) groups.set(bucketGroupOf(key), (groups.get(bucketGroupOf(key)) ?? 0) + 1);
       progressed();
     }
     return groups;
@@ -229,7 +241,7 @@ export function countsIn({ kv }: OpenStore, context: TransferContext): Promise<R
 }
 
 /** Returns how many locks are held in a store. */
-export async function heldLocks({ kv }: OpenStore, { signal }: TransferContext): Promise<number> {
+export async function countHeldLocks({ kv }: OpenStore, { signal }: TransferContext): Promise<number> {
   if (storeWeaknessOf(kv.can) !== undefined) return 0;
   return (await Array.fromAsync(kv.list(`${LOCKS_BUCKET}/`, { signal }))).filter(({ key }) =>
     !key.endsWith(LOCK_QUEUE_SUFFIX)
@@ -283,7 +295,7 @@ export async function checkEmpty(
 ): Promise<void> {
   const bucket = (await firstKey(target, context, (key) => isData(key) && covers(key)))?.split("/", 1)[0];
   if (bucket === undefined) return;
-  throw refusal(
+  throw preconditionError(
     `${target.url} has entries already, such as in ${bucket}. --force overwrites those with the same keys; --replace also deletes the others`,
   );
 }
@@ -315,14 +327,16 @@ async function checkFencingTokens(
   if (next >= granted) return;
   const problem = `Fencing tokens and revisions would go back from ${granted} to ${next} in ${target.url}`;
   if (!options.allowLowerTokens) {
-    throw refusal(`${problem}. Reset those that your own databases keep, and add --allow_lower_tokens`);
+    throw preconditionError(
+      `${problem}. Reset those that your own databases keep, and add --allow_lower_tokens`,
+    );
   }
   options.note(problem);
 }
 
 /** Returns a store's current revision, by writing a temporary entry and deleting it again. */
 function probeRevision({ kv }: OpenStore, context: TransferContext): Promise<number> {
-  const key = PROBES + uuid(context.system.entropy);
+  const key = PROBE_KEY_PREFIX + uuid(context.system.entropy);
   return withIdleTimeout(context, async (signal) => {
     const revision = await kv.commit([{ key, value: new Uint8Array(), ttl: STORE_IDLE_TIMEOUT }], { signal });
     await kv.commit([{ key, value: null }], { signal });
@@ -357,10 +371,10 @@ async function withIdleTimeout<T>(
 }
 
 function isData(key: string): boolean {
-  return !key.startsWith(`${LOCKS_BUCKET}/`) && !key.startsWith(PROBES);
+  return !key.startsWith(`${LOCKS_BUCKET}/`) && !key.startsWith(PROBE_KEY_PREFIX);
 }
 
 /** Returns the `failed_precondition` error for a check that has failed. */
-export function refusal(message: string): MuonError {
+export function preconditionError(message: string): MuonError {
   return new MuonError("failed_precondition", message, { id: "muon.kv" });
 }

@@ -20,7 +20,7 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { manualWall } from "../../tests/support/stores.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
-import { spool } from "./pipes.ts";
+import { spoolToTemporaryFile } from "./pipes.ts";
 import { hasEntries, storeSource, transfer } from "./transfer.ts";
 import { NEEDS_POSIX } from "../../tests/support/systems.ts";
 
@@ -223,7 +223,10 @@ test(
 
 test("an interrupted restore removes its copy of a pipe before it waits for anything", async () => {
   const interrupt = new AbortController();
-  await using copy = await spool("-", { signal: interrupt.signal, input: () => [utf8("secret")] });
+  await using copy = await spoolToTemporaryFile("-", {
+    signal: interrupt.signal,
+    input: () => [utf8("secret")],
+  });
   interrupt.abort();
   assert.throws(() => statSync(copy.path), { code: "ENOENT" });
 });

@@ -9,15 +9,15 @@ import type { Kv, KvEntry } from "../../os/store/kv.ts";
 import type { System } from "../../runtime/system/platform.ts";
 
 /** An entry that is being transferred, with its absolute expiry time. */
-export interface Copied extends KvEntry {
+export interface TransferEntry extends KvEntry {
   /** When the entry expires, in ms since the epoch, or `undefined` if it never does. */
   readonly expires: number | undefined;
 }
 
 /** The source of a transfer: a store or a backup. */
-export interface Source {
+export interface TransferSource {
   /** Reads the source's entries. Each call starts again from the first entry. */
-  entries(): AsyncIterable<Copied>;
+  entries(): AsyncIterable<TransferEntry>;
   /** Returns a revision above all the fencing tokens that the source has granted. */
   revision(): Promise<number>;
   /**
@@ -33,11 +33,11 @@ export interface Source {
   /** Whether `covers` excludes any key. Known only after the entries have been read. @default {false} */
   isPartial?(): boolean;
   /** Returns where the entries come from. Known only after they have been read. @default {the origin is unknown} */
-  readonly origin?: (() => Origin) | undefined;
+  readonly origin?: (() => SourceOrigin) | undefined;
 }
 
 /** Where the entries of a source come from. */
-export interface Origin {
+export interface SourceOrigin {
   /** The name of the store or the file, with the selected buckets. It stays the same when the entries change. */
   readonly name: string;
   /** The namespace of the store that held the entries. Empty if that store had no namespace. */

@@ -10,7 +10,7 @@ import { bucketOf, type Kv, type KvEntry } from "../../os/store/kv.ts";
 import { fieldValueOf } from "../../os/store/memory_search.ts";
 import { notUniqueError, notUniqueField } from "../../os/store/unique.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { OpenStore, Source, TransferContext, TransferOptions } from "./transfer_types.ts";
+import type { OpenStore, TransferContext, TransferOptions, TransferSource } from "./transfer_types.ts";
 
 /** Returns the unique fields of a store. */
 export async function uniqueFieldsOf(kv: Kv & Partial<Db>): Promise<readonly DbField[]> {
@@ -29,7 +29,7 @@ export async function uniqueFieldsOf(kv: Kv & Partial<Db>): Promise<readonly DbF
  * @throws {MuonError} `failed_precondition`, with the keys of the duplicates.
  */
 export async function checkUniqueFields(
-  source: Source,
+  source: TransferSource,
   target: OpenStore,
   options: TransferOptions,
 ): Promise<ReadonlySet<string>> {
@@ -48,7 +48,7 @@ export async function checkUniqueFields(
 
 /** Makes the unique fields of the source unique in the target, after the entries were written. */
 export async function addUniqueFields(
-  source: Source,
+  source: TransferSource,
   target: OpenStore,
   { note }: TransferContext,
 ): Promise<void> {
@@ -70,7 +70,7 @@ export async function addUniqueFields(
 
 async function checkField(
   { table, field }: DbField,
-  { source, target }: { readonly source: Source; readonly target: OpenStore },
+  { source, target }: { readonly source: TransferSource; readonly target: OpenStore },
   { system: { clock }, existing, signal }: TransferOptions,
 ): Promise<string[]> {
   /** For the hash of each value of the field, the keys of the rows that will have that value. */

@@ -7,7 +7,7 @@
 
 import { AUTH_BUCKET, SECRETS_PREFIX, SIGNING_KEY } from "../../os/auth/layout.ts";
 import { brokerOfKey, OUTBOX_PREFIXES } from "../../os/outbox/outbox_entries.ts";
-import type { Source } from "./transfer_types.ts";
+import type { TransferSource } from "./transfer_types.ts";
 
 /** The store that the entries are written to. */
 export interface Destination {
@@ -23,7 +23,10 @@ export interface Destination {
  * Wraps a source, and adds a method that returns warnings about its entries. The warnings are known only after the
  * entries have been read.
  */
-export function withWarnings(source: Source, destination: Destination): Source & { warnings(): string[] } {
+export function withWarnings(
+  source: TransferSource,
+  destination: Destination,
+): TransferSource & { warnings(): string[] } {
   const brokers = new Set<string>();
   let hasSigningKey = false;
   return {

@@ -12,11 +12,11 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { onInterruption } from "./interruption.ts";
 import {
   type OpenStore,
-  refusal,
-  type Source,
+  preconditionError,
   transfer,
   type TransferOptions,
-  type Transferred,
+  type TransferResult,
+  type TransferSource,
 } from "./transfer.ts";
 
 /** An open store that a transfer can write workflow runs to. */
@@ -27,13 +27,13 @@ export interface TargetStore extends OpenStore {
 
 /** Like `transfer`, but also repairs the workflow runs afterwards, so that no run is left stuck. */
 export async function transferWithWorkflows(
-  source: Source,
+  source: TransferSource,
   target: TargetStore,
   options: TransferOptions,
-): Promise<Transferred> {
+): Promise<TransferResult> {
   const { system: { clock }, signal, note } = options;
   const keysByWorkflow = new Map<string, WorkflowKeys>();
-  const checkedSource: Source = {
+  const checkedSource: TransferSource = {
     ...source,
     async *entries() {
       for await (const entry of source.entries()) {
@@ -68,7 +68,7 @@ function checkTarget({ kv }: OpenStore): void {
   try {
     checkAbilities(kv);
   } catch (error) {
-    throw refusal(
+    throw preconditionError(
       `${
         MuonError.from(error).detail
       }. Write them there with --buckets muon.flow, and the rest here with --except muon.flow`,

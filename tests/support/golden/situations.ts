@@ -15,8 +15,8 @@ import { EDGE_NODE } from "../../../runtime/system/edge_key.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { registerDead, serving } from "../../../testing/conformance/part.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import type { InputContext } from "../../../toolkit/bot/input.ts";
-import { OUTPUT_TYPE } from "../../../toolkit/cli/proxy.ts";
+import type { ChatAdapterContext } from "../../../toolkit/bot/chat_adapter.ts";
+import { OUTPUT_CONTENT_TYPE } from "../../../toolkit/cli/proxy.ts";
 import { EVENT_SITUATIONS } from "./event_situations.ts";
 import { FILES } from "./files.ts";
 import type { Run } from "./run.ts";
@@ -319,7 +319,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
       run.shop.network.fetch(url, { method, headers, body: '{"args":["dev"]}' }),
   "the server returns 502": (run) => run.fetch = () => new Response("", { status: 502 }),
   "the server hangs up": (run) =>
-    run.fetch = () => new Response("{}", { headers: { "content-type": OUTPUT_TYPE } }),
+    run.fetch = () => new Response("{}", { headers: { "content-type": OUTPUT_CONTENT_TYPE } }),
   "the server is silent": (run) =>
     run.fetch = async (request) => {
       await run.shop.clock.advance(20_000);
@@ -333,7 +333,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   // Inputs of muon bot
   "the module exports nothing": (run) => exportDefault(run, undefined),
   "a chat command never ends"(run) {
-    exportDefault(run, ({ log }: InputContext) => ({
+    exportDefault(run, ({ log }: ChatAdapterContext) => ({
       async *messages() {
         yield { user: "U1", text: "list --watch" };
       },

@@ -9,13 +9,13 @@ import { patternMatchesAnyRecord } from "../../../web/routing/exposure.ts";
 import type { ListedGateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
 import type { CommandLine } from "../../process/command_line.ts";
-import { type Command, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
+import { type Command, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "./flags.ts";
 import { serveApi, type ServeOptions } from "./serve.ts";
-import { HANDOVER, newsLine, WITH_REQUESTS } from "./handover.ts";
+import { gatewayMessageLine, HANDOVER, HANDOVER_WITH_REQUESTS } from "./handover.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN_TIMEOUT = 10_000;
@@ -24,7 +24,7 @@ const DRAIN_TIMEOUT = 10_000;
  * The options that `runGateway` passes in code instead of as flags. If `web` is set, the command has no flag
  * `--api_web`.
  */
-export interface ApiCode extends Pick<ServeOptions, "web" | "withScope"> {
+export interface ApiCommandOptions extends Pick<ServeOptions, "web" | "withScope"> {
   /**
    * Called once the gateway listens. Returns the extra time that the process may need to shut down after the command
    * has ended, in ms.
@@ -33,7 +33,7 @@ export interface ApiCode extends Pick<ServeOptions, "web" | "withScope"> {
 }
 
 /** Returns the `muon api` command. */
-export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
+export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}): Command {
   const { api_web: _, ...flagsWithoutWeb } = API_FLAGS;
   return defineCommand({
     summary: "Serves methods as a REST API to browsers, phones and partners",
@@ -64,15 +64,15 @@ export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
       const { flags } = line;
       const handover = line.system.platform.env(HANDOVER);
       const isForDev = handover !== undefined;
-      const claimPort = isForDev ? () => io.out(newsLine({ state: "loaded" })) : undefined;
+      const claimPort = isForDev ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
       const { onError } = line.options;
       await using reports = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
       await using api = await serveApi({ ...line, log: reports?.log ?? line.log }, {
         web,
         withScope,
         claimPort,
-        record: handover === WITH_REQUESTS
-          ? (request) => io.out(newsLine({ state: "request", request }))
+        record: handover === HANDOVER_WITH_REQUESTS
+          ? (request) => io.out(gatewayMessageLine({ state: "request", request }))
           : undefined,
       });
       const { gateway } = api;
@@ -90,9 +90,9 @@ export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
       }
       const timeAfterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
       io.endWithin?.(DRAIN_TIMEOUT + timeAfterDrain + 1_000);
-      if (isForDev) io.out(newsLine({ state: "ready", paths: gateway.paths }));
+      if (isForDev) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
       else printRoutes(io, { url: api.url, gateway, isWaiting: missingServices.length > 0 });
-      await interrupted(io).catch(() => {});
+      await untilInterrupted(io).catch(() => {});
       await api.drain(AbortSignal.timeout(DRAIN_TIMEOUT));
       throw io.signal.reason;
     },
@@ -122,16 +122,16 @@ function printRoutes(
   for (const { method, path, service, methods, stream, by } of lines) {
     const notes = [stream ? "stream" : "", by].filter((note) => note !== "").join("  ");
     io.out(
-      `  ${method.padEnd(7)}${clean(path).padEnd(width)}  ${clean(service)} ${clean(methods.join(" "))}${
-        notes === "" ? "" : `  ${dim(notes)}`
-      }\n`,
+      `  ${method.padEnd(7)}${sanitize(path).padEnd(width)}  ${sanitize(service)} ${
+        sanitize(methods.join(" "))
+      }${notes === "" ? "" : `  ${dim(notes)}`}\n`,
     );
   }
   const printedPaths = lines.flatMap(({ method, path, methods }) =>
     methods.map((member) => `${method} ${path.replace("…", member)}`)
   );
   for (const otherPath of paths.filter((path) => !printedPaths.includes(path))) {
-    io.out(`  ${dim(clean(otherPath.replace(/^\w+ /, (method) => method.padEnd(7))))}\n`);
+    io.out(`  ${dim(sanitize(otherPath.replace(/^\w+ /, (method) => method.padEnd(7))))}\n`);
   }
 }
 

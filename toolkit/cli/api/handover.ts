@@ -14,19 +14,19 @@ export { HANDOVER } from "../../../runtime/system/under_dev.ts";
  * The value of the variable `HANDOVER` with which `muon dev` also asks for a message about each request. These messages
  * are optional because the `muon dev` of an earlier release could not read them.
  */
-export const WITH_REQUESTS = "requests";
+export const HANDOVER_WITH_REQUESTS = "requests";
 
 /**
- * The prefix of each output line that carries a {@link GatewayNews}. It separates these lines from those that the
+ * The prefix of each output line that carries a {@link GatewayDevMessage}. It separates these lines from those that the
  * site's own code prints.
  */
-export const NEWS_MARK = "muon-gateway ";
+export const GATEWAY_MESSAGE_PREFIX = "muon-gateway ";
 
 /**
  * A message from the gateway to `muon dev`. `loaded`: the site has loaded and needs the port. `ready`: the gateway
  * listens. `request`: the gateway has responded to a request.
  */
-export type GatewayNews = { readonly state: "loaded" } | {
+export type GatewayDevMessage = { readonly state: "loaded" } | {
   readonly state: "ready";
   readonly paths: readonly string[];
 } | { readonly state: "request"; readonly request: RecordedRequest };
@@ -39,8 +39,8 @@ const PORT_TIMEOUT = 5_000;
 const RETRY_DELAY = 10;
 
 /** Formats a message for `muon dev` as a line of output. */
-export function newsLine(message: GatewayNews): string {
-  return `${NEWS_MARK}${JSON.stringify(message)}\n`;
+export function gatewayMessageLine(message: GatewayDevMessage): string {
+  return `${GATEWAY_MESSAGE_PREFIX}${JSON.stringify(message)}\n`;
 }
 
 /** Calls `listen`, and retries for a limited time while the port is in use. */

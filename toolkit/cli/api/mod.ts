@@ -21,8 +21,8 @@ import type { ModuleLoading } from "../../../runtime/system/platform.ts";
 import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
 import { withoutNull } from "../../../runtime/util/without_null.ts";
 import { asksForHelp } from "../../../runtime/config/command_line.ts";
-import { type CommandLine, flagsHelp } from "../../process/command_line.ts";
-import { fail, run } from "../run_command.ts";
+import { type CommandLine, meshFlagsHelpText } from "../../process/command_line.ts";
+import { reportFailure, run } from "../run_command.ts";
 import { terminal } from "../terminal.ts";
 import { commandFlagLines } from "../view/flag_lines.ts";
 import { apiCommand } from "./api_command.ts";
@@ -65,7 +65,7 @@ export async function runGateway(
   const [command, args] = [apiCommand({ web, withScope, started }), process.argv.slice(2)];
   if (asksForHelp(args)) {
     const flags = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
-    io.out(`${command.summary}.\n\n${flags}\n${await flagsHelp()}`);
+    io.out(`${command.summary}.\n\n${flags}\n${await meshFlagsHelpText()}`);
     process.exit(0);
   }
   // Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while the gateway
@@ -88,7 +88,7 @@ export async function runGateway(
   // process.
   const listener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
   if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotRun);
-  const exitCode = await run(entry, args, io, runOptions).catch((error) => fail(io, error));
+  const exitCode = await run(entry, args, io, runOptions).catch((error) => reportFailure(io, error));
   const errors: unknown[] = [];
   if (startedLine !== undefined) {
     using deadline = deadlineIn(startedLine.system.clock, stopTimeout);

@@ -38,12 +38,12 @@ import { loadWeb } from "./web_file.ts";
 import { whenPortIsFree } from "./handover.ts";
 
 /** The parsed command line of a command that has the gateway's flags. */
-export type ApiLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>;
+export type ApiCommandLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>;
 
 /** Options of {@link serveApi}. */
 export interface ServeOptions {
   /** The settings of the gateway. @default {the flags of the command line} */
-  readonly flags?: ApiLine["flags"];
+  readonly flags?: ApiCommandLine["flags"];
   /** The site. @default {that of `--api_web`, if the flag is set} */
   readonly web?: Web | undefined;
   /** Gives each request an async context of its own. @default {none} */
@@ -69,7 +69,7 @@ export interface ApiServer extends GuardedServer {
  *
  * @throws {CommandError} If a flag is wrong.
  */
-export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promise<ApiServer> {
+export async function serveApi(line: ApiCommandLine, options: ServeOptions = {}): Promise<ApiServer> {
   const opened: AsyncDisposable[] = [];
   const close = async (): Promise<void> => {
     for (const resource of opened.splice(0).reverse()) await resource[Symbol.asyncDispose]();
@@ -83,7 +83,7 @@ export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promi
 }
 
 async function startGateway(
-  line: ApiLine,
+  line: ApiCommandLine,
   { flags = line.flags, web: webFromCode, withScope, isPrivate = false, claimPort, record }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {

@@ -4,14 +4,14 @@ import type { CommandLine } from "../../process/command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
 import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";
 import { serveChat } from "../../bot/chat.ts";
-import type { Input, InputContext } from "../../bot/input.ts";
+import type { ChatAdapter, ChatAdapterContext } from "../../bot/chat_adapter.ts";
 import { runShell } from "../../bot/shell.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
-import { openOps, STATS_ADDRESS } from "../../serving/ops.ts";
+import { openOps, STATS_ADDRESS_FLAG } from "../../serving/ops.ts";
 import { defineCommand, listOf, wrongUse } from "../command.ts";
 import { reportBug } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean } from "../view/style.ts";
+import { sanitize } from "../view/style.ts";
 
 const FLAGS = {
   inputs: {
@@ -32,7 +32,7 @@ const FLAGS = {
   slack_url: { type: "string", help: "Slack's API", default: "https://slack.com/api" },
   discord_token: { type: "string", help: "Bot token" },
   discord_url: { type: "string", help: "Discord's API", default: "https://discord.com/api/v10" },
-  ...STATS_ADDRESS,
+  ...STATS_ADDRESS_FLAG,
 } as const satisfies OwnFlags;
 
 export default defineCommand({
@@ -74,7 +74,7 @@ export default defineCommand({
       const chats = await Promise.all(
         inputNames.filter((name) => name !== "terminal").map(async (name) => {
           const log = (text: string) =>
-            io.err(`${io.json ? jsonLine({ input: name, text }) : clean(`${name}  ${text}`)}\n`);
+            io.err(`${io.json ? jsonLine({ input: name, text }) : sanitize(`${name}  ${text}`)}\n`);
           const context = { clock, signal, log };
           return { context, input: await createInput(name, { line, context }) };
         }),
@@ -104,9 +104,9 @@ async function createInput(
   name: string,
   { line: { flags, system }, context }: {
     readonly line: CommandLine<typeof FLAGS>;
-    readonly context: InputContext;
+    readonly context: ChatAdapterContext;
   },
-): Promise<Input> {
+): Promise<ChatAdapter> {
   const requireToken = (flag: "slack_token" | "slack_app_token" | "discord_token"): string => {
     const token = flags[flag]?.trim() ?? "";
     // Accept only visible ASCII characters: `fetch` would reject any other token with an error that reveals the token.

@@ -16,7 +16,7 @@ import { readInput, readItems } from "../input.ts";
 import { describeRecord, pinToNodeOptions, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 export default defineCommand({
   summary: "Calls a method and prints what it returns; a stream is printed as it comes",
@@ -209,5 +209,5 @@ function warnOfIgnoredFields(
 }
 
 function warn(io: Io, note: string): void {
-  io.err(`${io.json ? jsonLine({ note }) : `${styleOf(io).yellow("warning")}  ${clean(note)}`}\n`);
+  io.err(`${io.json ? jsonLine({ note }) : `${styleOf(io).yellow("warning")}  ${sanitize(note)}`}\n`);
 }

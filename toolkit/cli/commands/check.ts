@@ -13,11 +13,11 @@ import { writeEditionAdvice } from "../edition_advice.ts";
 import { requireEntries } from "../dev/entries.ts";
 import { projectFiles } from "../project_defaults.ts";
 import { writeNote } from "../errors.ts";
-import { describeRecord, eachNode } from "../nodes.ts";
-import { readServices, saveServices, stableForm } from "../saved_services.ts";
+import { callEachNode, describeRecord } from "../nodes.ts";
+import { readServices, saveServices, toStableFormat } from "../saved_services.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 type CheckCommandLine = CommandLine<typeof COMMON_FLAGS>;
 type ServiceDescription = Omit<Description, "node">;
@@ -86,7 +86,7 @@ export default defineCommand({
     if (findings.length > 0 || isOffline && cannotStart) return 1;
     if (save !== undefined) {
       await saveServices(save, checked);
-      if (!io.json) io.out(`${save} describes ${clean(checked.map(({ name }) => name).join(", "))}\n`);
+      if (!io.json) io.out(`${save} describes ${sanitize(checked.map(({ name }) => name).join(", "))}\n`);
     }
     return 0;
   },
@@ -133,7 +133,7 @@ async function pairsWithSaved(
     checked.push(...await servicesOfEntry(file, describeOptionsOf(io, line)));
   }
   if (saved === undefined) return { pairs: [], alone: [], checked };
-  const services = stableForm(checked);
+  const services = toStableFormat(checked);
   const pairs = saved.flatMap((before): VersionPair | VersionPair[] => {
     const { name, version } = before;
     const versions = services.filter((service) => service.name === name);
@@ -326,7 +326,7 @@ function adviceFor({ data }: Finding): string {
 }
 
 function titleOf({ before, after }: VersionPair): string {
-  return `${clean(after.name)} ${clean(before.version)} → ${clean(after.version)}`;
+  return `${sanitize(after.name)} ${sanitize(before.version)} → ${sanitize(after.version)}`;
 }
 
 /** Returns a breaking change for each HTTP route that was removed or changed. */
@@ -369,7 +369,7 @@ async function callersOf(io: Io, line: CheckCommandLine): Promise<ReadonlyMap<st
   const records = (await allServices(await line.registry(), io.signal)).flatMap((service) => service.records);
   const callers = new Map<string, Set<string>>();
   for (
-    const { record, value } of await eachNode<Stats>(line, records, {
+    const { record, value } of await callEachNode<Stats>(line, records, {
       endpoint: "Debug.Stats",
       signal: io.signal,
     })
@@ -395,7 +395,7 @@ function printReport(
   const reason = against === undefined ? "no other version is running" : `it is not in ${against}`;
   for (const { name, version } of alone) {
     io.out(
-      `${yellow("!")} ${clean(name)} ${clean(version)}: nothing to compare, ${reason}\n`,
+      `${yellow("!")} ${sanitize(name)} ${sanitize(version)}: nothing to compare, ${reason}\n`,
     );
   }
   for (const { before, after } of pairs) {
@@ -406,11 +406,11 @@ function printReport(
     if (pairFindings.length === 0) io.out(`${green("✓")} ${title}: breaks no caller\n`);
     else io.out(`${red("✗")} ${title}\n`);
     for (const { endpoint, data, what, callers } of pairFindings) {
-      const callersText = callers.length === 0 ? "" : dim(`  called by ${clean(callers.join(", "))}`);
-      io.out(`    ${clean(endpoint)}${data === undefined ? "" : ":"} ${clean(what)}${callersText}\n`);
+      const callersText = callers.length === 0 ? "" : dim(`  called by ${sanitize(callers.join(", "))}`);
+      io.out(`    ${sanitize(endpoint)}${data === undefined ? "" : ":"} ${sanitize(what)}${callersText}\n`);
     }
     for (const warning of warningsOf({ before, after }, accepted)) {
-      io.out(`    ${yellow("!")} ${clean(warning)}\n`);
+      io.out(`    ${yellow("!")} ${sanitize(warning)}\n`);
     }
   }
   for (const advice of new Set(findings.map(adviceFor))) io.err(`    → ${advice}\n`);
@@ -419,7 +419,7 @@ function printReport(
   }
   const names = new Set(findings.flatMap(({ data }) => data?.name ?? []));
   if (names.size > 0) {
-    const list = clean([...accepted, ...names].join(","));
+    const list = sanitize([...accepted, ...names].join(","));
     io.err(`    → once no such data is left, add --accept ${list}: docs/guides/versions.md#stored-data\n`);
   }
 }

@@ -1,10 +1,10 @@
 /** `muon completion` */
 import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 import type { CommandLine } from "../../process/command_line.ts";
-import { COMMON_FLAGS, defineCommand, type Word, wrongUse } from "../command.ts";
+import { type ArgumentKind, COMMON_FLAGS, defineCommand, wrongUse } from "../command.ts";
 import { COMMANDS, findCommand } from "../commands.ts";
 import { allServices, memberOf, methodsOf } from "../services.ts";
-import { clean } from "../view/style.ts";
+import { sanitize } from "../view/style.ts";
 
 /** The command that the shell scripts run to get completions for the words after `--`. */
 const COMPLETE_COMMAND = "muon completion words --";
@@ -60,7 +60,10 @@ export default defineCommand({
       const emptyAfterTimeout = new Promise<readonly string[]>((resolve) =>
         setTimeout(resolve, COMPLETION_TIMEOUT, []).unref()
       );
-      const completions = await Promise.race([candidates(line, words).catch(() => []), emptyAfterTimeout]);
+      const completions = await Promise.race([
+        completionCandidates(line, words).catch(() => []),
+        emptyAfterTimeout,
+      ]);
       io.out(completions.map((word) => `${word}\n`).join(""));
       return 0;
     }
@@ -74,7 +77,10 @@ export default defineCommand({
 });
 
 /** Returns the completions for the last word. Commands and flags are followed by a tab and their description. */
-export async function candidates(line: CommandLine, words: readonly string[]): Promise<readonly string[]> {
+export async function completionCandidates(
+  line: CommandLine,
+  words: readonly string[],
+): Promise<readonly string[]> {
   const last = unquoted(words.at(-1) ?? "");
   const earlierWords = words.slice(0, -1).filter((word) => !word.startsWith("-"));
   const [name, ...commandArgs] = earlierWords;
@@ -86,7 +92,7 @@ export async function candidates(line: CommandLine, words: readonly string[]): P
       flag.startsWith(last)
     );
   }
-  const kind: Word | undefined = name === undefined ? "command" : command?.words[commandArgs.length];
+  const kind: ArgumentKind | undefined = name === undefined ? "command" : command?.words[commandArgs.length];
   const completions = kind === undefined ? [] : await completionsOfKind(kind, line, commandArgs);
   return completions.filter((word) => word.startsWith(last));
 }
@@ -97,7 +103,7 @@ function unquoted(word: string): string {
 }
 
 async function completionsOfKind(
-  kind: Word,
+  kind: ArgumentKind,
   line: CommandLine,
   commandArgs: readonly string[],
 ): Promise<readonly string[]> {
@@ -109,10 +115,10 @@ async function completionsOfKind(
     case "shell":
       return Object.keys(SCRIPTS);
     case "service":
-      return (await allServices(await line.registry())).map(({ name }) => clean(name));
+      return (await allServices(await line.registry())).map(({ name }) => sanitize(name));
     case "method": {
       const records = await (await line.registry()).getService(commandArgs[0]!);
-      return methodsOf(records).map((method) => clean(memberOf(method)));
+      return methodsOf(records).map((method) => sanitize(memberOf(method)));
     }
     case "topic": {
       const services = await allServices(await line.registry());
@@ -121,7 +127,7 @@ async function completionsOfKind(
       );
       const brokerTopics = (await (await line.registry()).getService(BROKER_SERVICE))
         .flatMap(({ nodes }) => nodes.flatMap(({ metadata }) => metadata.topic ?? []));
-      return [...new Set([...topics, ...brokerTopics])].map(clean).sort();
+      return [...new Set([...topics, ...brokerTopics])].map(sanitize).sort();
     }
     default:
       return [];

@@ -6,7 +6,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { runMuon } from "../../../tests/support/run_muon.ts";
 import { without } from "../../../tools/programs.ts";
-import { candidates } from "./completion.ts";
+import { completionCandidates } from "./completion.ts";
 import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
 const names = [
@@ -64,6 +64,6 @@ test("fish offers names as text", { skip: without("fish") }, async () => {
 
 test("a word that is begun with quotes is completed", async () => {
   for (const begun of ["\\fi", "'fi", '"f"i']) {
-    assert.deepEqual(await candidates({}, ["completion", begun]), ["fish"]);
+    assert.deepEqual(await completionCandidates({}, ["completion", begun]), ["fish"]);
   }
 });

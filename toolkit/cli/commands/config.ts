@@ -12,10 +12,10 @@ import {
 import { isEqual, jsonOrText, leaves, merge, type Tree, treeOf } from "../../../os/config/tree.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
-import { noteEffect } from "../config_effect.ts";
+import { reportConfigEffect } from "../config_effect.ts";
 import { writeNote } from "../errors.ts";
 import { readInput } from "../input.ts";
-import { noteOtherStores } from "../other_backends.ts";
+import { warnOfOtherStores } from "../other_backends.ts";
 import { jsonLine } from "../view/json.ts";
 import { table } from "../view/table.ts";
 
@@ -94,9 +94,9 @@ export default defineCommand({
         options: { author, comment },
       });
       printConfigs(io, [config]);
-      const elsewhere = await noteOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
+      const elsewhere = await warnOfOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
       const storedPaths = [...leaves(config.values).keys()];
-      await noteEffect(io, line, {
+      await reportConfigEffect(io, line, {
         layer: name,
         version: config.version,
         paths,

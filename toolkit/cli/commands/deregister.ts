@@ -1,13 +1,13 @@
 /** `muon deregister` */
 import { checked, defineCommand, wrongUse } from "../command.ts";
-import { EXAMPLE, readRecord } from "../record.ts";
+import { EXAMPLE_RECORD, readRecord } from "../record.ts";
 import { jsonLine } from "../view/json.ts";
 
 export default defineCommand({
   summary: "Takes nodes of a service out of the registry",
   usage: "service JSON",
   words: ["any", "any"],
-  examples: [`deregister service ${EXAMPLE}`],
+  examples: [`deregister service ${EXAMPLE_RECORD}`],
   details: "A node that runs comes back with its next renewal, within 20 seconds.",
   needs: "registry",
   changes: true,

@@ -3,17 +3,17 @@ import { relative } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
-import { checked, defineCommand, interrupted, type Io, wrongUse } from "../command.ts";
+import { checked, defineCommand, type Io, untilInterrupted, wrongUse } from "../command.ts";
 import { EditionHint } from "../dev/edition_hint.ts";
-import { findEntries, NAME_ENTRIES, requireEntries } from "../dev/entries.ts";
+import { findEntries, NAME_ENTRIES_ADVICE, requireEntries } from "../dev/entries.ts";
 import type { DevServers } from "../dev/servers.ts";
-import { type DevEvent, NO_SERVICE, Supervisor } from "../dev/supervisor.ts";
+import { type DevEvent, NO_SERVICE_DETAIL, Supervisor } from "../dev/supervisor.ts";
 import { Watcher } from "../dev/watcher.ts";
 import { Workspace } from "../dev/workspace.ts";
 import { writeNote } from "../errors.ts";
 import { projectFiles } from "../project_defaults.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import { FileRuntimes } from "../dev/file_runtime.ts";
 
@@ -99,7 +99,7 @@ export default defineCommand({
       });
     const site = servers?.site;
     if (site !== undefined) {
-      await Promise.race([Promise.all([site.start(), workspace.track([site.file])]), interrupted(io)]);
+      await Promise.race([Promise.all([site.start(), workspace.track([site.file])]), untilInterrupted(io)]);
     }
     if (servers !== undefined) reportServers(io, servers);
     for (let changed: readonly string[] = [];;) {
@@ -129,7 +129,7 @@ function reportServers(io: Io, { web, api, paths }: DevServers): void {
   const { bold, dim } = styleOf(io);
   const served = paths === undefined ? "every method, " : "";
   io.out(`web  ${bold(web)}      api  ${bold(api)}  ${dim(`(${served}this machine only)`)}\n`);
-  for (const path of paths ?? []) io.out(`  ${dim(clean(path))}\n`);
+  for (const path of paths ?? []) io.out(`  ${dim(sanitize(path))}\n`);
 }
 
 /**
@@ -141,14 +141,14 @@ function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess
   const broken = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
   if (io.json) return io.out(`${jsonLine({ ...event, hint: undefined, file, ...broken && { broken } })}\n`);
   const { green, red, yellow } = styleOf(io);
-  const name = clean(file);
+  const name = sanitize(file);
   if (event.event === "waiting") {
-    const statusText = `is not ready (${clean(event.unready)}); the old process keeps running`;
+    const statusText = `is not ready (${sanitize(event.unready)}); the old process keeps running`;
     return io.out(`${yellow("waiting")}  ${name}  ${statusText}\n`);
   }
   if (event.event === "ready" && event.unready !== undefined) {
     return io.out(
-      `${yellow("started")}  ${name}  in ${event.ms} ms, but is not ready (${clean(event.unready)})\n`,
+      `${yellow("started")}  ${name}  in ${event.ms} ms, but is not ready (${sanitize(event.unready)})\n`,
     );
   }
   if (event.event === "ready") {
@@ -159,13 +159,15 @@ function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess
   if (event.event === "stopped") {
     return io.out(`stopped  ${name}  was removed, or no longer runs a service\n`);
   }
-  if (event.event === "starting") return io.out(`${yellow("starting")}  ${name}  ${clean(event.detail)}\n`);
-  if (isGuess && event.event === "failed" && event.detail === NO_SERVICE && !event.running) {
+  if (event.event === "starting") {
+    return io.out(`${yellow("starting")}  ${name}  ${sanitize(event.detail)}\n`);
+  }
+  if (isGuess && event.event === "failed" && event.detail === NO_SERVICE_DETAIL && !event.running) {
     io.err(`${yellow("skipped")}  ${name}  imports run or createService, but starts no service\n`);
-    return io.err(`    → ${NAME_ENTRIES}\n`);
+    return io.err(`    → ${NAME_ENTRIES_ADVICE}\n`);
   }
   const suffix = event.event === "failed" && event.running ? "; the old process keeps running" : "";
-  io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${suffix}\n`);
-  io.err(`    → fix ${clean(broken ?? file)} and save it to start it again\n`);
-  if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${clean(event.hint)}\n`);
+  io.err(`${red(event.event)}  ${name}: ${sanitize(event.detail)}${suffix}\n`);
+  io.err(`    → fix ${sanitize(broken ?? file)} and save it to start it again\n`);
+  if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${sanitize(event.hint)}\n`);
 }

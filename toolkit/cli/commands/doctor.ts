@@ -6,11 +6,11 @@ import { registryFailure } from "../check_records.ts";
 import { CHECKS } from "../checks.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { withCauses } from "../finding_causes.ts";
-import type { Finding, Survey } from "../findings.ts";
-import { eachNode, isAlive } from "../nodes.ts";
-import { allServices, shortIds, unreadableIn } from "../services.ts";
+import type { Finding, MeshSnapshot } from "../findings.ts";
+import { callEachNode, isAlive } from "../nodes.ts";
+import { allServices, shortIds, unreadableRecordText } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 const RUNTIME_NAMES: Readonly<Record<string, string>> = { deno: "Deno", bun: "Bun", node: "Node" };
 
@@ -47,7 +47,7 @@ export default defineCommand({
       const ms = Math.round(clock.now() - startedAt);
       const what = `${records.length} ${records.length === 1 ? "record" : "records"} read in ${ms} ms`;
       findings.push(
-        records.length > 0 || unreadableIn(registry) !== undefined ? { ok: true, what } : {
+        records.length > 0 || unreadableRecordText(registry) !== undefined ? { ok: true, what } : {
           ok: "warn",
           what,
           next:
@@ -58,11 +58,11 @@ export default defineCommand({
       io.signal.throwIfAborted();
       findings.push(registryFailure(registry, error));
     }
-    const answers = (await eachNode(line, records, { endpoint: "Debug.Stats", signal: io.signal }))
+    const answers = (await callEachNode(line, records, { endpoint: "Debug.Stats", signal: io.signal }))
       .map(({ value, ...answer }) =>
         answer.error === undefined ? { ...answer, value: readStats(value) } : answer
       );
-    const snapshot: Survey = {
+    const snapshot: MeshSnapshot = {
       line,
       registry,
       registered: records,
@@ -82,8 +82,8 @@ export default defineCommand({
       const { green, yellow, red, dim } = styleOf(io);
       for (const { ok, what, next, cause } of findingsWithCauses) {
         const mark = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
-        io.out(`${mark} ${clean(what)}\n${next === undefined ? "" : dim(`    → ${clean(next)}\n`)}`);
-        if (cause !== undefined) io.out(`    cause: ${clean(cause)}\n`);
+        io.out(`${mark} ${sanitize(what)}\n${next === undefined ? "" : dim(`    → ${sanitize(next)}\n`)}`);
+        if (cause !== undefined) io.out(`    cause: ${sanitize(cause)}\n`);
       }
     }
     return findings.some(({ ok }) => ok === false) ? 1 : 0;

@@ -5,19 +5,19 @@ import type { Stats } from "../../../runtime/server/debug.ts";
 import { processesOf } from "../../../os/nodes/registered_nodes.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
-import { eachOnce } from "../../inspect/brokers.ts";
+import { mergeUnreadBrokers } from "../../inspect/brokers.ts";
 import { readDeadLetters } from "../../inspect/dead_letters.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../event_actions.ts";
-import { deliverChosen, printLater } from "../later_events.ts";
-import { eachNode } from "../nodes.ts";
-import { noteOtherBrokers } from "../other_backends.ts";
-import { reportUnread } from "../recordings.ts";
+import { deliverDelayedEvent, printDelayedEvents } from "../delayed_events.ts";
+import { callEachNode } from "../nodes.ts";
+import { warnOfOtherBrokers } from "../other_backends.ts";
+import { reportUnreadNodes } from "../recordings.ts";
 import { allServices } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean } from "../view/style.ts";
+import { sanitize } from "../view/style.ts";
 import { table } from "../view/table.ts";
 
 /** The most dead letters that are listed without `--json`. */
@@ -87,7 +87,7 @@ export default defineCommand({
     }
     if (line.words.length > 0) {
       if (firstAction !== undefined) throw wrongUse(`--${firstAction} takes no topics`, "muon help events");
-      await noteOtherBrokers(io, line);
+      await warnOfOtherBrokers(io, line);
       return await (await import("../event_history.ts")).printEvents(io, line, line.flags);
     }
     const filter = FILTER_FLAGS.find((name) => (line.flags[name] ?? false) !== false);
@@ -95,12 +95,14 @@ export default defineCommand({
       throw wrongUse(`--${filter} needs topics: write them after events`, "muon events");
     }
     const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
-    await noteOtherBrokers(io, line);
+    await warnOfOtherBrokers(io, line);
     const queryOptions = { records, signal: io.signal, timeout };
-    if (later) return await printLater(io, line, { ...queryOptions, topic, id, limit: line.flags.first });
-    if (now !== undefined) return await deliverChosen(io, line, { ...queryOptions, topic, id: now });
+    if (later) {
+      return await printDelayedEvents(io, line, { ...queryOptions, topic, id, limit: line.flags.first });
+    }
+    if (now !== undefined) return await deliverDelayedEvent(io, line, { ...queryOptions, topic, id: now });
     const deadLetterQuery = { ...queryOptions, topic, queue: line.flags.queue };
-    if (again !== undefined) return await actions.again(io, line, { ...deadLetterQuery, id: again });
+    if (again !== undefined) return await actions.redeliver(io, line, { ...deadLetterQuery, id: again });
     if (discard !== undefined) return await actions.discard(io, line, { ...deadLetterQuery, id: discard });
     if (queue !== undefined) return await actions.deleteQueue(io, line, { ...queryOptions, queue, topic });
     if (from !== undefined) return await actions.reassign(io, line, { ...queryOptions, from, to });
@@ -128,8 +130,8 @@ export default defineCommand({
       now: line.system.clock.wall(),
     });
     const unread = new Map([...backlog.unread, ...letters?.unread ?? []].map((entry) => [entry.node, entry]));
-    reportUnread(io, [...unread.values()], { all: false });
-    const unreadBrokers = eachOnce(letters?.unreadBrokers ?? [], backlog.unreadBrokers ?? []);
+    reportUnreadNodes(io, [...unread.values()], { all: false });
+    const unreadBrokers = mergeUnreadBrokers(letters?.unreadBrokers ?? [], backlog.unreadBrokers ?? []);
     actions.reportUnreadBrokers(io, unreadBrokers);
     // Await the dead letters again at the end, so that a failure to read them fails the command only after the rest has
     // been printed.
@@ -161,14 +163,14 @@ interface Publishers {
 
 /** Returns the publishers of each topic. A process that runs several services is queried only once. */
 async function publishersOf(
-  line: Parameters<typeof eachNode>[0],
+  line: Parameters<typeof callEachNode>[0],
   { records, signal }: { readonly records: readonly ServiceRecord[]; readonly signal: AbortSignal },
 ): Promise<ReadonlyMap<string, Publishers>> {
   const processes = processesOf(records);
   const processRecords = processes.map(({ record, node }) => ({ ...record, nodes: [node] }));
   const byTopic = new Map<string, Publishers>();
   for (
-    const { record, value } of await eachNode<Stats>(line, processRecords, {
+    const { record, value } of await callEachNode<Stats>(line, processRecords, {
       endpoint: "Debug.Stats",
       signal,
     })
@@ -255,5 +257,5 @@ function printTopics(io: Io, { letters, isCounted, handlers, publishers, backlog
   if (total > MAX_SHOWN_DEAD_LETTERS) {
     io.out(`The latest ${MAX_SHOWN_DEAD_LETTERS} of ${total}; --json has more.\n`);
   }
-  io.out(`\nTo deliver them again:  muon events --again all${clean(only)}\n`);
+  io.out(`\nTo deliver them again:  muon events --again all${sanitize(only)}\n`);
 }

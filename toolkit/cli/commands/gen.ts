@@ -1,7 +1,7 @@
 /** `muon gen` */
 import { readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { buf, commandOf } from "../../codegen/buf.ts";
+import { protobufToolCommand, runBuf } from "../../codegen/buf.ts";
 import { createPlugin, loadPackages } from "../../codegen/protoc_plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
@@ -46,17 +46,17 @@ export default defineCommand({
 
     // Set `erasable_syntax`, because the generated code would otherwise contain enums, which Node cannot run.
     const plugin = {
-      local: commandOf("protoc-gen-es"),
+      local: protobufToolCommand("protoc-gen-es"),
       out,
       opt: `${PLUGIN_OPTIONS},erasable_syntax=true`,
       strategy: "all",
     };
     const template = JSON.stringify({ version: "v2", plugins: [plugin] });
     const image: BufImage = JSON.parse(
-      await buf(["build", ...input, "--output", "-#format=json"], bufOptions),
+      await runBuf(["build", ...input, "--output", "-#format=json"], bufOptions),
     );
     checkDeclarations(io, image, folder);
-    await buf(["generate", ...input, "--include-imports", "--template", template], bufOptions);
+    await runBuf(["generate", ...input, "--include-imports", "--template", template], bufOptions);
 
     const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) =>
       name
@@ -81,7 +81,7 @@ function checkDeclarations(io: Io, image: BufImage, folder: string): void {
   const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport);
   for (const { name } of sourceFiles) {
     const path = join(folder, name);
-    // Skip a file that is not at this path: with a `buf.yaml`, file names are relative to their module, and not to the
+    // Skip a file that is not at this path: with a `runBuf.yaml`, file names are relative to their module, and not to the
     // folder.
     if (!pathExists(path)) continue;
     const text = readFileSync(path, "utf8");

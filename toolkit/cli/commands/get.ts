@@ -1,10 +1,10 @@
 /** `muon get` */
 import { IGNORED_FACT } from "../../../os/config/live.ts";
 import type { EndpointRecord } from "../../../plugin.ts";
-import { readUsage, type Usage } from "../../inspect/resources.ts";
+import { readResourceUsage, type Usage } from "../../inspect/resources.ts";
 import { isUnlisted, unlistedReasonOf } from "../../../web/gateway/unlisted_methods.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
-import { type Described, describeRecord, withAllMethods } from "../nodes.ts";
+import { type DescribedRecord, describeRecord, withAllMethods } from "../nodes.ts";
 import {
   findMethod,
   findService,
@@ -12,11 +12,11 @@ import {
   methodsOf,
   noSuchMethod,
   shortIds,
-  withoutWord,
+  withoutLeadingWord,
 } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { OS_SIGNATURES } from "../view/os_signatures.ts";
-import { clean, cut, type Style, styleOf, widthOf } from "../view/style.ts";
+import { sanitize, type Style, styleOf, truncateToWidth, widthOf } from "../view/style.ts";
 import { table } from "../view/table.ts";
 import { typeText, valueText } from "../view/type.ts";
 
@@ -48,7 +48,7 @@ export default defineCommand({
   examples: ["get shop.orders", "get shop.orders place", "get shop.orders --json"],
   needs: "mesh",
   async run(io, line) {
-    const [name, method, unexpectedWord] = withoutWord(line.words, "service");
+    const [name, method, unexpectedWord] = withoutLeadingWord(line.words, "service");
     if (name === undefined) throw wrongUse("Which service? Write its name after get", "muon list");
     if (unexpectedWord !== undefined) {
       throw wrongUse(`get takes a service and a method, but also got ${unexpectedWord}`, "muon help get");
@@ -62,7 +62,7 @@ export default defineCommand({
     const described = await Promise.all(records.map(async (record) => {
       const [description, uses] = await Promise.all([
         describeRecord(line, record, io.signal),
-        endpoint === undefined ? readUsage(line, record, io.signal) : undefined,
+        endpoint === undefined ? readResourceUsage(line, record, io.signal) : undefined,
       ]);
       return { ...description, uses };
     }));
@@ -78,11 +78,11 @@ export default defineCommand({
   },
 });
 
-function showService(io: Io, record: Described, needsSeparator: boolean): void {
+function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): void {
   const style = styleOf(io);
   const { name, version, metadata, nodes } = record;
-  const owner = metadata.owner === undefined ? "" : style.dim(`  owner ${clean(metadata.owner)}`);
-  io.out(`${needsSeparator ? "\n" : ""}${style.bold(clean(name))} ${clean(version)}${owner}\n\n`);
+  const owner = metadata.owner === undefined ? "" : style.dim(`  owner ${sanitize(metadata.owner)}`);
+  io.out(`${needsSeparator ? "\n" : ""}${style.bold(sanitize(name))} ${sanitize(version)}${owner}\n\n`);
   const ids = shortIds([record]);
   const rows = nodes.map((node) => [
     ids.get(node)!,
@@ -101,28 +101,30 @@ function showService(io: Io, record: Described, needsSeparator: boolean): void {
   ];
   io.out(`${table(columns, rows, { io, indent: "  " })}\n`);
   if (isUnlisted(record) && record.describe === null) {
-    io.out(`  ${style.dim(clean(unlistedReasonOf(record)))}\n`);
+    io.out(`  ${style.dim(sanitize(unlistedReasonOf(record)))}\n`);
   }
   for (const endpoint of methodsOf([record])) {
     const { signature, description, notes } = methodText(record, endpoint, style);
     // Truncate a long signature instead of wrapping it, because `muon get SERVICE METHOD` shows it in full.
-    const text = `  ${memberOf(endpoint)}${cut(clean(signature), io.width - memberOf(endpoint).length - 2)}`;
-    io.out(`${text.replace(memberOf(endpoint), style.green(clean(memberOf(endpoint))))}${notes}\n`);
-    if (description !== undefined) io.out(`      ${style.dim(clean(description))}\n`);
+    const text = `  ${memberOf(endpoint)}${
+      truncateToWidth(sanitize(signature), io.width - memberOf(endpoint).length - 2)
+    }`;
+    io.out(`${text.replace(memberOf(endpoint), style.green(sanitize(memberOf(endpoint))))}${notes}\n`);
+    if (description !== undefined) io.out(`      ${style.dim(sanitize(description))}\n`);
   }
   for (const subscription of subscriptionsOf(record)) {
     io.out(
-      `  ${style.yellow("on")} ${clean(subscription.topic)}${subscription.queue}${
-        clean(subscription.event)
+      `  ${style.yellow("on")} ${sanitize(subscription.topic)}${subscription.queue}${
+        sanitize(subscription.event)
       }\n`,
     );
   }
 }
 
-function showUsage(io: Io, record: Described, { node, resources, error }: Usage): void {
+function showUsage(io: Io, record: DescribedRecord, { node, resources, error }: Usage): void {
   const { dim } = styleOf(io);
   if (error !== undefined && record.describe?.uses !== undefined) {
-    io.out(`\n  uses ${clean(String(record.describe.uses))}\n  ${dim(clean(error))}\n`);
+    io.out(`\n  uses ${sanitize(String(record.describe.uses))}\n  ${dim(sanitize(error))}\n`);
   }
   if (resources.length === 0) return;
   const rows = resources.flatMap(({ name, problem, facts }) => {
@@ -144,11 +146,11 @@ function showUsage(io: Io, record: Described, { node, resources, error }: Usage)
     { title: "NOTE", flexible: true },
   ];
   io.out(`\n${table(columns, rows, { io, indent: "  " })}`);
-  if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${clean(node!)}`)}\n`);
+  if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${sanitize(node!)}`)}\n`);
   // Print the reason for an ignored change below the table. It is long, so the table would truncate it, or every row
   // would become wider.
   for (const { name, value } of resources.flatMap(({ facts }) => facts)) {
-    if (name === IGNORED_FACT) io.out(`\n${wrapParagraph(`Ignored change: ${clean(value)}`, io)}`);
+    if (name === IGNORED_FACT) io.out(`\n${wrapParagraph(`Ignored change: ${sanitize(value)}`, io)}`);
   }
 }
 
@@ -162,7 +164,7 @@ function wrapParagraph(text: string, { width }: Io): string {
   return `${lines.join("\n")}\n`;
 }
 
-function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style) {
+function methodText(record: DescribedRecord, endpoint: EndpointRecord, { dim }: Style) {
   const description = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
   const takesNothing = description === undefined ? endpoint.request === null : description.input === null;
   const kind = description?.kind ?? endpoint.metadata.kind;
@@ -192,7 +194,7 @@ function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style)
   };
 }
 
-function subscriptionsOf({ describe, endpoints }: Described) {
+function subscriptionsOf({ describe, endpoints }: DescribedRecord) {
   if (describe !== null) {
     return describe.subscriptions.map(({ topic, queue, event }) => ({
       topic,
@@ -205,13 +207,13 @@ function subscriptionsOf({ describe, endpoints }: Described) {
     .map(({ metadata }) => ({ topic: metadata.topic ?? "", queue: "", event: "" }));
 }
 
-function showMethod(io: Io, records: readonly Described[], endpoint: EndpointRecord): void {
+function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: EndpointRecord): void {
   const style = styleOf(io);
   const recordsWithMethod = records.filter(({ endpoints }) =>
     endpoints.some(({ name }) => name === endpoint.name)
   );
   const printedKeys = new Set<string>();
-  const keyOf = (record: Described) => {
+  const keyOf = (record: DescribedRecord) => {
     const { signature, errors } = methodText(record, endpoint, style);
     return [signature, ...errors].join("\n");
   };
@@ -220,26 +222,26 @@ function showMethod(io: Io, records: readonly Described[], endpoint: EndpointRec
     const key = keyOf(record);
     if (printedKeys.has(key)) continue;
     const versions = recordsWithMethod.filter((entry) => keyOf(entry) === key);
-    const title = `${style.bold(clean(record.name))} ${style.green(clean(memberOf(endpoint)))}`;
+    const title = `${style.bold(sanitize(record.name))} ${style.green(sanitize(memberOf(endpoint)))}`;
     io.out(
       `${printedKeys.size > 0 ? "\n" : ""}${title}  ${
-        versions.map(({ version }) => clean(version)).join(", ")
+        versions.map(({ version }) => sanitize(version)).join(", ")
       }${text.notes}\n`,
     );
     printedKeys.add(key);
-    if (text.description !== undefined) io.out(`    ${clean(text.description)}\n`);
+    if (text.description !== undefined) io.out(`    ${sanitize(text.description)}\n`);
     io.out(
       `\n  ${style.dim(text.takesStream ? "takes a stream of" : "takes")}  ${
-        clean(text.input) || "nothing"
+        sanitize(text.input) || "nothing"
       }\n`,
     );
-    io.out(`  ${style.dim(text.givesStream ? "gives a stream of" : "gives")}  ${clean(text.output)}\n`);
-    for (const error of text.errors) io.out(`  ${style.dim("fails")}  ${clean(error)}\n`);
+    io.out(`  ${style.dim(text.givesStream ? "gives a stream of" : "gives")}  ${sanitize(text.output)}\n`);
+    for (const error of text.errors) io.out(`  ${style.dim("fails")}  ${sanitize(error)}\n`);
   }
   const fields = endpoint.request?.values?.map(({ name }) => ` ${name}=…`).join("") ?? "";
   io.out(
-    `\n${style.dim("Try")}  muon call ${clean(records[0]!.name)} ${clean(memberOf(endpoint))}${
-      clean(fields)
+    `\n${style.dim("Try")}  muon call ${sanitize(records[0]!.name)} ${sanitize(memberOf(endpoint))}${
+      sanitize(fields)
     }\n`,
   );
 }

@@ -1,13 +1,13 @@
 /** `muon health` */
-import { failingText } from "../../inspect/failing_checks.ts";
-import { again, WATCH } from "../again.ts";
+import { formatFailingChecks } from "../../inspect/failing_checks.ts";
+import { runOrWatch, WATCH_FLAG } from "../watch_flag.ts";
 import { defineCommand } from "../command.ts";
-import { type HealthAnswer, healthOfNodes } from "../node_health.ts";
-import { isAlive, reasonOf } from "../nodes.ts";
-import { nothingIn, servicesOf, shortIds } from "../services.ts";
-import { millis } from "../view/duration.ts";
+import { healthOfNodes, type HealthResponse } from "../node_health.ts";
+import { isAlive, shortReasonOf } from "../nodes.ts";
+import { emptyRegistryText, servicesOf, shortIds } from "../services.ts";
+import { formatMillis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean } from "../view/style.ts";
+import { sanitize } from "../view/style.ts";
 import { table } from "../view/table.ts";
 
 export default defineCommand({
@@ -15,12 +15,12 @@ export default defineCommand({
   usage: "[SERVICE]",
   words: ["service"],
   examples: ["health", "health shop.payments", "health --watch"],
-  flags: WATCH,
+  flags: WATCH_FLAG,
   details:
     "It ends with 1 if a node is not well. MS is the time of a second call, as the first one connects.",
   needs: "mesh",
   run: (io, line) =>
-    again(io, line, async (io) => {
+    runOrWatch(io, line, async (io) => {
       const records = await servicesOf(line, io.signal);
       const responses = await healthOfNodes(line, records, { signal: io.signal, warm: true });
       const statuses = responses.map((response) => ({ ...response, status: statusOf(response) }));
@@ -40,7 +40,7 @@ export default defineCommand({
           ...(value?.stalled === undefined ? {} : { stalled: value.stalled }),
         }));
         io.out(`${jsonLine(nodes)}\n`);
-      } else if (records.length === 0) io.out(nothingIn(await line.registry()));
+      } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
       else {
         const ids = shortIds(records);
         const rows = statuses.map(({ record: { name, version }, node, status, ms, error }) => [
@@ -50,8 +50,8 @@ export default defineCommand({
           node.address,
           status === "ok"
             ? { text: "ok", colour: "green" as const }
-            : { text: error === undefined ? status : reasonOf(error), colour: "red" as const },
-          millis(ms),
+            : { text: error === undefined ? status : shortReasonOf(error), colour: "red" as const },
+          formatMillis(ms),
         ]);
         const columns = [
           "SERVICE",
@@ -64,20 +64,22 @@ export default defineCommand({
         io.out(table(columns, rows, { io }));
         for (const { record, node, failing, value } of statuses) {
           for (const [subscription, warning] of Object.entries(Object(value?.warnings))) {
-            io.out(`${clean(`${record.name} ${ids.get(node)}, ${subscription}: ${warning}`)}\n`);
+            io.out(`${sanitize(`${record.name} ${ids.get(node)}, ${subscription}: ${warning}`)}\n`);
           }
           for (const [outbox, reason] of Object.entries(Object(value?.stalled))) {
-            io.out(`${clean(`${record.name} ${ids.get(node)}, outbox ${outbox}: ${reason}`)}\n`);
+            io.out(`${sanitize(`${record.name} ${ids.get(node)}, outbox ${outbox}: ${reason}`)}\n`);
           }
           if (failing === undefined) continue;
-          io.out(`${clean(`${record.name} ${ids.get(node)} is not ready: ${failingText(failing)}`)}\n`);
+          io.out(
+            `${sanitize(`${record.name} ${ids.get(node)} is not ready: ${formatFailingChecks(failing)}`)}\n`,
+          );
         }
       }
       return statuses.every(({ status }) => status === "ok") ? 0 : 1;
     }),
 });
 
-function statusOf(response: HealthAnswer): string {
+function statusOf(response: HealthResponse): string {
   if (response.error !== undefined) return isAlive(response) ? "ok" : response.error.status;
   const status: unknown = response.value?.status;
   if (status === "ok" && response.failing !== undefined) return "not ready";

@@ -1,6 +1,6 @@
 /** `muon help` */
 import { nearest } from "../../../runtime/util/suggest.ts";
-import { flagsHelp } from "../../process/command_line.ts";
+import { meshFlagsHelpText } from "../../process/command_line.ts";
 import {
   type Command,
   COMMON_FLAGS,
@@ -30,9 +30,10 @@ export default defineCommand({
       const worker = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
         flagLines(WORKER_FLAGS)[0]
       }\n`;
-      const text = `${await flagsHelp()}\nFor services that this machine cannot reach:\n${proxy}\n${worker}`;
+      const text =
+        `${await meshFlagsHelpText()}\nFor services that this machine cannot reach:\n${proxy}\n${worker}`;
       io.out(io.json ? `${jsonLine({ text })}\n` : text);
-    } else await showCommand(io, topic);
+    } else await showCommandHelp(io, topic);
     return 0;
   },
 });
@@ -55,7 +56,7 @@ async function showAllCommands(io: Io): Promise<void> {
 }
 
 /** Prints the help of one command. */
-export async function showCommand(io: Io, topic: string): Promise<void> {
+export async function showCommandHelp(io: Io, topic: string): Promise<void> {
   const entry = findCommand(topic);
   if (entry === undefined) {
     const suggestion = nearest(topic, COMMANDS.map(({ name }) => name));

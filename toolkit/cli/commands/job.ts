@@ -7,7 +7,7 @@ import { isReady } from "../../../runtime/model/record/readiness.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 export default defineCommand({
   summary: "Runs a scheduled job now, and waits for its result",
@@ -63,6 +63,6 @@ function reportJobResult(io: Io, name: string, result: JobResult): number {
   if (status !== "ok") {
     throw new CommandError(`${name} has failed: ${detail}`, { next: `muon trace ${trace}`, status });
   }
-  io.out(io.json ? `${jsonLine(result)}\n` : `${styleOf(io).green("✓")} ${clean(name)} is done\n`);
+  io.out(io.json ? `${jsonLine(result)}\n` : `${styleOf(io).green("✓")} ${sanitize(name)} is done\n`);
   return 0;
 }

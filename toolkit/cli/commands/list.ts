@@ -3,9 +3,16 @@ import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 import type { Registry } from "../../../plugin.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
-import { allServices, type KnownService, memberOf, methodsOf, nothingIn, unreadableIn } from "../services.ts";
+import {
+  allServices,
+  emptyRegistryText,
+  type KnownService,
+  memberOf,
+  methodsOf,
+  unreadableRecordText,
+} from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 import { table } from "../view/table.ts";
 
 export default defineCommand({
@@ -23,7 +30,7 @@ export default defineCommand({
     }
     const registry = await line.registry();
     const services = await allServices(registry, io.signal);
-    const unreadable = unreadableIn(registry);
+    const unreadable = unreadableRecordText(registry);
     if (unreadable !== undefined) writeNote(io, unreadable);
     if (!line.flags.watch) {
       printServices(io, services, registry);
@@ -44,9 +51,9 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
     }));
     return io.out(`${jsonLine(summaries)}\n`);
   }
-  if (!io.terminal) return io.out(services.map(({ name }) => `${clean(name)}\n`).join(""));
+  if (!io.terminal) return io.out(services.map(({ name }) => `${sanitize(name)}\n`).join(""));
   if (services.length === 0) {
-    return io.out(nothingIn(registry));
+    return io.out(emptyRegistryText(registry));
   }
   const rows = services.map(({ name, records }) => [
     { text: name, colour: "bold" as const },
@@ -95,6 +102,6 @@ async function watch(io: Io, registry: Registry): Promise<void> {
     }
     const paint = type === "delete" ? red : green;
     const addresses = nodes.map(({ address }) => address).join(", ");
-    io.out(`${paint(event)}  ${clean(name)} ${clean(version)}  ${dim(clean(addresses))}\n`);
+    io.out(`${paint(event)}  ${sanitize(name)} ${sanitize(version)}  ${dim(sanitize(addresses))}\n`);
   }
 }

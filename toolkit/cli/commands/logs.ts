@@ -7,10 +7,10 @@ import type { Node, Registry, ServiceRecord } from "../../../plugin.ts";
 import { LOG_LEVELS } from "../../../runtime/system/logger.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
-import { accessOf, readRecordings, reportUnread } from "../recordings.ts";
+import { nodeAccessOf, readRecordings, reportUnreadNodes } from "../recordings.ts";
 import { allServices, servicesOf, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, type Style, styleOf } from "../view/style.ts";
+import { sanitize, type Style, styleOf } from "../view/style.ts";
 
 const LEVEL_COLOURS: Readonly<Record<string, keyof Style>> = { debug: "dim", warn: "yellow", error: "red" };
 
@@ -47,7 +47,7 @@ export default defineCommand({
       const byId = new Map(Array.from(shortIds(records), ([{ id }, short]) => [id, short]));
       const ids = new Map(lines.map(({ node }) => [node, byId.get(node.id) ?? node.id]));
       const wanted = lines.filter((entry) => matchesLogQuery(entry.line, query) && !isOfNeighbour(entry));
-      for (const entry of wanted) io.out(textOf(entry, { io, ids }));
+      for (const entry of wanted) io.out(formatNodeLogLine(entry, { io, ids }));
       return wanted.length;
     };
     const findRecords = () => servicesOf(line, io.signal);
@@ -60,9 +60,9 @@ export default defineCommand({
       }
       return 0;
     }
-    const batches = followLines(await accessOf(line), { records: findRecords, signal: io.signal });
+    const batches = followLines(await nodeAccessOf(line), { records: findRecords, signal: io.signal });
     for await (const { lines, records, unread } of batches) {
-      reportUnread(io, unread, { all: false });
+      reportUnreadNodes(io, unread, { all: false });
       print(lines, records);
     }
     throw io.signal.reason;
@@ -92,7 +92,7 @@ async function neighboursOf(
 }
 
 /** Formats a node's log line, as text for people or as JSON. */
-export function textOf(
+export function formatNodeLogLine(
   { record, node, line }: NodeLine,
   { io, ids }: { readonly io: Pick<Io, "json" | "colour">; readonly ids: ReadonlyMap<Node, string> },
 ): string {
@@ -105,7 +105,7 @@ export function textOf(
   const prefix = `${String(time).slice(11, 19)} ${service} ${ids.get(node) ?? node.id}`;
   const colour = LEVEL_COLOURS[level];
   const name = String(level).padEnd(5);
-  return `${style.dim(clean(prefix))} ${colour === undefined ? name : style[colour](name)} ${
-    clean([message, ...fieldTexts].join(" "))
+  return `${style.dim(sanitize(prefix))} ${colour === undefined ? name : style[colour](name)} ${
+    sanitize([message, ...fieldTexts].join(" "))
   }\n`;
 }

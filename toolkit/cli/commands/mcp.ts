@@ -5,15 +5,15 @@ import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
-import { forEachCaller } from "../../mcp/callers.ts";
-import { respond } from "../../mcp/http.ts";
-import { MAX_MESSAGE, type McpMessage, McpServer } from "../../mcp/protocol.ts";
-import { Tools } from "../../mcp/tools.ts";
+import { createPerCallerHandler } from "../../mcp/callers.ts";
+import { handleMcpRequest } from "../../mcp/http.ts";
+import { MAX_MCP_MESSAGE_SIZE, type McpMessage, McpServer } from "../../mcp/protocol.ts";
+import { MeshTools } from "../../mcp/tools.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { authFlags, serverIdentify } from "../auth_flags.ts";
-import { defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
+import { defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
-import { placeOf } from "../services.ts";
+import { registryLabelOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -71,7 +71,7 @@ export default defineCommand({
     let onCatalogChange = () => {};
     await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
     const offered = { catalog, mesh, clock, exposure, allowChanges, maxResult };
-    const tools = new Tools(offered);
+    const tools = new MeshTools(offered);
     const server = new McpServer(tools, { notifies: !isOverHttp });
     const lookupInfo = {
       registry: mesh.registry,
@@ -93,13 +93,18 @@ export default defineCommand({
       authenticates: auth !== undefined,
       ops,
       fetch: identify === undefined
-        ? (request) => respond(request, server)
-        : forEachCaller(respond, { identify, tools: offered, host, issuers: issuersOf(line) }),
+        ? (request) => handleMcpRequest(request, server)
+        : createPerCallerHandler(handleMcpRequest, {
+          identify,
+          tools: offered,
+          host,
+          issuers: issuersOf(line),
+        }),
     });
     const url = `${listener.url}/mcp`;
     io.out(io.json ? `${jsonLine({ url })}\n` : `muon mcp on ${styleOf(io).bold(url)}\n`);
     await reportOfferedTools(io, tools, lookupInfo);
-    return await interrupted(io);
+    return await untilInterrupted(io);
   },
 });
 
@@ -114,7 +119,7 @@ function issuersOf({ flags, setting }: CommandLine): readonly string[] {
 /** Reports on stderr how many tools are offered, and why other methods are not. */
 async function reportOfferedTools(
   io: Io,
-  tools: Tools,
+  tools: MeshTools,
   { registry, lacksExpose }: { readonly registry: Registry; readonly lacksExpose: boolean },
 ): Promise<void> {
   const list = await tools.list();
@@ -132,7 +137,7 @@ async function reportOfferedTools(
   } else if (list.length === 0) {
     writeNote(
       io,
-      `${summary} in the ${placeOf(registry)}${
+      `${summary} in the ${registryLabelOf(registry)}${
         registry.address === undefined ? "" : ` at ${registry.address}`
       }`,
       lacksExpose
@@ -159,7 +164,7 @@ async function serveStdio(
   for await (const value of iterateUntil(io.input(), io.signal)) {
     const lines = (partialLine + decoder.decode(value, { stream: true })).split("\n");
     partialLine = lines.pop()!;
-    if (partialLine.length > MAX_MESSAGE) {
+    if (partialLine.length > MAX_MCP_MESSAGE_SIZE) {
       throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");
     }
     for (const text of lines) if (text.trim() !== "") handle(text);

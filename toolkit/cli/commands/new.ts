@@ -6,10 +6,10 @@ import { describeFileError } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { withDrizzle } from "../drizzle_project/project.ts";
 import { writeNote } from "../errors.ts";
-import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";
+import { shareOwnPackage, useFullDeclarationNames, VENDOR_FOLDER } from "../own_package.ts";
 import { imageFilesOf } from "../project_image.ts";
 import { readmeOf } from "../project_readme.ts";
-import { namespaceOf, sourcesOf } from "../project_sources.ts";
+import { namespaceOf, projectSourcesOf } from "../project_sources.ts";
 import { EDGE_TEMPLATES, TEMPLATES } from "../project_template.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
@@ -71,11 +71,11 @@ export default defineCommand({
     });
     const folder = resolve(name);
     const muon = await shareOwnPackage(folder);
-    if (edge && muon?.isClone === false) await nameDeclarationsInFull(folder);
-    const muonLocation = muon ?? { path: VENDOR, isClone: true };
+    if (edge && muon?.isClone === false) await useFullDeclarationNames(folder);
+    const muonLocation = muon ?? { path: VENDOR_FOLDER, isClone: true };
     const project = { template: runtime, runtime: runtimeName, muon };
     const baseFiles = {
-      ...sourcesOf(name, { route: edge }),
+      ...projectSourcesOf(name, { route: edge }),
       ...runtime.manifests(name, muonLocation),
       "README.md": readmeOf(name, project),
       ...!edge && imageFilesOf(runtimeName, muonLocation),
@@ -86,12 +86,12 @@ export default defineCommand({
       await writeFile(join(folder, file), text);
     }
     const paths = Object.keys(files).map((file) => `${name}/${file}`);
-    if (muon?.isClone === false) paths.push(`${name}/${VENDOR.slice(2)}`);
+    if (muon?.isClone === false) paths.push(`${name}/${VENDOR_FOLDER.slice(2)}`);
     if (muon === undefined) {
       writeNote(
         io,
         "This binary has no package of muon to copy",
-        `first clone muon into ${join(name, VENDOR)}`,
+        `first clone muon into ${join(name, VENDOR_FOLDER)}`,
       );
     }
     if (io.json) {

@@ -5,7 +5,7 @@ import { Routes } from "../../../web/routing/routes.ts";
 import { CommandError, defineCommand } from "../command.ts";
 import { describedServices } from "../described_services.ts";
 import { OUT_FLAG, writeOutput } from "../output_file.ts";
-import { escaped } from "../view/json.ts";
+import { escapeControlCharacters } from "../view/json.ts";
 
 export default defineCommand({
   summary: "Describes the REST API of services in OpenAPI 3.1",
@@ -41,7 +41,7 @@ export default defineCommand({
     });
     await writeOutput(
       io,
-      `${escaped(JSON.stringify(document, undefined, io.json ? 0 : 2))}\n`,
+      `${escapeControlCharacters(JSON.stringify(document, undefined, io.json ? 0 : 2))}\n`,
       line.flags.out,
     );
     return 0;

@@ -3,13 +3,13 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import type { ProtoSource } from "../../../runtime/protobuf/print.ts";
-import { buf, FOUND_PROBLEMS } from "../../codegen/buf.ts";
+import { BUF_PROBLEMS_EXIT_CODE, runBuf } from "../../codegen/buf.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
 import { readInputFile } from "../input.ts";
 import { OUT_FLAG, writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 import { pathExists } from "../local_file.ts";
 
 export default defineCommand({
@@ -86,7 +86,7 @@ async function breakingChanges(
     await mkdir(path);
     await writeFile(join(path, `${basename(against, ".proto")}.proto`), content);
     // Compile in a separate step, because `buf breaking` would report a syntax error as if it were a breaking change.
-    await buf(["build", path, "--output", `${path}.binpb`], bufOptions).catch((error) => {
+    await runBuf(["build", path, "--output", `${path}.binpb`], bufOptions).catch((error) => {
       // Replace the path of the temporary copy in the message with the path that the user gave.
       if (error instanceof CommandError && version === "old") {
         error.message = error.message.replaceAll(/^.*?\.proto(?=:\d)/gm, () => against);
@@ -98,7 +98,7 @@ async function breakingChanges(
   try {
     const before = await compile("old", await readInputFile(against));
     const after = await compile("new", text);
-    // Pass an empty configuration, so that buf ignores the project's `buf.yaml`, which is meant for other files.
+    // Pass an empty configuration, so that buf ignores the project's `runBuf.yaml`, which is meant for other files.
     const args = [
       "breaking",
       after,
@@ -109,7 +109,7 @@ async function breakingChanges(
       "--error-format",
       "json",
     ];
-    const output = await buf(args, { ...bufOptions, allow: FOUND_PROBLEMS });
+    const output = await runBuf(args, { ...bufOptions, allow: BUF_PROBLEMS_EXIT_CODE });
     return output.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line).message);
   } finally {
     await rm(folder, { recursive: true, force: true });
@@ -120,7 +120,7 @@ function printChanges(io: Io, changes: readonly string[], against: string): void
   if (io.json) return io.out(`${jsonLine(changes)}\n`);
   const { green, red } = styleOf(io);
   if (changes.length === 0) io.out(`${green("✓")} breaks no client of ${against}\n`);
-  for (const change of changes) io.out(`${red("✗")} ${clean(change)}\n`);
+  for (const change of changes) io.out(`${red("✗")} ${sanitize(change)}\n`);
   if (changes.length > 0) {
     io.err("    → undo these changes, or generate the clients again from the new file\n");
   }

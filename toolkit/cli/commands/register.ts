@@ -1,6 +1,6 @@
 /** `muon register` */
 import { checked, defineCommand, wrongUse } from "../command.ts";
-import { EXAMPLE, readRecord } from "../record.ts";
+import { EXAMPLE_RECORD, readRecord } from "../record.ts";
 import { jsonLine } from "../view/json.ts";
 
 /** The time to live of a record if `--register_ttl` is not set, in ms. */
@@ -12,7 +12,7 @@ export default defineCommand({
   summary: "Registers a service that cannot do so itself",
   usage: "service JSON",
   words: ["any", "any"],
-  examples: [`register service ${EXAMPLE}`, "register service @record.json --register_ttl 1h"],
+  examples: [`register service ${EXAMPLE_RECORD}`, "register service @record.json --register_ttl 1h"],
   serviceFlags: ["register_ttl"],
   details: "The record ends after --register_ttl (default: 60s) unless it is registered again.",
   needs: "registry",

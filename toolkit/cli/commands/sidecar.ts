@@ -16,11 +16,11 @@ import { ProgramNode } from "../../sidecar/program_node.ts";
 import { SIDECAR_PATHS, SidecarServer } from "../../sidecar/server.ts";
 import { PROGRAM_FLAGS, type ProgramSettings, readProgramSettings } from "../../sidecar/settings.ts";
 import { authFlags, serverIdentify } from "../auth_flags.ts";
-import { checked, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
+import { checked, defineCommand, type Io, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { reportBug } from "../errors.ts";
 import { withoutOwnRecord } from "../own_record.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 /**
  * The content types that requests may have. Forms are included because Python's `urllib` and `curl -d` label JSON as a
@@ -166,7 +166,10 @@ export default defineCommand({
       : await startProgram(command, { env, clock, stopTimeout, signal: io.signal, output: io.json ? 2 : 1 });
     const healthLoop = node && followHealth(io, { line, node, settings, signal: ended.signal });
     try {
-      const code = await Promise.race([interrupted(io), ...(program === undefined ? [] : [program.exited])]);
+      const code = await Promise.race([
+        untilInterrupted(io),
+        ...(program === undefined ? [] : [program.exited]),
+      ]);
       reportProgramEvent(io, { event: "ended", code }, `${command[0]}, with exit code ${code}`);
       return code;
     } finally {
@@ -221,11 +224,11 @@ function reportProgramEvent(
 ): void {
   const { green, red } = styleOf(io);
   if (io.json) return io.out(`${jsonLine(fields)}\n`);
-  if (fields.event === "ready") return io.out(`${green("ready")}  ${clean(text)}\n`);
+  if (fields.event === "ready") return io.out(`${green("ready")}  ${sanitize(text)}\n`);
   const next = fields.event === "failed"
     ? "muon doctor"
     : fields.event === "unhealthy"
     ? "check the program's output, and that it listens on $PORT or --server_address"
     : "check the program's output";
-  io.err(`${red(fields.event)}  ${clean(text)}\n${fields.code === 0 ? "" : `    → ${next}\n`}`);
+  io.err(`${red(fields.event)}  ${sanitize(text)}\n${fields.code === 0 ? "" : `    → ${next}\n`}`);
 }

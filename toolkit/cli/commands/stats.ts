@@ -1,10 +1,10 @@
 /** `muon stats` */
 import type { Stats } from "../../../runtime/server/debug.ts";
-import { again, WATCH } from "../again.ts";
+import { runOrWatch, WATCH_FLAG } from "../watch_flag.ts";
 import { defineCommand } from "../command.ts";
-import { eachNode, isAlive, type NodeAnswer, reasonOf } from "../nodes.ts";
-import { methodsOf, nothingIn, servicesOf, shortIds } from "../services.ts";
-import { ago, millis, quantile } from "../view/duration.ts";
+import { callEachNode, isAlive, type NodeResponse, shortReasonOf } from "../nodes.ts";
+import { emptyRegistryText, methodsOf, servicesOf, shortIds } from "../services.ts";
+import { formatDuration, formatMillis, quantile } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
 import { type Cell, table } from "../view/table.ts";
 
@@ -13,14 +13,17 @@ export default defineCommand({
   usage: "[SERVICE]",
   words: ["service"],
   examples: ["stats", "stats shop.payments --watch"],
-  flags: WATCH,
+  flags: WATCH_FLAG,
   details:
     "Each node counts since it started. NOW are calls that run; P50 and P99 are the median and the slowest 1%.",
   needs: "mesh",
   run: (io, line) =>
-    again(io, line, async (io) => {
+    runOrWatch(io, line, async (io) => {
       const records = await servicesOf(line, io.signal);
-      const responses = await eachNode<Stats>(line, records, { endpoint: "Debug.Stats", signal: io.signal });
+      const responses = await callEachNode<Stats>(line, records, {
+        endpoint: "Debug.Stats",
+        signal: io.signal,
+      });
       if (io.json) {
         const nodeStats = responses.map(({ record, node, value, error }) => ({
           service: record.name,
@@ -29,7 +32,7 @@ export default defineCommand({
           ...(error === undefined ? value : { error: error.detail }),
         }));
         io.out(`${jsonLine(nodeStats)}\n`);
-      } else if (records.length === 0) io.out(nothingIn(await line.registry()));
+      } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
       else {
         const ids = shortIds(records);
         const hasMemory = responses.some((response) => memoryOf(response) !== "");
@@ -55,17 +58,17 @@ export default defineCommand({
  * Returns a node's memory use as text, or `""` if it is unknown. It is unknown for a program behind a sidecar, because
  * the sidecar knows only its own memory.
  */
-function memoryOf({ node, value }: NodeAnswer<Stats>): string {
+function memoryOf({ node, value }: NodeResponse<Stats>): string {
   if (typeof value?.memory !== "number" || node.metadata.sidecar !== undefined) return "";
   return `${Math.round(value.memory / 2 ** 20)} MiB`;
 }
 
-function rowsOf(response: NodeAnswer<Stats>, id: string): readonly (readonly Cell[])[] {
+function rowsOf(response: NodeResponse<Stats>, id: string): readonly (readonly Cell[])[] {
   const { record, value, error } = response;
   const leadingCells = [record.name, id];
   const blankCells = ["", "", "", "", "", ""];
   if (error !== undefined) {
-    const text = isAlive(response) ? "(no stats)" : reasonOf(error);
+    const text = isAlive(response) ? "(no stats)" : shortReasonOf(error);
     return [[...leadingCells, isAlive(response) ? text : { text, colour: "red" }, ...blankCells]];
   }
   if (response.node.metadata.sidecar !== undefined) {
@@ -81,7 +84,7 @@ function rowsOf(response: NodeAnswer<Stats>, id: string): readonly (readonly Cel
     const { requests, errors, inflight, latency } = counts;
     const quantileText = (q: number) => {
       const ms = latency === undefined ? undefined : quantile(latency.counts, value.buckets ?? [], q);
-      return ms === undefined ? "–" : millis(ms);
+      return ms === undefined ? "–" : formatMillis(ms);
     };
     return [
       ...leadingCells,
@@ -91,10 +94,10 @@ function rowsOf(response: NodeAnswer<Stats>, id: string): readonly (readonly Cel
       String(inflight),
       quantileText(0.5),
       quantileText(0.99),
-      ago(value.uptime),
+      formatDuration(value.uptime),
     ];
   });
   return rows.length > 0
     ? rows
-    : [[...leadingCells, "(no methods)", ...blankCells.slice(1), ago(value.uptime)]];
+    : [[...leadingCells, "(no methods)", ...blankCells.slice(1), formatDuration(value.uptime)]];
 }

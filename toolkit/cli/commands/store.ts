@@ -8,21 +8,21 @@ import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
 import { parseValue } from "../../../runtime/config/flag_values.ts";
 import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../../store/backup_file.ts";
-import { chosenSource } from "../../store/chosen_source.ts";
+import { sourceWithSelection } from "../../store/chosen_source.ts";
 import { isStoreUrl, OpenedStores } from "../../store/opened_stores.ts";
-import { isPipe, openPipe, spool } from "../../store/pipes.ts";
+import { isPipe, openPipe, spoolToTemporaryFile } from "../../store/pipes.ts";
 import { restore } from "../../store/restore.ts";
-import type { Selection } from "../../store/selection.ts";
+import type { BucketSelection } from "../../store/selection.ts";
 import { type Snapshot, takeSnapshot } from "../../store/snapshot.ts";
 import {
-  groupsIn,
+  bucketGroupsIn,
+  countHeldLocks,
   hasEntries,
-  heldLocks,
   type OpenStore,
-  refusal,
-  type Source,
+  preconditionError,
   storeSource,
   type TransferContext,
+  type TransferSource,
 } from "../../store/transfer.ts";
 import { uniqueFieldsOf } from "../../store/unique_fields.ts";
 import { withWarnings } from "../../store/warnings.ts";
@@ -140,11 +140,11 @@ export default defineCommand({
     const readOptions = { ...context, withoutExpiries: flags.without_expiries === true };
     const progress = progressReporter(io, system.clock);
 
-    const applySelection = (wholeSource: Source, target?: OpenStore): Source =>
-      chosenSource(wholeSource, selection, {
+    const applySelection = (wholeSource: TransferSource, target?: OpenStore): TransferSource =>
+      sourceWithSelection(wholeSource, selection, {
         ...context,
         allowsEmpty: flags.force === true,
-        groupsOfTarget: target && (() => groupsIn(target, context)),
+        groupsOfTarget: target && (() => bucketGroupsIn(target, context)),
       });
     /**
      * Fails if a source store is empty, unless `--force` is set. Takes a snapshot of a live store, whose services
@@ -152,7 +152,7 @@ export default defineCommand({
      */
     const prepareSource = async (store: OpenStore): Promise<Snapshot | undefined> => {
       if (!flags.force && !await hasEntries(store, context)) {
-        throw refusal(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
+        throw preconditionError(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
       }
       const live = liveStoreOf(store.kv);
       return live && await takeSnapshot(live, { ...context, progress });
@@ -160,7 +160,7 @@ export default defineCommand({
     const openSource = async (url: string): Promise<OpenStore> => {
       const store = await opened.inspect(url, source);
       if (store.isCreated || flags.force) return await opened.open(url, source);
-      throw refusal(`${store.url} does not exist: check its address and namespace`);
+      throw preconditionError(`${store.url} does not exist: check its address and namespace`);
     };
     const warnIfChanged = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
       if (!(snapshot?.lacksChanges ?? liveStoreOf(kv)?.changedDuringDump())) return;
@@ -210,7 +210,7 @@ export default defineCommand({
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
     await using piped = from === undefined && await isPipe(words[0]!)
-      ? await spool(words[0]!, io)
+      ? await spoolToTemporaryFile(words[0]!, io)
       : undefined;
     await using snapshot = from && await prepareSource(from);
     const wholeSource = from === undefined
@@ -236,7 +236,9 @@ export default defineCommand({
     if (from !== undefined) warnIfChanged(from, snapshot, "copy");
     // Ignore errors of this last check: the copy is complete, so a source that has become unreachable must not fail the
     // command.
-    if (from !== undefined && await heldLocks(from, context).catch(() => 0) > 0) context.note(IN_USE_WARNING);
+    if (from !== undefined && await countHeldLocks(from, context).catch(() => 0) > 0) {
+      context.note(IN_USE_WARNING);
+    }
     return printTransferResult(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
   },
 });
@@ -245,8 +247,8 @@ export default defineCommand({
  * Reads `--buckets` and `--except`. An empty value is an error: it may come from an unset shell variable, and must not
  * select everything.
  */
-function selectionOf(action: string, flags: Partial<Record<keyof Selection, string>>): Selection {
-  const namesOf = (flag: keyof Selection): readonly string[] => {
+function selectionOf(action: string, flags: Partial<Record<keyof BucketSelection, string>>): BucketSelection {
+  const namesOf = (flag: keyof BucketSelection): readonly string[] => {
     const names = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
     if (names.length > 0 && !["backup", "restore", "copy"].includes(action)) {
       throw wrongUse(`${action} has no --${flag}`, HELP_COMMAND);
@@ -262,7 +264,7 @@ function selectionOf(action: string, flags: Partial<Record<keyof Selection, stri
 
 async function backUp(
   io: Io,
-  source: Source,
+  source: TransferSource,
   { to, ...backupOptions }: BackupOptions & { readonly to: string },
 ): Promise<0> {
   const fromAndTo = { from: backupOptions.store, to };
@@ -301,14 +303,14 @@ async function migrate(
 async function dropUnique(io: Io, { kv, url }: OpenStore, { table, field }: DbField): Promise<0> {
   const db: Partial<Db> = kv;
   if (db.dropUnique === undefined) {
-    throw refusal(`${url} keeps no unique fields itself. Name the database of the table`);
+    throw preconditionError(`${url} keeps no unique fields itself. Name the database of the table`);
   }
   if (!await db.dropUnique({ table, field })) {
     const uniqueFieldsText = (await uniqueFieldsOf(kv)).map((unique) =>
       `${unique.table} ${unique.field}`
     ).sort().join(", ") ||
       "none";
-    throw refusal(
+    throw preconditionError(
       `${table} has no unique field ${field} in ${url}. The unique fields are: ${uniqueFieldsText}`,
     );
   }

@@ -1,9 +1,9 @@
 /** `muon subscribe` */
 import type { Context } from "../../../mod.ts";
-import { checked, defineCommand, interrupted, wrongUse } from "../command.ts";
+import { checked, defineCommand, untilInterrupted, wrongUse } from "../command.ts";
 import { withoutOwnRecord } from "../own_record.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 export default defineCommand({
   summary: "Prints the events of a topic as they come",
@@ -42,7 +42,7 @@ export default defineCommand({
       io.out(
         io.json
           ? `${jsonLine({ id, topic: endpoint, ...key !== undefined && { key }, event })}\n`
-          : `${clean(endpoint)} ${jsonLine(event)}\n`,
+          : `${sanitize(endpoint)} ${jsonLine(event)}\n`,
       );
       if (++count >= first) ended.resolve();
     };
@@ -51,8 +51,10 @@ export default defineCommand({
       io.signal.throwIfAborted();
       await service.start();
     }, "muon help subscribe");
-    if (io.terminal && !io.json) io.err(`${styleOf(io).dim(`Waiting for ${clean(topic)}. Ctrl-C ends.`)}\n`);
-    await Promise.race([ended.promise, interrupted(io)]);
+    if (io.terminal && !io.json) {
+      io.err(`${styleOf(io).dim(`Waiting for ${sanitize(topic)}. Ctrl-C ends.`)}\n`);
+    }
+    await Promise.race([ended.promise, untilInterrupted(io)]);
     return 0;
   },
 });

@@ -6,11 +6,11 @@ import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readRecordings } from "../recordings.ts";
 import { allServices, shortIds } from "../services.ts";
-import { millis } from "../view/duration.ts";
+import { formatMillis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 import { type Cell, table } from "../view/table.ts";
-import { textOf } from "./logs.ts";
+import { formatNodeLogLine } from "./logs.ts";
 
 /** The most traces that `muon trace` lists without an id. */
 const MAX_LISTED_TRACES = 10;
@@ -76,8 +76,8 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       const stacks = stacksOf(line.error ?? line);
       if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
       const rows = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
-      const indented = rows.map((row) => `    ${clean(row)}\n`).join("");
-      return textOf({ ...entry, line: line as RecordedLine }, { io, ids }) + indented;
+      const indented = rows.map((row) => `    ${sanitize(row)}\n`).join("");
+      return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids }) + indented;
     });
     if (texts.length > 0) io.out(`\n${texts.join("")}`);
     return 0;
@@ -116,13 +116,15 @@ function showLatest(io: Io, spans: readonly NodeSpan[]): void {
   for (const span of latest) {
     const { start, ms, status, detail = "", trace, count } = span;
     const repeatText = count > 1 ? dim(`  (and ${count - 1} before)`) : "";
-    const outcomeText = status === "ok" ? `took ${millis(ms)} ms` : red(clean(`${status}: ${detail}`));
+    const outcomeText = status === "ok"
+      ? `took ${formatMillis(ms)} ms`
+      : red(sanitize(`${status}: ${detail}`));
     io.out(
       `${dim(new Date(start).toISOString().slice(11, 19))} ${
-        clean(nameOf(span))
+        sanitize(nameOf(span))
       }  ${outcomeText}${repeatText}\n`,
     );
-    if (trace !== "") io.out(`${dim(`    → muon trace ${clean(trace)}`)}\n`);
+    if (trace !== "") io.out(`${dim(`    → muon trace ${sanitize(trace)}`)}\n`);
   }
 }
 
@@ -155,8 +157,8 @@ function rowsOf(
       "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? entry.record.name} calls ` : "") +
       nameOf(span),
       ids.get(node) ?? node.id,
-      millis(span.start - from),
-      millis(span.ms),
+      formatMillis(span.start - from),
+      formatMillis(span.ms),
       hasFailed ? { text: detail, colour: "red" } : detail,
     ]);
     for (const child of children) addRows(child, depth + 1);

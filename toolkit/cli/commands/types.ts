@@ -1,5 +1,5 @@
 /** `muon types` */
-import { typesFile } from "../../codegen/typescript.ts";
+import { generateTypesFile } from "../../codegen/typescript.ts";
 import { CommandError, defineCommand } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { describedServices } from "../described_services.ts";
@@ -37,7 +37,7 @@ export default defineCommand({
         "start its sidecar with --sidecar_describe openapi.json",
       );
     }
-    await writeOutput(io, typesFile(described), line.flags.out);
+    await writeOutput(io, generateTypesFile(described), line.flags.out);
     return 0;
   },
 });

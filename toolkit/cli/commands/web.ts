@@ -2,9 +2,9 @@
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
-import { Monitor } from "../../dashboard/monitor.ts";
-import { webServer } from "../../dashboard/server.ts";
-import { checked, defineCommand, interrupted, listOf, wrongUse } from "../command.ts";
+import { MeshMonitor } from "../../dashboard/monitor.ts";
+import { createDashboardHandler } from "../../dashboard/server.ts";
+import { checked, defineCommand, listOf, untilInterrupted, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -55,11 +55,11 @@ export default defineCommand({
       throw wrongUse(`--web_namespace has an empty part: ${namespace}`, "--web_namespace go.micro.web");
     }
     await checkListening(line, listenOptions);
-    await using monitor = new Monitor(line);
+    await using monitor = new MeshMonitor(line);
     await using ops = await openOps(line, { mesh: await line.mesh() });
     await using apps = (namespace ?? cors ?? appsAddress) === undefined
       ? undefined
-      : await (await import("../../dashboard/apps.ts")).serveApps(line, {
+      : await (await import("../../dashboard/apps.ts")).serveWebApps(line, {
         ...listenOptions,
         address: appsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
         namespace: namespace ?? DEFAULT_WEB_NAMESPACE,
@@ -69,7 +69,7 @@ export default defineCommand({
     await using server = await serveGuarded(line, {
       ...listenOptions,
       isDashboard: true,
-      fetch: webServer({ line, monitor }),
+      fetch: createDashboardHandler({ line, monitor }),
       section: apps?.section,
       ops,
     });
@@ -85,6 +85,6 @@ export default defineCommand({
         );
       }
     }
-    return await interrupted(io);
+    return await untilInterrupted(io);
   },
 });

@@ -5,7 +5,7 @@ import { processesOf } from "../../../os/nodes/registered_nodes.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { findMethod, findService, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean, styleOf } from "../view/style.ts";
+import { sanitize, styleOf } from "../view/style.ts";
 
 /** The strategies that spread calls evenly or by weight, so that each node's share of the calls can be predicted. */
 const PROPORTIONAL_STRATEGIES: ReadonlySet<string> = new Set(["random", "roundrobin"]);
@@ -104,7 +104,7 @@ function formatDecisionText(
       : `, for ${Math.ceil(ejectedFor / 1_000)} s more`;
     const outcomeText = share === undefined
       ? style.yellow(
-        clean(
+        sanitize(
           `left out: ${
             EXCLUSION_REASONS[leftOutBy] ?? `filter ${leftOutBy}`
           }${zeroWeightText}${ejectionText}`,
@@ -112,12 +112,12 @@ function formatDecisionText(
       )
       : PROPORTIONAL_STRATEGIES.has(strategy)
       ? `gets ${Math.round(100 * share)}% of the calls`
-      : `may be picked by ${clean(strategy)}`;
+      : `may be picked by ${sanitize(strategy)}`;
     const remark = leftOutBy === "unready" ? "" : "; it is not ready";
-    const unreadyText = unready === undefined ? "" : style.yellow(clean(`${remark} (${unready})`));
-    return `  ${clean(ids.get(id) ?? id).padEnd(idWidth)}  ${
-      clean(version.padEnd(width))
+    const unreadyText = unready === undefined ? "" : style.yellow(sanitize(`${remark} (${unready})`));
+    return `  ${sanitize(ids.get(id) ?? id).padEnd(idWidth)}  ${
+      sanitize(version.padEnd(width))
     }  ${outcomeText}${unreadyText}`;
   });
-  return `${[clean(`${caller} ${title}`), ...lines].join("\n")}\n`;
+  return `${[sanitize(`${caller} ${title}`), ...lines].join("\n")}\n`;
 }

@@ -7,34 +7,34 @@ import {
 } from "../../../os/workflow/inspect/messages.ts";
 import { recordedValuesOf } from "../../../os/workflow/inspect/values.ts";
 import { BulkChange } from "../../inspect/bulk_change.ts";
-import { type KnownWorkflow, WorkflowNodes } from "../../inspect/workflows.ts";
+import { type DeployedWorkflow, WorkflowOperatorClient } from "../../inspect/workflows.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { changeMany, DONE } from "../change_runs.ts";
+import { ACTION_PAST_TENSE, changeManyRuns } from "../change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { clean } from "../view/style.ts";
+import { sanitize } from "../view/style.ts";
 import { orphansText, overviewText, runsText, runText, valuesText } from "../view/workflows.ts";
 import {
   checkFlags,
-  checkGuest,
+  checkRemoteUserAction,
   criteriaOf,
   filterOf,
-  FLAGS,
-  type Flags,
   isBulk,
-  readWords,
-  type Words,
+  readWorkflowArguments,
+  WORKFLOW_FLAGS,
+  type WorkflowArguments,
+  type WorkflowFlags,
 } from "../workflow_arguments.ts";
 
 /** The most requests that the command sends to fill one page of runs. */
 const MAX_REQUESTS_PER_PAGE = 50;
 /** A workflow, and the client with which its nodes are queried. */
 interface WorkflowTarget {
-  readonly nodes: WorkflowNodes;
-  readonly known: KnownWorkflow;
+  readonly nodes: WorkflowOperatorClient;
+  readonly known: DeployedWorkflow;
 }
 
 export default defineCommand({
@@ -50,7 +50,7 @@ export default defineCommand({
     "workflows delete orders fulfil --state done --older_than 30d",
     "workflows export orders fulfil order-42 --out order-42.json",
   ],
-  flags: FLAGS,
+  flags: WORKFLOW_FLAGS,
   details:
     "RUN is SERVICE WORKFLOW ID. Without ID it lists runs, and without WORKFLOW it lists workflows.\n" +
     "ACTION is show (the default), retry, resume, cancel, delete or export. cancel undoes the steps of a run.\n" +
@@ -63,15 +63,15 @@ export default defineCommand({
   changes: (_, [action = ""]) => RUN_CHANGING_ACTIONS.includes(action),
   async run(io, line) {
     const { flags } = line;
-    const words = readWords(line.words, flags);
+    const words = readWorkflowArguments(line.words, flags);
     const { action, service, workflow, id } = words;
     checkFlags(words, flags);
-    if (io.guest !== undefined) checkGuest(words, flags);
+    if (io.guest !== undefined) checkRemoteUserAction(words, flags);
     const registry = await line.registry();
     const records = service === undefined
       ? (await allServices(registry, io.signal)).flatMap(({ records }) => records)
       : await findService(registry, service, io.signal);
-    const nodes = new WorkflowNodes(line, io.signal);
+    const nodes = new WorkflowOperatorClient(line, io.signal);
     if (workflow === undefined) {
       const overview = await nodes.overview(records);
       const orphans = (await nodes.orphans(records)).filter((orphan) =>
@@ -95,7 +95,7 @@ export default defineCommand({
           noEffect: flags.no_effect || undefined,
           signal: io.signal,
         });
-        return await changeMany(io, change, { isConfirmed: flags.yes, clock: line.system.clock });
+        return await changeManyRuns(io, change, { isConfirmed: flags.yes, clock: line.system.clock });
       } else {
         const page = await fillPage({ nodes, known }, filterOf(flags));
         io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
@@ -140,9 +140,12 @@ async function fillPage(
 async function actOnRun(
   io: Io,
   { nodes, known }: WorkflowTarget,
-  { action, id, account, values: showsValues, no_effect: noEffect, out }: Flags & Pick<Words, "action"> & {
-    readonly id: string;
-  },
+  { action, id, account, values: showsValues, no_effect: noEffect, out }:
+    & WorkflowFlags
+    & Pick<WorkflowArguments, "action">
+    & {
+      readonly id: string;
+    },
 ): Promise<void> {
   if (action === undefined) {
     const run = await nodes.ask(known, { action: "show", id, account });
@@ -155,7 +158,11 @@ async function actOnRun(
     await writeOutput(io, `${jsonLine(await nodes.ask(known, { action, id, account }))}\n`, out);
   } else {
     const { warning } = await nodes.ask(known, { action, id, account, noEffect: noEffect || undefined });
-    io.out(`${io.json ? jsonLine({ action, id, warning }) : `${DONE[action]} the run ${clean(id)}`}\n`);
+    io.out(
+      `${
+        io.json ? jsonLine({ action, id, warning }) : `${ACTION_PAST_TENSE[action]} the run ${sanitize(id)}`
+      }\n`,
+    );
     if (warning !== undefined && !io.json) writeNote(io, `Warning: ${warning}`);
   }
 }

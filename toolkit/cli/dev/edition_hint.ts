@@ -8,9 +8,9 @@ import { relative } from "node:path";
 import type { Description } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "../command.ts";
-import { adviceFor } from "../edition_advice.ts";
+import { editionAdviceFor } from "../edition_advice.ts";
 import { writeNote } from "../errors.ts";
-import { eachNode } from "../nodes.ts";
+import { callEachNode } from "../nodes.ts";
 
 /** Timeout for a newly started process to describe its services, in ms. */
 const DESCRIBE_TIMEOUT = 30_000;
@@ -45,13 +45,13 @@ export class EditionHint {
       if (event.type === "delete") continue;
       const records = (event.type === "sync" ? event.services : [event.service])
         .map((record) => ({ ...record, nodes: record.nodes.filter((node) => node.id.endsWith(id)) }));
-      const responses = await eachNode<Description>(this.#line, records, {
+      const responses = await callEachNode<Description>(this.#line, records, {
         endpoint: "Debug.Describe",
         signal,
         patience: DESCRIBE_TIMEOUT,
       });
       if (this.#isWritten) return;
-      if (!responses.some(({ value }) => value !== undefined && adviceFor(value).length > 0)) continue;
+      if (!responses.some(({ value }) => value !== undefined && editionAdviceFor(value).length > 0)) continue;
       this.#isWritten = true;
       return writeNote(
         this.#io,

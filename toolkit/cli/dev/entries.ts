@@ -10,10 +10,10 @@ import { relative, resolve } from "node:path";
 import process from "node:process";
 import { CommandError, wrongUse } from "../command.ts";
 import { isInstalled } from "./paths.ts";
-import { readSources, readStamps, runsService } from "./sources.ts";
+import { filesThatRunServices, readFileStats, readSources } from "./sources.ts";
 
 /** The advice that tells the user how to name the project's entry files. */
-export const NAME_ENTRIES =
+export const NAME_ENTRIES_ADVICE =
   'name the entry files: muon dev main.ts, or { "dev": { "files": ["main.ts"] } } in muon.json';
 
 /**
@@ -26,7 +26,9 @@ export async function findEntries(
   patterns: readonly string[],
   onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
-  if (patterns.length === 0) return await runsService(await readSources(process.cwd(), []), onUnreadable);
+  if (patterns.length === 0) {
+    return await filesThatRunServices(await readSources(process.cwd(), []), onUnreadable);
+  }
   return [...new Set((await Promise.all(patterns.map(filesOf))).flat())];
 }
 
@@ -58,5 +60,5 @@ async function filesOf(name: string): Promise<readonly string[]> {
       !isInstalled(path)
     )
     : [name];
-  return [...(await readStamps(paths.map((path) => resolve(path)))).keys()].sort();
+  return [...(await readFileStats(paths.map((path) => resolve(path)))).keys()].sort();
 }

@@ -34,7 +34,7 @@ const PROBE_TIMEOUT = 15_000;
 const PORTABLE_ARGUMENT = /^--(?:env-file|inspect)|^[^-]/;
 
 /** What the choice of a runtime depends on, besides the file. */
-export interface ChoiceOptions {
+export interface RuntimeChoiceOptions {
   /** The arguments that the runtime will get before the file. @default {[]} */
   readonly runtimeArgs?: readonly string[];
   /** Code that runs before the file, and provides stubs for modules that the file imports. @default {none} */
@@ -50,7 +50,7 @@ export interface ChoiceOptions {
  *
  * @param file An absolute path.
  */
-export async function firstRuntime(file: string, options: ChoiceOptions = {}): Promise<Runtime> {
+export async function firstRuntime(file: string, options: RuntimeChoiceOptions = {}): Promise<Runtime> {
   const [alternative] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
   return alternative === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
     ? OWN_RUNTIME
@@ -63,7 +63,7 @@ export async function firstRuntime(file: string, options: ChoiceOptions = {}): P
  */
 export async function nextRuntime(
   file: string,
-  { failed, ...options }: ChoiceOptions & { readonly failed: Runtime },
+  { failed, ...options }: RuntimeChoiceOptions & { readonly failed: Runtime },
 ): Promise<Runtime | undefined> {
   const candidates = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
     name !== failed.name
@@ -77,7 +77,10 @@ export async function nextRuntime(
  * Returns the installed alternatives to the runtime of this process: first the project's runtime, and then Bun and Deno
  * if Node lacks tsx.
  */
-async function otherRuntimes(file: string, { runtimeArgs = [] }: ChoiceOptions): Promise<readonly Runtime[]> {
+async function otherRuntimes(
+  file: string,
+  { runtimeArgs = [] }: RuntimeChoiceOptions,
+): Promise<readonly Runtime[]> {
   if (!runtimeArgs.every((word) => PORTABLE_ARGUMENT.test(word))) return [];
   const others: Runtime[] = [];
   for (const name of new Set([projectRuntime(file), ...lacksTsx(file) ? ["bun", "deno"] as const : []])) {
@@ -105,7 +108,7 @@ export function nodeCanLoad(file: string): Promise<boolean> {
 /** Returns whether a runtime can parse a file and its static imports, and can find all those modules. */
 function canLoad(
   file: string,
-  { runtime, runtimeArgs = [], prelude = "", signal }: ChoiceOptions & { readonly runtime: Runtime },
+  { runtime, runtimeArgs = [], prelude = "", signal }: RuntimeChoiceOptions & { readonly runtime: Runtime },
 ): Promise<boolean> {
   // Probe in the file's folder on Deno: `deno run` uses the configuration next to its file, but `deno eval` uses that
   // of the working directory.
@@ -165,10 +168,10 @@ function findRuntime(name: "deno" | "bun"): Promise<string | undefined> {
 
 /** Remembers the runtime of each entry file of `muon dev`. A file that runs on the command's runtime is not probed again. */
 export class FileRuntimes {
-  readonly #options: ChoiceOptions;
+  readonly #options: RuntimeChoiceOptions;
   readonly #runtimeByFile = new Map<string, Promise<Runtime>>();
 
-  constructor(options: ChoiceOptions) {
+  constructor(options: RuntimeChoiceOptions) {
     this.#options = options;
   }
 
@@ -196,7 +199,7 @@ export class FileRuntimes {
    * Switches a file to another runtime after a failed start, if another one can load the file. Returns whether the file
    * was switched.
    */
-  async moveOn(file: string, failed: Runtime): Promise<boolean> {
+  async switchAfterFailure(file: string, failed: Runtime): Promise<boolean> {
     const next = await nextRuntime(file, { ...this.#options, failed });
     if (next !== undefined) this.#runtimeByFile.set(file, Promise.resolve(next));
     return next !== undefined;

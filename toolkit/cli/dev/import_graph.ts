@@ -42,7 +42,7 @@ interface ImportSearch {
 type SearchOutcome = Omit<ImportGraph, "files">;
 
 /** Matches the names of JavaScript and TypeScript files, which can import other files. */
-export const SCRIPT: RegExp = /\.[cm]?[jt]sx?$/;
+export const SCRIPT_FILE: RegExp = /\.[cm]?[jt]sx?$/;
 const MUON_SPECIFIER = /^@muon\/muon(?:\/|$)/;
 /** Source code that replaces a module that is not read. A bundler allows importing any name from this stub. */
 const STUB_MODULE = 'export * from "node:fs"; export default 0;';
@@ -227,7 +227,7 @@ function visitorPlugin({ visit }: ImportSearch): Plugin {
         ({ path, importer }): undefined => void visit(resolve(dirname(importer), path)),
       );
       build.onLoad({ filter: /./, namespace: "file" }, ({ path }) => {
-        const isRead = visit(path) && (SCRIPT.test(path) || path.endsWith(".json"));
+        const isRead = visit(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
         return isRead ? undefined : { contents: STUB_MODULE, loader: "js" };
       });
     },

@@ -15,7 +15,7 @@ import { findPackage, OWN_RUNTIME, type Runtime } from "./program.ts";
  * Returns the path of the `muon` command's script. It prefers the copy of muon that the user's file imports, because
  * the file needs that copy even if a global `muon` is running.
  */
-export function commandFor(file: string, runtime: Runtime): string {
+export function muonScriptFor(file: string, runtime: Runtime): string {
   const { Deno: deno } = globalThis as { readonly Deno?: { readonly mainModule: string } };
   if (deno !== undefined && runtime === OWN_RUNTIME) return deno.mainModule;
   const manifest = findPackage("@muon/muon/package.json", file);
@@ -27,7 +27,7 @@ export function commandFor(file: string, runtime: Runtime): string {
  * Returns the runtime's arguments for the new process. It removes `--inspect`, because the debugger's port belongs to a
  * service. For Deno it adds the project's configuration, because Deno would otherwise look for one next to muon.
  */
-export function commandArguments(
+export function muonRuntimeArguments(
   file: string,
   { runtime, runtimeArgs = [] }: { readonly runtime: Runtime; readonly runtimeArgs?: readonly string[] },
 ): readonly string[] {

@@ -10,7 +10,7 @@ import { importGraph } from "./import_graph.ts";
 import { isInside } from "./paths.ts";
 
 /** Matches the names of the files that mark a folder as a web front end. */
-export const PAGE_MARKER: RegExp =
+export const FRONT_END_MARKER: RegExp =
   /^(?:index\.html|angular\.json|(?:vite|next|nuxt|astro|svelte)\.config\.[cm]?[jt]s)$/;
 const SCRIPT_SOURCE = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
 
@@ -18,9 +18,9 @@ const SCRIPT_SOURCE = /<script\b[^>]*\bsrc=["']([^"':?]+)["'?]/g;
  * Removes front-end files from a list. These are the files that the scripts of an `index.html` import, and all files in
  * a front end's folder, unless that folder also contains the entry file of a service.
  *
- * @param project `markers`: the files that match {@link PAGE_MARKER}. `entries`: the entry files of the services.
+ * @param project `markers`: the files that match {@link FRONT_END_MARKER}. `entries`: the entry files of the services.
  */
-export async function withoutPages(
+export async function withoutFrontEndFiles(
   files: readonly string[],
   { markers, entries }: { readonly markers: readonly string[]; readonly entries: readonly string[] },
 ): Promise<readonly string[]> {
@@ -28,7 +28,7 @@ export async function withoutPages(
     !entries.some((entry) => isInside(entry, folder))
   );
   let remaining = files.filter((file) =>
-    !PAGE_MARKER.test(basename(file)) && !folders.some((folder) => isInside(file, folder))
+    !FRONT_END_MARKER.test(basename(file)) && !folders.some((folder) => isInside(file, folder))
   );
   for (const page of markers.filter((marker) => marker.endsWith(".html"))) {
     if (remaining.length === 0) break;

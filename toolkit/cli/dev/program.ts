@@ -37,7 +37,7 @@ export const OWN_RUNTIME: Runtime = {
 const JAVASCRIPT_FILE = /\.[cm]?js$/;
 
 /** Returns the arguments that a runtime needs before the path of a source file. */
-export function argumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
+export function runtimeArgumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
   if (runtime.name === "deno") return ["run", "-A"];
   // Turn off auto-install if muon has switched to Bun: Bun would download each missing package, which a user of another
   // runtime does not expect.
@@ -54,7 +54,7 @@ export function evalArguments(
 ): readonly string[] {
   if (runtime.name === "deno") return ["eval", script];
   return [
-    ...argumentsFor(file, runtime),
+    ...runtimeArgumentsFor(file, runtime),
     ...runtime.name === "bun" ? [] : ["--input-type=module"],
     "--eval",
     script,

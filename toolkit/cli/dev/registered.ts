@@ -8,7 +8,7 @@ import type { Node, Registry } from "../../../plugin.ts";
 import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 
 /** Returns a node of the process with this id, if the process is registered. */
-export type NodeOf = (id: string) => Node | undefined;
+export type NodeLookup = (id: string) => Node | undefined;
 
 /**
  * Waits until the registered nodes meet a condition, and returns a function that looks them up. Returns `undefined` if
@@ -16,11 +16,11 @@ export type NodeOf = (id: string) => Node | undefined;
  */
 export async function untilNodes(
   registry: Registry,
-  condition: (nodeOf: NodeOf) => boolean,
+  condition: (nodeOf: NodeLookup) => boolean,
   signal: AbortSignal,
-): Promise<NodeOf | undefined> {
+): Promise<NodeLookup | undefined> {
   const nodesById = new Map<string, Node>();
-  const nodeOf: NodeOf = (id) => nodesById.values().find((node) => node.id.endsWith(id));
+  const nodeOf: NodeLookup = (id) => nodesById.values().find((node) => node.id.endsWith(id));
   for await (const event of registry.watch({ signal })) {
     if (event.type === "sync") nodesById.clear();
     const services = event.type === "sync" ? event.services : [event.service];

@@ -11,11 +11,11 @@ import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
-import { Monitor } from "../../dashboard/monitor.ts";
-import { KeptRequests } from "../../dashboard/requests.ts";
-import { webServer } from "../../dashboard/server.ts";
+import { MeshMonitor } from "../../dashboard/monitor.ts";
+import { RequestStore } from "../../dashboard/requests.ts";
+import { createDashboardHandler } from "../../dashboard/server.ts";
 import type { API_FLAGS } from "../api/flags.ts";
-import { type ApiLine, serveApi } from "../api/serve.ts";
+import { type ApiCommandLine, serveApi } from "../api/serve.ts";
 import { type COMMON_FLAGS, listOf } from "../command.ts";
 import { SiteProcess, type SiteProcessOptions } from "./site_process.ts";
 
@@ -40,7 +40,7 @@ export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "r
 }
 
 /** Returns whether the gateway serves every method, which it does if neither `--api_web` nor `--expose` is set. */
-function servesEveryMethod({ api_web: site, expose }: ApiLine["flags"]): boolean {
+function servesEveryMethod({ api_web: site, expose }: ApiCommandLine["flags"]): boolean {
   return site === undefined && expose === undefined;
 }
 
@@ -57,11 +57,11 @@ export async function startDevServers(
   const close = async () => {
     for (const resource of opened.splice(0)) await resource[Symbol.asyncDispose]();
   };
-  const requests = new KeptRequests();
+  const requests = new RequestStore();
   const record = (request: RecordedRequest): void => requests.add(request);
   // Call this only after the gateway has started, because the gateway's flags decide how the shared mesh is opened.
   const serveDashboard = async (): Promise<string> => {
-    const dashboard = webServer({ line, monitor: track(new Monitor(line, requests)) });
+    const dashboard = createDashboardHandler({ line, monitor: track(new MeshMonitor(line, requests)) });
     const { url } = track(
       await serveWithPortFallback(
         options.web,
@@ -122,7 +122,10 @@ export async function startDevServers(
  * Returns the flags for a gateway that serves every method. It drops hosts and CORS origins that are not local: they
  * may be production settings, which must not give access to private methods.
  */
-function flagsForServingAll(flags: ApiLine["flags"], warn: (text: string) => void): ApiLine["flags"] {
+function flagsForServingAll(
+  flags: ApiCommandLine["flags"],
+  warn: (text: string) => void,
+): ApiCommandLine["flags"] {
   const localEntriesOf = (flag: "api_host" | "api_cors"): string =>
     listOf(flags[flag]).filter((entry) => {
       const hostname = flag === "api_host"

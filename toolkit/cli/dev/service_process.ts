@@ -11,7 +11,7 @@ import { isatty } from "node:tty";
 import { TRACE_PAYLOADS } from "../../../runtime/model/span.ts";
 import { PARENT_TERMINAL } from "../../../runtime/system/log.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
-import { argumentsFor, type Runtime, RUNTIME_VARIABLES } from "./program.ts";
+import { type Runtime, RUNTIME_VARIABLES, runtimeArgumentsFor } from "./program.ts";
 import { inheritedVariables } from "./env_files.ts";
 import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 import { endWithThisProcess } from "./watchdog.ts";
@@ -74,7 +74,7 @@ export class ServiceProcess {
       ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) },
     };
     const child = this.#child = stoppable((variables) =>
-      spawn(runtime.path, [...argumentsFor(file, runtime), ...runtimeArgs, file, ...args], {
+      spawn(runtime.path, [...runtimeArgumentsFor(file, runtime), ...runtimeArgs, file, ...args], {
         env: {
           [TRACE_PAYLOADS]: "true",
           ...inheritedVariables(),

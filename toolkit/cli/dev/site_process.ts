@@ -11,21 +11,26 @@ import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { API_FLAGS } from "../api/flags.ts";
-import type { ApiLine } from "../api/serve.ts";
+import type { ApiCommandLine } from "../api/serve.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 import { SitePort } from "./site_port.ts";
 import type { DevEvent } from "./supervisor.ts";
-import { commandArguments, commandFor } from "./own_command.ts";
+import { muonRuntimeArguments, muonScriptFor } from "./own_command.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
 import { OWN_RUNTIME, type Runtime, runtimeHint } from "./program.ts";
-import { type GatewayNews, HANDOVER, NEWS_MARK, WITH_REQUESTS } from "../api/handover.ts";
+import {
+  GATEWAY_MESSAGE_PREFIX,
+  type GatewayDevMessage,
+  HANDOVER,
+  HANDOVER_WITH_REQUESTS,
+} from "../api/handover.ts";
 
 /** Options of {@link SiteProcess}. */
 export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtimeArgs"> {
   /** Chooses the runtime of the site. */
   readonly runtimes: FileRuntimes;
   /** The flags of the gateway, with a fixed port. */
-  readonly flags: ApiLine["flags"];
+  readonly flags: ApiCommandLine["flags"];
   /** Receives the output of the site's own code. */
   readonly write: (text: string) => void;
   /** Receives each request that the gateway has responded to. */
@@ -96,21 +101,21 @@ export class SiteProcess implements AsyncDisposable {
     const apiFlags = Object.entries(flags).filter(([name, value]) =>
       name in API_FLAGS && value !== undefined
     );
-    const child = new ServiceProcess(commandFor(file, runtime), {
-      env: { ...CLEARED_API_VARIABLES, ...env, [HANDOVER]: WITH_REQUESTS },
+    const child = new ServiceProcess(muonScriptFor(file, runtime), {
+      env: { ...CLEARED_API_VARIABLES, ...env, [HANDOVER]: HANDOVER_WITH_REQUESTS },
       args: ["api", ...apiFlags.map(([name, value]) => `--${name}=${value}`)],
       runtime,
-      runtimeArgs: commandArguments(file, { runtime, runtimeArgs }),
+      runtimeArgs: muonRuntimeArguments(file, { runtime, runtimeArgs }),
       output: "pipe",
     });
     this.#processes.add(child);
     await new Promise<void>((resolve, reject) => {
       createInterface({ input: child.stdout! }).on("line", (line) => {
-        const markIndex = line.indexOf(NEWS_MARK);
+        const markIndex = line.indexOf(GATEWAY_MESSAGE_PREFIX);
         if (markIndex < 0) return write(`${line}\n`);
         // Forward the text before the marker: the site has printed it without a line break.
         if (markIndex > 0) write(line.slice(0, markIndex));
-        const message: GatewayNews = JSON.parse(line.slice(markIndex + NEWS_MARK.length));
+        const message: GatewayDevMessage = JSON.parse(line.slice(markIndex + GATEWAY_MESSAGE_PREFIX.length));
         if (message.state === "request") return record(message.request);
         if (message.state !== "ready" || child.isStopping) return;
         this.paths = message.paths;
@@ -132,7 +137,7 @@ export class SiteProcess implements AsyncDisposable {
         if (this.#serving === child) this.#serving = this.#port.target = undefined;
         const latest = this.#latestStart;
         if (!child.isStopping) {
-          const hasSwitchedRuntime = await this.#options.runtimes.moveOn(file, runtime);
+          const hasSwitchedRuntime = await this.#options.runtimes.switchAfterFailure(file, runtime);
           if (hasSwitchedRuntime && latest !== undefined && this.#latestStart === latest) {
             return resolve(this.start());
           }

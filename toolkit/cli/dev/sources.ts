@@ -7,15 +7,15 @@
 import type { Stats } from "node:fs";
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { VENDOR } from "../own_package.ts";
+import { VENDOR_FOLDER } from "../own_package.ts";
 import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
-import { unreadableFile } from "../local_file.ts";
-import { PAGE_MARKER } from "./pages.ts";
+import { unreadableFileError } from "../local_file.ts";
+import { FRONT_END_MARKER } from "./pages.ts";
 
 const CHANGE_FIELDS = ["mtimeMs", "size", "ino"] as const;
 
 /** Source files by path, each with the file stats that reveal a change: modification time, size and inode. */
-export type Sources = ReadonlyMap<string, Pick<Stats, typeof CHANGE_FIELDS[number]>>;
+export type SourceStats = ReadonlyMap<string, Pick<Stats, typeof CHANGE_FIELDS[number]>>;
 
 const SOURCE_FILE = /(?<!\.d)\.[cm]?[jt]sx?$/;
 const TEST_FILE = /[._](?:test|spec)\.\w+$/;
@@ -31,8 +31,8 @@ const SERVICE_IMPORT =
  * @param extraFiles Additional files to include, which may be outside that folder.
  * @throws {CommandError} If the file system fails. Ignoring the failure would make the files look deleted.
  */
-export async function readSources(folder: string, extraFiles: readonly string[]): Promise<Sources> {
-  const statsByPath = new Map(await readStamps(extraFiles));
+export async function readSources(folder: string, extraFiles: readonly string[]): Promise<SourceStats> {
+  const statsByPath = new Map(await readFileStats(extraFiles));
   const add = async (path: string) => {
     const stats = await stat(path).catch(ignoreDeniedOrMissing);
     if (stats?.isFile()) statsByPath.set(path, stats);
@@ -43,9 +43,11 @@ export async function readSources(folder: string, extraFiles: readonly string[])
     ) ?? [];
     await Promise.all(entries.map(async (entry) => {
       const childPath = join(path, entry.name);
-      if (SKIPPED_NAME.test(entry.name) || childPath === join(folder, VENDOR)) return;
+      if (SKIPPED_NAME.test(entry.name) || childPath === join(folder, VENDOR_FOLDER)) return;
       if (entry.isDirectory()) await visit(childPath);
-      else if (PAGE_MARKER.test(entry.name) || SOURCE_FILE.test(entry.name) && !TEST_FILE.test(entry.name)) {
+      else if (
+        FRONT_END_MARKER.test(entry.name) || SOURCE_FILE.test(entry.name) && !TEST_FILE.test(entry.name)
+      ) {
         await add(childPath);
       }
     }));
@@ -59,7 +61,7 @@ export async function readSources(folder: string, extraFiles: readonly string[])
  *
  * @throws {CommandError} If the file system fails.
  */
-export async function readStamps(files: readonly string[]): Promise<Sources> {
+export async function readFileStats(files: readonly string[]): Promise<SourceStats> {
   const allStats = await Promise.all(files.map((file) => stat(file).catch(ignoreMissing)));
   return new Map(
     allStats.flatMap((stats, index) => stats?.isFile() ? [[files[index]!, stats] as const] : []),
@@ -67,7 +69,7 @@ export async function readStamps(files: readonly string[]): Promise<Sources> {
 }
 
 /** Returns the files that were changed, added or deleted between two scans. */
-export function changedFiles(before: Sources, after: Sources): readonly string[] {
+export function changedFiles(before: SourceStats, after: SourceStats): readonly string[] {
   return [...new Set([...before.keys(), ...after.keys()])].filter((file) =>
     CHANGE_FIELDS.some((field) => before.get(file)?.[field] !== after.get(file)?.[field])
   );
@@ -78,15 +80,15 @@ export function changedFiles(before: Sources, after: Sources): readonly string[]
  *
  * @param onUnreadable Receives the error for each file that this user may not read.
  */
-export async function runsService(
-  sources: Sources,
+export async function filesThatRunServices(
+  sources: SourceStats,
   onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
   const files: string[] = [];
   // Read one file at a time, because a project may have more files than a process may keep open.
   for (const file of sources.keys()) {
     const text = await readFile(file, "utf8").catch((error): undefined => {
-      if (isDenied(error)) onUnreadable(unreadableFile(file, error));
+      if (isDenied(error)) onUnreadable(unreadableFileError(file, error));
       return ignoreDeniedOrMissing(error);
     });
     if (text !== undefined && SOURCE_FILE.test(file) && SERVICE_IMPORT.test(text)) files.push(file);
@@ -108,5 +110,5 @@ function ignoreDeniedOrMissing(error: NodeJS.ErrnoException): undefined {
  */
 function ignoreMissing(cause: NodeJS.ErrnoException): undefined {
   if (isMissing(cause) || cause.code === "ELOOP") return undefined;
-  throw unreadableFile(cause.path ?? "the sources", cause);
+  throw unreadableFileError(cause.path ?? "the sources", cause);
 }

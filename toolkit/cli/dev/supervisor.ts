@@ -9,11 +9,11 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Clock, Registry } from "../../../plugin.ts";
 import { isReady, UNREADY } from "../../../runtime/model/record/readiness.ts";
-import { placeOf } from "../services.ts";
+import { registryLabelOf } from "../services.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
 import { OWN_RUNTIME, runtimeHint } from "./program.ts";
-import { type NodeOf, untilNodes } from "./registered.ts";
+import { type NodeLookup, untilNodes } from "./registered.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 
 /**
@@ -88,7 +88,7 @@ export interface SupervisorOptions extends Omit<ProcessOptions, "runtime"> {
  * The `detail` of the failure that is reported if a file's process ends without an error, but has not started a
  * service.
  */
-export const NO_SERVICE = "it ended without starting a service; call await run(…)";
+export const NO_SERVICE_DETAIL = "it ended without starting a service; call await run(…)";
 
 /** Starts, replaces and stops processes. Disposing it ends them all. */
 export class Supervisor implements AsyncDisposable {
@@ -185,11 +185,11 @@ export class Supervisor implements AsyncDisposable {
       throw error;
     });
     if (nodeOf !== undefined) return await this.#serve(next, nodeOf, start);
-    const detail = next.hasSucceeded ? NO_SERVICE : await next.ended;
+    const detail = next.hasSucceeded ? NO_SERVICE_DETAIL : await next.ended;
     const broken = await this.#options.brokenFile(file);
     // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
     const maySwitchRuntime = !next.hasSucceeded && !start.isSecondTry;
-    if (maySwitchRuntime && await runtimes.moveOn(file, runtime)) {
+    if (maySwitchRuntime && await runtimes.switchAfterFailure(file, runtime)) {
       return await this.#run(file, { ...start, isSecondTry: true });
     }
     const cause = broken ? { broken } : { hint: runtimeHint(file, runtime) };
@@ -213,16 +213,16 @@ export class Supervisor implements AsyncDisposable {
   async #untilMayServe(
     { file, id, pid, ended }: ServiceProcess,
     { signal, report }: StartAttempt,
-  ): Promise<NodeOf | undefined> {
+  ): Promise<NodeLookup | undefined> {
     const { registry, clock } = this.#options;
     const slowStartTimer = clock.after(SLOW_START_THRESHOLD, () => {
-      const detail = `has not registered in the ${placeOf(registry)} after ${
+      const detail = `has not registered in the ${registryLabelOf(registry)} after ${
         SLOW_START_THRESHOLD / 1_000
       } s; still waiting`;
       report({ event: "starting", file, detail });
     });
     let isWaiting = false;
-    const mayServe = (nodeOf: NodeOf): boolean => {
+    const mayServe = (nodeOf: NodeLookup): boolean => {
       const node = nodeOf(id);
       if (node === undefined) return false;
       slowStartTimer.cancel();
@@ -243,11 +243,11 @@ export class Supervisor implements AsyncDisposable {
         waitController.abort();
       });
     signal.throwIfAborted();
-    if (outcome === undefined) throw new Error(`the ${placeOf(registry)} cannot be watched`);
+    if (outcome === undefined) throw new Error(`the ${registryLabelOf(registry)} cannot be watched`);
     return typeof outcome === "function" ? outcome : undefined;
   }
 
-  async #serve(next: ServiceProcess, nodeOf: NodeOf, { report }: StartAttempt): Promise<void> {
+  async #serve(next: ServiceProcess, nodeOf: NodeLookup, { report }: StartAttempt): Promise<void> {
     const { file, id, pid, ended, startedAt, runtime } = next;
     const ms = Math.round(performance.now() - startedAt);
     const old = this.#servingByFile.get(file);

@@ -8,7 +8,7 @@
 import { type FSWatcher, watch } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { changedFiles, readSources, readStamps, type Sources } from "./sources.ts";
+import { changedFiles, readFileStats, readSources, type SourceStats } from "./sources.ts";
 
 /** Time between two polls of the files, in ms. */
 const POLL_INTERVAL = 100;
@@ -16,7 +16,7 @@ const POLL_INTERVAL = 100;
 const SETTLE_TIME = 10;
 
 /** The files and folders to watch. */
-export interface Scope {
+export interface WatchScope {
   /** Files of any kind, which need not exist. */
   readonly files: readonly string[];
   /** Folders whose source files are watched. */
@@ -28,7 +28,7 @@ export class Watcher implements Disposable {
   readonly #files = new Set<string>();
   readonly #folders = new Set<string>();
   readonly #notifiers = new Map<string, FSWatcher>();
-  #lastStats: Sources = new Map();
+  #lastStats: SourceStats = new Map();
   #notified = Promise.withResolvers<void>();
 
   /** The watched files that exist. */
@@ -43,7 +43,7 @@ export class Watcher implements Disposable {
    *   counts as a change.
    * @throws {CommandError} If the file system fails.
    */
-  async add(scope: Scope, readAt: number = Infinity): Promise<void> {
+  async add(scope: WatchScope, readAt: number = Infinity): Promise<void> {
     const files = scope.files.filter((file) => !this.#files.has(file));
     const folders = scope.folders.filter((folder) => !this.#folders.has(folder));
     for (const folder of folders) this.#folders.add(folder);
@@ -68,7 +68,7 @@ export class Watcher implements Disposable {
       const changed = changedFiles(this.#lastStats, currentStats);
       if (changed.length === 0) continue;
       await delay(SETTLE_TIME, undefined, { signal });
-      const settledStats = await readStamps(changed);
+      const settledStats = await readFileStats(changed);
       if (changedFiles(currentStats, settledStats).some((file) => changed.includes(file))) continue;
       this.#lastStats = currentStats;
       return changed;
@@ -92,8 +92,8 @@ export class Watcher implements Disposable {
   }
 }
 
-async function readScope({ files, folders }: Scope): Promise<Sources> {
+async function readScope({ files, folders }: WatchScope): Promise<SourceStats> {
   const sources = await Promise.all(folders.map((folder) => readSources(folder, [])));
-  const otherStats = await readStamps(files.filter((file) => !sources.some((found) => found.has(file))));
+  const otherStats = await readFileStats(files.filter((file) => !sources.some((found) => found.has(file))));
   return new Map([...sources, otherStats].flatMap((found) => [...found]));
 }

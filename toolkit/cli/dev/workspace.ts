@@ -6,9 +6,9 @@
 
 import { readFile } from "node:fs/promises";
 import { basename, resolve } from "node:path";
-import { type ImportGraph, importGraph, SCRIPT } from "./import_graph.ts";
+import { type ImportGraph, importGraph, SCRIPT_FILE } from "./import_graph.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
-import { PAGE_MARKER, withoutPages } from "./pages.ts";
+import { FRONT_END_MARKER, withoutFrontEndFiles } from "./pages.ts";
 import { isInside, linkedPackages, packageOf, realPath } from "./paths.ts";
 import type { Watcher } from "./watcher.ts";
 import { ENV_FILES } from "./env_files.ts";
@@ -92,8 +92,8 @@ export class Workspace {
       realPath,
     );
     const imported = modules.filter((file) => allDependencies.some(({ files }) => files.has(file)));
-    const markers = this.#watcher.files.filter((file) => PAGE_MARKER.test(basename(file)));
-    const unimported = await withoutPages(modules.filter((file) => !imported.includes(file)), {
+    const markers = this.#watcher.files.filter((file) => FRONT_END_MARKER.test(basename(file)));
+    const unimported = await withoutFrontEndFiles(modules.filter((file) => !imported.includes(file)), {
       markers,
       entries,
     });
@@ -124,7 +124,7 @@ async function dependenciesOf(
   const graph = await importGraph(entry, runtimeArgs, await runtimes?.of(entry));
   let mayLoadMore = false;
   for (const file of graph.files) {
-    mayLoadMore ||= SCRIPT.test(file) && DYNAMIC_LOAD.test(await readFile(file, "utf8").catch(() => ""));
+    mayLoadMore ||= SCRIPT_FILE.test(file) && DYNAMIC_LOAD.test(await readFile(file, "utf8").catch(() => ""));
   }
   const imported = [...graph.files].flatMap((file) => packageOf(file) ?? []);
   const declared = graph.isComplete && !mayLoadMore ? [] : linkedPackages(entry);

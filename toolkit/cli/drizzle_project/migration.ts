@@ -6,7 +6,7 @@
  */
 
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
-import { type Files, json } from "../project_sources.ts";
+import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
 
 const TAG = "0000_first";
 /** Drizzle applies only migrations that are newer than the last applied one. A date in the past precedes all later migrations. */
@@ -60,13 +60,13 @@ const SNAPSHOT = {
 };
 
 /** Returns the files of the folder `migrations`. */
-export function firstMigration(): Files {
+export function firstMigration(): ProjectFiles {
   const statements = [CUSTOMERS, ...createOutboxTablesSql("postgres")].map((statement) => `${statement};\n`);
   const entry = { idx: 0, version: SNAPSHOT.version, when: CREATED, tag: TAG, breakpoints: true };
   return {
     [`migrations/${TAG}.sql`]: statements.join("--> statement-breakpoint\n"),
-    "migrations/meta/0000_snapshot.json": json(SNAPSHOT),
-    "migrations/meta/_journal.json": json({
+    "migrations/meta/0000_snapshot.json": jsonFileText(SNAPSHOT),
+    "migrations/meta/_journal.json": jsonFileText({
       version: SNAPSHOT.version,
       dialect: SNAPSHOT.dialect,
       entries: [entry],

@@ -5,7 +5,7 @@
  */
 
 import { type NewProject, readmeOf } from "../project_readme.ts";
-import { type Files, json } from "../project_sources.ts";
+import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
 import { firstMigration } from "./migration.ts";
 import { drizzleSourcesOf } from "./sources.ts";
 
@@ -15,7 +15,7 @@ const DEV_DEPENDENCIES = { "@electric-sql/pglite": "^0.6.4", "drizzle-kit": "^0.
 /** How each runtime runs a script of the project. */
 const RUN_SCRIPT: Readonly<Record<string, string>> = { node: "npm run", bun: "bun run", deno: "deno task" };
 
-/** The members of `package.json` and `deno.json` that this template extends. */
+/** The members of `package.jsonFileText` and `deno.jsonFileText` that this template extends. */
 type Manifest = Readonly<
   Record<
     "dependencies" | "devDependencies" | "scripts" | "imports" | "tasks",
@@ -24,10 +24,10 @@ type Manifest = Readonly<
 >;
 
 /** Returns the files of a plain project with the service replaced, and with all that the database needs. */
-export function withDrizzle(name: string, plain: Files, project: NewProject): Files {
-  const manifest: Files = project.runtime === "deno"
-    ? { "deno.json": json(denoConfigOf(JSON.parse(plain["deno.json"]!))) }
-    : { "package.json": json(packageOf(JSON.parse(plain["package.json"]!))) };
+export function withDrizzle(name: string, plain: ProjectFiles, project: NewProject): ProjectFiles {
+  const manifest: ProjectFiles = project.runtime === "deno"
+    ? { "deno.json": jsonFileText(denoConfigOf(JSON.parse(plain["deno.json"]!))) }
+    : { "package.json": jsonFileText(packageOf(JSON.parse(plain["package.json"]!))) };
   return {
     ...plain,
     ...drizzleSourcesOf(name),

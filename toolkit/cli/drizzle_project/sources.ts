@@ -8,7 +8,14 @@
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { PROJECT_FILE } from "../project.ts";
-import { type Files, json, namespaceOf, siteOf, withBraces, withParentheses } from "../project_sources.ts";
+import {
+  jsonFileText,
+  namespaceOf,
+  type ProjectFiles,
+  siteSourceOf,
+  withBraces,
+  withParentheses,
+} from "../project_sources.ts";
 
 /** The ports from which `dev.ts` takes its lock. They are below the ports that operating systems hand out. */
 const LOCK_PORTS = { first: 20_000, count: 10_000 };
@@ -122,18 +129,21 @@ export default defineConfig({
 `;
 
 /** Returns the service, its database, its test, its site, and the file with its namespace. */
-export function drizzleSourcesOf(name: string): Files {
+export function drizzleSourcesOf(name: string): ProjectFiles {
   return {
     "main.ts": mainOf(name),
     "main_test.ts": testOf(name),
-    "web.ts": siteOf(name, { isForEdge: false, method: "register" }),
+    "web.ts": siteSourceOf(name, { isForEdge: false, method: "register" }),
     "schema.ts": SCHEMA,
     "db.ts": DB,
     "migrate.ts": MIGRATE,
     "pglite.ts": PGLITE,
     "dev.ts": devOf(name),
     "drizzle.config.ts": DRIZZLE_CONFIG,
-    [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { files: ["dev.ts"], api_web: "web.ts" } })
+    [PROJECT_FILE]: jsonFileText({
+      namespace: namespaceOf(name),
+      dev: { files: ["dev.ts"], api_web: "web.ts" },
+    })
       .replace(/\[\s+"dev\.ts"\s+\]/, '["dev.ts"]'),
   };
 }

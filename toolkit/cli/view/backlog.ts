@@ -7,8 +7,8 @@
 import type { ListedQueue } from "../../../runtime/model/event.ts";
 import type { Backlog } from "../../inspect/backlog.ts";
 import type { Io } from "../command.ts";
-import { ago } from "./duration.ts";
-import { clean } from "./style.ts";
+import { formatDuration } from "./duration.ts";
+import { sanitize } from "./style.ts";
 import { table } from "./table.ts";
 
 /** Returns the backlog as `--json` prints it. */
@@ -35,7 +35,7 @@ export function backlogText(
   { io, now }: { io: Io; now: number },
 ): string {
   const ageText = (time: number | undefined) =>
-    time === undefined ? "–" : ago(Math.max(0, now - time) / 1_000);
+    time === undefined ? "–" : formatDuration(Math.max(0, now - time) / 1_000);
   const columns = (names: string, numbers: string) => [
     ...names.split(","),
     ...numbers.split(",").map((title) => ({ title, right: true })),
@@ -58,7 +58,7 @@ export function backlogText(
       columns("TOPIC", "FOR LATER,NEXT IN"),
       scheduled.map((
         { topic, count, next },
-      ) => [topic, `${count}`, next === undefined ? "–" : ago(Math.max(0, next - now) / 1_000)]),
+      ) => [topic, `${count}`, next === undefined ? "–" : formatDuration(Math.max(0, next - now) / 1_000)]),
     ),
     section(
       columns("OUTBOX,FOR BROKER", "WAITING,OLDEST,FOR LATER"),
@@ -70,14 +70,14 @@ export function backlogText(
     ),
     ...outboxes.map(({ name, refused, problem }) =>
       problem !== undefined
-        ? `\n${clean(`The outbox ${name} cannot be read: ${problem}`)}\n`
+        ? `\n${sanitize(`The outbox ${name} cannot be read: ${problem}`)}\n`
         : refused > 0
-        ? `\n${clean(`The outbox ${name} has ${eventCount(refused)} that cannot be published.`)}\n`
+        ? `\n${sanitize(`The outbox ${name} has ${eventCount(refused)} that cannot be published.`)}\n`
         : ""
     ),
     left === undefined
       ? ""
-      : `\nLeft in ${clean(left.path)}, the file of the broker sqlite:${queueSection(left.queues)}`,
+      : `\nLeft in ${sanitize(left.path)}, the file of the broker sqlite:${queueSection(left.queues)}`,
   ].join("");
 }
 

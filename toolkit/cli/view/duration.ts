@@ -12,7 +12,7 @@
  * ago(300); // "5m"
  * ```
  */
-export function ago(seconds: number): string {
+export function formatDuration(seconds: number): string {
   if (seconds < 60) return `${Math.round(seconds)}s`;
   if (seconds < 3_600) return `${Math.floor(seconds / 60)}m`;
   if (seconds < 86_400) return `${Math.floor(seconds / 3_600)}h`;
@@ -20,7 +20,7 @@ export function ago(seconds: number): string {
 }
 
 /** Formats milliseconds with one decimal below 10, and with none otherwise: `0.4`, `25`. */
-export function millis(ms: number): string {
+export function formatMillis(ms: number): string {
   return ms < 10 ? ms.toFixed(1) : String(Math.round(ms));
 }
 

@@ -47,7 +47,7 @@ function formatValue(original: unknown, layout: Layout): string {
   const value = toJsonValue(original);
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) {
-    return escaped(JSON.stringify(value) ?? "null");
+    return escapeControlCharacters(JSON.stringify(value) ?? "null");
   }
   if (layout.depth >= MAX_DEPTH) return `"…"`;
   const isList = Array.isArray(value);
@@ -56,7 +56,9 @@ function formatValue(original: unknown, layout: Layout): string {
     isList ? value.map((item) => formatValue(item, inner)) : Object.entries(value)
       .filter(([, item]) => item !== undefined && typeof item !== "function")
       .map(([key, item]) =>
-        `${escaped(JSON.stringify(key))}:${layout.spaced ? " " : ""}${formatValue(item, inner)}`
+        `${escapeControlCharacters(JSON.stringify(key))}:${layout.spaced ? " " : ""}${
+          formatValue(item, inner)
+        }`
       );
   const nestedLayout = { ...layout, depth: layout.depth + 1 };
   if (!layout.spaced) return `${open}${formatMembers(nestedLayout).join(",")}${close}`;
@@ -87,7 +89,7 @@ function toJsonValue(value: unknown): unknown {
 }
 
 /** Escapes the non-ASCII control characters in JSON text. JSON leaves them unescaped, and a terminal would act on them. */
-export function escaped(text: string): string {
+export function escapeControlCharacters(text: string): string {
   return text.replaceAll(
     /[\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,

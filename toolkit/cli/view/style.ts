@@ -36,7 +36,7 @@ export function styleOf({ colour }: { readonly colour: boolean }): Style {
 }
 
 /** Makes untrusted text safe for a terminal: puts it on one line, and replaces its control characters. */
-export function clean(text: string): string {
+export function sanitize(text: string): string {
   return text.replaceAll(/(?:\r?\n|\t)[ \t]*/g, " ").replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, "\ufffd");
 }
 
@@ -59,7 +59,7 @@ export function widthOf(text: string): number {
 }
 
 /** Truncates a text without colour codes to a number of columns, and marks the cut with `…`. */
-export function cut(text: string, width: number): string {
+export function truncateToWidth(text: string, width: number): string {
   if (widthOf(text) <= width) return text;
   let prefix = "";
   let usedWidth = 0;

@@ -5,7 +5,7 @@
  */
 
 import type { Io } from "../command.ts";
-import { clean, cut, type Style, styleOf, widthOf } from "./style.ts";
+import { sanitize, type Style, styleOf, truncateToWidth, widthOf } from "./style.ts";
 
 /** A column of a table. */
 export interface Column {
@@ -43,7 +43,9 @@ export function table(
   const columns = headers.map((header): Column => typeof header === "string" ? { title: header } : header);
   const titles = columns.map(({ title }): Cell => ({ text: title, colour: "dim" }));
   const cells = [titles, ...rows].map((row) =>
-    row.map((cell) => typeof cell === "string" ? { text: clean(cell) } : { ...cell, text: clean(cell.text) })
+    row.map((cell) =>
+      typeof cell === "string" ? { text: sanitize(cell) } : { ...cell, text: sanitize(cell.text) }
+    )
   );
   const widths = columns.map((_, index) => Math.max(...cells.map((row) => widthOf(row[index]!.text))));
   let excess = indent.length + widths.reduce((sum, width) => sum + width + 2, -2) - io.width;
@@ -56,7 +58,7 @@ export function table(
   const lines = cells.map((row) => {
     const parts = row.map(({ text, ...cell }, index) => {
       // Never truncate an error, which is a red cell. Its line gets longer instead.
-      const shown = "colour" in cell && cell.colour === "red" ? text : cut(text, widths[index]!);
+      const shown = "colour" in cell && cell.colour === "red" ? text : truncateToWidth(text, widths[index]!);
       const space = " ".repeat(Math.max(0, widths[index]! - widthOf(shown)));
       const painted = "colour" in cell ? style[cell.colour as keyof Style](shown) : shown;
       return columns[index]!.right === true ? space + painted : painted + space;

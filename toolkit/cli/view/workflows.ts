@@ -16,9 +16,9 @@ import {
 import type { RunValue } from "../../../os/workflow/inspect/values.ts";
 import type { WorkflowOverview } from "../../inspect/workflows.ts";
 import type { Io } from "../command.ts";
-import { ago } from "./duration.ts";
+import { formatDuration } from "./duration.ts";
 import { jsonText } from "./json.ts";
-import { clean, styleOf } from "./style.ts";
+import { sanitize, styleOf } from "./style.ts";
 import { type Cell, table } from "./table.ts";
 
 /** The width of the time line, in columns. */
@@ -67,7 +67,7 @@ export function orphanAdvice(
 export function orphansText(orphans: readonly OrphanedWorkflow[], io: Io): string {
   const { dim, yellow } = styleOf(io);
   return orphans.map(orphanAdvice).map(({ what, next }) =>
-    `\n${yellow("!")} ${clean(what)}\n    ${dim(`→ ${clean(next)}`)}\n`
+    `\n${yellow("!")} ${sanitize(what)}\n    ${dim(`→ ${sanitize(next)}`)}\n`
   ).join("");
 }
 
@@ -80,11 +80,11 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
   const lines = failures.map((group) => {
     const { count, step, error, latest } = group;
     const locationText = step === undefined ? "in the method" : `in the step "${step}"`;
-    return `  ${String(count).padStart(width)}  ${clean(locationText)}, last at ${dateText(latest)}\n` +
-      `${margin}${clean(error)}\n${margin}${dim(`→ ${clean(retryCommand(overview, group))}`)}\n`;
+    return `  ${String(count).padStart(width)}  ${sanitize(locationText)}, last at ${dateText(latest)}\n` +
+      `${margin}${sanitize(error)}\n${margin}${dim(`→ ${sanitize(retryCommand(overview, group))}`)}\n`;
   });
   const ungroupedCount = failures.reduce((sum, { count }) => sum - count, failed);
-  return `\n${bold(clean(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
+  return `\n${bold(sanitize(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
     ungroupedCount === 0 ? "" : `  and ${ungroupedCount} in further groups\n`
   }`;
 }
@@ -117,13 +117,13 @@ export function valuesText(values: readonly RunValue[], io: Io): string {
   return values.map(({ kind, type, name, signal, value }) => {
     const title = [kind, signal, name !== undefined && `of ${type} ${name}`].filter(Boolean).join(" ");
     const text = value === undefined ? "(none)" : jsonText(value, Math.min(io.width, 100) - 2);
-    return `${bold(clean(title))}\n${text.replaceAll(/^/gm, "  ")}\n`;
+    return `${bold(sanitize(title))}\n${text.replaceAll(/^/gm, "  ")}\n`;
   }).join("");
 }
 
 /** Formats a page of runs as a table. */
 export function runsText({ runs, next }: RunPage, io: Io): string {
-  const nextPageHint = next === undefined ? "" : `To go on, add:  --after=${shellWord(clean(next))}\n`;
+  const nextPageHint = next === undefined ? "" : `To go on, add:  --after=${shellWord(sanitize(next))}\n`;
   if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${nextPageHint}`;
   const hasAccounts = runs.some(({ account }) => account !== undefined);
   const columns = [
@@ -162,8 +162,8 @@ export function runText(run: RunDetails, service: string, io: Io): string {
     begins: state === "waiting" && tasks.length === 0 && due && dateText(due),
     unread: unread.join(", "),
     trace: trace && `muon trace ${trace}`,
-  }).flatMap(([name, text]) => text ? `${dim(name.padEnd(10))}${clean(text)}\n` : []);
-  const heading = `${bold(clean(id))}  ${clean(state)}${
+  }).flatMap(([name, text]) => text ? `${dim(name.padEnd(10))}${sanitize(text)}\n` : []);
+  const heading = `${bold(sanitize(id))}  ${sanitize(state)}${
     canceled && ended === undefined ? ", canceled" : ""
   }\n${detailLines.join("")}`;
   if (tasks.length === 0) return heading;
@@ -186,7 +186,7 @@ export function runText(run: RunDetails, service: string, io: Io): string {
     : `The latest ${tasks.length} of ${tasks.length + omitted}; muon workflows export has all.\n`;
   const children = tasks.flatMap(({ type, name, child }) =>
     type === "call" && child !== undefined
-      ? `${dim(clean(`child of ${name}`))}  ${clean(showCommand(service, child))}\n`
+      ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showCommand(service, child))}\n`
       : []
   );
   return `${heading}\n${table(columns, rows, { io })}${omittedText}${
@@ -228,7 +228,7 @@ function dateText(time: number): string {
 }
 
 function durationText(ms: number): string {
-  return ms < 1_000 ? `${Math.max(0, ms)}ms` : ago(ms / 1_000);
+  return ms < 1_000 ? `${Math.max(0, ms)}ms` : formatDuration(ms / 1_000);
 }
 
 /**

@@ -19,7 +19,7 @@ const SLOW_POLL_PAUSE_FACTOR = 10;
  * @returns {Promise<{ value?: unknown, error?: string, isPassing?: boolean }>} `isPassing` means that the error is
  *   transient, so a retry may succeed.
  */
-export async function ask(path, body) {
+export async function requestJson(path, body) {
   try {
     const headers = { "content-type": "application/json" };
     const response = await fetch(path, body && { method: "POST", headers, body: JSON.stringify(body) });
@@ -40,7 +40,7 @@ export async function ask(path, body) {
  * @param {number} [minPause] The shortest pause between two polls, in ms.
  * @returns {{ value?: T, error?: string, refresh: () => void }}
  */
-export function useAsked(path, body, minPause = POLL_INTERVAL) {
+export function usePolledRequest(path, body, minPause = POLL_INTERVAL) {
   const [result, setResult] = useState({});
   const [round, setRound] = useState(0);
   useEffect(() => {
@@ -48,7 +48,7 @@ export function useAsked(path, body, minPause = POLL_INTERVAL) {
     (async () => {
       while (isActive) {
         const startedAt = performance.now();
-        const response = document.hidden ? undefined : await ask(path, body);
+        const response = document.hidden ? undefined : await requestJson(path, body);
         if (isActive && response !== undefined) setResult(response);
         const pause = response?.error
           ? POLL_INTERVAL

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { age, count, number } from "./format.js";
+import { formatAge, formatCount, formatNumber } from "./format.js";
 import { html } from "./preact.js";
 import { Table } from "./table.js";
 
@@ -13,13 +13,13 @@ import { Table } from "./table.js";
 /** @param {{ state: State }} props */
 export function Backlog({ state: { backlog, time } }) {
   const ageOf = (/** @type {number | undefined} */ oldest) =>
-    oldest === undefined ? "–" : age((time - oldest) / 1_000);
+    oldest === undefined ? "–" : formatAge((time - oldest) / 1_000);
   const { queues = [], scheduled = [], outboxes = [], left: leftover } = backlog ?? {};
   const lanes = outboxes.flatMap(({ name, lanes }) => lanes.map((lane) => ({ name, ...lane })));
   const notes = [
-    ...scheduled.map(({ topic, count: events }) => `${topic} has ${count(events, "event")} for later.`),
+    ...scheduled.map(({ topic, count: events }) => `${topic} has ${formatCount(events, "event")} for later.`),
     ...leftover?.queues.map(({ topic, queue, waiting }) =>
-      `${leftover.path} still has ${count(waiting, "event")} of ${topic} for ${queue}.`
+      `${leftover.path} still has ${formatCount(waiting, "event")} of ${topic} for ${queue}.`
     ) ?? [],
   ];
   return html`
@@ -43,7 +43,7 @@ export function Backlog({ state: { backlog, time } }) {
                   <td><b>${topic}</b></td>
                   <td>${queue || "–"}</td>
                   <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
-                  <td class="number">${number(waiting)}</td>
+                  <td class="number">${formatNumber(waiting)}</td>
                   <td class="number">${ageOf(oldest)}</td>
                 </tr>
               `
@@ -68,9 +68,9 @@ export function Backlog({ state: { backlog, time } }) {
                 <tr key=${`${name} ${broker}`}>
                   <td><b>${name}</b></td>
                   <td>${broker}</td>
-                  <td class="number">${number(waiting)}</td>
+                  <td class="number">${formatNumber(waiting)}</td>
                   <td class="number">${ageOf(oldest)}</td>
-                  <td class="number wide">${number(scheduled)}</td>
+                  <td class="number wide">${formatNumber(scheduled)}</td>
                 </tr>
               `
             )}
@@ -81,7 +81,7 @@ export function Backlog({ state: { backlog, time } }) {
         ) =>
           html`
             <p class="empty broken" key=${name}>${name}: ${problem ??
-              `${count(refused, "event")} cannot be published`}</p>
+              `${formatCount(refused, "event")} cannot be published`}</p>
           `
         )}
       </section>

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { ask } from "./asked.js";
+import { requestJson } from "./asked.js";
 import { html, useEffect, useState } from "./preact.js";
 
 /** @import { BulkOutcome, RefusedRuns, RunCriteria, SelectedRun, RunSelection } from "../../../os/workflow/inspect/messages.ts" */
 
-/** @typedef {keyof typeof VERBS} BulkAction */
+/** @typedef {keyof typeof BULK_ACTION_LABELS} BulkAction */
 
 /**
  * @typedef {object} Progress
@@ -26,7 +26,7 @@ const MAX_RUNS_PER_REQUEST = 100;
 /** The pauses before each retry of a request, in ms. A node may be restarting during a deployment. */
 const RETRY_DELAYS = [500, 2_000, 5_000];
 /** The labels of each action: the imperative for its button, and the past tense for its summary. */
-export const VERBS = {
+export const BULK_ACTION_LABELS = {
   retry: ["Retry", "Retried"],
   resume: ["Resume", "Resumed"],
   cancel: ["Cancel", "Canceled"],
@@ -37,11 +37,11 @@ const runsText = (/** @type {number} */ count) => `${count} ${count === 1 ? "run
 /** @param {object} request */
 async function requestWithRetries(request) {
   for (const pause of RETRY_DELAYS) {
-    const result = await ask("-/runs", request);
+    const result = await requestJson("-/runs", request);
     if (!result.isPassing) return result;
     await new Promise((resolve) => setTimeout(resolve, pause));
   }
-  return await ask("-/runs", request);
+  return await requestJson("-/runs", request);
 }
 
 /**
@@ -65,7 +65,7 @@ function mergeOutcomes(before, { done, skipped, refused }) {
  * @param {() => void} props.changed
  * @param {() => void} props.close
  */
-export function Bulk({ action, filter, changed, close }) {
+export function BulkActionDialog({ action, filter, changed, close }) {
   const [progress, setProgress] = useState(
     /** @type {Progress} */ ({
       phase: "counting",
@@ -110,7 +110,7 @@ export function Bulk({ action, filter, changed, close }) {
   // Scroll the confirmation into view, because the button that opened it, in a group of runs, may be far above it.
   useEffect(() => void document.querySelector(".runs .question")?.scrollIntoView({ block: "nearest" }), []);
 
-  const [verb, pastTense] = VERBS[action];
+  const [verb, pastTense] = BULK_ACTION_LABELS[action];
   const closeButton = (/** @type {string} */ text) =>
     html`<button type="button" onClick=${close}>${text}</button>`;
   const confirm = () => setProgress({ ...progress, phase: "changing" });

@@ -5,12 +5,12 @@
  * @module
  */
 
-import { Field, Fields, initial, JsonField, plain } from "./form.js";
-import { duration } from "./format.js";
+import { Field, Fields, initialValueOf, JsonField, simplifySchema } from "./form.js";
+import { formatDuration } from "./format.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
-import { exactJson, RecordedInput } from "./recorded_input.js";
+import { parseJsonExactly, RecordedInput } from "./recorded_input.js";
 import { nodesOf } from "./state.js";
-import { Why } from "./why.js";
+import { NodeChoiceExplanation } from "./why.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
 /** @import { MethodDetails, PayloadView } from "../model.ts" */
@@ -34,7 +34,7 @@ export function CallPanel({ state, service, method, recorded }) {
   const { endpoint, member, input, kind } = method;
   const takesStream = kind === "client" || kind === "bidi";
   const [value, setValue] = useState(() =>
-    takesStream ? [] : input === null ? undefined : initial(input, input)
+    takesStream ? [] : input === null ? undefined : initialValueOf(input, input)
   );
   const items = recorded?.values.join(",\n") ?? "";
   const original = takesStream ? `[${items}]` : items;
@@ -55,10 +55,14 @@ export function CallPanel({ state, service, method, recorded }) {
     let currentResult = { values: [], count: 0 };
     setResult(currentResult);
     try {
-      const inputValue = recorded === undefined ? value : exactJson(text);
+      const inputValue = recorded === undefined ? value : parseJsonExactly(text);
       const inputFields = { [takesStream ? "inputs" : "input"]: inputValue, asJson: recorded !== undefined };
       for await (
-        const event of post("-/call", { service, endpoint, node, token, ...inputFields }, stop.signal)
+        const event of postAndReadLines(
+          "-/call",
+          { service, endpoint, node, token, ...inputFields },
+          stop.signal,
+        )
       ) {
         currentResult = event.value === undefined ? { ...currentResult, ...event } : {
           ...currentResult,
@@ -80,7 +84,7 @@ export function CallPanel({ state, service, method, recorded }) {
     else setConfirming(true);
   };
   const nodes = nodesOf(state, service);
-  const schema = input === null ? undefined : plain(input, input);
+  const schema = input === null ? undefined : simplifySchema(input, input);
   const hasFields = schema?.type === "object" && schema.properties !== undefined;
   return html`
     <section class="panel call" aria-label=${`Call ${member}`}>
@@ -127,7 +131,7 @@ export function CallPanel({ state, service, method, recorded }) {
         </div>
         ${isConfirming
           ? html`
-            <${Question} verb="call" onYes=${call}
+            <${ConfirmPrompt} verb="call" onYes=${call}
               onNo=${() =>
                 setConfirming(false)}>${member} may change something. Call it? You are asked only once.<//>
           `
@@ -137,7 +141,7 @@ export function CallPanel({ state, service, method, recorded }) {
                 ? html`<button class="main">Call</button>`
                 : html`<button type="button" onClick=${() => running.abort()}>Stop</button>`}
               ${recorded === undefined && html`<${CopyButton} text=${
-                commandOf(
+                shellCommandOf(
                   { service, member, node },
                   takesStream ? undefined : value,
                 )
@@ -156,7 +160,7 @@ export function CallPanel({ state, service, method, recorded }) {
  *
  * @param {{ verb: string, children: any, onYes: () => void, onNo: () => void }} props
  */
-export function Question({ verb, children, onYes, onNo }) {
+export function ConfirmPrompt({ verb, children, onYes, onNo }) {
   const yesButton = useRef(/** @type {HTMLButtonElement | null} */ (null));
   // Focus the button before the question is painted, so that a quick second Enter reaches the button.
   useLayoutEffect(() => yesButton.current?.focus(), []);
@@ -190,7 +194,7 @@ function CallResponse({ state, result, isRunning }) {
     <div class="response">
       <header>
         <b role="status" class=${colour}>${status}</b>
-        ${ms !== undefined && html`<span>${duration(ms)}</span>`}
+        ${ms !== undefined && html`<span>${formatDuration(ms)}</span>`}
         ${trace !== undefined && state.traces.has(trace) &&
           html`<a href=${`#/calls/${trace}`}>Show the call</a>`}
       </header>
@@ -198,15 +202,17 @@ function CallResponse({ state, result, isRunning }) {
         html`<p class=${colour}>${error.detail}</p>`}
       ${declared?.data !== undefined && html`
         <div class="values" tabindex="0" role="region" aria-label="Data of the error">
-          <${Json} text=${declared.data} />
+          <${HighlightedJson} text=${declared.data} />
         </div>
       `}
       ${values.length > 0 && html`
         <div class="values" ref=${list} tabindex="0" role="region" aria-label="Response">
-          ${values.map((text, at) => html`<${Json} key=${count - values.length + at} text=${text} />`)}
+          ${values.map((text, at) =>
+            html`<${HighlightedJson} key=${count - values.length + at} text=${text} />`
+          )}
         </div>
       `}
-      ${decision !== undefined && html`<${Why} decision=${decision} />`}
+      ${decision !== undefined && html`<${NodeChoiceExplanation} decision=${decision} />`}
     </div>
   `;
 }
@@ -216,7 +222,7 @@ function CallResponse({ state, result, isRunning }) {
  *
  * @param {{ text: string }} props
  */
-export function Json({ text }) {
+export function HighlightedJson({ text }) {
   const parts = text.split(/("(?:[^"\\]|\\.)*"(?:\s*:)?)/);
   return html`
     <pre>${parts.map((part, at) =>
@@ -244,7 +250,7 @@ function CopyButton({ text, children }) {
  * @param {{ readonly service: string, readonly member: string, readonly node?: string }} method
  * @param {unknown} input
  */
-export function commandOf({ service, member, node = "" }, input) {
+export function shellCommandOf({ service, member, node = "" }, input) {
   const quoted = (/** @type {string} */ text) =>
     /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
   const words = ["muon", "call", service, member];
@@ -267,7 +273,7 @@ export function commandOf({ service, member, node = "" }, input) {
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<any>}
  */
-export async function* post(path, body, signal) {
+export async function* postAndReadLines(path, body, signal) {
   const headers = { "content-type": "application/json" };
   const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal });
   if (!response.ok || response.body === null) throw new Error((await response.json()).detail);

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { clock, duration } from "./format.js";
-import { originOf } from "./insights.js";
+import { formatDuration, formatTime } from "./format.js";
+import { failureOriginOf } from "./insights.js";
 import { LogTable, ServiceFilter } from "./logs.js";
 import { Payload } from "./payload.js";
 import { html, useRef, useState } from "./preact.js";
-import { latestTraces, memberOf, withoutPrefix } from "./state.js";
+import { latestTraces, methodNameOf, withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
-import { handlerPart, rowsOf } from "./waterfall.js";
-import { shortId, Why } from "./why.js";
+import { handlerPart, waterfallRowsOf } from "./waterfall.js";
+import { NodeChoiceExplanation, shortId } from "./why.js";
 
 /** @import { Trace } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -29,20 +29,23 @@ export function Calls({ state, id }) {
   const [service, setService] = useState("");
   const matchesService = (/** @type {Trace} */ { spans }) =>
     service === "" || spans.some((span) => span.service === service);
-  const all = latestTraces(state).filter(matchesService).map((trace) => ({ trace, first: rowsOf(trace)[0] }));
+  const all = latestTraces(state).filter(matchesService).map((trace) => ({
+    trace,
+    first: waterfallRowsOf(trace)[0],
+  }));
   const sorted = order === "latest"
     ? all
     : order === "failed"
     ? all.filter(({ trace }) => trace.spans.some(({ status }) => status !== "ok"))
     : all.toSorted((a, b) => b.first.ms - a.first.ms);
-  const { held, hold } = useHeld(
+  const { held, hold } = useFreezeOnHover(
     sorted.slice(0, MAX_SHOWN_CALLS).map(({ trace }) => trace),
     `${order} ${service}`,
   );
   // Until the user selects a call, keep showing the call that was shown first. Details that changed every second could
   // not be read.
   const defaultTraceId = useRef(/** @type {string | undefined} */ (undefined));
-  defaultTraceId.current ??= (held.find((trace) => originOf(trace) !== undefined) ?? held[0])?.id;
+  defaultTraceId.current ??= (held.find((trace) => failureOriginOf(trace) !== undefined) ?? held[0])?.id;
   const selectedId = id ?? defaultTraceId.current;
   const trace = selectedId === undefined ? undefined : state.traces.get(selectedId);
   return html`
@@ -83,7 +86,7 @@ export function Calls({ state, id }) {
  * @param {T} currentValue
  * @param {unknown} key The list is refreshed when this value changes, even while it is frozen.
  */
-export function useHeld(currentValue, key) {
+export function useFreezeOnHover(currentValue, key) {
   const [isFrozen, setFrozen] = useState(false);
   const last = useRef({ value: currentValue, key });
   if (!isFrozen || last.current.key !== key) last.current = { value: currentValue, key };
@@ -113,16 +116,16 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
       "Result",
     ]}>
       ${traces.map((trace) => {
-        const rows = rowsOf(trace);
+        const rows = waterfallRowsOf(trace);
         const [{ span, ms, status, detail }] = rows;
         return html`
           <tr key=${trace.id} class=${trace === chosen ? "chosen" : ""}>
-            <td class="time">${clock(span.start)}</td>
+            <td class="time">${formatTime(span.start)}</td>
             <td class="call">
               <a class="row" href=${`#/calls/${trace.id}`} aria-current=${trace === chosen
                 ? "true"
                 : undefined}>
-                <span>${withoutPrefix(state, span.service)} </span>${memberOf(state, span)}
+                <span>${withoutPrefix(state, span.service)} </span>${methodNameOf(state, span)}
               </a>
             </td>
             ${!isNarrow && html`
@@ -130,7 +133,7 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
                 <${MiniWaterfall} rows=${rows} />
               </td>
             `}
-            <td class="number">${duration(ms)}</td>
+            <td class="number">${formatDuration(ms)}</td>
             <td>
               <${Status} status=${status} detail=${detail} isMistake=${span.isMistake} />
             </td>
@@ -181,9 +184,9 @@ function MiniWaterfall({ rows }) {
 
 /** @param {{ state: State, trace: Trace }} props */
 function TraceDetails({ state, trace }) {
-  const rows = rowsOf(trace);
+  const rows = waterfallRowsOf(trace);
   const end = endOf(rows);
-  const origin = originOf(trace);
+  const origin = failureOriginOf(trace);
   const failedRow = rows.find(({ span, handler }) => span === origin || handler === origin);
   const slowest = rows.filter(({ span }) => span.decision).toSorted((a, b) => b.ms - a.ms)[0];
   const [openRowIndex, setOpen] = useState(/** @type {number | undefined} */ (undefined));
@@ -197,13 +200,13 @@ function TraceDetails({ state, trace }) {
   return html`
     <section class="panel details" aria-label="One call">
       <header>
-        <h2>${shortName(first.service)} ${memberOf(state, first)}</h2>
-        <span>${clock(first.start)}, ${duration(ms)}</span>
+        <h2>${shortName(first.service)} ${methodNameOf(state, first)}</h2>
+        <span>${formatTime(first.start)}, ${formatDuration(ms)}</span>
         <code title="Trace">${trace.id.slice(0, 8)}</code>
       </header>
       ${origin !== undefined && html`
         <p class="origin">
-          <b class=${colourOf(origin)}>It failed in ${shortName(origin.service)} ${memberOf(
+          <b class=${colourOf(origin)}>It failed in ${shortName(origin.service)} ${methodNameOf(
             state,
             origin,
           )}:</b> ${origin.detail ?? origin.status}
@@ -223,7 +226,7 @@ function TraceDetails({ state, trace }) {
               <button type="button" aria-pressed=${row.span === openRow?.span} onClick=${() => setOpen(at)}>
                 <span class="name" style=${{ paddingLeft: `${Math.min(depth, 8) * 14}px` }}>
                   <span>${name} </span>${span.kind === "client" || span.kind === "server"
-                    ? memberOf(state, span)
+                    ? methodNameOf(state, span)
                     : span.endpoint}
                 </span>
                 <span class=${`bar ${colourOf(span)}`}>
@@ -231,7 +234,7 @@ function TraceDetails({ state, trace }) {
                     <i style=${{ left: `${part.start * 100}%`, width: `${part.width * 100}%` }}></i>
                   </i>
                 </span>
-                <span class="number">${duration(took)}</span>
+                <span class="number">${formatDuration(took)}</span>
                 ${status !== "ok" && html`<span class="hidden">${status}</span>`}
               </button>
             </li>
@@ -241,7 +244,7 @@ function TraceDetails({ state, trace }) {
       <p class="keys"><span class="key handler">in the handler</span><span class="key waiting">on the way</span></p>
       ${openRow !== undefined && html`
         <div class="chosen-span">
-          <h3>${shortName(openRow.span.service)} ${memberOf(state, openRow.span)}</h3>
+          <h3>${shortName(openRow.span.service)} ${methodNameOf(state, openRow.span)}</h3>
           <p>
             <span class=${colourOf(openRow.span)}>${openRow.status === "ok" && openRow.detail ||
               openRow.status}</span>
@@ -253,7 +256,7 @@ function TraceDetails({ state, trace }) {
         ${openRow.handler?.hasPayload &&
           html`<${Payload} key=${openRow.handler.id} state=${state} span=${openRow.handler} />`}
         ${openRow.span.decision &&
-          html`<${Why} decision=${openRow.span.decision} by=${
+          html`<${NodeChoiceExplanation} decision=${openRow.span.decision} by=${
             shortName(openRow.span.from ?? "") || "The caller"
           } />`}
       `}

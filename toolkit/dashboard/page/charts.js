@@ -4,9 +4,9 @@
  * @module
  */
 
-import { duration, number } from "./format.js";
+import { formatDuration, formatNumber } from "./format.js";
 import { html } from "./preact.js";
-import { KEPT } from "./state.js";
+import { HISTORY_POINTS } from "./state.js";
 
 /** @import { Point } from "../model.ts" */
 
@@ -14,7 +14,7 @@ import { KEPT } from "./state.js";
  * Indexes into a `Point`: calls per second, failed calls per second, and the 99th percentile of latency. Index 2 is the
  * median.
  */
-export const RATE = 0, ERRORS = 1, P99 = 3;
+export const RATE_INDEX = 0, ERRORS_INDEX = 1, P99_INDEX = 3;
 
 /**
  * Returns an SVG path through the points, with gaps where a point has no value. The newest point is at the right edge.
@@ -22,7 +22,7 @@ export const RATE = 0, ERRORS = 1, P99 = 3;
  * @param {readonly Point[]} points
  * @param {{ readonly of: 0 | 1 | 2 | 3, readonly top: number, readonly width: number, readonly height: number }} scale
  */
-export function pathOf(points, { of, top, width, height }) {
+export function svgPathOf(points, { of, top, width, height }) {
   let path = "";
   let isDrawing = false;
   for (const [at, point] of points.entries()) {
@@ -31,7 +31,7 @@ export function pathOf(points, { of, top, width, height }) {
       isDrawing = false;
       continue;
     }
-    const x = (at + KEPT - points.length) / (KEPT - 1) * width;
+    const x = (at + HISTORY_POINTS - points.length) / (HISTORY_POINTS - 1) * width;
     path += `${isDrawing ? "L" : "M"}${x.toFixed(1)} ${(height - value / top * height).toFixed(1)}`;
     isDrawing = true;
   }
@@ -48,16 +48,16 @@ function maxOf(points, of) {
  *
  * @param {{ points: readonly Point[], of?: 0 | 1 | 2 | 3, label: string }} props
  */
-export function Spark({ points, of = RATE, label }) {
+export function Sparkline({ points, of = RATE_INDEX, label }) {
   const top = maxOf(points, of) * 1.15 || 1;
-  const line = pathOf(points, { of, top, width: 120, height: 30 });
-  const start = (KEPT - points.length) / (KEPT - 1) * 120;
+  const line = svgPathOf(points, { of, top, width: 120, height: 30 });
+  const start = (HISTORY_POINTS - points.length) / (HISTORY_POINTS - 1) * 120;
   return html`
     <svg class=${`spark ${
-      of === ERRORS && maxOf(points, of) > 0 ? "broken" : ""
+      of === ERRORS_INDEX && maxOf(points, of) > 0 ? "broken" : ""
     }`} viewBox="0 -1 120 32" preserveAspectRatio="none" role="img"
       aria-label=${label}>
-      ${of !== P99 && html`<path class="area" d=${`${line}L120 30L${start} 30Z`} />`}
+      ${of !== P99_INDEX && html`<path class="area" d=${`${line}L120 30L${start} 30Z`} />`}
       <path d=${line} />
     </svg>
   `;
@@ -68,29 +68,29 @@ export function Spark({ points, of = RATE, label }) {
  *
  * @param {{ points: readonly Point[] }} props
  */
-export function Traffic({ points }) {
-  const [maxRate, maxP99] = [maxOf(points, RATE), maxOf(points, P99)];
+export function TrafficChart({ points }) {
+  const [maxRate, maxP99] = [maxOf(points, RATE_INDEX), maxOf(points, P99_INDEX)];
   const size = { width: 600, height: 120 };
-  const calls = pathOf(points, { of: RATE, top: maxRate * 1.1 || 1, ...size });
-  const failed = maxOf(points, ERRORS) > 0
-    ? pathOf(points, { of: ERRORS, top: maxRate * 1.1 || 1, ...size })
+  const calls = svgPathOf(points, { of: RATE_INDEX, top: maxRate * 1.1 || 1, ...size });
+  const failed = maxOf(points, ERRORS_INDEX) > 0
+    ? svgPathOf(points, { of: ERRORS_INDEX, top: maxRate * 1.1 || 1, ...size })
     : "";
-  const start = (KEPT - points.length) / (KEPT - 1) * 600;
+  const start = (HISTORY_POINTS - points.length) / (HISTORY_POINTS - 1) * 600;
   return html`
     <figure class="traffic">
       <svg viewBox="0 0 600 120" preserveAspectRatio="none" role="img"
-        aria-label=${`Up to ${number(maxRate)} calls and events a second; the slowest 1% took up to ${
-          duration(maxP99)
+        aria-label=${`Up to ${formatNumber(maxRate)} calls and events a second; the slowest 1% took up to ${
+          formatDuration(maxP99)
         }`}>
         <path class="grid" d="M0 .5H600M0 60H600M0 119.5H600" />
         <path class="area" d=${`${calls}L600 120L${start} 120Z`} />
         <path class="calls" d=${calls} />
         <path class="failed" d=${failed} />
-        <path class="slow" d=${pathOf(points, { of: P99, top: maxP99 * 1.1 || 1, ...size })} />
+        <path class="slow" d=${svgPathOf(points, { of: P99_INDEX, top: maxP99 * 1.1 || 1, ...size })} />
       </svg>
       <figcaption>
-        <span class="key calls">calls and events, up to ${number(maxRate)}/s</span>
-        <span class="key slow">slowest 1%, up to ${duration(maxP99)}</span>
+        <span class="key calls">calls and events, up to ${formatNumber(maxRate)}/s</span>
+        <span class="key slow">slowest 1%, up to ${formatDuration(maxP99)}</span>
         ${failed !== "" && html`<span class="key failed">failed</span>`}
         <span class="end">last 2 minutes</span>
       </figcaption>

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { post, Question } from "./call_panel.js";
+import { ConfirmPrompt, postAndReadLines } from "./call_panel.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
 
 /** The most characters of output that the page retains. */
@@ -42,7 +42,11 @@ export function Console() {
     const width = Math.max(80, Math.floor(input.current.form.clientWidth / CHARACTER_WIDTH) - 8);
     try {
       for await (
-        const { out = "", err = "", ...end } of post("-/command", { text, width, confirmed }, stop.signal)
+        const { out = "", err = "", ...end } of postAndReadLines(
+          "-/command",
+          { text, width, confirmed },
+          stop.signal,
+        )
       ) {
         // Keep only the output since the last "clear screen" sequence, which `--watch` writes before each table.
         const screen = (currentRun.output + out + err).split("\x1b[H\x1b[2J").pop() ?? "";
@@ -88,7 +92,7 @@ export function Console() {
               html`<b role="status" class=${run.code ? "broken" : ""}>${statusOf(run, running)}</b>`}
           </header>
           ${run.confirm && html`
-            <${Question} verb="run" onYes=${() => start(run.text, true)} onNo=${decline}>
+            <${ConfirmPrompt} verb="run" onYes=${() => start(run.text, true)} onNo=${decline}>
               ${run.confirm} may change something. Run it?
             <//>
           `}

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { Field, Fields, initial, plain } from "./form.js";
+import { Field, Fields, initialValueOf, simplifySchema } from "./form.js";
 import { html, render, useState } from "./preact.js";
 
 /** @typedef {Readonly<Record<string, any>>} Json */
@@ -56,7 +56,7 @@ function Docs({ document }) {
 function Operation({ verb, path, operation, root, token }) {
   const { operationId, summary, parameters = [], requestBody } = operation;
   const json = requestBody?.content["application/json"];
-  const body = json && plain(json.schema, root);
+  const body = json && simplifySchema(json.schema, root);
   const takesFile = requestBody !== undefined && json === undefined;
   const schemaOf = (/** @type {Json} */ parameter) =>
     parameter.schema ?? parameter.content?.["application/json"]?.schema;
@@ -69,8 +69,8 @@ function Operation({ verb, path, operation, root, token }) {
       /** @type {Json} */ parameter,
     ) => parameter.name),
   };
-  const [parameterValues, setParameterValues] = useState(() => initial(fields, root));
-  const [bodyValue, setBodyValue] = useState(() => body && initial(body, root));
+  const [parameterValues, setParameterValues] = useState(() => initialValueOf(fields, root));
+  const [bodyValue, setBodyValue] = useState(() => body && initialValueOf(body, root));
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
   const send = async (/** @type {Event} */ event) => {
     event.preventDefault();

@@ -5,8 +5,8 @@
  */
 
 import { Backlog } from "./backlog.js";
-import { clock, number } from "./format.js";
-import { Later } from "./later.js";
+import { formatNumber, formatTime } from "./format.js";
+import { DelayedEvents } from "./later.js";
 import { html, useState } from "./preact.js";
 import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
@@ -51,8 +51,8 @@ export function Events({ state }) {
                       )}</small>
                     `}
                   </td>
-                  <td class="number">${number(rate)}/s</td>
-                  <td class=${`number ${errors > 0 ? "broken" : ""}`}>${number(errors)}/s</td>
+                  <td class="number">${formatNumber(rate)}/s</td>
+                  <td class=${`number ${errors > 0 ? "broken" : ""}`}>${formatNumber(errors)}/s</td>
                   <td class="wide signature">${type}</td>
                 </tr>
               `
@@ -62,7 +62,7 @@ export function Events({ state }) {
     </section>
     <${Backlog} state=${state} />
     <${DeadLetters} state=${state} />
-    <${Later} now=${state.time} />
+    <${DelayedEvents} now=${state.time} />
   `;
 }
 
@@ -137,7 +137,7 @@ function DeadLetters({ state: { letters } }) {
             ${remainingLetters.map(({ time, topic, queue, reason, event, ...ids }) =>
               html`
                 <tr key=${`${idOf(ids)} ${queue} ${time}`}>
-                  <td class="time">${clock(time)}</td>
+                  <td class="time">${formatTime(time)}</td>
                   <td class="topic">${topic}</td>
                   <td class="wide topic">${queue}</td>
                   <td class="broken">${reason}</td>

@@ -11,7 +11,7 @@ import { html, useEffect, useRef, useState } from "./preact.js";
 const MAX_SEARCH_RESULTS = 9;
 
 /** @param {{ state: State }} props */
-export function Find({ state }) {
+export function SearchBox({ state }) {
   const [text, setText] = useState("");
   const [selectedIndex, setSelectedIndex] = useState(0);
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));

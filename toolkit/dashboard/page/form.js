@@ -18,17 +18,17 @@ const MAX_FIELD_DEPTH = 4;
  * @param {Schema} root
  * @returns {Schema}
  */
-export function plain(schema = {}, root) {
+export function simplifySchema(schema = {}, root) {
   if (typeof schema.$ref === "string") {
     const path = schema.$ref.replace(/^#\/?/, "").split("/").filter(Boolean);
-    return plain(path.reduce((at, key) => at?.[key], /** @type {any} */ (root)), root);
+    return simplifySchema(path.reduce((at, key) => at?.[key], /** @type {any} */ (root)), root);
   }
   const choices = schema.anyOf ?? schema.oneOf;
   if (!Array.isArray(choices)) return schema;
   // Drop the choice `null`. For a form, `null` is the same as omitting an optional value.
   const nonNullChoices = choices.filter((/** @type {Schema} */ each) => each.type !== "null");
   return nonNullChoices.length === 1
-    ? { ...plain(nonNullChoices[0], root), ...omitKeys(schema, ["anyOf", "oneOf"]) }
+    ? { ...simplifySchema(nonNullChoices[0], root), ...omitKeys(schema, ["anyOf", "oneOf"]) }
     : schema;
 }
 
@@ -45,15 +45,15 @@ function omitKeys(schema, keys) {
  * @param {number} [depth]
  * @returns {unknown} `undefined` if the value is omitted.
  */
-export function initial(rawSchema, root, depth = 0) {
-  const schema = plain(rawSchema, root);
+export function initialValueOf(rawSchema, root, depth = 0) {
+  const schema = simplifySchema(rawSchema, root);
   const suggestedValue = schema.default ?? schema.examples?.[0] ?? schema.const ?? schema.enum?.[0];
   if (suggestedValue !== undefined) return suggestedValue;
   if (schema.type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
     const required = new Set(schema.required ?? []);
     const fields = Object.entries(schema.properties).map(([name, field]) => {
-      const { default: value } = plain(field, root);
-      return [name, required.has(name) ? initial(field, root, depth + 1) : value];
+      const { default: value } = simplifySchema(field, root);
+      return [name, required.has(name) ? initialValueOf(field, root, depth + 1) : value];
     });
     return Object.fromEntries(fields.filter(([, value]) => value !== undefined));
   }
@@ -74,7 +74,7 @@ export function initial(rawSchema, root, depth = 0) {
  * }} props
  */
 export function Field({ name, label, schema: rawSchema, root, value, isRequired, depth = 0, onChange }) {
-  const schema = plain(rawSchema, root);
+  const schema = simplifySchema(rawSchema, root);
   const { type, description } = schema;
   if (type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
     return html`
@@ -159,7 +159,7 @@ export function Fields({ name, schema, root, value, depth = 0, onChange }) {
     html`
       <${Field} key=${key} name=${`${name}-${key}`} label=${key} schema=${field} root=${root}
         value=${value?.[key]} depth=${depth}
-        isRequired=${required.has(key) && plain(field, root).default === undefined}
+        isRequired=${required.has(key) && simplifySchema(field, root).default === undefined}
         onChange=${(/** @type {any} */ next) => {
           const { [key]: _, ...others } = value ?? {};
           onChange(next === undefined ? others : { ...value, [key]: next });

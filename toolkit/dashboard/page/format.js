@@ -9,7 +9,7 @@
  *
  * @param {number | null | undefined} n
  */
-export function number(n) {
+export function formatNumber(n) {
   if (n === null || n === undefined) return "–";
   if (n >= 1e6) return `${(n / 1e6).toFixed(1)}M`;
   if (n >= 1e4) return `${(n / 1e3).toFixed(n >= 1e5 ? 0 : 1)}k`;
@@ -21,7 +21,7 @@ export function number(n) {
  *
  * @param {number | undefined} n In bytes.
  */
-export function bytes(n) {
+export function formatBytes(n) {
   if (n === undefined) return "–";
   return n >= 1e9 ? `${(n / 1e9).toFixed(2)} GB` : `${Math.round(n / 1e6)} MB`;
 }
@@ -31,10 +31,10 @@ export function bytes(n) {
  *
  * @param {number | null | undefined} ms
  */
-export function duration(ms) {
+export function formatDuration(ms) {
   if (ms === null || ms === undefined) return "–";
   if (ms >= 60_000) return `${(ms / 60_000).toFixed(1)} min`;
-  return ms >= 1_000 ? `${(ms / 1_000).toFixed(2)} s` : `${number(ms)} ms`;
+  return ms >= 1_000 ? `${(ms / 1_000).toFixed(2)} s` : `${formatNumber(ms)} ms`;
 }
 
 /**
@@ -42,7 +42,7 @@ export function duration(ms) {
  *
  * @param {number} seconds
  */
-export function age(seconds) {
+export function formatAge(seconds) {
   if (seconds < 60) return `${Math.max(0, Math.round(seconds))} s`;
   if (seconds < 3_600) return `${Math.floor(seconds / 60)} min`;
   return seconds < 86_400 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} d`;
@@ -53,7 +53,7 @@ export function age(seconds) {
  *
  * @param {number | string} time In ms since the epoch, or as ISO text.
  */
-export function clock(time) {
+export function formatTime(time) {
   return new Date(time).toLocaleTimeString("en-GB");
 }
 
@@ -63,7 +63,7 @@ export function clock(time) {
  *
  * @param {readonly unknown[]} history A point for each second, up to two minutes.
  */
-export function covered(history) {
+export function formatCoveredTime(history) {
   return history.length < 120 ? `${history.length} s` : "2 minutes";
 }
 
@@ -72,7 +72,7 @@ export function covered(history) {
  *
  * @param {number} time In ms since the epoch.
  */
-export function date(time) {
+export function formatDateTime(time) {
   return new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 }
 
@@ -81,9 +81,9 @@ export function date(time) {
  *
  * @param {number} ms
  */
-export function period(ms) {
-  if (ms < 3_600_000) return duration(Math.max(0, ms));
-  return ms < 86_400_000 ? `${number(ms / 3_600_000)} h` : `${number(ms / 86_400_000)} d`;
+export function formatLongDuration(ms) {
+  if (ms < 3_600_000) return formatDuration(Math.max(0, ms));
+  return ms < 86_400_000 ? `${formatNumber(ms / 3_600_000)} h` : `${formatNumber(ms / 86_400_000)} d`;
 }
 
 /**
@@ -91,7 +91,7 @@ export function period(ms) {
  *
  * @param {number} share From 0 to 1.
  */
-export function percent(share) {
+export function formatPercent(share) {
   const value = share * 100;
   return `${value === 0 || value >= 10 ? Math.round(value) : value.toFixed(1)}%`;
 }
@@ -102,7 +102,7 @@ export function percent(share) {
  * @param {number} n
  * @param {string} noun
  */
-export function count(n, noun) {
+export function formatCount(n, noun) {
   return `${n} ${noun}${n === 1 ? "" : "s"}`;
 }
 
@@ -125,6 +125,6 @@ export function commonPrefix(names) {
  *
  * @param {string} name
  */
-export function shortName(name) {
+export function abbreviateName(name) {
   return name.length > 18 && name.includes(".") ? `…${name.slice(name.lastIndexOf(".") + 1)}` : name;
 }

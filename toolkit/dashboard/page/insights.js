@@ -5,7 +5,7 @@
  * @module
  */
 
-import { linkTo } from "./run.js";
+import { workflowLinkOf } from "./run.js";
 
 /** @import { Finding, SpanView, Trace } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -26,7 +26,8 @@ export function insightsOf(state) {
   return state.findings.map((finding) => {
     const { ok, what, next, isUrgent = false, cause, about } = finding;
     const isBroken = ok === false || isUrgent;
-    const isCausedByOthers = about?.kind === "failure" && failsWithOthers(state, about.service ?? "");
+    const isCausedByOthers = about?.kind === "failure" &&
+      failsBecauseOfDependencies(state, about.service ?? "");
     // Rank a service's further findings of the same kind lower, so that its many methods do not push another incident
     // off the screen.
     const key = `${isBroken} ${about?.kind ?? what} ${about?.service}`;
@@ -48,7 +49,7 @@ function linkOf(state, about) {
   if (about === undefined) return {};
   const { kind, service = "", name } = about;
   if (kind === "events") return { href: "#/events", link: "Show events" };
-  if (kind === "workflow") return { href: linkTo(service, name), link: "Show its runs" };
+  if (kind === "workflow") return { href: workflowLinkOf(service, name), link: "Show its runs" };
   const last = kind === "failure" ? lastFailure(state, about) : undefined;
   if (last === undefined) return { href: `#/services/${service}`, link: "Show the service" };
   const { trace, span } = last;
@@ -61,7 +62,7 @@ function linkOf(state, about) {
  * @param {State} state
  * @param {string} name
  */
-export function failsWithOthers({ edges }, name) {
+export function failsBecauseOfDependencies({ edges }, name) {
   const sum = (/** @type {"from" | "to"} */ side) =>
     edges.filter((edge) => edge[side] === name && edge.topic === undefined)
       .reduce((errors, edge) => errors + edge.errors, 0);
@@ -93,7 +94,7 @@ function lastFailure({ traces }, { service, name }) {
  *
  * @param {Trace} trace
  */
-export function originOf({ spans }) {
+export function failureOriginOf({ spans }) {
   const failed = spans.filter(({ status }) => status !== "ok");
   const isCause = (/** @type {SpanView} */ span) =>
     span.kind === "client" || span.kind === "producer"

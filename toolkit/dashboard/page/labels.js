@@ -5,9 +5,9 @@
  * @module
  */
 
-import { number } from "./format.js";
+import { formatNumber } from "./format.js";
 import { html } from "./preact.js";
-import { classOf } from "./wires.js";
+import { wireClassesOf } from "./wires.js";
 
 /** @import { Edge } from "../model.ts" */
 /** @import { Position } from "./wires.js" */
@@ -43,7 +43,7 @@ function textOf({ edge: { from, topic = "", rate }, room }) {
   const name = topic.length > maxNameLength
     ? `…${topic.slice(1 - maxNameLength).replace(/^[^.]*\./, "")}`
     : topic;
-  const text = `${name} ${rate >= 0.05 ? `${number(rate)}/s` : ""}`.trim();
+  const text = `${name} ${rate >= 0.05 ? `${formatNumber(rate)}/s` : ""}`.trim();
   return name !== "" && name.length + 1 + RATE_CHARACTERS > availableCharacters ? name : text;
 }
 
@@ -114,7 +114,7 @@ function overlap(a, b) {
  */
 export function Label({ edge, x, y, text }) {
   return html`
-    <g class=${classOf(edge)}>
+    <g class=${wireClassesOf(edge)}>
       <text x=${x} y=${y + 4}>${edge.topic && html`<title>${edge.topic}</title>`}${text}</text>
     </g>
   `;

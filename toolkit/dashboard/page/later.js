@@ -4,8 +4,8 @@
  * @module
  */
 
-import { ask } from "./asked.js";
-import { age } from "./format.js";
+import { requestJson } from "./asked.js";
+import { formatAge } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Table } from "./table.js";
 
@@ -15,12 +15,12 @@ import { Table } from "./table.js";
 const MAX_LISTED_EVENTS = 20;
 
 /** @param {{ now: number }} props */
-export function Later({ now }) {
+export function DelayedEvents({ now }) {
   const [query, setQuery] = useState(new URLSearchParams());
   const [list, setList] = useState(/** @type {LaterList | undefined} */ (undefined));
   useEffect(() => {
     let isCurrent = true;
-    ask(`-/later?${query}`).then(({ value, error }) => {
+    requestJson(`-/later?${query}`).then(({ value, error }) => {
       if (isCurrent) {
         setList(error === undefined ? /** @type {LaterList} */ (value) : { events: [], problems: [error] });
       }
@@ -72,11 +72,11 @@ function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
   const [error, setError] = useState("");
   const deliver = async () => {
     setProgress("Sending…");
-    const result = await ask("-/deliver", { topic, id });
+    const result = await requestJson("-/deliver", { topic, id });
     setProgress(result.error === undefined ? "On its way" : "");
     setError(result.error ?? "");
   };
-  const due = at > now && progress === "" ? `in ${age((at - now) / 1_000)}` : "now";
+  const due = at > now && progress === "" ? `in ${formatAge((at - now) / 1_000)}` : "now";
   return html`
     <tr>
       <td class="time" title=${new Date(at).toISOString()}>${due}</td>

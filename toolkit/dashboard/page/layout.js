@@ -26,7 +26,7 @@ const LAYOUT_PASSES = 8;
  * @returns {{ places: ReadonlyMap<string, Place>, routes: readonly Route[], columns: number, height: number }} The
  *   layout. `y` is the vertical centre of a service or a lane.
  */
-export function arrange(edges, heights) {
+export function layOutMap(edges, heights) {
   const ids = [...new Set(edges.flatMap(({ from, to }) => [from, to]))].sort();
   const layers = layersOf(ids, edges);
   /** @type {Map<string, Place>} */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { useHeld } from "./calls.js";
-import { clock } from "./format.js";
+import { useFreezeOnHover } from "./calls.js";
+import { formatTime } from "./format.js";
 import { html, useState } from "./preact.js";
 import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
@@ -29,7 +29,10 @@ export function Logs({ state }) {
       (service === "" || line.service === service) &&
       searchWords.every((word) => text.includes(word));
   });
-  const { held, hold } = useHeld(lines.slice(-MAX_SHOWN_LINES).reverse(), `${words} ${level} ${service}`);
+  const { held, hold } = useFreezeOnHover(
+    lines.slice(-MAX_SHOWN_LINES).reverse(),
+    `${words} ${level} ${service}`,
+  );
   const inputHandlerFor = (/** @type {(value: string) => void} */ set) => (/** @type {any} */ event) =>
     set(event.target.value);
   return html`
@@ -65,7 +68,7 @@ export function LogTable({ state, lines }) {
       ${lines.map(({ time, level, service, node, message, fields, trace }, at) =>
         html`
           <tr key=${keys[at]}>
-            <td class="time">${clock(time)}</td>
+            <td class="time">${formatTime(time)}</td>
             <td class=${level === "error" ? "broken" : ""}>${level}</td>
             <td>${withoutPrefix(state, service)}</td>
             <td class="wide">${node}</td>

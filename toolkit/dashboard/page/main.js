@@ -7,15 +7,15 @@
 import { Calls } from "./calls.js";
 import { Console } from "./console.js";
 import { Events } from "./events.js";
-import { Find } from "./find.js";
-import { count } from "./format.js";
+import { SearchBox } from "./find.js";
+import { formatCount } from "./format.js";
 import { Logs } from "./logs.js";
 import { Overview } from "./overview.js";
 import { html, render, useEffect, useState } from "./preact.js";
 import { Requests } from "./requests.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
-import { connect, merge, nodesOf, prefixIn, withoutPrefix } from "./state.js";
+import { applyUpdate, nodesOf, prefixIn, subscribeToUpdates, withoutPrefix } from "./state.js";
 import { Workflows } from "./workflows.js";
 
 /** @import { State } from "./state.js" */
@@ -41,7 +41,10 @@ function App() {
   const [state, setState] = useState(/** @type {State | undefined} */ (undefined));
   const [isLive, setLive] = useState(true);
   const [route, setRoute] = useState(readRoute);
-  useEffect(() => connect((update) => setState((previous) => merge(previous, update)), setLive), []);
+  useEffect(
+    () => subscribeToUpdates((update) => setState((previous) => applyUpdate(previous, update)), setLive),
+    [],
+  );
   useEffect(() => {
     const onChange = () => {
       setRoute(readRoute());
@@ -90,7 +93,7 @@ function App() {
       ${state === undefined ? html`<p class="empty">Looking for services…</p>` : html`
         <div class="top">
           <${Title} state=${state} page=${page} title=${title} />
-          <${Find} state=${state} />
+          <${SearchBox} state=${state} />
         </div>
         ${page === "services" && name
           ? html`<${Service} key=${name} state=${state} name=${name} member=${detail} />`
@@ -122,14 +125,14 @@ function Title({ state, page, title }) {
     return html`
       <h1>${title}</h1>
       <p>${page === "" && services.length > 0 &&
-        `${count(services.length, "service")} on ${count(nodes.length, "node")}`}</p>
+        `${formatCount(services.length, "service")} on ${formatCount(nodes.length, "node")}`}</p>
     `;
   }
   const { owner } = service.metadata;
   return html`
     <h1><span>${prefixIn(state, title)}</span>${withoutPrefix(state, title)}</h1>
     <p>
-      ${service.versions.join(" and ")} on ${count(nodesOf(state, title).length, "node")}${owner &&
+      ${service.versions.join(" and ")} on ${formatCount(nodesOf(state, title).length, "node")}${owner &&
         `, owned by ${owner}`}
     </p>
   `;

@@ -4,13 +4,28 @@
  * @module
  */
 
-import { age, covered, duration, number, percent, shortName } from "./format.js";
-import { failsWithOthers } from "./insights.js";
+import {
+  abbreviateName,
+  formatAge,
+  formatCoveredTime,
+  formatDuration,
+  formatNumber,
+  formatPercent,
+} from "./format.js";
+import { failsBecauseOfDependencies } from "./insights.js";
 import { Label, labelsOf } from "./labels.js";
-import { arrange } from "./layout.js";
+import { layOutMap } from "./layout.js";
 import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
-import { deliveriesOf, isOfOs, nodesOf, pointsOf, summary, withoutPrefix, workOf } from "./state.js";
-import { FAILING, Line, wireThrough } from "./wires.js";
+import {
+  callsAndDeliveriesOf,
+  deliveriesOf,
+  isOsService,
+  nodesOf,
+  pointsOf,
+  summarizePoints,
+  withoutPrefix,
+} from "./state.js";
+import { FAILING_SHARE_THRESHOLD, WireLine, wireThrough } from "./wires.js";
 
 /** @import { NodeView } from "../model.ts" */
 /** @import { Place } from "./layout.js" */
@@ -42,7 +57,7 @@ const MAX_WINDOW_HEIGHT_FRACTION = 0.8, MIN_READABLE_ZOOM = 0.7;
  */
 export function isCrowded({ services, edges }) {
   const linked = new Set(edges.flatMap(({ from, to }) => [from, to]));
-  return services.filter(({ name }) => !isOfOs(name) || linked.has(name)).length >
+  return services.filter(({ name }) => !isOsService(name) || linked.has(name)).length >
     MAX_SERVICES_AT_NORMAL_SIZE;
 }
 
@@ -51,7 +66,7 @@ export function isCrowded({ services, edges }) {
  *
  * @param {{ nodes: readonly NodeView[] }} props
  */
-export function Dots({ nodes }) {
+export function NodeDots({ nodes }) {
   const down = nodes.filter(({ state }) => state === "down").length;
   const notReady = nodes.filter(({ unready }) => unready !== undefined).length;
   const responding = `${nodes.length - down} of ${nodes.length} nodes respond`;
@@ -85,7 +100,7 @@ export function ServiceMap({ state }) {
   const key = shown.map(({ from, to, topic = "" }) => `${from}>${to}>${topic}`).sort().join();
   const { places, routes, columns, height } = useMemo(
     () =>
-      arrange(
+      layOutMap(
         shown.toSorted((a, b) => `${a.from}${a.to}${a.topic}` < `${b.from}${b.to}${b.topic}` ? -1 : 1),
         sizes.heights,
       ),
@@ -110,7 +125,7 @@ export function ServiceMap({ state }) {
    */
   const xOf = ({ column, id }) => id === "" ? MARGIN : left + (column - (hasOutside ? 1 : 0)) * step;
   const idleServices = services.filter(({ name }) => !places.has(name))
-    .sort((a, b) => Number(isOfOs(a.name)) - Number(isOfOs(b.name)));
+    .sort((a, b) => Number(isOsService(a.name)) - Number(isOsService(b.name)));
   const wires = routes.map(({ edge, path }) => {
     const key = `${edge.from}>${edge.to}>${edge.topic}`;
     const stops = path.flatMap((id) => {
@@ -138,7 +153,7 @@ export function ServiceMap({ state }) {
       ${places.size > 0 && html`
         <div class="plan" style=${{ height: `${totalHeight}px`, width: `${width}px`, zoom: String(zoom) }}>
           <svg width=${width} height=${totalHeight} aria-hidden="true">
-            ${wires.map((wire) => html`<${Line} key=${wire.key} ...${wire} />`)}
+            ${wires.map((wire) => html`<${WireLine} key=${wire.key} ...${wire} />`)}
             ${labels.map((wire) => html`<${Label} key=${wire.key} ...${wire} />`)}
           </svg>
           ${hasOutside &&
@@ -156,7 +171,7 @@ export function ServiceMap({ state }) {
       `}
       ${idleServices.length > 0 && html`
         <div class="quiet">
-          ${places.size > 0 && html`<h3>No calls seen in the last ${covered(state.history)}</h3>`}
+          ${places.size > 0 && html`<h3>No calls seen in the last ${formatCoveredTime(state.history)}</h3>`}
           ${idleServices.map(({ name }) => html`<${ServiceBox} key=${name} state=${state} name=${name} />`)}
         </div>
       `}
@@ -183,32 +198,33 @@ export function ServiceMap({ state }) {
  * @param {{ state: State, name: string, style?: Record<string, string> }} props
  */
 function ServiceBox({ state, name, style }) {
-  const { rate, share, p50 } = summary(pointsOf(state, name));
+  const { rate, share, p50 } = summarizePoints(pointsOf(state, name));
   const nodes = nodesOf(state, name);
-  const events = summary(deliveriesOf(state, name));
-  const failedShare = summary(workOf(state, name)).share;
+  const events = summarizePoints(deliveriesOf(state, name));
+  const failedShare = summarizePoints(callsAndDeliveriesOf(state, name)).share;
   const outgoing = state.edges.filter(({ from, topic }) => from === name && topic === undefined)
     .reduce((sum, edge) => sum + edge.rate, 0);
   const isDown = nodes.every((node) => node.state === "down");
-  const isBroken = isDown || events.share >= FAILING || share >= FAILING && !failsWithOthers(state, name);
+  const isBroken = isDown || events.share >= FAILING_SHARE_THRESHOLD ||
+    share >= FAILING_SHARE_THRESHOLD && !failsBecauseOfDependencies(state, name);
   const started = Math.max(...nodes.map((node) => node.started ?? 0));
-  const trafficText = failedShare >= FAILING
-    ? html`${number(rate + events.rate)}/s${" · "}<em>${percent(failedShare)} fail</em>`
+  const trafficText = failedShare >= FAILING_SHARE_THRESHOLD
+    ? html`${formatNumber(rate + events.rate)}/s${" · "}<em>${formatPercent(failedShare)} fail</em>`
     : rate >= 0.05
-    ? `${number(rate)}/s${p50 === null ? "" : ` · ${duration(p50)}`}`
-    : `${number(events.rate)} events/s`;
+    ? `${formatNumber(rate)}/s${p50 === null ? "" : ` · ${formatDuration(p50)}`}`
+    : `${formatNumber(events.rate)} events/s`;
   return html`
     <a class=${`box ${isBroken ? "broken" : ""}`} href=${`#/services/${name}`} style=${style} title=${name}>
-      <b><span>${shortName(withoutPrefix(state, name))}</span><${Dots} nodes=${nodes} /></b>
+      <b><span>${abbreviateName(withoutPrefix(state, name))}</span><${NodeDots} nodes=${nodes} /></b>
       <small>
         ${isDown
           ? html`<em>does not respond</em>`
           : rate + events.rate >= 0.05
           ? trafficText
           : outgoing >= 0.05
-          ? `makes ${number(outgoing)} calls/s`
+          ? `makes ${formatNumber(outgoing)} calls/s`
           : started > 0
-          ? `quiet, up ${age(state.time / 1_000 - started)}`
+          ? `quiet, up ${formatAge(state.time / 1_000 - started)}`
           : "quiet"}
       </small>
     </a>

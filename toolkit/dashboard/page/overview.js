@@ -5,12 +5,12 @@
  */
 
 import { CallTable } from "./calls.js";
-import { ERRORS, P99, Spark } from "./charts.js";
-import { age, count, duration, number, percent } from "./format.js";
+import { ERRORS_INDEX, P99_INDEX, Sparkline } from "./charts.js";
+import { formatAge, formatCount, formatDuration, formatNumber, formatPercent } from "./format.js";
 import { insightsOf } from "./insights.js";
 import { isCrowded, ServiceMap } from "./map.js";
 import { html, useState } from "./preact.js";
-import { latestTraces, pointsOf, summary, withoutPrefix, workOf } from "./state.js";
+import { callsAndDeliveriesOf, latestTraces, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
 
 /** @import { State } from "./state.js" */
 
@@ -20,9 +20,9 @@ const MAX_SHOWN_FINDINGS = 5;
 /** @param {{ state: State }} props */
 export function Overview({ state }) {
   const points = pointsOf(state, "");
-  const { rate, p99 } = summary(points);
-  const callsAndDeliveries = workOf(state, "");
-  const { share } = summary(callsAndDeliveries);
+  const { rate, p99 } = summarizePoints(points);
+  const callsAndDeliveries = callsAndDeliveriesOf(state, "");
+  const { share } = summarizePoints(callsAndDeliveries);
   const polledNodes = state.nodes.filter((node) => node.state !== "unknown");
   const respondingCount = polledNodes.filter((node) => node.state !== "down").length;
   if (state.services.length === 0) {
@@ -37,22 +37,22 @@ export function Overview({ state }) {
       <div>
         <dt>Calls</dt>
         <dd>
-          ${number(rate)} <small>a second</small>
-          <${Spark} points=${points} label="Calls a second over the last two minutes" />
+          ${formatNumber(rate)} <small>a second</small>
+          <${Sparkline} points=${points} label="Calls a second over the last two minutes" />
         </dd>
       </div>
       <div>
         <dt>Failed</dt>
         <dd class=${share >= 0.01 ? "broken" : ""}>
-          ${percent(share)}
-          <${Spark} points=${callsAndDeliveries} of=${ERRORS} label="Failed calls and events a second over the last two minutes" />
+          ${formatPercent(share)}
+          <${Sparkline} points=${callsAndDeliveries} of=${ERRORS_INDEX} label="Failed calls and events a second over the last two minutes" />
         </dd>
       </div>
       <div>
         <dt>Slowest 1%</dt>
         <dd>
-          ${duration(p99)}
-          <${Spark} points=${points} of=${P99} label="Time of the slowest 1% over the last two minutes" />
+          ${formatDuration(p99)}
+          <${Sparkline} points=${points} of=${P99_INDEX} label="Time of the slowest 1% over the last two minutes" />
         </dd>
       </div>
       <div>
@@ -110,7 +110,7 @@ function FindingsPanel({ state }) {
       ${insights.length > MAX_SHOWN_FINDINGS && html`
         <p class="more">
           <button type="button" onClick=${() => setShowsAll(!showsAll)}>
-            ${showsAll ? "Show fewer" : `Show ${count(insights.length - MAX_SHOWN_FINDINGS, "other")}`}
+            ${showsAll ? "Show fewer" : `Show ${formatCount(insights.length - MAX_SHOWN_FINDINGS, "other")}`}
           </button>
         </p>
       `}
@@ -142,7 +142,7 @@ function RecentNodeChanges({ state }) {
           html`
             <li key=${`${id} ${what}`}>
               <span>${withoutPrefix(state, service)} ${version}</span>
-              <span>${what} ${age((time - at) / 1_000)} ago</span>
+              <span>${what} ${formatAge((time - at) / 1_000)} ago</span>
             </li>
           `
         )}

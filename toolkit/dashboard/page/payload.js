@@ -4,7 +4,7 @@
  * @module
  */
 
-import { CallPanel, Json } from "./call_panel.js";
+import { CallPanel, HighlightedJson } from "./call_panel.js";
 import { html, useEffect, useState } from "./preact.js";
 
 /** @import { PayloadView, SpanView, VersionDetails } from "../model.ts" */
@@ -50,7 +50,9 @@ function RecordedValues({ title, values, isCut }) {
   return html`
     <h3>${title}${isCut && html`<small>${" "}not recorded in full</small>`}</h3>
     <div class="values" tabindex="0" role="region" aria-label=${title}>
-      ${values.length === 0 ? "none" : values.map((text, at) => html`<${Json} key=${at} text=${text} />`)}
+      ${values.length === 0
+        ? "none"
+        : values.map((text, at) => html`<${HighlightedJson} key=${at} text=${text} />`)}
     </div>
   `;
 }

@@ -21,7 +21,7 @@ function problemOf(text, isCut) {
   if (placeholder !== undefined) return `Replace ${placeholder} with the value, which was not recorded.`;
   if (isCut) return "Complete the input, which was not recorded in full.";
   try {
-    exactJson(text);
+    parseJsonExactly(text);
     return "";
   } catch (error) {
     return `This is not JSON: ${error.message}`;
@@ -34,7 +34,7 @@ function problemOf(text, isCut) {
  *
  * @param {string} text
  */
-export function exactJson(text) {
+export function parseJsonExactly(text) {
   const { parse, rawJSON } = /** @type {any} */ (JSON);
   /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
   const preserveLargeIntegers = (_, value, context) =>

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { useAsked } from "./asked.js";
-import { useHeld } from "./calls.js";
-import { clock, duration } from "./format.js";
+import { usePolledRequest } from "./asked.js";
+import { useFreezeOnHover } from "./calls.js";
+import { formatDuration, formatTime } from "./format.js";
 import { html, useState } from "./preact.js";
 import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
@@ -21,14 +21,14 @@ const POLL_INTERVAL = 1_000;
 export function Requests({ state }) {
   const [words, setWords] = useState("");
   const [onlyFailed, setOnlyFailed] = useState(false);
-  const polled = useAsked("-/requests", undefined, POLL_INTERVAL);
+  const polled = usePolledRequest("-/requests", undefined, POLL_INTERVAL);
   const all = /** @type {readonly RecordedRequest[]} */ (polled.value ?? []);
   const searchWords = words.toLowerCase().split(/\s+/).filter(Boolean);
   const matchingRequests = all.filter(({ verb, path, status, account = "", service = "", member = "" }) => {
     const text = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
     return (!onlyFailed || status >= 400) && searchWords.every((word) => text.includes(word));
   });
-  const { held, hold } = useHeld(matchingRequests, `${words} ${onlyFailed} ${all.length === 0}`);
+  const { held, hold } = useFreezeOnHover(matchingRequests, `${words} ${onlyFailed} ${all.length === 0}`);
   return html`
     <section class="panel requests">
       <header class="filters">
@@ -67,7 +67,7 @@ function RequestRow({ state, request: { start, ms, verb, path, status, account, 
   const line = html`<code><b>${verb}</b> ${path}</code>`;
   return html`
     <tr>
-      <td class="time wide">${clock(start)}</td>
+      <td class="time wide">${formatTime(start)}</td>
       <td class="line">
         ${trace !== undefined && state.traces.has(trace)
           ? html`<a class="row" href=${`#/calls/${trace}`}>${line}</a>`
@@ -80,7 +80,7 @@ function RequestRow({ state, request: { start, ms, verb, path, status, account, 
         : "status"}>${status}</span></td>
       <td class="account"><span title=${account}>${account}</span></td>
       <td class="wide">${service !== undefined && `${withoutPrefix(state, service)} ${member}`}</td>
-      <td class="number wide">${duration(ms)}</td>
+      <td class="number wide">${formatDuration(ms)}</td>
     </tr>
   `;
 }

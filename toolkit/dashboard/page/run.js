@@ -4,8 +4,8 @@
  * @module
  */
 
-import { ask, useAsked } from "./asked.js";
-import { date, period } from "./format.js";
+import { requestJson, usePolledRequest } from "./asked.js";
+import { formatDateTime, formatLongDuration } from "./format.js";
 import { html, useState } from "./preact.js";
 import { RunValues } from "./run_values.js";
 
@@ -17,7 +17,7 @@ import { RunValues } from "./run_values.js";
  *
  * @param {(string | undefined)[]} segments
  */
-export function linkTo(...segments) {
+export function workflowLinkOf(...segments) {
   return `#/workflows/${segments.filter((word) => word !== undefined).map(encodeURIComponent).join("/")}`;
 }
 
@@ -26,7 +26,7 @@ export function linkTo(...segments) {
  * @param {ChildRun} run
  */
 function runLink(service, { workflow, id, account }) {
-  return html`<a href=${linkTo(service, workflow, id, account)}>${workflow} ${id}</a>`;
+  return html`<a href=${workflowLinkOf(service, workflow, id, account)}>${workflow} ${id}</a>`;
 }
 
 /** @param {string} state */
@@ -39,21 +39,23 @@ export function stateTag(state) {
  *
  * @param {OpenTask} task
  */
-export function awaited({ signals, until, child }) {
+export function describeWait({ signals, until, child }) {
   if (child) return "waits for its child";
   if (!signals && !until) return "open";
-  return `waits${signals ? ` for ${signals.join(" or ")}` : ""}${until ? ` until ${date(until)}` : ""}`;
+  return `waits${signals ? ` for ${signals.join(" or ")}` : ""}${
+    until ? ` until ${formatDateTime(until)}` : ""
+  }`;
 }
 
 /** @param {{ names: { service: string, workflow: string, id: string, account?: string } }} props */
 export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
-  const { value: run, error, refresh } = useAsked("-/runs", { ...names, action: "show" });
+  const { value: run, error, refresh } = usePolledRequest("-/runs", { ...names, action: "show" });
   const [isConfirming, setConfirming] = useState(false);
   const [refusal, setRefusal] = useState("");
   const actionHandler = (/** @type {string} */ action) => async () => {
     setConfirming(false);
-    setRefusal((await ask("-/runs", { ...names, action })).error ?? "");
+    setRefusal((await requestJson("-/runs", { ...names, action })).error ?? "");
     refresh();
     // Refresh again shortly afterwards, because the node responds before it has applied the action to the run.
     setTimeout(refresh, 400);
@@ -99,14 +101,14 @@ function runSummaryOf(run, service) {
     Reason: reason,
     Account: run.account,
     Parent: run.parent && runLink(service, run.parent),
-    Started: date(started),
+    Started: formatDateTime(started),
     Restarts: run.restarts && `${run.restarts}. The time line begins at the last one`,
     Version: version,
-    Ended: ended && `${date(ended)}, after ${period(ended - started)}`,
+    Ended: ended && `${formatDateTime(ended)}, after ${formatLongDuration(ended - started)}`,
     Canceled: canceled && !ended && "It ends when its steps are undone",
-    "Kept until": ended && due && date(due),
-    "Next try": state === "blocked" && (due ? date(due) : "When it is resumed"),
-    Begins: state === "waiting" && tasks.length === 0 && due && date(due),
+    "Kept until": ended && due && formatDateTime(due),
+    "Next try": state === "blocked" && (due ? formatDateTime(due) : "When it is resumed"),
+    Begins: state === "waiting" && tasks.length === 0 && due && formatDateTime(due),
     "Unread signals": unread.join(", "),
     Trace: trace && html`<a href=${`#/calls/${trace}`}><code>${trace}</code></a>`,
   }).map(([name, value]) =>
@@ -141,13 +143,13 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
           ${task.child && html`<small>${runLink(service, task.child)}</small>`}
           ${failures > 0 && html`<small class="broken">attempt ${failures}: ${reason}</small>`}
         </p>
-        <div class="track" title=${`From ${date(began)}`}>
+        <div class="track" title=${`From ${formatDateTime(began)}`}>
           ${until > now && timelineBar("ahead", now, until)}
           ${timelineBar(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
           ${failedAt.map((time) => timelineBar("failed", time))}
           ${ended === undefined && timelineBar("now", now)}
         </div>
-        <span class="number">${period(end - began)}</span>
+        <span class="number">${formatLongDuration(end - began)}</span>
       </li>
     `;
   });
@@ -161,7 +163,7 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
         </small>
       </header>
       <div class="scale">
-        <p><small>${date(first)}</small><small>${date(last)}</small></p>
+        <p><small>${formatDateTime(first)}</small><small>${formatDateTime(last)}</small></p>
       </div>
       <ol>${rows}</ol>
     </section>
@@ -170,7 +172,7 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
 
 /** @param {TimedTask} task */
 function resultOf(task) {
-  if (task.outcome === "open") return awaited(task);
+  if (task.outcome === "open") return describeWait(task);
   if (task.signal !== undefined) return `got ${task.signal}`;
   if (task.outcome !== "ok") return task.outcome;
   return task.failures > 0 ? `succeeded in attempt ${task.failures + 1}` : "";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { ask } from "./asked.js";
-import { Json } from "./call_panel.js";
+import { requestJson } from "./asked.js";
+import { HighlightedJson } from "./call_panel.js";
 import { html, useState } from "./preact.js";
 
 /** @import { RunValue } from "../../../os/workflow/inspect/values.ts" */
@@ -16,11 +16,11 @@ export function RunValues({ names }) {
   const [{ value: values, error }, setResult] = useState(
     /** @type {{ value?: unknown, error?: string }} */ ({}),
   );
-  const read = async () => setResult(await ask("-/runs", { ...names, action: "values" }));
+  const read = async () => setResult(await requestJson("-/runs", { ...names, action: "values" }));
   const rows = /** @type {ShownValue[] | undefined} */ (values)?.map(({ kind, signal, type, name, text }) =>
     html`
       <dt>${[kind, signal, name && `of ${type} ${name}`].filter(Boolean).join(" ")}</dt>
-      <dd>${text === undefined ? "none" : html`<${Json} text=${text} />`}</dd>
+      <dd>${text === undefined ? "none" : html`<${HighlightedJson} text=${text} />`}</dd>
     `
   );
   return html`

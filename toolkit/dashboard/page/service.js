@@ -5,12 +5,19 @@
  */
 
 import { CallPanel } from "./call_panel.js";
-import { Spark, Traffic } from "./charts.js";
-import { age, bytes, covered, duration, number, percent } from "./format.js";
+import { Sparkline, TrafficChart } from "./charts.js";
+import {
+  formatAge,
+  formatBytes,
+  formatCoveredTime,
+  formatDuration,
+  formatNumber,
+  formatPercent,
+} from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
-import { nodesOf, pointsOf, summary, withoutPrefix, workOf } from "./state.js";
+import { callsAndDeliveriesOf, nodesOf, pointsOf, summarizePoints, withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
 /** @import { MethodDetails, VersionDetails } from "../model.ts" */
@@ -50,7 +57,7 @@ export function Service({ state, name, member }) {
           <header>
             <h2>Traffic</h2>
           </header>
-          <${Traffic} points=${workOf(state, name)} />
+          <${TrafficChart} points=${callsAndDeliveriesOf(state, name)} />
           ${state.nodes.some((node) => node.service === name && node.sidecar) &&
             html`<p class="empty">Calls to a program behind a sidecar are not counted here.</p>`}
         </section>
@@ -100,7 +107,7 @@ function Methods({ state, name, methods, chosen }) {
       ${methods.length > 0 && html`
         <${Table} columns=${[
           "Method",
-          [`Last ${covered(state.history)}`, "wide"],
+          [`Last ${formatCoveredTime(state.history)}`, "wide"],
           ["Calls", "number"],
           ["Median", "number wide"],
           ["Slowest 1%", "number wide"],
@@ -108,7 +115,7 @@ function Methods({ state, name, methods, chosen }) {
         ]}>
           ${methods.map((method) => {
             const points = pointsOf(state, `${name} ${method.endpoint}`);
-            const { rate, share, p50, p99 } = summary(points);
+            const { rate, share, p50, p99 } = summarizePoints(points);
             return html`
               <tr key=${method.endpoint} class=${method === chosen ? "chosen" : ""}>
                 <td>
@@ -121,12 +128,12 @@ function Methods({ state, name, methods, chosen }) {
                   )}</small>
                 </td>
                 <td class="wide">
-                  <${Spark} points=${points} label="Calls a second" />
+                  <${Sparkline} points=${points} label="Calls a second" />
                 </td>
-                <td class="number">${number(rate)}/s</td>
-                <td class="number wide">${duration(p50)}</td>
-                <td class="number wide">${duration(p99)}</td>
-                <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${percent(share)}</td>
+                <td class="number">${formatNumber(rate)}/s</td>
+                <td class="number wide">${formatDuration(p50)}</td>
+                <td class="number wide">${formatDuration(p99)}</td>
+                <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${formatPercent(share)}</td>
               </tr>
             `;
           })}
@@ -160,8 +167,8 @@ function isFailing(recent) {
 function NodeFailures({ node: { recent } }) {
   if (recent === undefined) return html`<td class="number">–</td>`;
   const { requests, errors } = recent;
-  return html`<td class=${`number ${isFailing(recent) ? "broken" : ""}`}>${number(errors)} of ${
-    number(requests)
+  return html`<td class=${`number ${isFailing(recent) ? "broken" : ""}`}>${formatNumber(errors)} of ${
+    formatNumber(requests)
   }</td>`;
 }
 
@@ -195,10 +202,10 @@ function Nodes({ state, name }) {
               <td>${node.version}</td>
               <td class="number wide">${node.inflight ?? "–"}</td>
               <${NodeFailures} node=${node} />
-              <td class="number">${bytes(node.memory)}</td>
+              <td class="number">${formatBytes(node.memory)}</td>
               <td class="number wide">${node.started === undefined
                 ? "–"
-                : age(state.time / 1_000 - node.started)}</td>
+                : formatAge(state.time / 1_000 - node.started)}</td>
               <${NodeState} node=${node} />
             </tr>
           `
@@ -222,7 +229,10 @@ function DependenciesPanel({ state, name }) {
   const serviceItems = (/** @type {readonly { name: string, rate: number }[]} */ list) =>
     list.map(({ name: each, rate }) =>
       html`
-        <li key=${each}><a href=${`#/services/${each}`}>${withoutPrefix(state, each)}</a> <small>${number(
+        <li key=${each}><a href=${`#/services/${each}`}>${withoutPrefix(
+          state,
+          each,
+        )}</a> <small>${formatNumber(
           rate,
         )}/s</small></li>
       `
@@ -230,7 +240,7 @@ function DependenciesPanel({ state, name }) {
   const topicItems = (/** @type {readonly { topic: string, rate: number }[]} */ list) =>
     list.map(({ topic, rate }) =>
       html`
-        <li key=${topic}><a href="#/events">${topic}</a> <small>${number(rate)}/s</small></li>
+        <li key=${topic}><a href="#/events">${topic}</a> <small>${formatNumber(rate)}/s</small></li>
       `
     );
   const rows = [

@@ -4,11 +4,19 @@
  * @module
  */
 
-import { Spark } from "./charts.js";
-import { covered, duration, number, percent } from "./format.js";
-import { Dots } from "./map.js";
+import { Sparkline } from "./charts.js";
+import { formatCoveredTime, formatDuration, formatNumber, formatPercent } from "./format.js";
+import { NodeDots } from "./map.js";
 import { html } from "./preact.js";
-import { deliveriesOf, nodesOf, pointsOf, prefixIn, summary, withoutPrefix, workOf } from "./state.js";
+import {
+  callsAndDeliveriesOf,
+  deliveriesOf,
+  nodesOf,
+  pointsOf,
+  prefixIn,
+  summarizePoints,
+  withoutPrefix,
+} from "./state.js";
 import { Table } from "./table.js";
 
 /** @import { State } from "./state.js" */
@@ -16,7 +24,7 @@ import { Table } from "./table.js";
 /** @param {{ state: State }} props */
 export function Services({ state }) {
   const { services } = state;
-  const period = covered(state.history);
+  const period = formatCoveredTime(state.history);
   const hasOwners = services.some(({ metadata }) => metadata.owner);
   return html`
     <section class="panel">
@@ -33,10 +41,10 @@ export function Services({ state }) {
         hasOwners && ["Owner", "wide"],
       ]}>
         ${services.map(({ name, versions, metadata }) => {
-          const points = workOf(state, name);
-          const { share, p50, p99 } = summary(points);
-          const { rate } = summary(pointsOf(state, name));
-          const events = summary(deliveriesOf(state, name));
+          const points = callsAndDeliveriesOf(state, name);
+          const { share, p50, p99 } = summarizePoints(points);
+          const { rate } = summarizePoints(pointsOf(state, name));
+          const events = summarizePoints(deliveriesOf(state, name));
           return html`
             <tr key=${name}>
               <td><a class="row" href=${`#/services/${name}`}><span>${prefixIn(
@@ -44,13 +52,13 @@ export function Services({ state }) {
                 name,
               )}</span>${withoutPrefix(state, name)}</a></td>
               <td>${versions.join(", ")}</td>
-              <td><${Dots} nodes=${nodesOf(state, name)} /></td>
-              <td class="wide"><${Spark} points=${points} label="Calls and events a second" /></td>
-              <td class="number">${number(rate)}/s</td>
-              <td class="number wide">${number(events.rate)}/s</td>
-              <td class="number wide">${duration(p50)}</td>
-              <td class="number wide">${duration(p99)}</td>
-              <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${percent(share)}</td>
+              <td><${NodeDots} nodes=${nodesOf(state, name)} /></td>
+              <td class="wide"><${Sparkline} points=${points} label="Calls and events a second" /></td>
+              <td class="number">${formatNumber(rate)}/s</td>
+              <td class="number wide">${formatNumber(events.rate)}/s</td>
+              <td class="number wide">${formatDuration(p50)}</td>
+              <td class="number wide">${formatDuration(p99)}</td>
+              <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${formatPercent(share)}</td>
               ${hasOwners && html`<td class="wide">${metadata.owner}</td>`}
             </tr>
           `;

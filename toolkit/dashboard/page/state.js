@@ -9,7 +9,7 @@ import { commonPrefix } from "./format.js";
 /** @import { Edge, Line, NodeView, Point, ServiceView, Trace, Update } from "../model.ts" */
 
 /** The number of data points that are retained: one a second for two minutes. */
-export const KEPT = 120;
+export const HISTORY_POINTS = 120;
 const MAX_TRACES = 400;
 const MAX_LOG_LINES = 1_000;
 const MAX_ENDED_NODES = 5;
@@ -55,7 +55,7 @@ const EMPTY_STATE = {
  * @param {Update} update
  * @returns {State}
  */
-export function merge(previous = EMPTY_STATE, { points, traces = [], lines = [], history, ...parts }) {
+export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines = [], history, ...parts }) {
   // An update with `history` is complete, so drop the old traces and lines. The server sends it after a restart, or
   // after a time without connected pages.
   const base = history === undefined ? previous : EMPTY_STATE;
@@ -68,7 +68,7 @@ export function merge(previous = EMPTY_STATE, { points, traces = [], lines = [],
   const state = {
     ...previous,
     ...parts,
-    history: [...(history ?? base.history), ...(points === undefined ? [] : [points])].slice(-KEPT),
+    history: [...(history ?? base.history), ...(points === undefined ? [] : [points])].slice(-HISTORY_POINTS),
     traces: mergedTraces,
     lines: [...base.lines, ...lines].slice(-MAX_LOG_LINES),
   };
@@ -93,7 +93,7 @@ export function merge(previous = EMPTY_STATE, { points, traces = [], lines = [],
  *   lost.
  * @returns {() => void} A function that closes the connection.
  */
-export function connect(onUpdate, onLive) {
+export function subscribeToUpdates(onUpdate, onLive) {
   const source = new EventSource("-/live");
   source.onmessage = ({ data }) => {
     onLive(true);
@@ -136,7 +136,7 @@ export function deliveriesOf(state, service) {
  * @param {string} service
  * @returns {readonly Point[]}
  */
-export function workOf(state, service) {
+export function callsAndDeliveriesOf(state, service) {
   const deliveries = deliveriesOf(state, service);
   return pointsOf(state, service).map(([rate, errors, p50, p99], at) => {
     const [delivered, failed] = deliveries[at];
@@ -149,7 +149,7 @@ export function workOf(state, service) {
  *
  * @param {readonly Point[]} points
  */
-export function summary(points) {
+export function summarizePoints(points) {
   const recentPoints = points.slice(-SUMMARY_POINTS);
   const mean = (/** @type {0 | 1} */ at) =>
     recentPoints.reduce((sum, point) => sum + point[at], 0) / Math.max(1, recentPoints.length);
@@ -186,7 +186,7 @@ function withIdleEdges({ edges, services }, before) {
  * @param {readonly ServiceView[]} services
  */
 function prefixOf(services) {
-  return commonPrefix(services.map(({ name }) => name).filter((name) => !isOfOs(name)));
+  return commonPrefix(services.map(({ name }) => name).filter((name) => !isOsService(name)));
 }
 
 /**
@@ -194,7 +194,7 @@ function prefixOf(services) {
  *
  * @param {string} name
  */
-export function isOfOs(name) {
+export function isOsService(name) {
   return name.startsWith("muon.");
 }
 
@@ -215,7 +215,7 @@ export function nodesOf({ nodes }, service) {
  * @param {State} state
  * @param {{ readonly service: string, readonly endpoint: string, readonly store?: true, readonly kind?: string }} call
  */
-export function memberOf({ services }, { service, endpoint, store, kind }) {
+export function methodNameOf({ services }, { service, endpoint, store, kind }) {
   if (store || kind === "consumer" || kind === "producer") return endpoint;
   const methods = services.find(({ name }) => name === service)?.methods ?? [];
   return methods.find((method) => method.endpoint === endpoint)?.member ??

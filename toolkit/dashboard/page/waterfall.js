@@ -18,7 +18,7 @@
  * @param {Trace} trace
  * @returns {readonly Row[]}
  */
-export function rowsOf({ spans }) {
+export function waterfallRowsOf({ spans }) {
   const children = Map.groupBy(spans, (span) => parentOf(span, spans));
   /** @type {Row[]} */
   const rows = [];

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { count } from "./format.js";
+import { formatCount } from "./format.js";
 import { html } from "./preact.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
@@ -22,13 +22,13 @@ const EXCLUSION_REASONS = /** @type {Record<string, string>} */ ({
 });
 
 /** @param {{ decision: Decision, by?: string }} props `by` is the name of the calling service. */
-export function Why({ decision, by }) {
+export function NodeChoiceExplanation({ decision, by }) {
   const { service, registry, strategy, picked, known, nodes } = decision;
   const totalWeight = nodes.reduce(
     (sum, { weight = 0, leftOutBy }) => sum + (leftOutBy === "" ? weight : 0),
     0,
   );
-  const nodesText = `${count(known, "node")} of ${service}`;
+  const nodesText = `${formatCount(known, "node")} of ${service}`;
   return html`
     <div class="why">
       <h3>Why this node</h3>

@@ -9,7 +9,7 @@ import { html } from "./preact.js";
 /** @import { Edge } from "../model.ts" */
 
 /** A line or a service is marked as failing if at least this fraction of its calls fail. */
-export const FAILING = 0.01;
+export const FAILING_SHARE_THRESHOLD = 0.01;
 /** The mean distance between the points that are sampled along a line, in px. Labels avoid these points. */
 const SAMPLE_POINT_DISTANCE = 4;
 
@@ -70,8 +70,8 @@ function pointsBetween(from, to) {
  *
  * @param {Edge} edge
  */
-export function classOf({ topic, rate, errors }) {
-  const isBroken = rate > 0 && errors / rate >= FAILING;
+export function wireClassesOf({ topic, rate, errors }) {
+  const isBroken = rate > 0 && errors / rate >= FAILING_SHARE_THRESHOLD;
   return `wire ${topic === undefined ? "" : "event"} ${isBroken ? "broken" : ""}`;
 }
 
@@ -80,14 +80,14 @@ export function classOf({ topic, rate, errors }) {
  *
  * @param {{ edge: Edge, line: string }} props
  */
-export function Line({ edge, line }) {
+export function WireLine({ edge, line }) {
   const flow = Math.log10(1 + edge.rate);
   const style = {
     strokeWidth: 3.5 + Math.min(2, flow / 2),
     animationDuration: `${Math.max(0.8, 4 - flow * 1.2)}s`,
   };
   return html`
-    <g class=${classOf(edge)}>
+    <g class=${wireClassesOf(edge)}>
       <path class="line" d=${line} />
       ${edge.rate > 0 && html`<path class="flow" d=${line} style=${style} />`}
     </g>

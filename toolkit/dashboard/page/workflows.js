@@ -4,11 +4,11 @@
  * @module
  */
 
-import { useAsked } from "./asked.js";
-import { Bulk, VERBS } from "./bulk.js";
-import { date, period } from "./format.js";
+import { usePolledRequest } from "./asked.js";
+import { BULK_ACTION_LABELS, BulkActionDialog } from "./bulk.js";
+import { formatDateTime, formatLongDuration } from "./format.js";
 import { html, useState } from "./preact.js";
-import { awaited, linkTo, Run, stateTag } from "./run.js";
+import { describeWait, Run, stateTag, workflowLinkOf } from "./run.js";
 import { Table } from "./table.js";
 
 /** @import { FailureGroup, RunCriteria, RunPage } from "../../../os/workflow/inspect/messages.ts" */
@@ -27,15 +27,20 @@ const formatRunCount = (/** @type {number | undefined} */ runs) => runs === 1_00
 export function Workflows({ route: [service, workflow, id, account] }) {
   if (!service || !workflow || !id) return html`<${WorkflowList} service=${service} workflow=${workflow} />`;
   return html`
-    <p><a href=${linkTo(service, workflow)}>← Runs of ${service} ${workflow}</a></p>
-    <${Run} key=${linkTo(service, workflow, id, account)} names=${{ service, workflow, id, account }} />
+    <p><a href=${workflowLinkOf(service, workflow)}>← Runs of ${service} ${workflow}</a></p>
+    <${Run} key=${workflowLinkOf(service, workflow, id, account)} names=${{
+      service,
+      workflow,
+      id,
+      account,
+    }} />
   `;
 }
 
 /** @param {{ service?: string, workflow?: string }} selection */
 function WorkflowList(selection) {
   /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
-  const { value: overviews, error, refresh } = useAsked("-/workflows");
+  const { value: overviews, error, refresh } = usePolledRequest("-/workflows");
   if (!overviews?.length) {
     const text = error ?? (overviews ? "No service has a method with @Workflow." : "Looking for workflows…");
     return html`
@@ -65,7 +70,7 @@ function WorkflowList(selection) {
     </section>
     ${selected &&
       html`<${Runs} key=${
-        linkTo(selected.service, selected.workflow)
+        workflowLinkOf(selected.service, selected.workflow)
       } overview=${selected} recount=${refresh} />`}
   `;
 }
@@ -81,13 +86,13 @@ function workflowRow(overview, isChosen) {
   return html`
     <tr class=${isChosen ? "chosen" : ""}>
       <td>
-        <a class="row" href=${linkTo(service, workflow)}><span>${service}</span> ${workflow}</a>
+        <a class="row" href=${workflowLinkOf(service, workflow)}><span>${service}</span> ${workflow}</a>
         <small class="broken">${problem}</small>
       </td>
       <td class="number">${version}</td>
       <td class=${`number ${blocked ? "broken" : ""}`}>${formatRunCount(blocked)}</td>
       <td class="number">${failed}${hasMoreFailed && "+"}</td>
-      <td class="number">${overdue ? period(overdue) : "–"}</td>
+      <td class="number">${overdue ? formatLongDuration(overdue) : "–"}</td>
     </tr>
   `;
 }
@@ -106,16 +111,18 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
     return html`
       <li>
         <b class=${`number ${isFault ? "broken" : ""}`}>${count}</b>
-        <p>${error}<small>In ${step === undefined ? "the method" : `the step ${step}`}, last at ${date(
-          latest,
-        )}</small></p>
+        <p>${error}<small>In ${step === undefined
+          ? "the method"
+          : `the step ${step}`}, last at ${formatDateTime(
+            latest,
+          )}</small></p>
         <div class="actions">
           <button type="button" onClick=${() => applyFilter(filter)}>List</button>
           ${hasUndone
             ? html`<small>Undone, so they cannot be retried</small>`
             : parent === undefined
             ? html`<button type="button" onClick=${() => applyFilter(filter, "retry")}>Retry…</button>`
-            : html`<a href=${linkTo(service, parent)}>Retry their parents</a>`}
+            : html`<a href=${workflowLinkOf(service, parent)}>Retry their parents</a>`}
         </div>
       </li>
     `;
@@ -154,7 +161,7 @@ function Runs({ overview, recount }) {
     /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
   );
   /** @type {{ value?: RunPage, error?: string, refresh: () => void }} */
-  const { value: page, error, refresh } = useAsked("-/runs", {
+  const { value: page, error, refresh } = usePolledRequest("-/runs", {
     service,
     workflow,
     action: "list",
@@ -188,13 +195,13 @@ function Runs({ overview, recount }) {
     recount();
   };
   const rows = runs.map(({ id, account, isOwned, state, started, reason, open }) => {
-    const details = reason ?? open.map((task) => `${task.name}: ${awaited(task)}`).join("; ");
-    const link = linkTo(service, workflow, id, isOwned && account);
+    const details = reason ?? open.map((task) => `${task.name}: ${describeWait(task)}`).join("; ");
+    const link = workflowLinkOf(service, workflow, id, isOwned && account);
     return html`
       <tr key=${link}>
         <td><a class="row" href=${link}>${id}</a><small>${account}</small></td>
         <td>${stateTag(state)}</td>
-        <td class="time">${date(started)}</td>
+        <td class="time">${formatDateTime(started)}</td>
         <td class="wide">${details}</td>
       </tr>
     `;
@@ -212,7 +219,9 @@ function Runs({ overview, recount }) {
     } aria-label=${label} placeholder=${hint} />`;
   const withoutGroup = () => applyFilter({ ...filter, group: undefined }, undefined);
   const buttons = actionsFor(filter).map((action) =>
-    html`<button type="button" onClick=${() => applyFilter(filter, action)}>${VERBS[action][0]} all…</button>`
+    html`<button type="button" onClick=${() => applyFilter(filter, action)}>${
+      BULK_ACTION_LABELS[action][0]
+    } all…</button>`
   );
   return html`
     ${failureGroupsPanel(overview, applyFilter)}
@@ -234,7 +243,7 @@ function Runs({ overview, recount }) {
         ${buttons}
       </header>
       ${bulk && html`
-        <${Bulk} ...${bulk} filter=${{ service, workflow, ...filter }} changed=${changed}
+        <${BulkActionDialog} ...${bulk} filter=${{ service, workflow, ...filter }} changed=${changed}
           close=${() => setBulk(undefined)} />
       `}
       ${rows.length === 0 ? html`<p class="empty">${emptyText}</p>` : html`

@@ -18,8 +18,8 @@ import type { LaterList, ScheduledQuery } from "../../runtime/model/event.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { withOwnStore } from "./backlog.ts";
-import { type Asking, askNodes } from "./dead_letters.ts";
+import { withKvOutboxes } from "./backlog.ts";
+import { type NodeQueryOptions, queryEachProcess } from "./dead_letters.ts";
 
 type CommandDependencies = Pick<CommandLine, "broker" | "mesh" | "system">;
 
@@ -40,7 +40,7 @@ const DEFAULT_SEARCH_TIMEOUT = 10_000;
 export async function readLater(
   line: CommandDependencies,
   rawQuery: { readonly [Name in keyof ScheduledQuery]?: unknown },
-  options: Asking,
+  options: NodeQueryOptions,
 ): Promise<LaterList> {
   const query = scheduledQueryOf(rawQuery);
   return mergeDelayedEventLists(await search(line, query, options), query.limit);
@@ -54,7 +54,7 @@ export async function readLater(
 export async function deliverEventNow(
   line: CommandDependencies,
   rawQuery: { readonly topic: unknown; readonly id: unknown },
-  options: Asking,
+  options: NodeQueryOptions,
 ): Promise<string> {
   const query = scheduledQueryOf(rawQuery);
   const { id } = query;
@@ -79,7 +79,7 @@ export async function deliverEventNow(
 async function search(
   line: CommandDependencies,
   query: ScheduledQuery,
-  { timeout = DEFAULT_SEARCH_TIMEOUT, records, signal }: Asking,
+  { timeout = DEFAULT_SEARCH_TIMEOUT, records, signal }: NodeQueryOptions,
 ): Promise<readonly SearchResult[]> {
   const directSearches = (await directlyReadableStores(line)).map(async (
     eventStore,
@@ -98,9 +98,9 @@ async function search(
 async function searchNode(
   line: CommandDependencies,
   query: ScheduledQuery,
-  node: Asking,
+  node: NodeQueryOptions,
 ): Promise<SearchResult> {
-  const { results: [list], unread } = await askNodes(line, {
+  const { results: [list], unread } = await queryEachProcess(line, {
     ...node,
     endpoint: "Debug.Later",
     input: query,
@@ -110,7 +110,7 @@ async function searchNode(
     ...list ?? { events: [], problems: unread.map(problemOf) },
     async deliver(input) {
       const read = ({ delivered }: { readonly delivered: unknown }): boolean => delivered === true;
-      const { results, unread: [failed] } = await askNodes(line, {
+      const { results, unread: [failed] } = await queryEachProcess(line, {
         ...node,
         endpoint: "Debug.DeliverNow",
         input,
@@ -127,12 +127,12 @@ async function directlyReadableStores(line: CommandDependencies): Promise<readon
   const broker = await line.broker();
   const store: DelayedEventSource["messages"] = {
     findScheduled: async (query) =>
-      await withOwnStore(line, async ({ keepers }) => {
+      await withKvOutboxes(line, async ({ keepers }) => {
         const found = await Promise.all(keepers.map(({ messages }) => messages.findScheduled?.(query) ?? []));
         return found.flat();
       }) ?? [],
     deliverNow: async (topic, id) =>
-      await withOwnStore(line, ({ keepers }) => deliverNow(keepers, { topic, id })) ?? false,
+      await withKvOutboxes(line, ({ keepers }) => deliverNow(keepers, { topic, id })) ?? false,
   };
   return [...broker.can.schedule ? [{ name: "broker", messages: broker }] : [], {
     name: "outbox kv",

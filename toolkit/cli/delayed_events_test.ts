@@ -9,7 +9,7 @@ import { event, kv } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import command from "./commands/events.ts";
-import { printLater } from "./later_events.ts";
+import { printDelayedEvents } from "./delayed_events.ts";
 
 const HOUR = 3_600_000;
 
@@ -64,6 +64,6 @@ test("muon events finds events for later in the broker and in outboxes, and deli
 });
 
 test("a guest cannot read events for later, and delivering one counts as a change", async () => {
-  await assert.rejects(printLater({ guest: {} }, undefined, {}), { status: "permission_denied" });
+  await assert.rejects(printDelayedEvents({ guest: {} }, undefined, {}), { status: "permission_denied" });
   assert.equal(command.changes({ now: "7" }), true);
 });

@@ -5,7 +5,7 @@
  */
 
 /** A semaphore. It grants a limited number of slots, in the order in which they are requested. */
-export class Turns {
+export class Semaphore {
   readonly #waiting: (() => void)[] = [];
   #freeSlots: number;
 

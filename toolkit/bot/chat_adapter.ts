@@ -7,7 +7,7 @@
 import type { Clock } from "../../plugin.ts";
 
 /** A message that is addressed to the bot. */
-export interface Message {
+export interface ChatMessage {
   /** The ID of the author, as `--bot_allow` lists it. It must be an ID that users cannot choose themselves. */
   readonly user: string;
   /** The plain text of the message, without the mention of the bot. */
@@ -15,7 +15,7 @@ export interface Message {
 }
 
 /** An adapter for a chat system: it receives messages and sends replies. */
-export interface Input<M extends Message = Message> {
+export interface ChatAdapter<M extends ChatMessage = ChatMessage> {
   /** The name of the chat system, such as `slack`. */
   readonly name: string;
   /** Connects, and returns messages until the context's signal is aborted. Throws if a retry would not help. */
@@ -24,8 +24,8 @@ export interface Input<M extends Message = Message> {
   reply(to: M, text: string): Promise<void>;
 }
 
-/** The dependencies with which a chat adapter ({@link Input}) is created. */
-export interface InputContext {
+/** The dependencies with which a chat adapter ({@link ChatAdapter}) is created. */
+export interface ChatAdapterContext {
   /** Aborted when the bot stops. */
   readonly signal: AbortSignal;
   /** Clock for heartbeats and retries. */

@@ -12,16 +12,16 @@ import type { Io } from "./command.ts";
 const REFRESH_INTERVAL = 1_000;
 
 /** The definition of `--watch`, for commands that can refresh their output. */
-export const WATCH = { watch: { type: "boolean", help: "Look again every second" } } as const;
+export const WATCH_FLAG = { watch: { type: "boolean", help: "Look again every second" } } as const;
 
 /**
  * Runs `render` once or, with `--watch`, every second until Ctrl-C. A terminal shows only the latest output.
  *
  * @param render Prints the output once, and returns the exit code.
  */
-export async function again(
+export async function runOrWatch(
   io: Io,
-  line: CommandLine<typeof WATCH>,
+  line: CommandLine<typeof WATCH_FLAG>,
   render: (io: Io) => Promise<number>,
 ): Promise<number> {
   if (!line.flags.watch) return await render(io);

@@ -27,7 +27,7 @@ import { findMethod, memberOf } from "./services.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
 /** The permissions of a remote user, and the mesh in which the user's commands run. */
-export interface Guest {
+export interface RemoteUser {
   /** The command line of the sidecar or the bot. */
   readonly line: CommandLine;
   /** The methods that the remote user may call. */
@@ -70,7 +70,11 @@ const INTERNAL_METADATA_KEY = /^(?:x-)?(?:micro|muon)-/i;
  * @param args The command's name, then its words and flags.
  * @returns The exit code.
  */
-export async function runAsGuest(args: readonly string[], baseIo: Io, remoteUser: Guest): Promise<number> {
+export async function runAsRemoteUser(
+  args: readonly string[],
+  baseIo: Io,
+  remoteUser: RemoteUser,
+): Promise<number> {
   const [name = "", ...rest] = args;
   // Create a trace id for an outside user. The user does not see the text of internal errors, but can give this id to
   // an operator.
@@ -102,7 +106,7 @@ export async function runAsGuest(args: readonly string[], baseIo: Io, remoteUser
     checkCommonFlags(flags);
     const { changes = false } = command;
     if (typeof changes === "function" ? changes(flags, line.words) : changes) {
-      allowChange(remoteUser, `muon ${entry.name}`);
+      checkChangeAllowed(remoteUser, `muon ${entry.name}`);
     }
     const reservedKey = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL_METADATA_KEY.test(key));
     if (reservedKey !== undefined) {
@@ -110,7 +114,7 @@ export async function runAsGuest(args: readonly string[], baseIo: Io, remoteUser
     }
     return await command.run(io, line);
   } catch (error) {
-    return writeGuestFailure(error, io, {
+    return writeRemoteUserFailure(error, io, {
       ...remoteUser,
       trace: findCommand(name)?.name === "call" ? trace : undefined,
     });
@@ -122,10 +126,10 @@ export async function runAsGuest(args: readonly string[], baseIo: Io, remoteUser
  *
  * @param remoteUser The remote user. `trace` is the trace id of the failed call.
  */
-export function writeGuestFailure(
+export function writeRemoteUserFailure(
   error: unknown,
   io: Io,
-  remoteUser: Guest & { readonly trace?: string | undefined },
+  remoteUser: RemoteUser & { readonly trace?: string | undefined },
 ): number {
   if (io.signal.aborted) return 130;
   const failure = failureOf(error);
@@ -141,7 +145,7 @@ export function writeGuestFailure(
 
 function redactFailure(
   failure: Failure,
-  { outside, trace }: Pick<Guest, "outside"> & { readonly trace?: string | undefined },
+  { outside, trace }: Pick<RemoteUser, "outside"> & { readonly trace?: string | undefined },
 ): Failure {
   if (failure.error === undefined) return { ...failure, detail: redactForCaller(failure.detail) };
   const { service } = failure.error.where;
@@ -158,7 +162,7 @@ function redactFailure(
  * @throws {CommandError} If there is no such method, or the user may not call it.
  */
 export function exposedMethod(
-  remoteUser: Guest,
+  remoteUser: RemoteUser,
   { records, method }: { readonly records: readonly ServiceRecord[]; readonly method: string },
 ): EndpointRecord {
   const service = records[0]!;
@@ -170,7 +174,7 @@ export function exposedMethod(
     });
   }
   if (remoteUser.callsAreChanges && endpoint.metadata.readOnly !== "true") {
-    allowChange(remoteUser, `${service.name} ${memberOf(endpoint)}`);
+    checkChangeAllowed(remoteUser, `${service.name} ${memberOf(endpoint)}`);
   }
   remoteUser.calls?.({ record: service, method: endpoint });
   return endpoint;
@@ -182,7 +186,7 @@ export function exposedMethod(
  * @param action A description of the change, for the error message.
  * @throws {CommandError} If the user may not make changes.
  */
-export function allowChange({ changes, confirm }: Guest, action: string): void {
+export function checkChangeAllowed({ changes, confirm }: RemoteUser, action: string): void {
   if (changes) return;
   confirm?.(action);
   throw new CommandError(`${action} is not allowed here, because it may change something`, {

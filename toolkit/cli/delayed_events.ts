@@ -5,18 +5,18 @@
  */
 
 import { DELAYED_LIST_LIMITS } from "../../runtime/events/delayed_events.ts";
-import type { Asking } from "../inspect/dead_letters.ts";
-import { deliverEventNow, readLater } from "../inspect/later_events.ts";
+import type { NodeQueryOptions } from "../inspect/dead_letters.ts";
+import { deliverEventNow, readLater } from "../inspect/delayed_events.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { CommandError, type Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
-import { ago } from "./view/duration.ts";
+import { formatDuration } from "./view/duration.ts";
 import { jsonLine } from "./view/json.ts";
-import { clean } from "./view/style.ts";
+import { sanitize } from "./view/style.ts";
 import { table } from "./view/table.ts";
 
 /** The nodes to query, and the flags that select delayed events. */
-interface DelayedEventQuery extends Asking {
+interface DelayedEventQuery extends NodeQueryOptions {
   readonly topic: string | undefined;
   readonly id: string | undefined;
   readonly limit?: number | undefined;
@@ -31,7 +31,7 @@ const COLUMNS = [
 ];
 
 /** Prints the delayed events. Returns the exit code, which is 1 if the list may be incomplete. */
-export async function printLater(
+export async function printDelayedEvents(
   io: Io,
   line: CommandLine,
   { topic, id, limit = DELAYED_LIST_LIMITS.usual, ...options }: DelayedEventQuery,
@@ -55,7 +55,7 @@ export async function printLater(
     ) => [
       delayed.id,
       delayed.topic,
-      ago(Math.max(0, delayed.at - now) / 1_000),
+      formatDuration(Math.max(0, delayed.at - now) / 1_000),
       delayed.keptIn,
       delayed.event,
     ]);
@@ -70,12 +70,12 @@ export async function printLater(
 }
 
 /** Delivers a delayed event immediately. Returns the exit code. */
-export async function deliverChosen(
+export async function deliverDelayedEvent(
   io: Io,
   line: CommandLine,
   { topic, id, ...options }: DelayedEventQuery,
 ): Promise<number> {
   const delivered = { id, topic: await deliverEventNow(line, { topic, id }, options) };
-  io.out(`${io.json ? jsonLine({ delivered }) : clean(`Delivering ${id} of ${delivered.topic} now`)}\n`);
+  io.out(`${io.json ? jsonLine({ delivered }) : sanitize(`Delivering ${id} of ${delivered.topic} now`)}\n`);
   return 0;
 }
