@@ -27,7 +27,7 @@ import type {
   MethodContracts,
   WorkflowContracts,
 } from "./contract_types.ts";
-import { contractOf, entriesOf } from "./contract_of.ts";
+import { contractOf, validEntriesOf } from "./contract_of.ts";
 import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./endpoint.ts";
 import { Problems } from "./problems.ts";
 
@@ -80,7 +80,7 @@ export function contract(
   const handler = options.handler === undefined ? handlerOf(name) : pascalCase(String(options.handler));
   problems.try(() => checkHandlerName(handler, name, `contract("${name}", methods, { handler: "…" })`));
   const endpoints: EndpointDefinition[] = [];
-  for (const [member, method] of entriesOf(methods, "method", problems)) {
+  for (const [member, method] of validEntriesOf(methods, "method", problems)) {
     const at = `method "${member}"`;
     checkCallable(member, { at, problems });
     if ("interceptors" in method) {

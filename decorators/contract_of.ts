@@ -16,7 +16,7 @@ import type { Problems } from "./problems.ts";
 import { readable } from "./readable.ts";
 
 /** The fields of a service definition that differ from one contract to another. */
-export interface ContractParts
+export interface ContractFields
   extends Pick<ServiceDefinition, "name" | "handler" | "endpoints" | "type" | "file"> {
   /** The methods as the user wrote them. @default {none: they come from a `.proto` file} */
   readonly methods?: MethodContracts;
@@ -31,10 +31,10 @@ export interface ContractParts
  * @throws {TypeError} If there is a mistake in the contract's methods or workflows.
  */
 export function contractOf(
-  { workflows = {}, ...fields }: ContractParts,
+  { workflows = {}, ...fields }: ContractFields,
   problems: Problems,
 ): ServiceDefinition {
-  for (const [member, workflow] of entriesOf(workflows, "workflow", problems)) {
+  for (const [member, workflow] of validEntriesOf(workflows, "workflow", problems)) {
     const at = `workflow "${member}"`;
     problems.try(() => checkNames(workflow, { names: WORKFLOW_CONTRACT_OPTIONS, of: at }));
     problems.add(
@@ -61,7 +61,7 @@ export function contractOf(
  * Returns the name and options of each method or workflow. An entry whose options are not an object is left out, and
  * added to `problems`.
  */
-export function entriesOf<T>(
+export function validEntriesOf<T>(
   optionsByName: Readonly<Record<string, T>>,
   noun: "method" | "workflow",
   problems: Problems,

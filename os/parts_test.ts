@@ -9,7 +9,7 @@ import { VirtualFiles } from "../testing.ts";
 import { testEventHistory } from "../testing/conformance/event.ts";
 import { testLogs } from "../testing/conformance/log.ts";
 import { testMonitor } from "../testing/conformance/monitor.ts";
-import { collect, eventually, inTrace, serving } from "../testing/conformance/part.ts";
+import { collectStream, eventually, inTrace, testServiceOf } from "../testing/conformance/part.ts";
 import { testRouter } from "../testing/conformance/router.ts";
 import { testTraces } from "../testing/conformance/trace.ts";
 import { HALVES, harnessOf, realCluster } from "../tests/support/os_parts.ts";
@@ -36,7 +36,7 @@ for (const half of HALVES) {
 
   test(`event ${half}: an event that a handler creates has the handler's trace as its root`, async () => {
     await using harness = await history();
-    const create = serving(
+    const create = testServiceOf(
       "shop",
       (_, ctx) => ctx.use(eventHistory).create({ topic: "paid", event: 1, id: "e" }),
     );
@@ -118,9 +118,9 @@ test("an unknown part in os_services, and a broker that keeps no events, are err
 
 test("following logs reconnects after a cut, and neither repeats nor loses a line", async () => {
   await using cluster = new VirtualCluster();
-  const shop = await cluster.start(serving("shop", (message, ctx) => ctx.log.error(message)));
+  const shop = await cluster.start(testServiceOf("shop", (message, ctx) => ctx.log.error(message)));
   const mesh = await cluster.connect();
-  await using batches = collect((signal) =>
+  await using batches = collectStream((signal) =>
     mesh.use(logs).read({ level: "error", follow: true }, { signal })
   );
   const messages = () => batches.items.flatMap(({ lines }) => lines.map(({ message }) => message)).join("");
@@ -138,7 +138,7 @@ test("muon.monitor publishes changes, and its watches fail when it stops", async
   await cluster.start((service) => service.subscribe(nodeChanged, (change) => void changes.push(change)), {
     name: "pager",
   });
-  const shop = await cluster.start(serving("shop", () => {}));
+  const shop = await cluster.start(testServiceOf("shop", () => {}));
   const os = await cluster.start((service) => serveOs(service, ["monitor"]));
   const states = () => changes.filter(({ service }) => service === "shop").map(({ state }) => state).join();
   await eventually(cluster, () => states() === "up");

@@ -9,7 +9,7 @@ import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import type { DroppedKey, OnDroppedKey } from "../runtime/codec/codec.ts";
 import { type Fields, hasFields, type KeyCheck, valueIn } from "../runtime/protobuf/message_type.ts";
 import { throwExpected } from "../runtime/protobuf/scalars.ts";
-import { fieldsByOtherName, isBare, memberOf, oneofIn } from "./fields.ts";
+import { fieldsByAlias, fieldValueOf, isUnwrappedField, oneofIn } from "./fields.ts";
 
 const keyChecks = new WeakMap<DescMessage, KeyCheck | undefined>();
 
@@ -23,7 +23,7 @@ export function keyCheckOf(desc: DescMessage): KeyCheck | undefined {
 }
 
 function createCheck(desc: DescMessage): KeyCheck | undefined {
-  const aliasedFields = fieldsByOtherName(desc);
+  const aliasedFields = fieldsByAlias(desc);
   if (aliasedFields.size === 0) return undefined;
   const oneofs = desc.oneofs.map(({ localName }) => localName);
   const droppedKeyOf = (key: string, { oneof, localName }: DescField): DroppedKey => ({
@@ -63,12 +63,12 @@ export function checkKeys(desc: DescMessage, message: unknown, report: OnDropped
   if (!hasFields(message)) return;
   if (report !== undefined) keyCheckOf(desc)?.(message, report);
   for (const field of desc.fields) {
-    const value = memberOf(message, field) ?? null;
+    const value = fieldValueOf(message, field) ?? null;
     if (value === null) continue;
     if (typeof value !== "object" && field.fieldKind === "list") {
       throwExpected(`an array in ${field.localName}`, value);
     }
-    if (field.message === undefined || isBare(field)) continue;
+    if (field.message === undefined || isUnwrappedField(field)) continue;
     if (field.fieldKind === "message") checkKeys(field.message, value, report);
     else for (const item of Object.values(value)) checkKeys(field.message, item, report);
   }

@@ -14,7 +14,7 @@ import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
 const fieldsByAliasCache = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();
 
 /** Returns a message type's fields by their alternative names: the names that are not keys in the generated type. */
-export function fieldsByOtherName(desc: DescMessage): ReadonlyMap<string, DescField> {
+export function fieldsByAlias(desc: DescMessage): ReadonlyMap<string, DescField> {
   let fields = fieldsByAliasCache.get(desc);
   if (fields === undefined) {
     const keys = new Set(desc.members.map(({ localName }) => localName));
@@ -39,7 +39,7 @@ export function oneofIn(message: Fields, { localName }: DescOneof): Fields | und
  * Returns the value of a field from a message in the generated (object) form, also if the field is a member of a
  * `oneof`.
  */
-export function memberOf(message: Fields, field: DescField): unknown {
+export function fieldValueOf(message: Fields, field: DescField): unknown {
   if (field.oneof === undefined) return valueIn(message, field.localName);
   const oneof = oneofIn(message, field.oneof);
   return oneof?.case === field.localName ? oneof.value : undefined;
@@ -49,7 +49,7 @@ export function memberOf(message: Fields, field: DescField): unknown {
  * Whether the generated type holds a plain value instead of a message in this field. That is the case for wrapper types
  * and for `Struct`.
  */
-export function isBare({ message, fieldKind, oneof, parent }: DescField): boolean {
+export function isUnwrappedField({ message, fieldKind, oneof, parent }: DescField): boolean {
   if (message?.typeName === "google.protobuf.Struct") return parent.typeName !== "google.protobuf.Value";
   return fieldKind === "message" && oneof === undefined && isWrapperDesc(message);
 }
@@ -88,12 +88,12 @@ function isValueMessage(value: unknown): boolean {
  * Whether a message type has a special JSON form, such as the string of a `Timestamp`, instead of an object with its
  * fields.
  */
-export function hasOwnJsonForm(desc: DescMessage): boolean {
+export function hasSpecialJsonForm(desc: DescMessage): boolean {
   return SPECIAL_JSON_FORMS.has(desc.typeName) || isWrapperDesc(desc);
 }
 
-/** For a type with a special JSON form (see {@link hasOwnJsonForm}), whether a value is in that form. */
-export function isOwnJsonForm(desc: DescMessage, value: unknown): boolean {
+/** For a type with a special JSON form (see {@link hasSpecialJsonForm}), whether a value is in that form. */
+export function isSpecialJsonForm(desc: DescMessage, value: unknown): boolean {
   if (!hasFields(value)) return true;
   return value.$typeName !== desc.typeName && SPECIAL_JSON_FORMS.get(desc.typeName)?.(value) === true;
 }
@@ -102,12 +102,12 @@ export function isOwnJsonForm(desc: DescMessage, value: unknown): boolean {
  * Converts a decoded value to protobuf's JSON form. muon's codecs may also return bigints, bytes and dates, which that
  * form writes as strings.
  */
-export function jsonOf(value: unknown): JsonValue {
+export function toProtoJsonValue(value: unknown): JsonValue {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return (value ?? null) as JsonValue;
-  if (Array.isArray(value) || value instanceof Set) return Array.from(value, jsonOf);
+  if (Array.isArray(value) || value instanceof Set) return Array.from(value, toProtoJsonValue);
   if (isBytes(value)) return toBase64(value);
   if (value instanceof Date) return value.toISOString();
   const entries = value instanceof Map ? [...value] : Object.entries(value);
-  return Object.fromEntries(entries.map(([key, inner]) => [key, jsonOf(inner)]));
+  return Object.fromEntries(entries.map(([key, inner]) => [key, toProtoJsonValue(inner)]));
 }

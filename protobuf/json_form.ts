@@ -19,7 +19,14 @@ import { messageOf } from "../runtime/model/errors.ts";
 import { protobufDecodeError, protobufEncodeError } from "../runtime/protobuf/errors.ts";
 import { type Fields, fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { checkKeys } from "./dropped_keys.ts";
-import { fieldsByOtherName, hasOwnJsonForm, isBare, isOwnJsonForm, jsonOf, oneofIn } from "./fields.ts";
+import {
+  fieldsByAlias,
+  hasSpecialJsonForm,
+  isSpecialJsonForm,
+  isUnwrappedField,
+  oneofIn,
+  toProtoJsonValue,
+} from "./fields.ts";
 import { objectFormOf } from "./object_form.ts";
 
 /** Options of {@link jsonMarshal}. */
@@ -53,7 +60,7 @@ export function jsonMarshal(desc: DescMessage, { plain, registry, report }: Json
       if (value === undefined) return create(desc);
       try {
         // Ignore unknown fields, because a newer caller may send fields that this side does not know yet.
-        return fromJson(desc, jsonFormOf(desc, jsonOf(value), registry), {
+        return fromJson(desc, jsonFormOf(desc, toProtoJsonValue(value), registry), {
           registry,
           ignoreUnknownFields: true,
         });
@@ -77,7 +84,9 @@ function withTypesAdvice(error: unknown): unknown {
  * converted; all validation is left to `fromJson`.
  */
 function jsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): JsonValue {
-  if (hasOwnJsonForm(desc)) return isOwnJsonForm(desc, json) ? json : specialJsonFormOf(desc, json, registry);
+  if (hasSpecialJsonForm(desc)) {
+    return isSpecialJsonForm(desc, json) ? json : specialJsonFormOf(desc, json, registry);
+  }
   if (!hasFields(json)) return json;
   const message = json as Record<string, JsonValue>;
   for (const oneof of desc.oneofs) {
@@ -106,7 +115,7 @@ function jsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): Jso
       continue;
     }
     const field = (desc.field as Record<string, DescField | undefined>)[key] ??
-      fieldsByOtherName(desc).get(key);
+      fieldsByAlias(desc).get(key);
     if (field?.kind !== "field") continue;
     if (field.fieldKind !== "list" && field.fieldKind !== "map") {
       message[key] = itemJsonFormOf(field, value, registry);
@@ -121,7 +130,9 @@ function jsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): Jso
 }
 
 function itemJsonFormOf(field: DescField, json: JsonValue, registry: Registry): JsonValue {
-  if (field.message !== undefined && !isBare(field)) return jsonFormOf(field.message, json, registry);
+  if (field.message !== undefined && !isUnwrappedField(field)) {
+    return jsonFormOf(field.message, json, registry);
+  }
   const isFloat = field.scalar !== undefined ? field.scalar <= ScalarType.FLOAT : field.message !== undefined;
   return isFloat && typeof json === "number" && !Number.isFinite(json) ? String(json) : json;
 }

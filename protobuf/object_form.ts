@@ -20,7 +20,13 @@ import { MAX_ISSUES } from "../runtime/model/schema/large_values.ts";
 import type { StandardIssue } from "../runtime/model/schema/schema.ts";
 import { type Fields, fieldsOf, hasFields, parseMapKey, valueIn } from "../runtime/protobuf/message_type.ts";
 import { SCALARS, throwExpected } from "../runtime/protobuf/scalars.ts";
-import { fieldsByOtherName, hasOwnJsonForm, isBare, isOwnJsonForm, jsonOf } from "./fields.ts";
+import {
+  fieldsByAlias,
+  hasSpecialJsonForm,
+  isSpecialJsonForm,
+  isUnwrappedField,
+  toProtoJsonValue,
+} from "./fields.ts";
 import { enumOf, scalarOf } from "./scalar_forms.ts";
 
 /** The result of {@link objectFormOf}. */
@@ -76,8 +82,8 @@ class Conversion {
   }
 
   message(desc: DescMessage, input: unknown): unknown {
-    if (hasOwnJsonForm(desc) && isOwnJsonForm(desc, input)) {
-      return fromJson(desc, jsonOf(input), { registry: this.#types(), ignoreUnknownFields: true });
+    if (hasSpecialJsonForm(desc) && isSpecialJsonForm(desc, input)) {
+      return fromJson(desc, toProtoJsonValue(input), { registry: this.#types(), ignoreUnknownFields: true });
     }
     if (!hasFields(input)) throw new TypeError(`expected a ${desc.typeName}`);
     // `create` returns a message with `$typeName` unchanged, so the fields that a stored message lacks must be added
@@ -129,7 +135,7 @@ class Conversion {
    */
   #moveAliasedFields(desc: DescMessage, input: Fields, changes: Map<string, unknown>): void {
     const movedKeys = new Set<string>();
-    for (const [name, field] of fieldsByOtherName(desc)) {
+    for (const [name, field] of fieldsByAlias(desc)) {
       const original = Object.hasOwn(input, name) ? input[name] : undefined;
       if (original === undefined || original === null && !takesNull(field)) continue;
       const key = (field.oneof ?? field).localName;
@@ -196,7 +202,7 @@ class Conversion {
       if (!("longAsString" in field && field.longAsString)) return value;
       return typeof input === "string" ? input : String(value);
     }
-    if (!isBare(field)) {
+    if (!isUnwrappedField(field)) {
       const message = this.message(field.message, input);
       return this.#isInsideTypedMessage ? create(field.message, message as Fields) : message;
     }

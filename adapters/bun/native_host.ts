@@ -36,7 +36,7 @@ export class BunNativeHost extends NativeHost {
     isIdle: () => {
       // Close the application's WebSockets at each check, because a request that was still running may have opened a
       // new socket.
-      this.#sockets.closeThoseOfApp();
+      this.#sockets.closeAppSockets();
       return this.#server.pendingRequests + this.#server.pendingWebSockets === 0;
     },
   });

@@ -83,7 +83,7 @@ export class SiteSockets {
   }
 
   /** Closes the application's own WebSockets with code 1001 (going away), as `Deno.serve` does. */
-  closeThoseOfApp(): void {
+  closeAppSockets(): void {
     for (const socket of this.#appSockets) socket.close(1001);
   }
 }

@@ -8,7 +8,7 @@ import { resolve } from "node:path";
 import process from "node:process";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { lostNote } from "./output_writer.ts";
+import { lostLinesNotice } from "./output_writer.ts";
 
 const NEWLINE = 10;
 /** How long another process may take to finish a line that it has begun, in ms. */
@@ -80,7 +80,7 @@ class LogFile {
     try {
       // Write the notice about lost lines and the new line in one call. On a nearly full disk, the notice alone could
       // fit where lines do not, and would then be repeated.
-      this.#append(this.#lostLines === 0 ? line : lostNote(this.#lostLines, true) + line);
+      this.#append(this.#lostLines === 0 ? line : lostLinesNotice(this.#lostLines, true) + line);
       if (this.#lostLines > 0) process.off("exit", this.#reportLostLinesAtExit);
       this.#lostLines = 0;
     } catch (error) {
@@ -98,7 +98,7 @@ class LogFile {
     }
   }
 
-  readonly #reportLostLinesAtExit = (): void => this.#report(lostNote(this.#lostLines, true));
+  readonly #reportLostLinesAtExit = (): void => this.#report(lostLinesNotice(this.#lostLines, true));
 
   /**
    * Appends text, and reopens the file each time. So log rotation needs no signal, and no open descriptor keeps a

@@ -70,7 +70,7 @@ class Output {
       return;
     }
     if (this.#lostLines > 0) {
-      const notice = utf8(lostNote(this.#lostLines, isJson));
+      const notice = utf8(lostLinesNotice(this.#lostLines, isJson));
       if (!this.#send(notice)) return void this.#lostLines++;
       this.#lostLines = 0;
     }
@@ -161,7 +161,7 @@ function isWouldBlock(error: unknown): boolean {
 }
 
 /** Returns the log line that reports how many log lines were lost. */
-export function lostNote(lines: number, isJson: boolean): string {
+export function lostLinesNotice(lines: number, isJson: boolean): string {
   return warningLine("log lines were lost, as they could not be written", { lines }, isJson);
 }
 

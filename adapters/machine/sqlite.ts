@@ -132,7 +132,7 @@ export function openSqlite(path: string): SqlDatabase {
       return wrapStatement(statement, path);
     },
     async sync() {
-      checkpoints.whenQuiet();
+      checkpoints.scheduleWhenIdle();
       if (logFd === undefined) {
         // It is safe to open the write-ahead log here too, because SQLite holds no locks on that file.
         logFd = openSync(`${path}-wal`, constants.O_RDWR);
@@ -145,7 +145,7 @@ export function openSqlite(path: string): SqlDatabase {
     },
     checkpoint: () => checkpoints.run(),
     notify() {
-      checkpoints.whenQuiet();
+      checkpoints.scheduleWhenIdle();
       writeSync(wakeFd ??= open(wakePath), WAKE_BYTE, 0, 1, 0);
       if (process.platform === "linux") return;
       // Close the file after each write, because Windows and macOS may report a write only when the file is closed.

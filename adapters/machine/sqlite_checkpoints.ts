@@ -60,7 +60,7 @@ export class Checkpoints {
    * Records a write, and schedules a checkpoint for when the writes have stopped. So a copy of an idle database file
    * has all data.
    */
-  whenQuiet(): void {
+  scheduleWhenIdle(): void {
     this.#lastWriteAt = performance.now();
     this.#idleCheckpointTimer ??= setTimeout(() => this.#checkpointIfIdle(), IDLE_CHECKPOINT_TIMING.after)
       .unref();

@@ -9,7 +9,7 @@ import process from "node:process";
 import type { Dns, DnsOptions, SrvRecord } from "../../runtime/system/dns.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 import { type DnsRecord, type DnsResponse, type Question, TYPE } from "../../runtime/util/dns_message.ts";
-import { dnsError, exchange, type ExchangeOptions } from "./dns_exchange.ts";
+import { dnsError, type DnsQueryOptions, sendDnsQuery } from "./dns_exchange.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.
 const { Resolver } = process.getBuiltinModule("node:dns/promises");
@@ -21,7 +21,7 @@ const AVOID_DURATION = 30_000;
 /** Response codes. Source: RFC 1035 §4.1.1. */
 const RESPONSE_CODE = { success: 0, noSuchName: 3, refused: 5 } as const;
 
-type ServerAndTransport = Pick<ExchangeOptions, "server" | "over">;
+type ServerAndTransport = Pick<DnsQueryOptions, "server" | "over">;
 
 /**
  * Creates a DNS client for `servers`, each given as `ip:port`. If the list is empty, the machine's DNS servers are
@@ -95,7 +95,7 @@ class DnsClient implements Dns {
    */
   async #queryServer(
     question: Question,
-    options: Omit<ExchangeOptions, "over">,
+    options: Omit<DnsQueryOptions, "over">,
   ): Promise<readonly DnsRecord[]> {
     const { answers, truncated } = await this.#exchange(question, { ...options, over: "udp" });
     const tcp = { ...options, over: "tcp" } as const;
@@ -112,8 +112,8 @@ class DnsClient implements Dns {
     }
   }
 
-  async #exchange(question: Question, options: ExchangeOptions): Promise<DnsResponse> {
-    const response = await exchange(question, options).catch((error) => {
+  async #exchange(question: Question, options: DnsQueryOptions): Promise<DnsResponse> {
+    const response = await sendDnsQuery(question, options).catch((error) => {
       if (isTimeout(error)) this.#lastTimeoutAt[options.over].set(options.server, performance.now());
       throw error;
     });

@@ -19,8 +19,8 @@ const { randomInt } = process.getBuiltinModule("node:crypto");
 const { createSocket } = process.getBuiltinModule("node:dgram");
 const { connect } = process.getBuiltinModule("node:net");
 
-/** Options of {@link exchange}. */
-export interface ExchangeOptions {
+/** Options of {@link sendDnsQuery}. */
+export interface DnsQueryOptions {
   /** The DNS server's address: `ip` or `ip:port`. */
   readonly server: string;
   /** The transport. */
@@ -49,9 +49,9 @@ export function dnsError(code: string): Error {
  *
  * @throws {Error} With the `code` `ETIMEOUT`, or with the `code` of the socket's error.
  */
-export async function exchange(
+export async function sendDnsQuery(
   question: Question,
-  { server, over, timeout, signal }: ExchangeOptions,
+  { server, over, timeout, signal }: DnsQueryOptions,
 ): Promise<DnsResponse> {
   signal.throwIfAborted();
   const [, bracketed, plain, port = 53] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(server) ?? [];

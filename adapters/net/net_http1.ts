@@ -32,8 +32,8 @@ import {
 import { lingerAfter } from "./lingering.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
 import { createOldBunServer } from "./old_bun_http.ts";
-import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
-import { ignoringOffers, Upgrades, type UpgradesOptions } from "./upgrade.ts";
+import { patchDenoTlsWrites, writeHeadsAsBytes } from "./socket_encoding.ts";
+import { optionsIgnoringUnknownUpgrades, Upgrades, type UpgradesOptions } from "./upgrade.ts";
 
 /** A connection of the net host. */
 export interface Connection extends FastPathConnection {
@@ -115,7 +115,7 @@ export class NetHttp1 {
   /** Serves a connection. `first` holds the bytes that were already read from its socket. */
   accept(connection: Connection, first: Buffer): void {
     const { socket } = connection;
-    if (this.#options.secure && process.versions.deno !== undefined) writeBytes(socket);
+    if (this.#options.secure && process.versions.deno !== undefined) patchDenoTlsWrites(socket);
     connection.fastPath = serveShortRequests(connection, {
       host: this.#fastPathHost,
       leave: () => {
@@ -142,7 +142,7 @@ export class NetHttp1 {
       // Join repeated headers, as all other hosts do. By default, `node:http` keeps only the first of two
       // `authorization` headers.
       joinDuplicateHeaders: true,
-      ...beforeEachRequest(ignoringOffers(this.#options.mounts), this.#options.resetContext),
+      ...beforeEachRequest(optionsIgnoringUnknownUpgrades(this.#options.mounts), this.#options.resetContext),
     };
     const onRequest = (message: IncomingMessage, response: ServerResponse): void =>
       void this.#options.asOwnRequest(() => this.#respond(message, response));

@@ -10,7 +10,7 @@ import type { Socket } from "node:net";
  * Makes a TLS socket convert strings to bytes when it writes several chunks at once. Deno otherwise writes `latin1`
  * strings as UTF-8, including the headers from `node:http`.
  */
-export function writeBytes(socket: Socket): void {
+export function patchDenoTlsWrites(socket: Socket): void {
   // Complete empty writes here, because Deno never completes them. `node:http` ends a streamed response of known length
   // with an empty write.
   const write = socket._write;

@@ -149,7 +149,7 @@ async function createWebSocketServer(maxMessage: number): Promise<WebSocketServe
  * and `curl --http2` add such headers to ordinary requests. Source:
  * {@link https://www.rfc-editor.org/rfc/rfc9110#section-7.8 | RFC 9110 §7.8}.
  */
-export function ignoringOffers(mounts: ProtocolRouter): ServerOptions {
+export function optionsIgnoringUnknownUpgrades(mounts: ProtocolRouter): ServerOptions {
   const http = process.getBuiltinModule("node:http");
   const shouldUpgradeCallback = (message: IncomingMessage): boolean => {
     const offer = message.headers.upgrade?.toLowerCase();

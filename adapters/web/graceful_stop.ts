@@ -63,12 +63,12 @@ export class GracefulStop {
     // While draining, refuse new WebSockets, which would prolong the stop. Also refuse `/healthz`, so that a load
     // balancer learns of the stop although the port is still open.
     if (this.#state !== "leaving" && (asksForSocket(head) || head.path.split("?")[0] === "/healthz")) {
-      return asLast(toResponse(draining(head)));
+      return withConnectionClose(toResponse(draining(head)));
     }
     this.#pendingLateRequests++;
     try {
       await this.#arrivals.hold;
-      return asLast(await respond());
+      return withConnectionClose(await respond());
     } finally {
       this.#pendingLateRequests--;
     }
@@ -131,7 +131,7 @@ export class GracefulStop {
  * Returns the response with `Connection: close`, so that the client sends no further request on the connection. A
  * further request could be in transit while the connection closes.
  */
-export function asLast(response: Response): Response {
+export function withConnectionClose(response: Response): Response {
   if (response.status === 101 || response.headers.get("connection") === "close") return response;
   const closingResponse = new Response(response.body, response);
   closingResponse.headers.set("connection", "close");

@@ -8,7 +8,7 @@ import type { Host, HostOptions, Peer, Protocol, RequestHead } from "../../runti
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { ProtocolRouter, type SiteProtocol, toResponse } from "../../runtime/system/protocol_router.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
-import { asLast, type GracefulStop } from "./graceful_stop.ts";
+import { type GracefulStop, withConnectionClose } from "./graceful_stop.ts";
 import { broken, type Report, reporter } from "./report.ts";
 
 /** What `Bun.serve` and `Deno.serve` have in common as the host of a site. */
@@ -53,7 +53,7 @@ export abstract class NativeHost implements Host {
     if (protocol === undefined) return toResponse(this.#mounts.notFound(head));
     try {
       const response = await fetch(protocol);
-      return this.stop.hasBegun ? asLast(response) : response;
+      return this.stop.hasBegun ? withConnectionClose(response) : response;
     } catch (error) {
       return toResponse(broken(error, { report: this.#report, protocol, request: head }));
     }

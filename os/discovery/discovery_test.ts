@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Registry, ServiceOptions } from "../../mod.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { createMuonRegistry } from "../../runtime/registry/muon/muon.ts";
-import { eventually, serving } from "../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { greeter, testRegistry } from "../../testing/conformance/registry.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
 import { registryPair } from "../../tests/support/registry_pair.ts";
@@ -65,9 +65,12 @@ test("services find each other, and get events, with the user's key file over a 
   const os = await cluster.start((service) => serveOs(service, ["discovery"]));
   const registry = `muon://${os.address}`;
   const got = Promise.withResolvers<unknown>();
-  await cluster.start((service) => serving("shop", () => "hi")(service).subscribe("paid", got.resolve), {
-    registry,
-  });
+  await cluster.start(
+    (service) => testServiceOf("shop", () => "hi")(service).subscribe("paid", got.resolve),
+    {
+      registry,
+    },
+  );
   const mesh = await cluster.connect({ registry });
   assert.equal(await mesh.call("shop", "Test.Run"), "hi");
   await mesh.publish("paid", 7);
@@ -79,7 +82,7 @@ test("calls go on while muon.discovery is down, and after it has restarted empty
   const address = "127.0.0.1:8090";
   const first = await discovery(cluster, undefined, { address });
   const remote = () => ({ system: container(cluster), registry: `muon://${address}` });
-  const shop = await cluster.start(serving("shop", () => "hi"), remote());
+  const shop = await cluster.start(testServiceOf("shop", () => "hi"), remote());
   const mesh = await cluster.connect(remote());
   const callFor = async (seconds: number) => {
     for (let second = 0; second < seconds; second++) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
-import { collect, eventually, serving } from "../../testing/conformance/part.ts";
+import { collectStream, eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { auth } from "../mod.ts";
@@ -85,7 +85,7 @@ test("a reader serves lookups and watches while the writer is down, and catches 
   await using layers = await Layers.open();
   const writer = await layers.startWriter();
   await layers.startReader();
-  const shop = await layers.start(serving("shop", () => "hi"), layers.both());
+  const shop = await layers.start(testServiceOf("shop", () => "hi"), layers.both());
   await layers.records.register(greeter("1", "a"), TTL);
   const reading = await layers.connect(layers.client(READER));
   await eventually(layers, async () => await names(reading) === "greeter,shop");
@@ -94,7 +94,7 @@ test("a reader serves lookups and watches while the writer is down, and catches 
 
   const newcomer = await layers.connect(layers.both());
   assert.equal(await newcomer.call("shop", "Test.Run"), "hi");
-  await using polled = collect((signal) => newcomer.registry.watch({ service: "greeter", signal }));
+  await using polled = collectStream((signal) => newcomer.registry.watch({ service: "greeter", signal }));
   const direct = (await layers.connect()).client(discoveryDefinition, { address: READER });
   const streamed = direct.watch({ service: "greeter" }, { timeout: Infinity })[Symbol.asyncIterator]();
   assert.deepEqual((await streamed.next()).value, { type: "sync", services: [greeter("1", "a")] });
@@ -175,7 +175,7 @@ test("a service that registers at a reader fails at once, as with any wrong sett
   await using layers = await Layers.open();
   await layers.startWriter();
   await layers.startReader();
-  await assert.rejects(layers.start(serving("shop", () => {}), layers.client(READER)), {
+  await assert.rejects(layers.start(testServiceOf("shop", () => {}), layers.client(READER)), {
     status: "failed_precondition",
     message: /read-only: name the writer/,
   });

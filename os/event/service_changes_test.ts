@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../mod.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
-import { collect, eventually, serving } from "../../testing/conformance/part.ts";
+import { collectStream, eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
@@ -22,7 +22,7 @@ test("starts, stops and expired nodes are published in order, also after the bro
   await cluster.start((service) => serveOs(service, ["event"]), { broker, logLevel: "error" });
   await cluster.advance(100);
   broker.publish = () => Promise.reject(new MuonError("unavailable", "connection refused"));
-  await cluster.stop(await cluster.start(serving("shop", () => {})));
+  await cluster.stop(await cluster.start(testServiceOf("shop", () => {})));
   await earlier.registry.register(greeter("2", "a"), { ttl: 5_000 });
   await cluster.advance(10_000);
   broker.publish = publish;
@@ -43,9 +43,11 @@ test("one stream has a start, a changed setting, a revoked token and a stop, and
   await cluster.start((service) => serveOs(service, ["event"]));
   const mesh = await cluster.connect({ settings: { kv: "memory:", os_services: "event" } });
   const topics = [serviceChanged.name, configChanged.name, authChanged.name];
-  await using all = collect((signal) => mesh.use(eventHistory).stream({ topics, since: 0 }, { signal }));
+  await using all = collectStream((signal) =>
+    mesh.use(eventHistory).stream({ topics, since: 0 }, { signal })
+  );
   const has = (holds) => eventually(cluster, () => all.items.some(({ event }) => holds(event)));
-  const shop = await cluster.start(serving("shop", () => {}), { metadata: { password: "hunter2" } });
+  const shop = await cluster.start(testServiceOf("shop", () => {}), { metadata: { password: "hunter2" } });
   await has(({ action, service }) => action === "service.started" && service === "shop");
   await mesh.use(configStore).update("shop", { apiKey: "hunter2" }, { author: "ada" });
   await has(({ name, paths }) => name === "shop" && paths.join() === "apiKey");
@@ -77,7 +79,7 @@ test("muon os reports the stop of all its own services", async () => {
   const seen = async (wanted) =>
     (await Array.fromAsync(history.search({ topic: serviceChanged.name, since: 0 })))
       .flatMap(({ event }) => event.action === wanted ? [event.service] : []).sort();
-  await cluster.start(serving("shop", () => {}));
+  await cluster.start(testServiceOf("shop", () => {}));
   await eventually(cluster, async () => (await seen("service.started")).includes("shop"));
   isSlow = true;
   await os.stop();

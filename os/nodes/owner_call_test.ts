@@ -3,14 +3,14 @@ import { test } from "node:test";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { createWsTransport } from "../../runtime/transport/ws/ws.ts";
-import { serving } from "../../testing/conformance/part.ts";
+import { testServiceOf } from "../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { callAsOwner } from "./owner_call.ts";
 
 for (const claim of ["id", "id and address"]) {
   test(`a node that claims another's ${claim} gets no proof that it can pass on`, async () => {
     await using cluster = new VirtualCluster();
-    await cluster.start(serving("shop", () => {}));
+    await cluster.start(testServiceOf("shop", () => {}));
     const options = cluster.options();
     const { system } = options;
     const caller = await cluster.connect(options);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { definePlugin } from "../../plugin.ts";
-import { eventually, serving } from "../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { router } from "../mod.ts";
@@ -12,7 +12,7 @@ import { routedIfStored, routeOfCall } from "./for_tools.ts";
 const BETA = { service: "shop", id: "beta", version: "^2", when: { tenant: "beta" } };
 
 async function twoVersions(cluster = new VirtualCluster()) {
-  for (const major of [1, 2]) await cluster.start(serving("shop", () => major, `${major}.0.0`));
+  for (const major of [1, 2]) await cluster.start(testServiceOf("shop", () => major, `${major}.0.0`));
   return cluster;
 }
 
@@ -104,7 +104,7 @@ for (
 
 test("muon call opens no store for a service with one version", async () => {
   await using cluster = new VirtualCluster();
-  for (let node = 0; node < 2; node++) await cluster.start(serving("shop", () => 1));
+  for (let node = 0; node < 2; node++) await cluster.start(testServiceOf("shop", () => 1));
   let opened = 0;
   const { out } = await cluster.muon("call shop run", { mesh: withStore({ evicts: true }, () => opened++) });
   assert.deepEqual([out, opened], ["1\n", 0]);

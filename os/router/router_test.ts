@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { byVersion, type Interceptor, type Mesh, type MuonError } from "../../mod.ts";
-import { eventually, serving } from "../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { limit, routed, router } from "../mod.ts";
 import { serveOs } from "../services.ts";
@@ -23,7 +23,7 @@ test("a slow node gets fewer calls; without the store, routes stay and weights e
     let cpu = 0;
     const options = cluster.options();
     Object.assign(options.system.platform, { cpuTime: () => cpu });
-    await cluster.start(serving("shop", () => (cpu += cost, id), version), { ...options, id });
+    await cluster.start(testServiceOf("shop", () => (cpu += cost, id), version), { ...options, id });
   }
   const os = await cluster.start((service) => serveOs(service, ["kv", "router"]));
   await os.use(router).create({ service: "shop", id: "dark", version: "^2", share: 0 });
@@ -48,7 +48,9 @@ test("a slow node gets fewer calls; without the store, routes stay and weights e
 
 test("calls work if the store is down at the start, and are routed when it is back", async () => {
   await using cluster = new VirtualCluster();
-  for (const version of ["1", "2"]) await cluster.start(serving("shop", () => version, `${version}.0.0`));
+  for (const version of ["1", "2"]) {
+    await cluster.start(testServiceOf("shop", () => version, `${version}.0.0`));
+  }
   await (await cluster.connect()).use(router).create({ service: "shop", id: "all", version: "^2" });
   const caller = await cluster.start(() => {}, {
     name: "caller",
@@ -64,7 +66,7 @@ test("calls work if the store is down at the start, and are routed when it is ba
 
 test("a call that an interceptor repeats is routed again, and keeps the filters of other interceptors", async () => {
   await using cluster = new VirtualCluster();
-  for (const version of "123") await cluster.start(serving("shop", () => version, `${version}.0.0`));
+  for (const version of "123") await cluster.start(testServiceOf("shop", () => version, `${version}.0.0`));
   const twice: Interceptor = (next) => async (call) => {
     call.filters = [byVersion("<3")];
     const first = await next(call);
@@ -132,7 +134,7 @@ test("the weight of a node halves with each sample that it misses, and recovers 
 test("limit admits a burst and then the rate, for each key, and says how long to wait", async () => {
   await using cluster = new VirtualCluster();
   const limited = limit({ rate: 2, burst: 3, by: (ctx) => Promise.resolve(ctx.metadata.get("user")) });
-  const shop = await cluster.start(serving("shop", () => "ok"), { interceptors: [limited] });
+  const shop = await cluster.start(testServiceOf("shop", () => "ok"), { interceptors: [limited] });
   const call = (user: string) =>
     shop.call("shop", "Test.Run", undefined, { metadata: { user } }).catch((
       { status, details }: MuonError,
@@ -149,7 +151,7 @@ test("limit admits exactly its burst at any rate, and never refuses events", asy
     await using cluster = new VirtualCluster();
     const got = Promise.withResolvers<unknown>();
     const shop = await cluster.start(
-      (service) => serving("shop", () => {})(service).subscribe("paid", got.resolve),
+      (service) => testServiceOf("shop", () => {})(service).subscribe("paid", got.resolve),
       { interceptors: [limit({ rate })] },
     );
     await callMany(shop, admitted);

@@ -13,7 +13,7 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { testDbCompound } from "./db_compound.ts";
 import { testDbOptions } from "./db_options.ts";
 import type { KvSuite } from "./kv.ts";
-import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";
+import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
 
 type Fields = Record<string, string | number | boolean | null | undefined>;
@@ -36,7 +36,7 @@ const ORDERS = {
  */
 export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
   for (const index of [[], ["customer", "cents", "note"]] as string[][]) {
-    const run = runner(async () => {
+    const run = createTestDefiner(async () => {
       const harness = await create();
       const { mesh } = await StoreUser.connect(harness.there);
       const can: DbAbilities = harness.there.can;
@@ -51,7 +51,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
             [...Object.keys(where), ...order ? [order.replace("-", "")] : []].some((field) =>
               !index.includes(field)
             ),
-        orders: mesh.use(table("orders", anything<Fields>(), { index })),
+        orders: mesh.use(table("orders", anyValueSchema<Fields>(), { index })),
         async fill(rows: Record<string, unknown>, table = "orders") {
           const steps = Object.entries(rows).map(([key, row]) => ({
             key: `${table}/${key}`,
@@ -74,8 +74,9 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
         );
         await fill({ a: { note: a }, b: { note: b }, c: { note: c }, d: {} });
         const query = { where: { note: { from: c, to: b } }, order: "note" } as unknown as AnyQuery;
-        if (refuses(JSON.parse(JSON.stringify(query)))) await assert.rejects(keysOf(orders, query), REFUSED);
-        else assert.deepEqual(await keysOf(orders, query), ["c", "b"]);
+        if (refuses(JSON.parse(JSON.stringify(query)))) {
+          await assert.rejects(keysOf(orders, query), UNIMPLEMENTED_ERROR);
+        } else assert.deepEqual(await keysOf(orders, query), ["c", "b"]);
       });
 
       run(
@@ -104,8 +105,8 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
           ];
           for (const [where, expected] of cases) {
             if (refuses({ where })) {
-              await assert.rejects(keysOf(orders, { where }), REFUSED);
-              await assert.rejects(orders.count({ where }), REFUSED);
+              await assert.rejects(keysOf(orders, { where }), UNIMPLEMENTED_ERROR);
+              await assert.rejects(orders.count({ where }), UNIMPLEMENTED_ERROR);
               continue;
             }
             const keys = await keysOf(orders, { where });
@@ -126,8 +127,8 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
           const db = harness.there as Db;
           const filter = { table: "orders", where: [{ field: "paid", in: [1] }] };
           if (can.unindexed !== false) return assert.equal(await db.count(filter), 3);
-          await assert.rejects(db.count(filter), REFUSED);
-          await assert.rejects(db.find({ ...filter, limit: 1 }), REFUSED);
+          await assert.rejects(db.count(filter), UNIMPLEMENTED_ERROR);
+          await assert.rejects(db.find({ ...filter, limit: 1 }), UNIMPLEMENTED_ERROR);
         },
       );
 
@@ -174,14 +175,14 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
 
       run("an order that the abilities rule out is refused", async ({ orders, refuses }) => {
         if (!refuses({ order: "note" })) notApplicable("the store can order by this field");
-        await assert.rejects(keysOf(orders, { order: "note" }), REFUSED);
+        await assert.rejects(keysOf(orders, { order: "note" }), UNIMPLEMENTED_ERROR);
       });
 
       run("a count that the abilities rule out is refused", async ({ orders, fill, refuses }) => {
         const where = { cents: 250 };
         if (!refuses({ where })) notApplicable("the store can search this field");
         await fill(ORDERS);
-        await assert.rejects(orders.count({ where }), REFUSED);
+        await assert.rejects(orders.count({ where }), UNIMPLEMENTED_ERROR);
       });
 
       run(

@@ -16,7 +16,7 @@ import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
 import { notApplicable } from "./not_applicable.ts";
-import { anything, runner, StoreUser } from "./store_user.ts";
+import { anyValueSchema, createTestDefiner, StoreUser } from "./store_user.ts";
 
 type Fields = Record<string, string | number | boolean | null | undefined>;
 
@@ -33,11 +33,11 @@ const MIXED_VALUES: readonly unknown[] = [
 
 /** Defines the tests of compound indexes and of `deleteMany`. */
 export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite): void {
-  const run = runner(async () => {
+  const run = createTestDefiner(async () => {
     const harness = await create();
     const db = harness.here as Db;
     const { mesh } = await StoreUser.connect(harness.there);
-    const rows = mesh.use(table("visits", anything<Fields>(), { index: INDEX }));
+    const rows = mesh.use(table("visits", anyValueSchema<Fields>(), { index: INDEX }));
     return {
       db,
       rows,

@@ -15,7 +15,7 @@ import { duplicateField } from "../../os/store/unique.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
 import { notApplicable } from "./not_applicable.ts";
-import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";
+import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";
 
 type Item = string | number | boolean;
 
@@ -33,7 +33,7 @@ const DUPLICATE_ERROR = { status: "already_exists" } as const;
 /** Defines the tests of the optional features. A store must refuse an unsupported feature with `unimplemented`. */
 export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite): void {
   const runWith = (tableName: string, options: TableOptions<Fields>) =>
-    runner(async () => {
+    createTestDefiner(async () => {
       const harness = await create();
       const db = harness.here as Db;
       const users = [await StoreUser.connect(harness.there), await StoreUser.connect(db)] as const;
@@ -47,9 +47,9 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
       return {
         db,
         stepsOf,
-        rows: users[0].mesh.use(table(tableName, anything<Fields>(), options)),
+        rows: users[0].mesh.use(table(tableName, anyValueSchema<Fields>(), options)),
         /** The same table, as used by a process that declares no table options. */
-        plain: users[1].mesh.use(table(tableName, anything<Fields>())),
+        plain: users[1].mesh.use(table(tableName, anyValueSchema<Fields>())),
         briefly: { ttl: shortTtl },
         expire: () => harness.advance(2 * shortTtl),
         async fill(rows: Record<string, unknown>) {
@@ -269,7 +269,7 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
 
 function skipIfUnsupported<T>(work: Promise<T>): Promise<T> {
   return work.catch((error) =>
-    error?.status === REFUSED.status ? notApplicable(error.detail) : Promise.reject(error)
+    error?.status === UNIMPLEMENTED_ERROR.status ? notApplicable(error.detail) : Promise.reject(error)
   );
 }
 

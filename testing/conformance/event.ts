@@ -6,13 +6,13 @@
 
 import assert from "node:assert/strict";
 import type { EventHistory, EventQuery } from "../../os/mod.ts";
-import { collect, eventually, inTrace, type PartSuite, testsOf } from "./part.ts";
+import { collectStream, eventually, inTrace, type PartSuite, testDefinerOf } from "./part.ts";
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
 /** Defines the conformance tests for an event history. The broker of the harness must store events. */
 export function testEventHistory(suite: PartSuite<EventHistory>): void {
-  const run = testsOf("event", suite);
+  const run = testDefinerOf("event", suite);
   const newTopic = () => `history.t${crypto.randomUUID().slice(0, 8)}`;
 
   run("a created event reaches subscribers, and can be read by its id", async ({ part, start }) => {
@@ -57,8 +57,8 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const { part } = harness;
     const topic = newTopic();
     await part.create({ topic, event: "old" });
-    await using all = collect((signal) => part.stream({ topic, since: 0 }, { signal }));
-    await using newOnly = collect((signal) => part.stream({ topic }, { signal }));
+    await using all = collectStream((signal) => part.stream({ topic, since: 0 }, { signal }));
+    await using newOnly = collectStream((signal) => part.stream({ topic }, { signal }));
     await eventually(
       harness,
       async () =>
@@ -95,7 +95,7 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const topics = [a, b];
     await part.create({ topic: b, event: "old" });
     await advance(10);
-    const first = collect((signal) => part.stream({ topics }, { signal }));
+    const first = collectStream((signal) => part.stream({ topics }, { signal }));
     let ticks = 0;
     await eventually(
       harness,
@@ -105,7 +105,7 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     const { position: after, event: seen } = first.items[0]!;
     await advance(10);
     await part.create({ topic: b, event: "missed" });
-    await using next = collect((signal) => part.stream({ topics, after }, { signal }));
+    await using next = collectStream((signal) => part.stream({ topics, after }, { signal }));
     const expected: unknown[] = [
       ...Array.from({ length: ticks }, (_, index) => index + 1).slice(Number(seen)),
       "missed",

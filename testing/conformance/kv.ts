@@ -13,7 +13,13 @@ import { kv } from "../../os/kv/bucket.ts";
 import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/store/kv.ts";
 import { lock } from "../../os/sync/lock.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { anything, type KvSuite, REFUSED, runner, StoreUser } from "./store_user.ts";
+import {
+  anyValueSchema,
+  createTestDefiner,
+  type KvSuite,
+  StoreUser,
+  UNIMPLEMENTED_ERROR,
+} from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
 import { realLimit } from "./real_time.ts";
 import { testTransactions } from "./transactions.ts";
@@ -31,9 +37,9 @@ export type { KvHarness, KvSuite } from "./store_user.ts";
  */
 export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSuite): void {
   const ttlOf = ({ can }: Kv) => Math.max(can.minTtl, configuredTtl ?? 0);
-  const run = runner(create);
+  const run = createTestDefiner(create);
   // Use a long timeout, because a store that polls for changes may need more than the 5 s that Bun allows a test.
-  const runLong = runner(create, { timeout: realLimit(600_000) });
+  const runLong = createTestDefiner(create, { timeout: realLimit(600_000) });
 
   describe(`store ${name}`, { skip }, () => {
     run("an entry that one process writes can be read by another", async ({ here, there }) => {
@@ -97,7 +103,7 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
           revision: 1,
         }]
       ) {
-        await assert.rejects(there.commit([{ key: "a", ...step }]), REFUSED);
+        await assert.rejects(there.commit([{ key: "a", ...step }]), UNIMPLEMENTED_ERROR);
       }
       assert.equal(text((await here.get("a"))!.value), "1");
     });
@@ -126,15 +132,18 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
     });
 
     run("what the abilities rule out is refused, and so are locks and outboxes", async ({ here }) => {
-      if (here.can.list === false) await assert.rejects(keysOf(here.list("p/")), REFUSED);
+      if (here.can.list === false) await assert.rejects(keysOf(here.list("p/")), UNIMPLEMENTED_ERROR);
       if (here.can.watch === false) {
-        await assert.rejects(here.watch("p/")[Symbol.asyncIterator]().next(), REFUSED);
+        await assert.rejects(here.watch("p/")[Symbol.asyncIterator]().next(), UNIMPLEMENTED_ERROR);
       }
       if (storeWeaknessOf(here.can) === undefined) notApplicable("the abilities rule out none of these");
       await using mesh = (await StoreUser.connect(here)).mesh;
-      await assert.rejects(mesh.use(lock("report")).try(), REFUSED);
-      const publish = event(topic("noted", anything<number>()), 1);
-      await assert.rejects(mesh.use(kv("p", anything<number>())).set("a", 1, { publish }), REFUSED);
+      await assert.rejects(mesh.use(lock("report")).try(), UNIMPLEMENTED_ERROR);
+      const publish = event(topic("noted", anyValueSchema<number>()), 1);
+      await assert.rejects(
+        mesh.use(kv("p", anyValueSchema<number>())).set("a", 1, { publish }),
+        UNIMPLEMENTED_ERROR,
+      );
       assert.equal(await here.get("p/a"), undefined);
     });
 

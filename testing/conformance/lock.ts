@@ -13,11 +13,11 @@ import { LOCK_QUEUE_SUFFIX } from "../../os/sync/lock_queue.ts";
 import { text } from "../../runtime/util/bytes.ts";
 import { until } from "./real_time.ts";
 import type { KvSuite } from "./kv.ts";
-import { anything, runner, StoreUser } from "./store_user.ts";
+import { anyValueSchema, createTestDefiner, StoreUser } from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
 
 const report = lock("report", { ttl: 600_000 });
-const totals = kv("totals", anything<number>());
+const totals = kv("totals", anyValueSchema<number>());
 
 /**
  * Defines the conformance tests for locks on a key-value store.
@@ -28,7 +28,7 @@ const totals = kv("totals", anything<number>());
  * ```
  */
 export function testLock({ name, create, ttl: configuredTtl = 0, skip = false }: KvSuite): void {
-  const run = runner(async () => {
+  const run = createTestDefiner(async () => {
     const harness = await create();
     const [a, b] = [await StoreUser.connect(harness.here), await StoreUser.connect(harness.there)];
     return {

@@ -6,12 +6,20 @@
 
 import assert from "node:assert/strict";
 import type { LogBatch, LogQuery, Logs } from "../../os/mod.ts";
-import { collect, eventually, inTrace, type PartSuite, registerDead, serving, testsOf } from "./part.ts";
+import {
+  collectStream,
+  eventually,
+  inTrace,
+  type PartSuite,
+  registerDeadNode,
+  testDefinerOf,
+  testServiceOf,
+} from "./part.ts";
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
 const loggingService = (name: string) =>
-  serving(name, (messages: readonly string[], ctx) => {
+  testServiceOf(name, (messages: readonly string[], ctx) => {
     for (const message of messages) {
       ctx.log[message.endsWith("!") ? "error" : "info"](message, { password: "hunter2" });
     }
@@ -22,7 +30,7 @@ const messagesOf = (batches: readonly LogBatch[]) => linesOf(batches).map(({ mes
 
 /** Defines the conformance tests for a log reader. The services of the harness must log at the level `info` and above. */
 export function testLogs(suite: PartSuite<Logs>): void {
-  const run = testsOf("log", suite);
+  const run = testDefinerOf("log", suite);
 
   run(
     "lines of all nodes come in one order, without secrets, and can be filtered",
@@ -55,7 +63,7 @@ export function testLogs(suite: PartSuite<Logs>): void {
       const shop = await start(loggingService("shop"));
       const messages = Array.from({ length: 250 }, (_, index) => String(index));
       await shop.call("shop", "Test.Run", messages);
-      await registerDead(shop, "shop");
+      await registerDeadNode(shop, "shop");
       const batches = await Array.fromAsync(part.read({ service: "shop" }));
       assert.deepEqual(messagesOf(batches), messages);
       assert.ok(batches.every(({ lines }) => lines.length <= 100));
@@ -67,7 +75,7 @@ export function testLogs(suite: PartSuite<Logs>): void {
   run("follow continues with new lines and new nodes", async (harness) => {
     const shop = await harness.start(loggingService("shop"));
     await shop.call("shop", "Test.Run", ["old"]);
-    await using batches = collect((signal) => harness.part.read({ follow: true }, { signal }));
+    await using batches = collectStream((signal) => harness.part.read({ follow: true }, { signal }));
     await eventually(harness, () => messagesOf(batches.items).length === 1);
     await shop.call("shop", "Test.Run", ["new"]);
     await eventually(harness, () => messagesOf(batches.items).length === 2);

@@ -6,25 +6,32 @@
 
 import assert from "node:assert/strict";
 import type { Monitor, ServiceHealth } from "../../os/mod.ts";
-import { collect, eventually, type PartSuite, registerDead, serving, testsOf } from "./part.ts";
+import {
+  collectStream,
+  eventually,
+  type PartSuite,
+  registerDeadNode,
+  testDefinerOf,
+  testServiceOf,
+} from "./part.ts";
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
-const shop = serving("shop", (fail: boolean) => assert.ok(!fail));
+const shop = testServiceOf("shop", (fail: boolean) => assert.ok(!fail));
 const statesOf = (
   { state, nodes }: ServiceHealth,
 ) => [state, ...nodes.map(({ node, state }) => `${node} ${state}`)];
 
 /** Defines the conformance tests for a monitor. The tests let minutes pass, so give the harness a virtual clock. */
 export function testMonitor(suite: PartSuite<Monitor>): void {
-  const run = testsOf("monitor", suite);
+  const run = testDefinerOf("monitor", suite);
 
   run("nodes are up, not ready or silent, with the check that says so", async ({ part, start, advance }) => {
     const first = await start(shop, { id: "a" });
     await start(shop, { id: "b", checks: { db: () => assert.fail("pg://u:hunter2@db is down") } });
-    await registerDead(first, "shop");
+    await registerDeadNode(first, "shop");
     // Simulate a dead node whose port another service has taken over.
-    await registerDead(first, "stock", first.address);
+    await registerDeadNode(first, "stock", first.address);
     await advance(1_000);
     const all = (await part.services()).filter(({ service }) => !service.startsWith("muon."));
     assert.deepEqual(all.map(statesOf), [["degraded", "shop-a up", "shop-b not ready", "shop-dead silent"], [
@@ -43,9 +50,9 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
       id: "a",
       checks: { db: () => failures === undefined || assert.fail(`${++failures} failures`) },
     });
-    await start(serving("stock", () => {}));
+    await start(testServiceOf("stock", () => {}));
     const { since } = (await part.check("shop")).nodes[0]!;
-    await using changes = collect((signal) => part.watch({ service: "shop", signal }));
+    await using changes = collectStream((signal) => part.watch({ service: "shop", signal }));
     await eventually(harness, () => changes.items.length === 1);
     await advance(30_000);
     assert.equal((await part.status("shop")).nodes[0]!.since, since);
@@ -79,7 +86,7 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
   run("stats has the counters of each node, without the monitor's own calls", async ({ part, start }) => {
     const service = await start(shop, { id: "a" });
     for (const fail of [false, false, true]) await service.call("shop", "Test.Run", fail).catch(() => {});
-    await registerDead(service, "shop");
+    await registerDeadNode(service, "shop");
     await part.check("shop");
     const nodes = new Map((await part.stats("shop")).map((each) => [each.node, each]));
     assert.deepEqual([nodes.get("shop-a")!.stats!.requests, nodes.get("shop-a")!.stats!.errors], [3, 1]);

@@ -32,7 +32,7 @@ export interface PartSuite<T> {
 }
 
 /** Returns a function that defines a test. Each test gets a new harness. */
-export function testsOf<T>(
+export function testDefinerOf<T>(
   kind: string,
   { name, create, skip = false }: PartSuite<T>,
 ): (title: string, body: (harness: PartHarness<T>) => Promise<void>) => void {
@@ -55,7 +55,7 @@ export async function eventually(
 }
 
 /** Returns a callback for {@link PartHarness.start} that adds a service with a single endpoint, `Test.Run`. */
-export function serving(
+export function testServiceOf(
   name: string,
   run: (input: never, ctx: Context) => unknown,
   version = "1.0.0",
@@ -73,7 +73,7 @@ export function serving(
 }
 
 /** Registers a dead node with the id `<service>-dead`. No such service listens at its address. */
-export function registerDead(
+export function registerDeadNode(
   { registry }: Pick<Service, "registry">,
   service: string,
   address = "127.0.0.1:1",
@@ -96,7 +96,7 @@ export function inTrace(
  * Collects the items of an endless stream. Disposing the result aborts the stream's signal, which must end the stream
  * without an error.
  */
-export function collect<T>(
+export function collectStream<T>(
   open: (signal: AbortSignal) => AsyncIterable<T>,
 ): AsyncDisposable & { readonly items: readonly T[] } {
   const stop = new AbortController();

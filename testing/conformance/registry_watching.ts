@@ -17,7 +17,7 @@ export function shape(records: readonly ServiceRecord[]): string[] {
 }
 
 /** The events of a watch, and the service records that result from applying them. Disposing it ends the watch. */
-export interface Watching extends AsyncDisposable {
+export interface RegistryWatch extends AsyncDisposable {
   readonly events: readonly RegistryEvent[];
   readonly records: readonly ServiceRecord[];
   names(): string[];
@@ -29,7 +29,7 @@ export function watching(
   harness: { advance(ms: number): Promise<void> },
   registry: Registry,
   service: string | undefined,
-): Watching {
+): RegistryWatch {
   const controller = new AbortController();
   const events: RegistryEvent[] = [];
   let records: readonly ServiceRecord[] = [];

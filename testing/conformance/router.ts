@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { byVersion, type CallOptions } from "../../mod.ts";
 import { routed, type Router } from "../../os/mod.ts";
-import { eventually, type PartHarness, type PartSuite, serving, testsOf } from "./part.ts";
+import { eventually, type PartHarness, type PartSuite, testDefinerOf, testServiceOf } from "./part.ts";
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
@@ -22,7 +22,7 @@ const asBeta = { metadata: { tenant: "beta" } };
  */
 async function startVersions({ start }: PartHarness<Router>, majors: readonly number[]) {
   const nodes = [];
-  for (const major of majors) nodes.push(await start(serving(service, () => major, `${major}.0.0`)));
+  for (const major of majors) nodes.push(await start(testServiceOf(service, () => major, `${major}.0.0`)));
   const caller = await start(() => {}, { name: "caller", callInterceptors: [routed] });
   const count = async (calls: number, options?: CallOptions) => {
     const counts: Record<number, number> = {};
@@ -40,7 +40,7 @@ async function startVersions({ start }: PartHarness<Router>, majors: readonly nu
  * is statistical.
  */
 export function testRouter(suite: PartSuite<Router>): void {
-  const run = testsOf("router", suite);
+  const run = testDefinerOf("router", suite);
 
   run("routes are created, read, updated and deleted, and keep their order", async ({ part }) => {
     const other = { ...canary, service: "shop.other" };

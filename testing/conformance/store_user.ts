@@ -44,10 +44,10 @@ export interface KvSuite {
 }
 
 /** Matches the error with which a store refuses an operation that its abilities do not support. */
-export const REFUSED = { status: "unimplemented" } as const;
+export const UNIMPLEMENTED_ERROR = { status: "unimplemented" } as const;
 
 /** Returns a function that defines a test. Each test gets its own harness. */
-export function runner<H extends AsyncDisposable>(
+export function createTestDefiner<H extends AsyncDisposable>(
   create: () => H | Promise<H>,
   options: { readonly timeout?: number } = {},
 ): (title: string, body: (harness: H) => Promise<void>) => void {
@@ -69,7 +69,7 @@ export function runner<H extends AsyncDisposable>(
 }
 
 /** Returns a schema that accepts every value. */
-export function anything<T>(): StandardSchemaV1<T> {
+export function anyValueSchema<T>(): StandardSchemaV1<T> {
   return { "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value: value as T }) } };
 }
 

@@ -7,7 +7,14 @@
 import assert from "node:assert/strict";
 import { MuonError } from "../../mod.ts";
 import type { Traces } from "../../os/mod.ts";
-import { eventually, inTrace, type PartSuite, registerDead, serving, testsOf } from "./part.ts";
+import {
+  eventually,
+  inTrace,
+  type PartSuite,
+  registerDeadNode,
+  testDefinerOf,
+  testServiceOf,
+} from "./part.ts";
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
@@ -16,17 +23,17 @@ export type { PartHarness, PartSuite } from "./part.ts";
  * own.
  */
 export function testTraces(suite: PartSuite<Traces>): void {
-  const run = testsOf("trace", suite);
+  const run = testDefinerOf("trace", suite);
 
   run("calls and events of two services form one tree, with their log lines", async (harness) => {
     const { part, start } = harness;
     await start(
       (service) =>
-        serving("stock", () => ({}))(service).subscribe("taken", (_, ctx) => ctx.log.info("handled")),
+        testServiceOf("stock", () => ({}))(service).subscribe("taken", (_, ctx) => ctx.log.info("handled")),
       { name: "stock", id: "a" },
     );
     const shop = await start(
-      serving("shop", async (_, ctx) => {
+      testServiceOf("shop", async (_, ctx) => {
         await ctx.call("stock", "Test.Run", {});
         return await ctx.publish("taken", {});
       }),
@@ -54,7 +61,7 @@ export function testTraces(suite: PartSuite<Traces>): void {
     "search returns each trace once, the newest first, and failed calls that were not sampled",
     async ({ part, start, advance }) => {
       const shop = await start(
-        serving(
+        testServiceOf(
           "shop",
           ({ fail }: { fail: boolean }) => fail ? Promise.reject(new MuonError("aborted", "no")) : {},
         ),
@@ -83,7 +90,7 @@ export function testTraces(suite: PartSuite<Traces>): void {
   );
 
   run("a node that does not respond is named, and wrong inputs are refused", async ({ part, start }) => {
-    await registerDead(await start(serving("shop", () => {})), "shop");
+    await registerDeadNode(await start(testServiceOf("shop", () => {})), "shop");
     for (
       const { spans, unread } of [await part.read("f".repeat(32)), await part.search({ service: "other" })]
     ) {

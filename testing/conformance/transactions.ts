@@ -12,15 +12,21 @@ import { transaction } from "../../os/kv/transaction.ts";
 import { storeWeaknessOf } from "../../os/store/abilities.ts";
 import type { KvAbilities } from "../../os/store/kv.ts";
 import { notApplicable } from "./not_applicable.ts";
-import { anything, type KvSuite, REFUSED, runner, StoreUser } from "./store_user.ts";
+import {
+  anyValueSchema,
+  createTestDefiner,
+  type KvSuite,
+  StoreUser,
+  UNIMPLEMENTED_ERROR,
+} from "./store_user.ts";
 
-const accounts = kv("accounts", anything<number>());
+const accounts = kv("accounts", anyValueSchema<number>());
 
 const hasTransactions = (can: KvAbilities): boolean => can.steps > 1 && storeWeaknessOf(can) === undefined;
 
 /** Defines the tests of `transaction` and `rewrite`. */
 export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuite): void {
-  const run = runner(async () => {
+  const run = createTestDefiner(async () => {
     const harness = await create();
     const [{ mesh: a }, { mesh: b }] = [
       await StoreUser.connect(harness.here),
@@ -85,7 +91,7 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
               Array.from({ length }, (_, n) => tx.use(accounts).update(`${n}`, (old = 0) => old + 1)),
             ),
         );
-      if (!hasTransactions(can)) await assert.rejects(incrementKeys(2), REFUSED);
+      if (!hasTransactions(can)) await assert.rejects(incrementKeys(2), UNIMPLEMENTED_ERROR);
       else if (can.steps <= 200) {
         await assert.rejects(incrementKeys(can.steps + 1), { status: "resource_exhausted" });
       }
@@ -99,7 +105,7 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
       await a.use(accounts).set("expires", -2, { ttl: unit });
       const rewriting = rewrite(b.use(accounts), Math.abs);
       if (!can.keepTtl || can.list === false || can.conditional === false) {
-        return await assert.rejects(rewriting, REFUSED);
+        return await assert.rejects(rewriting, UNIMPLEMENTED_ERROR);
       }
       await rewriting;
       await advance(2 * unit);

@@ -10,7 +10,7 @@ import type { Registry } from "../../runtime/registry/registry.ts";
 import { lineLogger, type Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { RegistryHarness } from "../../testing/conformance/registry.ts";
-import { type Watching, watching } from "../../testing/conformance/registry_watching.ts";
+import { type RegistryWatch, watching } from "../../testing/conformance/registry_watching.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 
 /** A time to live that outlasts a test. */
@@ -33,7 +33,7 @@ export function harnessOf(here: Registry, there: Registry): RegistryHarness {
 export function watchOf(
   registry: Registry,
   service?: string,
-): Watching & { sees(...ids: string[]): Promise<unknown> } {
+): RegistryWatch & { sees(...ids: string[]): Promise<unknown> } {
   const watch = watching({ advance: (ms) => sleep(ms) }, registry, service);
   const ids = () => watch.records.flatMap(({ nodes }) => nodes.map(({ id }) => id)).sort().join();
   const sees = (...wanted: string[]) =>

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readCommandLine } from "../process/command_line.ts";
-import { serving } from "../../testing/conformance/part.ts";
+import { testServiceOf } from "../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { streamTestCall } from "./call.ts";
 
@@ -11,7 +11,7 @@ test("calls from the page carry the token of muon web, but never the owner's pro
   await using line = await readCommandLine([], { flags: {}, system, code });
   const sent: unknown[] = [];
   for (const service of ["shop", "muon.kv"]) {
-    const { registry } = await cluster.start(serving(service, (_, { metadata }) => {
+    const { registry } = await cluster.start(testServiceOf(service, (_, { metadata }) => {
       sent.push([...metadata].filter(([key]) => key !== "traceparent"));
     }));
     const endpoint = (await registry.getService(service))[0]!.endpoints[0]!.name;

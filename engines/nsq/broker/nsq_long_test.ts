@@ -11,7 +11,7 @@ import { createService, SILENT, system as machine } from "../../../mod.ts";
 import { messageOf, testBrokerOutages } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
-import { collect, ids, TOPIC } from "../../../testing/conformance/broker/harness.ts";
+import { collectDeliveries, messageIdsOf, TOPIC } from "../../../testing/conformance/broker/harness.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
@@ -143,7 +143,7 @@ describe("nsq broker", { skip }, () => {
     const args = [`--lookupd-tcp-address=127.0.0.1:${lookupd.setup.ports[1]}`];
     await using first = await startServer("nsq", { args });
     await using subscriber = await open(`${first.address}?lookupd=${lookupd.address}`);
-    const got = await collect(subscriber, "t", "q");
+    const got = await collectDeliveries(subscriber, "t", "q");
     await using second = await startServer("nsq", { args });
     await using publisher = await open(`${first.address},${second.address}`);
     await publisher.publish("t", messageOf("1"));
@@ -168,27 +168,29 @@ describe("nsq broker", { skip }, () => {
     const published = broker.publish("t", messageOf("2"));
     await server.restart();
     await published;
-    const kept = await collect(broker, "t", "away");
-    await until(() => ids(got).includes("2") && kept.length === 2 && subscription.problem === undefined);
+    const kept = await collectDeliveries(broker, "t", "away");
+    await until(() =>
+      messageIdsOf(got).includes("2") && kept.length === 2 && subscription.problem === undefined
+    );
   });
 
   test("a message at which nsqd ends the connection loses no other message of its batch", async () => {
     await using server = await startServer("nsq", { args: ["--max-msg-size=1000"] });
     await using here = await open(server.address);
-    const got = await collect(here, "t", "q");
+    const got = await collectDeliveries(here, "t", "q");
     const messages = [messageOf("1"), messageOf("2", "x".repeat(1_000)), messageOf("3"), messageOf("4")];
     const results = await publishInSequence({ here }, messages.map((message) => ["t", message]));
     assert.deepEqual(results.map(({ value }) => value?.id), ["1", undefined, "3", "4"]);
     assert.ok(results[1].reason instanceof RefusedMessage);
-    await until(() => new Set(ids(got)).size === 3);
-    assert.deepEqual([...new Set(ids(got))].sort(), ["1", "3", "4"]);
+    await until(() => new Set(messageIdsOf(got)).size === 3);
+    assert.deepEqual([...new Set(messageIdsOf(got))].sort(), ["1", "3", "4"]);
   });
 
   test("namespaces are apart, and names and sizes that NSQ cannot have are refused", async () => {
     await using server = await startServer("nsq", { args: ["--max-msg-size=1000"] });
     await using plain = await open(server.address);
     await using staging = await open(server.address, { namespace: "staging" });
-    const got = [await collect(plain, "t", "q"), await collect(staging, "t", "q")];
+    const got = [await collectDeliveries(plain, "t", "q"), await collectDeliveries(staging, "t", "q")];
     await plain.publish("t", messageOf("plain"));
     await staging.publish("t", messageOf("staging"));
     for (const size of [1_000, 2_000_000]) {
@@ -196,7 +198,7 @@ describe("nsq broker", { skip }, () => {
     }
     await plain.publish("t", messageOf("after"));
     await until(() => got.flat().length === 3);
-    assert.deepEqual(got.map(ids), [["plain", "after"], ["staging"]]);
+    assert.deepEqual(got.map(messageIdsOf), [["plain", "after"], ["staging"]]);
     await assert.rejects(staging.publish("t".repeat(60), messageOf("1")), /a topic must be 1 to 64/);
     await assert.rejects(plain.subscribe("t", () => {}, { queue: "ö" }), /a queue must be 1 to 64/);
     await assert.rejects(open(server.address, { lease: 500 }), RangeError);
@@ -224,7 +226,7 @@ describe("nsq broker", { skip }, () => {
       ({ message }) => /E_UNAUTHORIZED.*Check the secret/.test(message) && !message.includes("hunter2"),
     );
     await using broker = await open(address("s3cret"), { tls });
-    const got = await collect(broker, "mail", "q");
+    const got = await collectDeliveries(broker, "mail", "q");
     const results = await Promise.allSettled(
       ["other", "mail"].map((topic) => broker.publish(topic, messageOf("1"))),
     );

@@ -6,7 +6,7 @@ import { createService, SILENT, system } from "../../../mod.ts";
 import { kv } from "../../../os/mod.ts";
 import { compileQuery } from "../../../os/store/query.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
-import { anything } from "../../../testing/conformance/store_user.ts";
+import { anyValueSchema } from "../../../testing/conformance/store_user.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { withStore } from "../../../tests/support/stores.ts";
 import {
@@ -286,7 +286,7 @@ describe("processes that start together on an empty database", { skip }, () => {
         const url = `${database.url}?application_name=node${n}`;
         await using service = createService({
           ...withStore({ kv: url }),
-          ...{ name: "shop", namespace, uses: [kv("users", anything())] },
+          ...{ name: "shop", namespace, uses: [kv("users", anyValueSchema())] },
         });
         await service.start();
       }));

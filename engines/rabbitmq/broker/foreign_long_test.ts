@@ -7,7 +7,7 @@ import { deflateSync, gzipSync } from "node:zlib";
 import { createService, SILENT } from "../../../mod.ts";
 import { bytesOfText } from "../../../runtime/util/binary_text.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
+import { collectDeliveries, messageIdsOf } from "../../../testing/conformance/broker/harness.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
@@ -61,7 +61,7 @@ describe("a queue with several bindings", { skip }, () => {
     await using other = await team();
     await using broker = await open(other.address);
     for (const topic of "abc") other.send(topic, topic);
-    const a = await collect(broker, "a", other.queue);
+    const a = await collectDeliveries(broker, "a", other.queue);
     await sleep(300);
     const b = [];
     const join = () => broker.subscribe("b", (delivery) => void b.push(delivery), { queue: other.queue });
@@ -74,8 +74,8 @@ describe("a queue with several bindings", { skip }, () => {
     await until(() => broker.deadLetters.total === 2);
     await join();
     await until(() => b.length === 2);
-    assert.deepEqual([ids(a), ids(b), b[1].attempt], [["a", "a2"], ["b", "b2"], 1]);
-    assert.deepEqual(ids(await Array.fromAsync(broker.deadLetters)).sort(), ["c", "plain"]);
+    assert.deepEqual([messageIdsOf(a), messageIdsOf(b), b[1].attempt], [["a", "a2"], ["b", "b2"], 1]);
+    assert.deepEqual(messageIdsOf(await Array.fromAsync(broker.deadLetters)).sort(), ["c", "plain"]);
   });
 
   test("a subscription that leaves does not interrupt another's event, and deleting its topic keeps the queue", async () => {
@@ -96,17 +96,20 @@ describe("a queue with several bindings", { skip }, () => {
     for (const topic of "ab") other.send(topic, topic);
     await other.waitForConfirms();
     const left = (await broker.queues()).filter((state) => state.queue === queue);
-    assert.deepEqual([ids(got), left.map(({ topic, waiting }) => [topic, waiting])], [["b"], [["b", 1]]]);
+    assert.deepEqual([messageIdsOf(got), left.map(({ topic, waiting }) => [topic, waiting])], [["b"], [[
+      "b",
+      1,
+    ]]]);
   });
 
   test("from a fanout exchange, the only topic gets messages without a routing key, and no other topic", async () => {
     await using other = await team("fanout");
     await using broker = await open(other.address);
-    const got = await collect(broker, "a", other.queue);
+    const got = await collectDeliveries(broker, "a", other.queue);
     other.send("", "plain");
     other.send("b", "b");
     await until(() => got.length === 1 && broker.deadLetters.total === 1);
-    assert.deepEqual(ids(got), ["plain"]);
+    assert.deepEqual(messageIdsOf(got), ["plain"]);
     assert.match((await Array.fromAsync(broker.deadLetters))[0].reason, /fanout exchange, subscribe to ">"/);
   });
 });
@@ -116,8 +119,8 @@ describe("other programs on RabbitMQ", { skip }, () => {
     await using other = await team("direct");
     const { log, lines } = recordedLog();
     await using broker = await open(other.address, { log });
-    await assert.rejects(collect(broker, "*", unique()), /has the type direct/);
-    const got = await collect(broker, "*", other.queue);
+    await assert.rejects(collectDeliveries(broker, "*", unique()), /has the type direct/);
+    const got = await collectDeliveries(broker, "*", other.queue);
     other.send("a", "a");
     await until(() => got.length === 1);
     assert.match(lines.join(), /knows no patterns/);
@@ -186,7 +189,7 @@ describe("other programs on RabbitMQ", { skip }, () => {
   test("a compressed body that is too large or damaged becomes a dead letter as it is", async () => {
     await using other = await team();
     await using broker = await open(other.address, { maxMessage: 1_000 });
-    const got = await collect(broker, "a", other.queue);
+    const got = await collectDeliveries(broker, "a", other.queue);
     const bodies = {
       fits: gzipSync(Buffer.alloc(1_000)),
       large: gzipSync(Buffer.alloc(1_001)),
@@ -199,7 +202,7 @@ describe("other programs on RabbitMQ", { skip }, () => {
     const [large, damaged] = await Array.fromAsync(broker.deadLetters);
     assert.match(large.reason, /more than 1000 bytes/);
     assert.match(damaged.reason, /cannot be decompressed/);
-    assert.deepEqual([ids(got), Buffer.from(large.message.body)], [["fits"], bodies.large]);
+    assert.deepEqual([messageIdsOf(got), Buffer.from(large.message.body)], [["fits"], bodies.large]);
   });
 
   test("?connection_timeout= and ?heartbeat= say when a server counts as silent", async () => {

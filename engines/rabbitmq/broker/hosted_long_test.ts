@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
-import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
+import { collectDeliveries, messageIdsOf } from "../../../testing/conformance/broker/harness.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT } from "../../../tests/fixtures/tls.ts";
@@ -48,7 +48,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       const warns = async ({ url }, queue, options = "") => {
         const { log, lines } = recordedLog();
         await using broker = await open(`${url}?queue={queue}&dead_letters=reject${options}`, { log });
-        await collect(broker, "t", queue);
+        await collectDeliveries(broker, "t", queue);
         return lines.some((line) => line.includes("dead letters may be lost"));
       };
       for (const { adminUrl } of [plain, ruled]) {
@@ -81,7 +81,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await until(() => done.length === 5);
       assert.deepEqual(done.map(({ id }) => id).sort(), numbered("later", 5));
       assert.ok(done.every(({ attempt, at }) => attempt === 2 && at - began >= 24_900), JSON.stringify(done));
-      assert.deepEqual([ids(await lettersOf(second)), subscription.warnings], [["bad"], []]);
+      assert.deepEqual([messageIdsOf(await lettersOf(second)), subscription.warnings], [["bad"], []]);
     });
 
     test("message-ttl deletes no letter and shortens no retry, and is reported", async () => {
@@ -115,7 +115,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await warns(/raise max-length .* "muon.dead"/);
       await server.api("DELETE", `policies/${name}/tidy`);
       await until(() => subscription.warnings.length === 0);
-      assert.deepEqual(ids(await lettersOf(broker)).sort(), numbered("bad", 10));
+      assert.deepEqual(messageIdsOf(await lettersOf(broker)).sort(), numbered("bad", 10));
     });
 
     test("a queue that vanishes with its messages is reported", async () => {
@@ -167,7 +167,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
     test("the documented rights are enough, and each is needed", { timeout: 180_000 }, async () => {
       const work = async (rights) => {
         await using broker = await open((await server.tenant({ rights })).url);
-        await collect(broker, "t");
+        await collectDeliveries(broker, "t");
         const { done, subscription } = await subscribe(broker);
         await publish(broker, ["bad", "later"]);
         await until(() => subscription.warnings.length > 0 || done.length + broker.deadLetters.total === 2);
@@ -217,7 +217,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
     test("subscriptions that join at once fit into few channels, and each limit is named", async () => {
       const { url, name } = await server.tenant();
       await using broker = await open(url);
-      const join = (topics) => Promise.all(topics.map((topic) => collect(broker, topic)));
+      const join = (topics) => Promise.all(topics.map((topic) => collectDeliveries(broker, topic)));
       await join(numbered("t", 26));
       await assert.rejects(async () => {
         for (const topic of numbered("u", 7)) await join([topic]);
@@ -257,7 +257,7 @@ for (const [version, server] of [[3, three], [4, four]]) {
       await until(() => broker.deadLetters.total === 40);
       const letters = await lettersOf(broker);
       for (let i = 0; i < 6; i++) {
-        assert.deepEqual(ids(await lettersOf(broker)).sort(), numbered("bad", 40).sort());
+        assert.deepEqual(messageIdsOf(await lettersOf(broker)).sort(), numbered("bad", 40).sort());
       }
       assert.equal(await broker.deadLetters.remove(letters[20]), true);
       assert.equal((await lettersOf(broker)).length, 39);

@@ -10,7 +10,7 @@ import {
   testBrokerBacklog,
   testBrokerOutages,
 } from "../../../testing/conformance/broker.ts";
-import { collect } from "../../../testing/conformance/broker/harness.ts";
+import { collectDeliveries } from "../../../testing/conformance/broker/harness.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
@@ -66,7 +66,7 @@ describe("RabbitMQ 4", { skip }, () => {
     const address = `amqps://localhost:${tlsPort}`;
     await assert.rejects(open(address), /Cannot connect to RabbitMQ.*certificate/);
     await using broker = await open(address, { tls: { ca: CA_CERT } });
-    const got = await collect(broker, "secret");
+    const got = await collectDeliveries(broker, "secret");
     await broker.publish("secret", messageOf("1"));
     await until(() => got.length === 1);
     const options = {
@@ -125,7 +125,7 @@ describe("RabbitMQ 4", { skip }, () => {
 
   test("a message above the server's limit is refused, and those around it arrive", async () => {
     await using broker = await open(server.url, { namespace: unique() });
-    const got = await collect(broker, "t", "q");
+    const got = await collectDeliveries(broker, "t", "q");
     const bodies = ["{}", "x".repeat(2_000_001), "{}"];
     const results = await Promise.allSettled(
       bodies.map((body, i) => broker.publish("t", messageOf(`${i}`, body))),
@@ -138,7 +138,7 @@ describe("RabbitMQ 4", { skip }, () => {
   test("a server that is low on memory refuses events, and subscribers start and stop", async () => {
     await using full = await start(() => ["vm_memory_high_watermark.absolute = 1MB"]);
     await using broker = await open(full.url);
-    await collect(broker, "t", "q");
+    await collectDeliveries(broker, "t", "q");
     await assert.rejects(broker.publish("t", messageOf("1")), {
       status: "resource_exhausted",
       detail: /low on memory/,

@@ -7,7 +7,7 @@ import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
-import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
+import { collectDeliveries, messageIdsOf } from "../../../testing/conformance/broker/harness.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
@@ -52,7 +52,7 @@ describe("rabbitmq broker", { skip }, () => {
     const [exchange, { log, lines }] = [unique(), recordedLog()];
     await using broker = await open(`${url}?exchange=${exchange}`, { log, lease: 1_000 });
     await using client = await foreignClient(url);
-    const got = await collect(broker, "a", exchange);
+    const got = await collectDeliveries(broker, "a", exchange);
     await client.deleteExchange(exchange);
     await until(() => lines.some((line) => line.includes("the exchange was deleted")));
     await until(async () => (await broker.publish("a", messageOf("1"))).accepted === 1, {
@@ -69,12 +69,12 @@ describe("rabbitmq broker", { skip }, () => {
     await using broker = await open(`${url}?queue={queue}`, { namespace: "old" });
     await using later = await open(`${url}?queue={queue}`, { namespace: "old" });
     await (await broker.subscribe("user.created", () => {}, { queue: "mail" })).drain();
-    const got = await collect(later, "*.deleted.>", "mail");
+    const got = await collectDeliveries(later, "*.deleted.>", "mail");
     for (const topic of ["user.created", "user.deleted.for.good"]) {
       await broker.publish(topic, messageOf(topic));
     }
     await until(() => got.length === 1 && later.deadLetters.total === 1);
-    assert.deepEqual(ids(got), ["user.deleted.for.good"]);
+    assert.deepEqual(messageIdsOf(got), ["user.deleted.for.good"]);
     const [{ reason }] = await Array.fromAsync(later.deadLetters);
     assert.match(reason, /also bound to "user.created"/);
   });
@@ -118,7 +118,7 @@ describe("rabbitmq broker", { skip }, () => {
     await using broker = await open(url);
     await using wrapping = await open(`${url}?format=micro`);
     await using client = await foreignClient(url);
-    const got = await collect(broker, topic);
+    const got = await collectDeliveries(broker, topic);
     const { queue } = await client.assertQueue("", { exclusive: true });
     await client.bindQueue(queue, "muon", topic);
     await wrapping.publish(topic, { ...messageOf("1"), key: "k" });
@@ -136,7 +136,7 @@ describe("rabbitmq broker", { skip }, () => {
     await broker.publish(topic, messageOf("1"));
     await assert.rejects(broker.publish(topic, messageOf("2")), { status: "resource_exhausted" });
     assert.equal((await client.checkQueue(queue)).messageCount, 1);
-    await collect(broker, `${topic}.a`, queue);
+    await collectDeliveries(broker, `${topic}.a`, queue);
     await assert.rejects(broker.subscribe(`${topic}.*`, () => {}, { queue }), /would share the queue/);
   });
 
@@ -161,7 +161,7 @@ describe("rabbitmq broker", { skip }, () => {
     const [topic, link] = [unique(), await breakableLink(port)];
     await using here = await open(link.address);
     await using there = await open(url);
-    const got = await collect(there, topic, "q");
+    const got = await collectDeliveries(there, topic, "q");
     await here.publish(topic, messageOf("before"));
     link.freeze();
     const timeout = new AbortController();
@@ -173,9 +173,9 @@ describe("rabbitmq broker", { skip }, () => {
     link.cut();
     link.thaw();
     await here.publish(topic, messageOf("after"));
-    await until(() => ids(got).includes("after"));
+    await until(() => messageIdsOf(got).includes("after"));
     link.kill();
-    assert.deepEqual(ids(got), ["before", "after"]);
+    assert.deepEqual(messageIdsOf(got), ["before", "after"]);
   });
 
   test("queues are apart whatever dots they have, and so are namespaces", async () => {
@@ -183,14 +183,14 @@ describe("rabbitmq broker", { skip }, () => {
     await using plain = await open(url);
     await using staging = await open(url, { namespace: name });
     const got = [
-      await collect(plain, "b.c", name),
-      await collect(plain, "c", `${name}.b`),
-      await collect(staging, ">", name),
+      await collectDeliveries(plain, "b.c", name),
+      await collectDeliveries(plain, "c", `${name}.b`),
+      await collectDeliveries(staging, ">", name),
     ];
     for (const topic of ["b.c", "c"]) await plain.publish(topic, messageOf(topic));
     await staging.publish("c", messageOf("staging"));
     await until(() => got.flat().length === 3);
-    assert.deepEqual(got.map(ids), [["b.c"], ["c"], ["staging"]]);
+    assert.deepEqual(got.map(messageIdsOf), [["b.c"], ["c"], ["staging"]]);
     assert.deepEqual((await staging.queues()).map(({ topic }) => topic), [">"]);
   });
 
@@ -204,7 +204,7 @@ describe("rabbitmq broker", { skip }, () => {
     let letter;
     await until(async () => ([letter] = await Array.fromAsync(broker.deadLetters))[0]);
     assert.deepEqual([letter.topic, letter.reason], ["t", "RabbitMQ has given it up: rejected"]);
-    const got = await collect(broker, "t", "q");
+    const got = await collectDeliveries(broker, "t", "q");
     await broker.deadLetters.redrive(letter);
     await until(() => got.length === 1);
     assert.deepEqual([got[0].topic, got[0].message.id, got[0].attempt], ["t", "1", 1]);
@@ -215,7 +215,7 @@ describe("rabbitmq broker", { skip }, () => {
     const name = unique();
     await using broker = await open(`${url}?exchange=${name}`, { log });
     await using client = await foreignClient(url);
-    const got = await collect(broker, "t", name);
+    const got = await collectDeliveries(broker, "t", name);
     await broker.publish("nobody", messageOf("0"));
     await client.deleteExchange(name);
     assert.equal((await broker.publish("t", messageOf("1"))).accepted, 0);
@@ -228,14 +228,14 @@ describe("rabbitmq broker", { skip }, () => {
   test("no event is lost with a connection, and the next server of the address is tried", async () => {
     const [first, second] = [await breakableLink(port), await breakableLink(port)];
     await using broker = await open(`${first.address},${second.address}`, { namespace: unique() });
-    const got = await collect(broker, "t", "q");
+    const got = await collectDeliveries(broker, "t", "q");
     await broker.publish("t", messageOf("before"));
     first.freeze();
     const published = Array.from({ length: 20 }, (_, i) => broker.publish("t", messageOf(`${i}`)));
     first.kill();
     first.thaw();
     await Promise.all(published);
-    await until(() => new Set(ids(got)).size === 21);
+    await until(() => new Set(messageIdsOf(got)).size === 21);
     await broker[Symbol.asyncDispose]();
     second.kill();
   });

@@ -7,14 +7,14 @@
 import assert from "node:assert/strict";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import {
-  aborted,
   type BrokerSettings,
-  collect,
+  collectDeliveries,
   messageOf,
-  rejection,
+  rejectionOf,
   type Run,
   TOPIC,
   until,
+  whenAborted,
 } from "./harness.ts";
 
 /** Defines the tests of a subscription's capacity for waiting messages. */
@@ -27,7 +27,7 @@ export function testCapacity(run: Run, settings: BrokerSettings): void {
       handledCount++;
     }, { concurrency: 1 });
     let acceptedCount = 0;
-    const refusal = await rejection((async () => {
+    const refusal = await rejectionOf((async () => {
       for (let i = 0; i < 50; i++) {
         await harness.here.publish(TOPIC, messageOf(`${i}`));
         acceptedCount++;
@@ -48,11 +48,11 @@ export function testCapacity(run: Run, settings: BrokerSettings): void {
   }, { ...settings, capacity: 4 });
 
   run("a member of a queue that has no room is passed over", async (harness) => {
-    await harness.there.subscribe(TOPIC, ({ signal }) => aborted(signal), {
+    await harness.there.subscribe(TOPIC, ({ signal }) => whenAborted(signal), {
       queue: "mail",
       concurrency: 1,
     });
-    const received = await collect(harness.other, TOPIC, "mail");
+    const received = await collectDeliveries(harness.other, TOPIC, "mail");
     for (let i = 0; i < 30; i++) {
       assert.equal((await harness.here.publish(TOPIC, messageOf(`${i}`))).accepted, 1);
       await harness.advance(1);

@@ -8,15 +8,15 @@ import assert from "node:assert/strict";
 import type { Delivery } from "../../../runtime/broker/broker.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import {
-  aborted,
-  acceptedBy,
-  collect,
+  collectDeliveries,
+  expectedAccepted,
   messageOf,
-  rejection,
+  rejectionOf,
   type Run,
   sorted,
   TOPIC,
   until,
+  whenAborted,
 } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
@@ -40,7 +40,7 @@ export function testClosing(run: Run): void {
     const acceptedLateIds: string[] = [];
     for (;;) {
       const late = messageOf(`late-${acceptedLateIds.length}`);
-      if ((await harness.here.publish(TOPIC, late)).accepted === acceptedBy(0, harness)) break;
+      if ((await harness.here.publish(TOPIC, late)).accepted === expectedAccepted(0, harness)) break;
       assert.ok(acceptedLateIds.push(late.id) < 20, "a subscription that drains still accepts events");
       await harness.advance(50);
     }
@@ -64,7 +64,7 @@ export function testClosing(run: Run): void {
     let started = false;
     const subscription = await harness.there.subscribe(TOPIC, async ({ signal }) => {
       started = true;
-      await aborted(signal);
+      await whenAborted(signal);
       wasAborted = true;
     });
     await harness.here.publish(TOPIC, messageOf("1"));
@@ -111,7 +111,7 @@ export function testClosing(run: Run): void {
 
   run("what a member that drains does not take goes to the others of its queue", async (harness) => {
     const first = await harness.there.subscribe(TOPIC, () => {}, { queue: "mail" });
-    const received = await collect(harness.other, TOPIC, "mail");
+    const received = await collectDeliveries(harness.other, TOPIC, "mail");
     await first.drain();
     for (let i = 0; i < 10; i++) {
       assert.equal((await harness.here.publish(TOPIC, messageOf(`${i}`))).accepted, 1);
@@ -127,8 +127,8 @@ export function testClosing(run: Run): void {
     await subscription[Symbol.asyncDispose]();
     await subscription[Symbol.asyncDispose]();
     assert.equal(await subscription.closed, undefined);
-    assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, acceptedBy(0, harness));
-    const receivedAgain = await collect(harness.there, TOPIC);
+    assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, expectedAccepted(0, harness));
+    const receivedAgain = await collectDeliveries(harness.there, TOPIC);
     await harness.here.publish(TOPIC, messageOf("2"));
     await until(harness, () => receivedAgain.length === 1);
     assert.deepEqual(received, []);
@@ -155,7 +155,7 @@ export function testClosing(run: Run): void {
   run("a broker that is disposed first stores what is being published", async (harness) => {
     const { here, there } = harness;
     if (!there.can.durable) notApplicable("the broker is not durable");
-    const received = await collect(here, TOPIC, "mail");
+    const received = await collectDeliveries(here, TOPIC, "mail");
     await there.publish(TOPIC, messageOf("1"));
     await Promise.all([there.publish(TOPIC, messageOf("2")), there[Symbol.asyncDispose]()]);
     await until(harness, () => received.length === 2);
@@ -166,11 +166,11 @@ export function testClosing(run: Run): void {
     await harness.there[Symbol.asyncDispose]();
     await harness.there[Symbol.asyncDispose]();
     assert.equal(await subscription.closed, undefined);
-    assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, acceptedBy(0, harness));
+    assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, expectedAccepted(0, harness));
     for (
       const refusal of [
-        await rejection(harness.there.publish(TOPIC, messageOf("2"))),
-        await rejection(harness.there.subscribe(TOPIC, () => {})),
+        await rejectionOf(harness.there.publish(TOPIC, messageOf("2"))),
+        await rejectionOf(harness.there.subscribe(TOPIC, () => {})),
       ]
     ) {
       assert.ok(refusal instanceof MuonError);

@@ -8,18 +8,28 @@ import assert from "node:assert/strict";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
-import { aborted, acceptedBy, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import {
+  collectDeliveries,
+  expectedAccepted,
+  messageIdsOf,
+  messageOf,
+  type Run,
+  sorted,
+  TOPIC,
+  until,
+  whenAborted,
+} from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of message delivery. */
 export function testDelivery(run: Run): void {
   run("nobody listening is no error", async (harness) => {
     const receipt = await harness.here.publish(TOPIC, messageOf("1"));
-    assert.deepEqual(receipt, { id: "1", accepted: acceptedBy(0, harness) });
+    assert.deepEqual(receipt, { id: "1", accepted: expectedAccepted(0, harness) });
   });
 
   run("a message arrives whole: body, headers and id", async (harness) => {
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     const body = new Uint8Array(1_000).map((_, i) => i);
     const { id, accepted } = await harness.here.publish(TOPIC, { ...messageOf("m-1"), body });
     assert.deepEqual({ id, accepted }, { id: "m-1", accepted: 1 });
@@ -34,7 +44,7 @@ export function testDelivery(run: Run): void {
   });
 
   run("the key of a message arrives, also if it stands for bytes that are no text", async (harness) => {
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     const keys = ["customer-7", textOfBytes(Uint8Array.of(254)), textOfBytes(Uint8Array.of(255))];
     for (const [id, key] of keys.entries()) await harness.here.publish(TOPIC, { ...messageOf(`${id}`), key });
     await until(harness, () => received.length === keys.length);
@@ -43,16 +53,16 @@ export function testDelivery(run: Run): void {
 
   run("subscriptions can be added at the same time", async (harness) => {
     const queues = ["a", "b", "c", undefined];
-    const all = await Promise.all(queues.map((queue) => collect(harness.there, TOPIC, queue)));
+    const all = await Promise.all(queues.map((queue) => collectDeliveries(harness.there, TOPIC, queue)));
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => all.every((received) => received.length > 0));
-    assert.deepEqual(all.map(ids), queues.map(() => ["1"]));
+    assert.deepEqual(all.map(messageIdsOf), queues.map(() => ["1"]));
   });
 
   run("headers of as many bytes as a call's metadata may have arrive", async (harness) => {
     const { maxHeader = Infinity } = harness.here.can;
     if (maxHeader < LIMITS.maxMetadata) notApplicable(`a header has at most ${maxHeader} bytes`);
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     const header = {
       ...messageOf("1").header,
       "x-much": "x".repeat(LIMITS.maxMetadata / 4),
@@ -68,7 +78,7 @@ export function testDelivery(run: Run): void {
   run("a header of the broker's largest size arrives, and a larger one is refused", async (harness) => {
     const { maxHeader = Infinity } = harness.here.can;
     if (maxHeader >= LIMITS.maxMetadata) notApplicable("a header can be as large as a call's metadata");
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     const largestHeader = { ...messageOf("1").header, "x-much": "x".repeat(maxHeader) };
     const tooLargeHeader = { ...largestHeader, "x-much": `\u20ac${largestHeader["x-much"].slice(2)}` };
     await assert.rejects(
@@ -81,7 +91,7 @@ export function testDelivery(run: Run): void {
   });
 
   run("an empty body arrives as one", async (harness) => {
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     await harness.here.publish(TOPIC, messageOf("1", ""));
     await until(harness, () => received.length === 1);
     assert.equal(received[0]!.message.body.length, 0);
@@ -89,54 +99,64 @@ export function testDelivery(run: Run): void {
 
   run("every subscription without a queue gets every message", async (harness) => {
     const { here, there, other } = harness;
-    const all = [await collect(here, TOPIC), await collect(there, TOPIC), await collect(other, TOPIC)];
-    all.push(await collect(there, TOPIC));
+    const all = [
+      await collectDeliveries(here, TOPIC),
+      await collectDeliveries(there, TOPIC),
+      await collectDeliveries(other, TOPIC),
+    ];
+    all.push(await collectDeliveries(there, TOPIC));
     const { accepted } = await here.publish(TOPIC, messageOf("1"));
-    assert.equal(accepted, acceptedBy(4, harness));
+    assert.equal(accepted, expectedAccepted(4, harness));
     await until(harness, () => all.every(({ length }) => length === 1));
     await harness.advance(50);
-    assert.deepEqual(all.map(ids), [["1"], ["1"], ["1"], ["1"]]);
+    assert.deepEqual(all.map(messageIdsOf), [["1"], ["1"], ["1"], ["1"]]);
   });
 
   run("topics are apart", async (harness) => {
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     const { accepted } = await harness.here.publish("user.deleted", messageOf("1"));
-    assert.equal(accepted, acceptedBy(0, harness));
+    assert.equal(accepted, expectedAccepted(0, harness));
     await harness.here.publish(TOPIC, messageOf("2"));
     await until(harness, () => received.length > 0);
-    assert.deepEqual(ids(received), ["2"]);
+    assert.deepEqual(messageIdsOf(received), ["2"]);
   });
 
   run("a subscription to a pattern gets the messages of all topics that match", async (harness) => {
     if (!harness.there.can.wildcard) notApplicable("the broker has no patterns");
-    const received = await collect(harness.there, "shop.*.paid");
+    const received = await collectDeliveries(harness.there, "shop.*.paid");
     for (const topic of ["shop.order.paid", "shop.order.sent", "shop.bill.paid"]) {
       await harness.here.publish(topic, messageOf(topic));
     }
     await until(harness, () => received.length === 2);
     await harness.advance(50);
     const topics = ["shop.order.paid", "shop.bill.paid"];
-    assert.deepEqual([ids(received), received.map(({ topic }) => topic)], [topics, topics]);
+    assert.deepEqual([messageIdsOf(received), received.map(({ topic }) => topic)], [topics, topics]);
   });
 
   run("one member of each queue gets each message, and each member some", async (harness) => {
     const { here, there, other } = harness;
-    const mail = [await collect(there, TOPIC, "mail"), await collect(other, TOPIC, "mail")];
-    const audit = await collect(other, TOPIC, "audit");
-    const all = await collect(there, TOPIC);
+    const mail = [
+      await collectDeliveries(there, TOPIC, "mail"),
+      await collectDeliveries(other, TOPIC, "mail"),
+    ];
+    const audit = await collectDeliveries(other, TOPIC, "audit");
+    const all = await collectDeliveries(there, TOPIC);
     let count = 0;
     // Keep publishing until each consumer has received a message. If consumers poll, the first poll can take all
     // messages when there are only a few.
     while (count < 60 || (count < 600 && mail.some(({ length }) => length === 0))) {
-      assert.equal((await here.publish(TOPIC, messageOf(`${count++}`))).accepted, acceptedBy(3, harness));
+      assert.equal(
+        (await here.publish(TOPIC, messageOf(`${count++}`))).accepted,
+        expectedAccepted(3, harness),
+      );
       if (count >= 60) await harness.advance(10);
     }
     const expected = Array.from({ length: count }, (_, i) => `${i}`);
     await until(harness, () => mail[0]!.length + mail[1]!.length + audit.length + all.length === 3 * count);
     await harness.advance(50);
-    assert.deepEqual(sorted(mail.flatMap(ids)), sorted(expected));
-    assert.deepEqual(sorted(ids(audit)), sorted(expected));
-    assert.deepEqual(sorted(ids(all)), sorted(expected));
+    assert.deepEqual(sorted(mail.flatMap(messageIdsOf)), sorted(expected));
+    assert.deepEqual(sorted(messageIdsOf(audit)), sorted(expected));
+    assert.deepEqual(sorted(messageIdsOf(all)), sorted(expected));
     assert.ok(
       mail.every(({ length }) => length > 0),
       `one member got nothing: ${mail.map((m) => m.length)}`,
@@ -145,8 +165,8 @@ export function testDelivery(run: Run): void {
 
   run("of many messages published at once none is lost and none doubled", async (harness) => {
     const received = [
-      await collect(harness.there, TOPIC, "mail"),
-      await collect(harness.other, TOPIC, "mail"),
+      await collectDeliveries(harness.there, TOPIC, "mail"),
+      await collectDeliveries(harness.other, TOPIC, "mail"),
     ];
     const count = 500;
     const published = Array.from(
@@ -156,7 +176,7 @@ export function testDelivery(run: Run): void {
     for (const { accepted } of await Promise.all(published)) assert.equal(accepted, 1);
     await until(harness, () => received[0]!.length + received[1]!.length >= count);
     await harness.advance(50);
-    assert.deepEqual(new Set(received.flatMap(ids)).size, count);
+    assert.deepEqual(new Set(received.flatMap(messageIdsOf)).size, count);
     assert.equal(received[0]!.length + received[1]!.length, count);
   });
 
@@ -186,8 +206,8 @@ export function testDelivery(run: Run): void {
     "a subscriber whose handler hangs costs the publisher and the other subscribers nothing",
     async (harness) => {
       const { here, there, other } = harness;
-      await there.subscribe(TOPIC, ({ signal }) => aborted(signal), { concurrency: 1 });
-      const received = await collect(other, TOPIC);
+      await there.subscribe(TOPIC, ({ signal }) => whenAborted(signal), { concurrency: 1 });
+      const received = await collectDeliveries(other, TOPIC);
       const count = 30;
       for (let i = 0; i < count; i++) {
         const { accepted } = await here.publish(TOPIC, messageOf(`${i}`));
@@ -208,7 +228,7 @@ export function testDelivery(run: Run): void {
   });
 
   run("a handler may publish", async (harness) => {
-    const received = await collect(harness.there, "second");
+    const received = await collectDeliveries(harness.there, "second");
     await harness.there.subscribe("first", async ({ message }) => {
       await harness.there.publish("second", message);
     });

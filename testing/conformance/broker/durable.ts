@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { Delivery, ReadFrom } from "../../../runtime/broker/broker.ts";
-import { collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { collectDeliveries, messageIdsOf, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 /** Defines a test in which `count` events wait for a queue that has no subscribers. `count` must be a multiple of 1,000. */
@@ -54,9 +54,9 @@ export function testDurable(run: Run): void {
     for (let i = 0; i < 10; i++) {
       assert.ok((await here.publish(TOPIC, messageOf(`${i}`))).accepted >= 1, "the queue was not counted");
     }
-    const received = await collect(other, TOPIC, queue);
+    const received = await collectDeliveries(other, TOPIC, queue);
     await until(harness, () => received.length === 10);
-    assert.deepEqual(sorted(ids(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    assert.deepEqual(sorted(messageIdsOf(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
   });
 
   testBacklog(run, 3_000);

@@ -7,7 +7,16 @@
 
 import assert from "node:assert/strict";
 import { type Delivery, type DeliveryResult, RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { type BrokerHarness, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import {
+  type BrokerHarness,
+  collectDeliveries,
+  messageIdsOf,
+  messageOf,
+  type Run,
+  sorted,
+  TOPIC,
+  until,
+} from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 const queue = "mail";
@@ -105,7 +114,7 @@ export function testFaults(run: Run): void {
   run("subscriptions go on after the server has lost all its data", async (harness) => {
     const { here, there, other } = harness;
     if (harness.empty === undefined) notApplicable("the harness cannot empty the server");
-    const all = await collect(other, TOPIC);
+    const all = await collectDeliveries(other, TOPIC);
     const received: string[] = [];
     await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
       received.push(id);
@@ -120,7 +129,7 @@ export function testFaults(run: Run): void {
     for (const id of ["4", "bad 2"]) await here.publish(TOPIC, messageOf(id));
     await until(harness, () => all.length === 6 && received.length === 6, 30_000);
     await until(harness, () => there.deadLetters!.total === 2);
-    assert.deepEqual([sorted(received.slice(4)), sorted(ids(all.slice(4)))], [["4", "bad 2"], [
+    assert.deepEqual([sorted(received.slice(4)), sorted(messageIdsOf(all.slice(4)))], [["4", "bad 2"], [
       "4",
       "bad 2",
     ]]);

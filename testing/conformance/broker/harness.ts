@@ -122,7 +122,7 @@ export type Run = (
 ) => void;
 
 /** Subscribes to a topic, and returns the list to which each delivery is appended. */
-export async function collect(
+export async function collectDeliveries(
   broker: Broker | LegacyBroker,
   topic: string,
   queue?: string,
@@ -144,7 +144,7 @@ export async function until(harness: BrokerHarness, condition: () => boolean, li
 }
 
 /** Returns the value of `accepted` that a receipt must have for this number of subscribers. */
-export function acceptedBy(subscribers: number, { counts = true }: BrokerHarness): number {
+export function expectedAccepted(subscribers: number, { counts = true }: BrokerHarness): number {
   return counts === "any" ? Math.min(1, subscribers) : counts ? subscribers : 1;
 }
 
@@ -154,7 +154,7 @@ export function retriesOnServer(harness: BrokerHarness): boolean {
 }
 
 /** Returns the error that the promise rejects with. Throws if the promise resolves. */
-export async function rejection(promise: Promise<unknown>): Promise<unknown> {
+export async function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
   try {
     await promise;
   } catch (error) {
@@ -164,7 +164,7 @@ export async function rejection(promise: Promise<unknown>): Promise<unknown> {
 }
 
 /** Resolves when the signal is aborted. */
-export function aborted(signal: AbortSignal): Promise<void> {
+export function whenAborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) resolve();
     else signal.addEventListener("abort", () => resolve(), { once: true });
@@ -172,7 +172,7 @@ export function aborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Returns the message ids of the deliveries. */
-export function ids(deliveries: readonly Delivery[]): string[] {
+export function messageIdsOf(deliveries: readonly Delivery[]): string[] {
   return deliveries.map(({ message }) => message.id);
 }
 

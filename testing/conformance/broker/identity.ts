@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import type { DeliveryResult, Message } from "../../../runtime/broker/broker.ts";
 import { occurrenceOf, uniqueIdOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
 import { notApplicable } from "../not_applicable.ts";
-import { collect, messageOf, type Run, TOPIC, until } from "./harness.ts";
+import { collectDeliveries, messageOf, type Run, TOPIC, until } from "./harness.ts";
 
 /** Returns a message for one occurrence of a timer. All occurrences have the same message id, but different unique ids. */
 function timerMessageOf(occurrence: string): Message {
@@ -20,7 +20,7 @@ function timerMessageOf(occurrence: string): Message {
 export function testIdentity(run: Run): void {
   run("all processes get the same stored id", async ({ here, there, other }) => {
     if (here.storedId === undefined) notApplicable("the broker has no id");
-    await collect(there, TOPIC, "mail");
+    await collectDeliveries(there, TOPIC, "mail");
     const [id, ...others] = await Promise.all([here, there, other].map((broker) => broker.storedId!()));
     assert.ok(id);
     assert.deepEqual([...others, await here.storedId!()], [id, id, id]);
@@ -28,7 +28,7 @@ export function testIdentity(run: Run): void {
 
   run("events that share an id are all delivered, each with its own unique id", async (harness) => {
     const { here, there, wall = Date.now } = harness;
-    const received = await collect(there, TOPIC, "mail");
+    const received = await collectDeliveries(there, TOPIC, "mail");
     const sent = [timerMessageOf("first"), timerMessageOf("second")];
     for (const [index, message] of sent.entries()) {
       await here.publish(TOPIC, message, here.can.schedule ? { at: wall() + 20 } : {});

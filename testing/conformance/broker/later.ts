@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { collectDeliveries, messageIdsOf, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 const MONTH = 30 * 86_400_000;
@@ -17,7 +17,7 @@ export function testLater(run: Run): void {
     if (!here.can.schedule) notApplicable("the broker keeps no messages for later");
     const times: number[] = [];
     await other.subscribe(TOPIC, () => void times.push(wall()));
-    const received = await collect(there, TOPIC, "mail");
+    const received = await collectDeliveries(there, TOPIC, "mail");
     const message = { ...messageOf("1"), key: "k", body: Uint8Array.of(0, 10, 255) };
     const at = wall() + 400;
     assert.deepEqual(await here.publish(TOPIC, message, { at }), { id: "1", accepted: 1 });
@@ -33,7 +33,7 @@ export function testLater(run: Run): void {
   run("a message for later can be canceled or moved by its id, in any process", async (harness) => {
     const { here, there, other, wall = Date.now } = harness;
     if (!here.can.schedule) notApplicable("the broker keeps no messages for later");
-    const received = await collect(there, TOPIC);
+    const received = await collectDeliveries(there, TOPIC);
     const farFuture = wall() + 6 * MONTH;
     for (const id of ["canceled", "sooner", "now", "a. *ö"]) {
       await here.publish(TOPIC, messageOf(id), { at: farFuture });
@@ -47,7 +47,7 @@ export function testLater(run: Run): void {
     await other.publish(TOPIC, messageOf("now"), { at: wall() - 1 });
     await until(harness, () => received.length === 2);
     await harness.advance(200);
-    assert.deepEqual(sorted(ids(received)), ["now", "sooner"]);
+    assert.deepEqual(sorted(messageIdsOf(received)), ["now", "sooner"]);
     const remaining = await there.scheduled!();
     assert.deepEqual(sorted(remaining.map(({ topic, count }) => `${topic} ${count}`)), [
       "an_other 1",
@@ -77,7 +77,7 @@ export function testLater(run: Run): void {
     const [found] = await other.findScheduled({ topic: TOPIC, id: "a.*", limit: 1 });
     assert.equal(found!.at, at + 2);
 
-    const received = await collect(there, TOPIC, "mail");
+    const received = await collectDeliveries(there, TOPIC, "mail");
     assert.equal(await other.deliverNow!(TOPIC, "a.*"), true);
     await until(harness, () => received.length === 1);
     for (const { id, key, header, body } of [found!.message, received[0]!.message]) {
@@ -95,7 +95,7 @@ export function testLater(run: Run): void {
     if (harness.block === undefined) notApplicable("the harness cannot block a topic");
     await here.publish("blocked", messageOf("first"));
     await harness.block("blocked");
-    const received = await collect(there, TOPIC);
+    const received = await collectDeliveries(there, TOPIC);
     let at = 0;
     const schedule = async (id: string): Promise<void> => {
       const due = at = wall() + 2_000;
@@ -120,11 +120,13 @@ export function testLater(run: Run): void {
     await Promise.all(allIds.map((id) => other.publish(TOPIC, { ...messageOf(id), key: "k" }, { at })));
     await other[Symbol.asyncDispose]();
     await harness.advance(at - wall());
-    const received = await collect(there, TOPIC, "mail");
+    const received = await collectDeliveries(there, TOPIC, "mail");
     await until(harness, () => received.length >= allIds.length, 30_000);
     await harness.advance(50);
     assert.deepEqual(
-      here.can.ordered ? ids(received) : ids(received).toSorted((a, b) => Number(a) - Number(b)),
+      here.can.ordered
+        ? messageIdsOf(received)
+        : messageIdsOf(received).toSorted((a, b) => Number(a) - Number(b)),
       allIds,
     );
   });

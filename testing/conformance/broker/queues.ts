@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
-import { collect, ids, messageOf, type Run, TOPIC, until } from "./harness.ts";
+import { collectDeliveries, messageIdsOf, messageOf, type Run, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of listing and deleting queues. */
@@ -20,7 +20,7 @@ export function testQueues(run: Run): void {
       assert.deepEqual(await here.queues(), []);
       const [oldQueue, busyQueue] = ["old_queue.ö", "busy"];
       await (await there.subscribe(TOPIC, () => {}, { queue: oldQueue })).drain();
-      await collect(there, TOPIC);
+      await collectDeliveries(there, TOPIC);
       const releaseHandlers: (() => void)[] = [];
       for (const broker of [there, other]) {
         await broker.subscribe(TOPIC, () => new Promise((release) => releaseHandlers.push(release)), {
@@ -62,10 +62,10 @@ export function testQueues(run: Run): void {
         waiting: 0,
         oldest: undefined,
       }]);
-      const received = await collect(other, TOPIC, oldQueue);
+      const received = await collectDeliveries(other, TOPIC, oldQueue);
       await here.publish(TOPIC, messageOf("new"));
       await until(harness, () => received.length > 0);
-      assert.deepEqual(ids(received), ["new"]);
+      assert.deepEqual(messageIdsOf(received), ["new"]);
     },
   );
 }

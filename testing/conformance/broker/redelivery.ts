@@ -8,9 +8,9 @@ import assert from "node:assert/strict";
 import type { Broker, Delivery, DeliveryResult, Subscription } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import {
-  acceptedBy,
-  collect,
-  ids,
+  collectDeliveries,
+  expectedAccepted,
+  messageIdsOf,
   messageOf,
   retriesOnServer,
   type Run,
@@ -42,14 +42,14 @@ export function testRedelivery(runAlways: Run): void {
       return failingHandler();
     }, { queue });
     await here.publish(TOPIC, messageOf("1", "whole"));
-    const received = await collect(other, TOPIC, queue);
+    const received = await collectDeliveries(other, TOPIC, queue);
     joined.resolve();
     await until(harness, () => received.length === 1);
     await harness.advance(500);
     // In-memory brokers use up all attempts on one consumer before they try another consumer.
     if (!retriesOnServer(harness)) assert.equal(failed, 3);
     const [{ message, attempt, topic }] = received as [Delivery];
-    assert.deepEqual([ids(received), topic, attempt], [["1"], TOPIC, failed + 1]);
+    assert.deepEqual([messageIdsOf(received), topic, attempt], [["1"], TOPIC, failed + 1]);
     assert.equal(text(message.body), "whole");
     assert.deepEqual({ ...message.header }, { ...messageOf("1").header });
     assert.deepEqual(harness.deadLetters(), []);
@@ -93,7 +93,7 @@ export function testRedelivery(runAlways: Run): void {
     await subscribe(harness.other, "b", queue);
     await subscribe(harness.other, "c", queue);
     await subscribe(harness.there, "apart");
-    assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, acceptedBy(2, harness));
+    assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, expectedAccepted(2, harness));
     await until(harness, () => harness.deadLetters().length === 1);
     await harness.advance(500);
     const { a = [], b = [], c = [] } = attempts;
@@ -118,7 +118,10 @@ export function testRedelivery(runAlways: Run): void {
     await until(harness, () => hasStarted);
     await harness.there.subscribe("second", failingHandler);
     await harness.here.publish("second", messageOf("2"));
-    const received = [await collect(harness.other, TOPIC, queue), await collect(harness.other, "second")];
+    const received = [
+      await collectDeliveries(harness.other, TOPIC, queue),
+      await collectDeliveries(harness.other, "second"),
+    ];
     verdict.resolve({ deadLetter: "it is for nobody" });
     await until(harness, () => harness.deadLetters().length === 2);
     await harness.advance(100);
@@ -134,7 +137,7 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue, concurrency: 2 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => releaseHandlers.length === 2);
-    const received = await collect(harness.other, TOPIC, queue);
+    const received = await collectDeliveries(harness.other, TOPIC, queue);
     let drained = false;
     const drainFinished = draining.drain().then(() => drained = true);
     await until(harness, () => received.length === 8);
@@ -143,7 +146,7 @@ export function testRedelivery(runAlways: Run): void {
     await drainFinished;
     await harness.advance(50);
     assert.deepEqual(
-      sorted([...handledByFirst, ...ids(received)]),
+      sorted([...handledByFirst, ...messageIdsOf(received)]),
       Array.from({ length: 10 }, (_, i) => `${i}`),
     );
     assert.ok(received.every(({ attempt }) => attempt === 1));
@@ -185,7 +188,7 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => failed === 1);
-    const received = await collect(harness.other, TOPIC, queue);
+    const received = await collectDeliveries(harness.other, TOPIC, queue);
     let drained = false;
     // The drain must not wait for the pending retry, which would take an hour.
     void draining.drain().then(() => drained = true);
@@ -201,11 +204,11 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue, concurrency: 3 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => running === 3);
-    const received = await collect(harness.other, TOPIC, queue);
+    const received = await collectDeliveries(harness.other, TOPIC, queue);
     await disposed[Symbol.asyncDispose]();
     await until(harness, () => received.length === 10);
     await harness.advance(50);
-    assert.deepEqual(sorted(ids(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    assert.deepEqual(sorted(messageIdsOf(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
     assert.deepEqual(received.map(({ attempt }) => attempt).toSorted(), [1, 1, 1, 1, 1, 1, 1, 2, 2, 2]);
     assert.deepEqual(harness.deadLetters(), []);
   });
@@ -215,10 +218,10 @@ export function testRedelivery(runAlways: Run): void {
     await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     for (let i = 0; i < 20; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    const received = await collect(harness.other, TOPIC, queue);
+    const received = await collectDeliveries(harness.other, TOPIC, queue);
     await harness.there[Symbol.asyncDispose]();
     await until(harness, () => received.length === 20);
-    assert.equal(new Set(ids(received)).size, 20);
+    assert.equal(new Set(messageIdsOf(received)).size, 20);
     assert.deepEqual(harness.deadLetters(), []);
   });
 

@@ -6,14 +6,14 @@
 
 import assert from "node:assert/strict";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { collect, messageOf, rejection, type Run, TOPIC } from "./harness.ts";
+import { collectDeliveries, messageOf, rejectionOf, type Run, TOPIC } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of unsupported, invalid and aborted requests. */
 export function testRefusals(run: Run): void {
   run("what the broker cannot do is refused at once", async ({ there }) => {
     if (!there.can.durable) {
-      const refusal = await rejection(there.subscribe(TOPIC, () => {}, { queue: "q", durable: true }));
+      const refusal = await rejectionOf(there.subscribe(TOPIC, () => {}, { queue: "q", durable: true }));
       assert.ok(refusal instanceof MuonError);
       assert.equal(refusal.status, "unimplemented");
       assert.match(refusal.detail, /durable/);
@@ -32,10 +32,10 @@ export function testRefusals(run: Run): void {
   });
 
   run("an aborted signal keeps a message from going out", async (harness) => {
-    const received = await collect(harness.there, TOPIC);
+    const received = await collectDeliveries(harness.there, TOPIC);
     const reason = new Error("changed my mind");
     assert.equal(
-      await rejection(harness.here.publish(TOPIC, messageOf("1"), { signal: AbortSignal.abort(reason) })),
+      await rejectionOf(harness.here.publish(TOPIC, messageOf("1"), { signal: AbortSignal.abort(reason) })),
       reason,
     );
     await harness.advance(50);

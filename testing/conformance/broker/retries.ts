@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import type { Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { collect, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { collectDeliveries, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of retries and dead letters. */
@@ -53,7 +53,7 @@ export function testRetries(run: Run): void {
       received.push(delivery);
       return isRepaired ? undefined : { deadLetter: "it is broken" };
     }, { queue: "q" });
-    const receivedByOther = await collect(other, TOPIC);
+    const receivedByOther = await collectDeliveries(other, TOPIC);
     for (const id of ["1", "2", "3"]) await here.publish(TOPIC, messageOf(id));
     await until(harness, () => deadLetters.size === 3);
     const allDeadLetters = await Array.fromAsync(deadLetters);

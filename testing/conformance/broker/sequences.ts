@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { type Delivery, type Message, type Receipt, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { notApplicable } from "../not_applicable.ts";
-import { type BrokerHarness, ids, messageOf, type Run, TOPIC, until } from "./harness.ts";
+import { type BrokerHarness, messageIdsOf, messageOf, type Run, TOPIC, until } from "./harness.ts";
 
 const OTHER_TOPIC = "user.deleted";
 
@@ -53,7 +53,7 @@ export function testSequences(run: Run): void {
     );
     await until(harness, () => received.flat().length === sent.length);
     assert.deepEqual(
-      received.map(ids),
+      received.map(messageIdsOf),
       topics.map((topic) => sent.filter(([name]) => name === topic).map(([, { id }]) => id)),
     );
   });
@@ -68,7 +68,7 @@ export function testSequences(run: Run): void {
       messages.map((message) => [TOPIC, { ...message, key: "ada" }]),
     );
     assert.ok(large?.status === "rejected" && large.reason instanceof RefusedMessage);
-    await until(harness, () => ids(received).includes("3"));
-    assert.deepEqual([...new Set(ids(received))], ["1", "3"]);
+    await until(harness, () => messageIdsOf(received).includes("3"));
+    assert.deepEqual([...new Set(messageIdsOf(received))], ["1", "3"]);
   });
 }

@@ -8,15 +8,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { Connection } from "../../../runtime/transport/transport.ts";
-import { answer } from "./echo.ts";
+import { echoHandler } from "./echo.ts";
 import {
-  all,
   bytes,
-  failure,
-  head,
-  linkedBy,
-  made,
+  connectedTestDefinerOf,
+  createTestTransport,
   MAX_MESSAGE,
+  muonErrorOf,
+  readAllMessages,
+  requestHeaderOf,
   type TransportSuite,
   unary,
 } from "./harness.ts";
@@ -28,11 +28,11 @@ const NOT_SYMMETRICAL_REASON = "only the client can start calls";
 export function testCalls(
   { create, serve, symmetrical, atOnce: concurrentCalls }: Required<TransportSuite>,
 ): void {
-  const testConnected = linkedBy({ create, serve });
+  const testConnected = connectedTestDefinerOf({ create, serve });
 
   testConnected(
     "speaks() accepts the node that it serves, and the new connection has no calls",
-    answer,
+    echoHandler,
     ({ transport, server, connection }) => {
       assert.equal(transport.speaks(server.node), true);
       assert.equal(connection.accepting, true);
@@ -43,7 +43,7 @@ export function testCalls(
 
   testConnected(
     "a unary call returns its response, with metadata both ways",
-    answer,
+    echoHandler,
     async ({ connection }) => {
       const metadata = Metadata.from({ "x-tenant": "acme", "x-note": "grüß dich" });
       for (let i = 0; i < 3; i++) {
@@ -59,7 +59,7 @@ export function testCalls(
 
   testConnected(
     "a request does not change its bytes, which can be sent again",
-    answer,
+    echoHandler,
     async ({ connection }) => {
       for (const body of [bytes(1, 2, 3), new Uint8Array(300_000).fill(1)]) {
         const original = body.slice();
@@ -76,9 +76,9 @@ export function testCalls(
 
   testConnected(
     "the bytes of an item can be reused after it was sent",
-    answer,
+    echoHandler,
     async ({ connection }) => {
-      const call = connection.open(head({ endpoint: "Echo.Each" }));
+      const call = connection.open(requestHeaderOf({ endpoint: "Echo.Each" }));
       const sent = (async () => {
         const items = [3, 20_000, 300_000, 40].map((size, n) => new Uint8Array(size).fill(n));
         for (const item of items) {
@@ -87,7 +87,7 @@ export function testCalls(
         }
         call.end();
       })();
-      const received = await all(call.messages);
+      const received = await readAllMessages(call.messages);
       await sent;
       const expected = [3, 20_000, 300_000, 40].map((size, n) => Array(size).fill(n));
       assert.deepEqual(received, expected);
@@ -96,9 +96,9 @@ export function testCalls(
 
   testConnected(
     "an error reaches the caller with its status, code and details",
-    answer,
+    echoHandler,
     async ({ connection }) => {
-      const error = await failure(unary(connection, bytes(1), { endpoint: "Echo.Fail" }));
+      const error = await muonErrorOf(unary(connection, bytes(1), { endpoint: "Echo.Fail" }));
       assert.equal(error.status, "failed_precondition");
       assert.equal(error.code, 4001);
       assert.equal(error.id, "echo");
@@ -107,7 +107,9 @@ export function testCalls(
       assert.equal(error.notProcessed, false);
       assert.equal(error.answered, true);
       assert.equal(error.where.endpoint, "Echo.Fail");
-      const unknownEndpointError = await failure(unary(connection, bytes(1), { endpoint: "Echo.Nothing" }));
+      const unknownEndpointError = await muonErrorOf(
+        unary(connection, bytes(1), { endpoint: "Echo.Nothing" }),
+      );
       assert.deepEqual([
         unknownEndpointError.status,
         unknownEndpointError.notProcessed,
@@ -118,20 +120,20 @@ export function testCalls(
 
   testConnected(
     "a message of the maximum size arrives, and a larger one fails only its own call",
-    answer,
+    echoHandler,
     async ({ connection }) => {
       const large = new Uint8Array(MAX_MESSAGE).map((_, i) => i % 251);
       assert.deepEqual((await unary(connection, large)).body, large);
-      const error = await failure(unary(connection, new Uint8Array(MAX_MESSAGE + 1)));
+      const error = await muonErrorOf(unary(connection, new Uint8Array(MAX_MESSAGE + 1)));
       assert.equal(error.status, "resource_exhausted");
       assert.match(error.detail, new RegExp(`${MAX_MESSAGE + 1} bytes.*${MAX_MESSAGE}`));
-      const responseError = await failure(unary(connection, bytes(1), { endpoint: "Echo.TooLarge" }));
+      const responseError = await muonErrorOf(unary(connection, bytes(1), { endpoint: "Echo.TooLarge" }));
       assert.equal(responseError.status, "resource_exhausted");
       assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
     },
   );
 
-  testConnected("many concurrent calls each get their own response", answer, async ({ connection }) => {
+  testConnected("many concurrent calls each get their own response", echoHandler, async ({ connection }) => {
     const replies = await Promise.all(
       Array.from(
         { length: concurrentCalls },
@@ -149,7 +151,7 @@ export function testCalls(
 
   testSymmetrical(
     "the server can call the client over the client's connection",
-    answer,
+    echoHandler,
     async ({ connection, back }) => {
       const reverseConnection = await back();
       const [there, here] = await Promise.all([
@@ -165,10 +167,10 @@ export function testCalls(
     ifApplicable(async () => {
       if (!symmetrical) notApplicable(NOT_SYMMETRICAL_REASON);
       const { promise, resolve } = Promise.withResolvers<Connection>();
-      const transport = await made(create, resolve);
-      const server = await serve(transport, answer);
+      const transport = await createTestTransport(create, resolve);
+      const server = await serve(transport, echoHandler);
       const connection = await transport.dial(server.node);
-      const error = await failure(unary(await promise, bytes(1)));
+      const error = await muonErrorOf(unary(await promise, bytes(1)));
       assert.deepEqual([error.status, error.notProcessed], ["unimplemented", true]);
       await connection[Symbol.asyncDispose]();
       await server[Symbol.asyncDispose]();

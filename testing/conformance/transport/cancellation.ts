@@ -9,38 +9,38 @@ import { test } from "node:test";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
 import {
-  all,
   bytes,
-  failure,
-  head,
-  linkedBy,
-  made,
-  Sink,
-  start,
+  connectedTestDefinerOf,
+  createTestTransport,
+  muonErrorOf,
+  readAllMessages,
+  requestHeaderOf,
+  ResponseSink,
+  startUnaryCall,
   type TransportSuite,
   unary,
 } from "./harness.ts";
 
 /** Defines the tests of cancellation and deadlines. */
 export function testCancellation({ create, serve }: Required<TransportSuite>): void {
-  const testConnected = linkedBy({ create, serve });
+  const testConnected = connectedTestDefinerOf({ create, serve });
 
   test("canceling a call ends it at once and aborts the handler's signal", async () => {
     const handlerAborted = Promise.withResolvers<MuonError>();
     const handlerStarted = Promise.withResolvers<void>();
-    const transport = await made(create);
+    const transport = await createTestTransport(create);
     const server = await serve(transport, (call) => {
       call.signal.addEventListener("abort", () => handlerAborted.resolve(call.signal.reason));
       handlerStarted.resolve();
     });
     const connection = await transport.dial(server.node);
     try {
-      const sink = new Sink();
-      const handle = start(connection, sink, bytes(1));
+      const sink = new ResponseSink();
+      const handle = startUnaryCall(connection, sink, bytes(1));
       await handlerStarted.promise;
       handle.cancel(new MuonError("canceled", "enough"));
       assert.equal(connection.inflight, 0);
-      assert.equal((await failure(sink.answer)).detail, "enough");
+      assert.equal((await muonErrorOf(sink.answer)).detail, "enough");
       assert.equal((await handlerAborted.promise).status, "canceled");
     } finally {
       await connection[Symbol.asyncDispose]();
@@ -51,7 +51,7 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
   test("leaving a stream, or aborting its signal, aborts the handler's signal", async () => {
     const handlerAborted: PromiseWithResolvers<void>[] = [Promise.withResolvers(), Promise.withResolvers()];
     let count = 0;
-    const transport = await made(create);
+    const transport = await createTestTransport(create);
     const server = await serve(transport, (call) => {
       const ownAbort = handlerAborted[count++]!;
       call.signal.addEventListener("abort", () => ownAbort.resolve());
@@ -59,11 +59,11 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
     });
     const connection = await transport.dial(server.node);
     try {
-      for await (const _ of connection.open(head()).messages) break;
+      for await (const _ of connection.open(requestHeaderOf()).messages) break;
       await handlerAborted[0]!.promise;
       const controller = new AbortController();
-      const call = connection.open(head(), controller.signal);
-      const error = await failure((async () => {
+      const call = connection.open(requestHeaderOf(), controller.signal);
+      const error = await muonErrorOf((async () => {
         for await (const _ of call.messages) controller.abort();
       })());
       assert.equal(error.status, "canceled");
@@ -81,11 +81,12 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
       // Keep the process alive with a timer. Deadline timers do not keep it alive, and a transport without sockets has
       // nothing else that does.
       const keepAliveTimer = setInterval(() => {}, 1_000);
-      const error = await failure(unary(connection, bytes(1), { timeout: 30 }));
+      const error = await muonErrorOf(unary(connection, bytes(1), { timeout: 30 }));
       assert.equal(error.status, "deadline_exceeded");
       assert.equal(connection.inflight, 0);
       assert.equal(
-        (await failure(all(connection.open(head({ timeout: 30 })).messages))).status,
+        (await muonErrorOf(readAllMessages(connection.open(requestHeaderOf({ timeout: 30 })).messages)))
+          .status,
         "deadline_exceeded",
       );
       clearInterval(keepAliveTimer);
@@ -103,7 +104,10 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
     "a handler sees its caller's deadline until it sends the first message of a stream",
     stream,
     async ({ connection }) => {
-      assert.deepEqual(await all(connection.open(head({ timeout: 60_000 })).messages), [[1]]);
+      assert.deepEqual(
+        await readAllMessages(connection.open(requestHeaderOf({ timeout: 60_000 })).messages),
+        [[1]],
+      );
       assert.deepEqual(deadlines.map((deadline) => typeof deadline), ["number", "undefined"]);
     },
   );

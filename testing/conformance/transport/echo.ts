@@ -7,13 +7,13 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { IncomingCall } from "../../../runtime/transport/transport.ts";
-import { bytes, later, MAX_MESSAGE, number } from "./harness.ts";
+import { bytes, MAX_MESSAGE, nextTick, readUint16 } from "./harness.ts";
 
 let floodMessageCount = 0;
 let echoCallCount = 0;
 
 /** Handles a call to the echo service that the tests use. */
-export function answer(call: IncomingCall): void {
+export function echoHandler(call: IncomingCall): void {
   void serveCall(call).catch((error) => call.fail(MuonError.from(error)));
 }
 
@@ -27,7 +27,7 @@ async function serveCall(call: IncomingCall): Promise<void> {
     case "Echo.TrailTooMuch":
       return call.reply(call.body!, Metadata.from({ "x-much": "x".repeat(20_000) }));
     case "Echo.Later":
-      await later();
+      await nextTick();
       return call.reply(call.body!);
     case "Echo.Trail":
       return call.reply(call.body!, call.head.metadata);
@@ -48,7 +48,7 @@ async function serveCall(call: IncomingCall): Promise<void> {
       return call.end();
     case "Echo.Flood":
       floodMessageCount = 0;
-      for (let i = number(call.body!); i > 0; i--) {
+      for (let i = readUint16(call.body!); i > 0; i--) {
         const wait = call.send(new Uint8Array(20_000));
         floodMessageCount++;
         await wait;

@@ -72,17 +72,17 @@ export interface TransportSuite {
 export const MAX_MESSAGE = 1_000_000;
 
 /** The response to a unary call. */
-export interface Answer {
+export interface UnaryResponse {
   readonly body: Uint8Array | undefined;
   readonly trailer: Metadata;
   readonly stream: ClientStream | undefined;
 }
 
 /** Receives the response to a unary call, and asserts that it receives only one response or error. */
-export class Sink implements ReplySink {
-  readonly answer: Promise<Answer>;
+export class ResponseSink implements ReplySink {
+  readonly answer: Promise<UnaryResponse>;
   returned = false;
-  #resolve!: (answer: Answer) => void;
+  #resolve!: (answer: UnaryResponse) => void;
   #reject!: (error: MuonError) => void;
   #called = false;
 
@@ -124,7 +124,7 @@ export async function closeTransports(): Promise<void> {
 }
 
 /** Creates the transport under test. If `create` returns a plugin, the plugin is instantiated. */
-export async function made(
+export async function createTestTransport(
   create: TransportSuite["create"],
   onConnection: (connection: Connection) => void = () => {},
 ): Promise<Transport> {
@@ -156,7 +156,9 @@ export async function listenOn(transport: Transport, accept: CallHandler): Promi
  * Returns a function that defines tests. Each test starts a server, connects to it, and closes both the connection and
  * the server at the end.
  */
-export function linkedBy({ create, serve = listenOn }: Pick<TransportSuite, "create" | "serve">) {
+export function connectedTestDefinerOf(
+  { create, serve = listenOn }: Pick<TransportSuite, "create" | "serve">,
+) {
   return (
     title: string,
     accept: CallHandler,
@@ -169,7 +171,7 @@ export function linkedBy({ create, serve = listenOn }: Pick<TransportSuite, "cre
   ): void => {
     test(title, async () => {
       const { promise, resolve } = Promise.withResolvers<Connection>();
-      const transport = await made(create, resolve);
+      const transport = await createTestTransport(create, resolve);
       const server = await serve(transport, accept);
       const connection = await transport.dial(server.node, { accept });
       try {
@@ -183,7 +185,7 @@ export function linkedBy({ create, serve = listenOn }: Pick<TransportSuite, "cre
 }
 
 /** Creates the header of a request to `Echo.Echo`, with the given fields overridden. */
-export function head(overrides: Partial<RequestHeader> = {}): RequestHeader {
+export function requestHeaderOf(overrides: Partial<RequestHeader> = {}): RequestHeader {
   return {
     service: "echo",
     endpoint: "Echo.Echo",
@@ -196,13 +198,13 @@ export function head(overrides: Partial<RequestHeader> = {}): RequestHeader {
 }
 
 /** Starts a unary call. */
-export function start(
+export function startUnaryCall(
   connection: Connection,
-  sink: Sink,
+  sink: ResponseSink,
   body: Uint8Array,
   overrides: Partial<RequestHeader> = {},
 ): CallHandle {
-  const handle = connection.unary(head(overrides), body, sink);
+  const handle = connection.unary(requestHeaderOf(overrides), body, sink);
   sink.returned = true;
   return handle;
 }
@@ -212,21 +214,21 @@ export function unary(
   connection: Connection,
   body: Uint8Array,
   overrides: Partial<RequestHeader> = {},
-): Promise<Answer> {
-  const sink = new Sink();
-  start(connection, sink, body, overrides);
+): Promise<UnaryResponse> {
+  const sink = new ResponseSink();
+  startUnaryCall(connection, sink, body, overrides);
   return sink.answer;
 }
 
 /** Returns the bytes of all messages of a stream. */
-export async function all(messages: AsyncIterable<Uint8Array>): Promise<number[][]> {
+export async function readAllMessages(messages: AsyncIterable<Uint8Array>): Promise<number[][]> {
   const items: number[][] = [];
   for await (const item of messages) items.push([...item]);
   return items;
 }
 
 /** Returns the error that the promise rejects with. */
-export async function failure(promise: Promise<unknown>): Promise<MuonError> {
+export async function muonErrorOf(promise: Promise<unknown>): Promise<MuonError> {
   const value = await promise.then((value) => ({ value }), (error) => error);
   assert.ok(value instanceof MuonError, `a MuonError was expected: ${String(value?.stack ?? value)}`);
   return value;
@@ -238,11 +240,11 @@ export function bytes(...values: number[]): Uint8Array {
 }
 
 /** Reads a 16-bit little-endian number from the start of a message. */
-export function number(body: Uint8Array): number {
+export function readUint16(body: Uint8Array): number {
   return body[0]! + body[1]! * 256;
 }
 
 /** Waits for the next tick of the event loop. */
-export function later(): Promise<void> {
+export function nextTick(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 0));
 }

@@ -8,15 +8,15 @@ import assert from "node:assert/strict";
 import { after, describe } from "node:test";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
-import { answer } from "./echo.ts";
+import { echoHandler } from "./echo.ts";
 import {
-  all,
   bytes,
   closeTransports,
-  failure,
-  head,
-  linkedBy,
-  number,
+  connectedTestDefinerOf,
+  muonErrorOf,
+  readAllMessages,
+  readUint16,
+  requestHeaderOf,
   type TransportSuite,
   unary,
 } from "./harness.ts";
@@ -32,10 +32,10 @@ export function testMetadata(
     readonly streams?: boolean;
   },
 ): void {
-  const testConnected = linkedBy({ create, serve });
+  const testConnected = connectedTestDefinerOf({ create, serve });
   describe(`metadata, transport ${name}`, () => {
     after(closeTransports);
-    testConnected("metadata of the maximum size arrives, both ways", answer, async ({ connection }) => {
+    testConnected("metadata of the maximum size arrives, both ways", echoHandler, async ({ connection }) => {
       const { maxMetadata } = LIMITS;
       const largestAllowed = [
         { "x-much": "x".repeat(maxMetadata - 6) },
@@ -52,11 +52,11 @@ export function testMetadata(
 
     testConnected(
       "metadata above the limit fails its call before the handler runs",
-      answer,
+      echoHandler,
       async ({ connection }) => {
         const { maxMetadata } = LIMITS;
         const countHandledCalls = () =>
-          unary(connection, bytes(), { endpoint: "Echo.Ran" }).then(({ body }) => number(body!));
+          unary(connection, bytes(), { endpoint: "Echo.Ran" }).then(({ body }) => readUint16(body!));
         const before = await countHandledCalls();
         const tooLarge = [
           { "x-much": "x".repeat(maxMetadata - 5) },
@@ -66,14 +66,20 @@ export function testMetadata(
         for (const entries of tooLarge) {
           const metadata = Metadata.from(entries);
           const size = metadata.size > 1 ? `${metadata.size} entries` : `${metadata.byteLength} bytes`;
-          const { status, detail, notProcessed } = await failure(unary(connection, bytes(1), { metadata }));
+          const { status, detail, notProcessed } = await muonErrorOf(
+            unary(connection, bytes(1), { metadata }),
+          );
           assert.deepEqual([status, notProcessed], ["resource_exhausted", true]);
           assert.ok(detail.includes(`the metadata has ${size}`), detail);
-          const streamError = await failure(all(connection.open(head({ metadata })).messages));
+          const streamError = await muonErrorOf(
+            readAllMessages(connection.open(requestHeaderOf({ metadata })).messages),
+          );
           assert.equal(streamError.status, streams ? "resource_exhausted" : "unimplemented");
         }
         assert.equal(await countHandledCalls(), before);
-        const trailerError = await failure(unary(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }));
+        const trailerError = await muonErrorOf(
+          unary(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }),
+        );
         assert.equal(trailerError.status, "resource_exhausted");
         assert.match(trailerError.detail, /the metadata has 20006 bytes/);
         assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));

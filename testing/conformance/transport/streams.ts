@@ -5,34 +5,48 @@
  */
 
 import assert from "node:assert/strict";
-import { answer } from "./echo.ts";
-import { all, bytes, failure, head, later, linkedBy, number, type TransportSuite, unary } from "./harness.ts";
+import { echoHandler } from "./echo.ts";
+import {
+  bytes,
+  connectedTestDefinerOf,
+  muonErrorOf,
+  nextTick,
+  readAllMessages,
+  readUint16,
+  requestHeaderOf,
+  type TransportSuite,
+  unary,
+} from "./harness.ts";
 
 /** Defines the tests of streaming calls. */
 export function testStreams({ create, serve, buffered }: Required<TransportSuite>): void {
-  const testConnected = linkedBy({ create, serve });
+  const testConnected = connectedTestDefinerOf({ create, serve });
 
-  testConnected("a server stream returns each message, then its trailers", answer, async ({ connection }) => {
-    const { body, stream } = await unary(connection, bytes(5), { endpoint: "Echo.Count" });
-    assert.equal(body, undefined);
-    assert.equal(await stream!.streaming, true);
-    assert.deepEqual(await all(stream!.messages), [[0], [1], [2], [3], [4]]);
-    assert.equal((await stream!.trailer).get("x-count"), "5");
-  });
+  testConnected(
+    "a server stream returns each message, then its trailers",
+    echoHandler,
+    async ({ connection }) => {
+      const { body, stream } = await unary(connection, bytes(5), { endpoint: "Echo.Count" });
+      assert.equal(body, undefined);
+      assert.equal(await stream!.streaming, true);
+      assert.deepEqual(await readAllMessages(stream!.messages), [[0], [1], [2], [3], [4]]);
+      assert.equal((await stream!.trailer).get("x-count"), "5");
+    },
+  );
 
-  testConnected("a client stream returns one response", answer, async ({ connection }) => {
-    const call = connection.open(head({ endpoint: "Echo.Sum" }));
+  testConnected("a client stream returns one response", echoHandler, async ({ connection }) => {
+    const call = connection.open(requestHeaderOf({ endpoint: "Echo.Sum" }));
     for (let i = 1; i <= 5; i++) await call.send(bytes(i));
     call.end();
-    assert.deepEqual(await all(call.messages), [[15]]);
+    assert.deepEqual(await readAllMessages(call.messages), [[15]]);
     assert.equal(await call.streaming, false);
   });
 
   testConnected(
     "a bidirectional stream sends and receives at the same time",
-    answer,
+    echoHandler,
     async ({ connection }) => {
-      const call = connection.open(head({ endpoint: "Echo.Each" }));
+      const call = connection.open(requestHeaderOf({ endpoint: "Echo.Each" }));
       const reader = call.messages[Symbol.asyncIterator]();
       for (let i = 0; i < 5; i++) {
         await call.send(bytes(i));
@@ -45,38 +59,38 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
 
   testConnected(
     "a stream that fails delivers its messages before the error",
-    answer,
+    echoHandler,
     async ({ connection }) => {
       const { stream } = await unary(connection, bytes(3), { endpoint: "Echo.CountFail" });
       const items: number[] = [];
-      const error = await failure((async () => {
+      const error = await muonErrorOf((async () => {
         for await (const item of stream!.messages) items.push(item[0]!);
       })());
       assert.deepEqual(items, [0, 1, 2]);
       assert.equal(error.status, "data_loss");
-      assert.equal((await failure(stream!.trailer)).status, "data_loss");
+      assert.equal((await muonErrorOf(stream!.trailer)).status, "data_loss");
     },
   );
 
   testConnected(
     "a handler that fails ends the client's stream with its error",
-    answer,
+    echoHandler,
     async ({ connection }) => {
-      const call = connection.open(head({ endpoint: "Echo.Fail" }));
-      assert.equal((await failure(all(call.messages))).status, "failed_precondition");
-      assert.equal((await failure(call.send(bytes(1))!)).status, "failed_precondition");
+      const call = connection.open(requestHeaderOf({ endpoint: "Echo.Fail" }));
+      assert.equal((await muonErrorOf(readAllMessages(call.messages))).status, "failed_precondition");
+      assert.equal((await muonErrorOf(call.send(bytes(1))!)).status, "failed_precondition");
     },
   );
 
   testConnected(
     "an extra connection serves calls, and its end leaves the first one open",
-    answer,
+    echoHandler,
     async (fixture) => {
       const { connection, transport, server } = fixture;
       const extra = await transport.dial(server.node, { extra: { beside: connection, streams: true } });
       await extra.greeting;
       const { stream } = await unary(extra, bytes(2), { endpoint: "Echo.Count" });
-      assert.deepEqual(await all(stream!.messages), [[0], [1]]);
+      assert.deepEqual(await readAllMessages(stream!.messages), [[0], [1]]);
       await extra[Symbol.asyncDispose]();
       assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
       assert.equal(connection.load ?? 0, 0, "calls that are over take no room");
@@ -85,7 +99,7 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
 
   testConnected(
     "a slow reader pauses the sender of its stream, and no other call",
-    answer,
+    echoHandler,
     async ({ connection }) => {
       const messageCount = buffered + 1;
       const { stream } = await unary(connection, bytes(messageCount & 255, messageCount >> 8), {
@@ -95,7 +109,7 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
       await reader.next();
       for (let i = 0; i < 20; i++) assert.deepEqual((await unary(connection, bytes(i))).body, bytes(i));
       const countSent = async () =>
-        number((await unary(connection, bytes(), { endpoint: "Echo.Flooded" })).body!);
+        readUint16((await unary(connection, bytes(), { endpoint: "Echo.Flooded" })).body!);
       let previousCount = -1;
       for (
         let currentCount = await countSent();
@@ -103,7 +117,7 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
         currentCount = await countSent()
       ) {
         previousCount = currentCount;
-        await later();
+        await nextTick();
       }
       assert.ok(previousCount < messageCount, "the sender waits");
       for (let i = 1; i < messageCount; i++) assert.equal((await reader.next()).value!.length, 20_000);

@@ -11,6 +11,12 @@ import type { Renames } from "./private_names.ts";
 
 /** For each path in the release, the new name for each old name. */
 export const RENAMED: Renames = {
+  "adapters/machine/output_writer.ts": { lostNote: "lostLinesNotice" },
+  "adapters/net/dns_exchange.ts": { exchange: "sendDnsQuery" },
+  "adapters/net/socket_encoding.ts": { writeBytes: "patchDenoTlsWrites" },
+  "adapters/net/upgrade.ts": { ignoringOffers: "optionsIgnoringUnknownUpgrades" },
+  "adapters/web/graceful_stop.ts": { asLast: "withConnectionClose" },
+  "decorators/contract_of.ts": { entriesOf: "validEntriesOf" },
   "engines/cassandra/store/client.ts": { isOutdated: "isOutdatedSchemaError" },
   "engines/cassandra/store/format.ts": {
     ownerOf: "tableIdentityOf",
@@ -1080,6 +1086,14 @@ export const RENAMED: Renames = {
     isOwned: "isAccountScopedId",
   },
   "os/workflow/store/run_store.ts": { factsIn: "decodeJournalBatch" },
+  "protobuf/fields.ts": {
+    fieldsByOtherName: "fieldsByAlias",
+    memberOf: "fieldValueOf",
+    isBare: "isUnwrappedField",
+    hasOwnJsonForm: "hasSpecialJsonForm",
+    isOwnJsonForm: "isSpecialJsonForm",
+    jsonOf: "toProtoJsonValue",
+  },
   "runtime/broker/abilities.ts": { brokersThat: "suggestBrokersWith" },
   "runtime/broker/changes.ts": { Changes: "ChangeNotifier" },
   "runtime/broker/consumer.ts": { CONCURRENCY: "DEFAULT_CONCURRENCY" },

@@ -13,7 +13,7 @@ import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
 import { EDGE_NODE } from "../../../runtime/system/edge_key.ts";
 import { VirtualFiles } from "../../../testing.ts";
-import { registerDead, serving } from "../../../testing/conformance/part.ts";
+import { registerDeadNode, testServiceOf } from "../../../testing/conformance/part.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import type { ChatAdapterContext } from "../../../toolkit/bot/chat_adapter.ts";
 import { OUTPUT_CONTENT_TYPE } from "../../../toolkit/cli/proxy.ts";
@@ -84,7 +84,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
 
   // Services
   "nothing runs": (run) => run.options = run.shop.options({ files: new VirtualFiles(run.shop.clock) }),
-  "a node is dead": async ({ shop }) => registerDead(await shop.connect(), "shop.stock"),
+  "a node is dead": async ({ shop }) => registerDeadNode(await shop.connect(), "shop.stock"),
   async "a node is not ready"({ shop }) {
     const database = () => Promise.reject(new Error("cannot reach postgres://app:hunter2@db/shpo"));
     await shop.start((service) => service.handle(Basket), { id: "good" });
@@ -117,8 +117,8 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     await (await shop.connect()).registry.register({ ...recordOf("go.micro.db.shop"), nodes }, TTL);
   },
   async "shop.front called a dead node"({ shop }) {
-    const front = await shop.start(serving("shop.front", () => {}));
-    await shop.start(serving("shop.stock", () => {}));
+    const front = await shop.start(testServiceOf("shop.front", () => {}));
+    await shop.start(testServiceOf("shop.stock", () => {}));
     const [record] = await front.registry.getService("shop.stock");
     await front.registry.register({ ...record!, nodes: recordOf("shop.stock", "dead").nodes }, TTL);
     const filters = [{ name: "dead", keep: ({ node }: Candidate) => node.id.endsWith("dead") }];
@@ -127,11 +127,11 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     }
   },
   async "a request is slow"({ shop }) {
-    await shop.start(serving("shop.front", () => shop.clock.advance(600)));
+    await shop.start(testServiceOf("shop.front", () => shop.clock.advance(600)));
     await (await shop.connect()).call("shop.front", "Test.Run");
   },
   async "a slow request had a failure"({ shop }) {
-    await shop.start(serving("shop.front", async (_, context) => {
+    await shop.start(testServiceOf("shop.front", async (_, context) => {
       await shop.clock.advance(600);
       await context.call("shop.orders", "Orders.Place", { user: "nobody", sku: "s1" }).catch(() => {});
     }));
@@ -146,7 +146,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     ),
   "eu.orders fails": ({ shop }) =>
     shop.start(
-      serving("eu.orders", ({ status }: { status: Status }) =>
+      testServiceOf("eu.orders", ({ status }: { status: Status }) =>
         Promise.reject(new MuonError(status, "it failed"))),
     ),
   async "a service uses a store"({ shop }) {
@@ -156,7 +156,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     for (const target of [Basket, Cart]) await shop.start((service) => service.handle(target));
   },
   async "two versions are alike"({ shop }) {
-    for (const version of ["1.0.0", "1.1.0"]) await shop.start(serving("shop.cart", () => {}, version));
+    for (const version of ["1.0.0", "1.1.0"]) await shop.start(testServiceOf("shop.cart", () => {}, version));
   },
   async "the only node hangs"(run) {
     await run.shop[Symbol.asyncDispose]();

@@ -6,7 +6,7 @@ import type { Resource } from "../../../mod.ts";
 import { kv, router } from "../../../os/mod.ts";
 import { OS_PARTS } from "../../../os/services.ts";
 import { VirtualFiles } from "../../../testing.ts";
-import { eventually, serving } from "../../../testing/conformance/part.ts";
+import { eventually, testServiceOf } from "../../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
 
 const orders = kv("orders", z.number());
@@ -50,7 +50,7 @@ test("muon os does not start with an unknown store", async () => {
 
 test("muon api --api_routed follows the routes", async () => {
   await using cluster = new VirtualCluster();
-  for (const major of [1, 2]) await cluster.start(serving("shop", () => major, `${major}.0.0`));
+  for (const major of [1, 2]) await cluster.start(testServiceOf("shop", () => major, `${major}.0.0`));
   await (await cluster.connect()).use(router).create({ service: "shop", id: "all", version: "^2" });
   const stop = new AbortController();
   const started = Promise.withResolvers<string>();
