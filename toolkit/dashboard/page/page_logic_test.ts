@@ -5,15 +5,15 @@ import type { Edge, SpanView, Trace } from "../model.ts";
 
 // The page is JavaScript for browsers: its types are checked by the tsconfig.json beside it.
 const load = (name: string) => import(`./${name}.js`);
-const { arrange } = await load("layout");
+const { layOutMap } = await load("layout");
 const { labelsOf } = await load("labels");
 const { wireThrough } = await load("wires");
-const { insightsOf, originOf } = await load("insights");
-const { rowsOf, handlerPart } = await load("waterfall");
-const { initial } = await load("form");
-const { commandOf } = await load("call_panel");
+const { insightsOf, failureOriginOf } = await load("insights");
+const { waterfallRowsOf, handlerPart } = await load("waterfall");
+const { initialValueOf } = await load("form");
+const { shellCommandOf } = await load("call_panel");
 const { commonPrefix } = await load("format");
-const { merge, withoutPrefix } = await load("state");
+const { applyUpdate, withoutPrefix } = await load("state");
 
 const edge = (from: string, to: string): Edge => ({ from, to, rate: 1, errors: 0 });
 interface Place {
@@ -25,7 +25,7 @@ interface Place {
 describe("the map", () => {
   test("puts callers to the left of what they call, and leaves a lane for long lines", () => {
     const edges = [edge("", "web"), edge("web", "users"), edge("users", "db"), edge("web", "db")];
-    const { places, routes } = arrange(edges, { node: 80, lane: 30 });
+    const { places, routes } = layOutMap(edges, { node: 80, lane: 30 });
     const columns = ["", "web", "users", "db"].map((id) => places.get(id).column);
     assert.deepEqual(columns, [0, 1, 2, 3]);
     assert.deepEqual(routes.map(({ path }: { path: string[] }) => path.length), [2, 2, 2, 3]);
@@ -51,7 +51,7 @@ describe("the map", () => {
       name,
       at,
     ) => [edge(name, names[(at * 7 + 1) % 60]!), edge(name, names[(at * 3 + 2) % 60]!)]);
-    const { places, height } = arrange(edges.filter(({ from, to }) => from !== to), { node: 40, lane: 12 });
+    const { places, height } = layOutMap(edges.filter(({ from, to }) => from !== to), { node: 40, lane: 12 });
     const columns = Map.groupBy(places.values() as Iterable<Place>, ({ column }) => column);
     for (const column of columns.values()) {
       const sorted = column.toSorted((a, b) => a.y - b.y);
@@ -85,7 +85,7 @@ describe("a request", () => {
         span({ id: "3", parent: "2", start: 100, ms: 3, ...charge }),
       ],
     };
-    const rows = rowsOf(trace);
+    const rows = waterfallRowsOf(trace);
     assert.deepEqual(rows.map(({ depth, start }: { depth: number; start: number }) => [depth, start]), [[
       0,
       0,
@@ -95,7 +95,7 @@ describe("a request", () => {
       { start: 0.25, width: 0.5 },
       "clocks differ: the handler is in the middle",
     );
-    assert.equal(originOf(trace).id, "3");
+    assert.equal(failureOriginOf(trace).id, "3");
   });
 
   test("is a tree also if only its failed calls were recorded, which have no ids", () => {
@@ -105,8 +105,11 @@ describe("a request", () => {
       span({ kind: "client", from: "shop", start: 1, ...charge }),
       span({ start: 2, ...charge }),
     ];
-    assert.deepEqual(rowsOf({ id: "t", spans }).map(({ depth }: { depth: number }) => depth), [0, 1]);
-    assert.equal(originOf({ id: "t", spans }), spans[2]);
+    assert.deepEqual(waterfallRowsOf({ id: "t", spans }).map(({ depth }: { depth: number }) => depth), [
+      0,
+      1,
+    ]);
+    assert.equal(failureOriginOf({ id: "t", spans }), spans[2]);
   });
 });
 
@@ -123,19 +126,24 @@ test("a form begins with defaults, examples and the least that fits", () => {
     required: ["id", "count", "plan", "inner"],
     $defs: { Inner: { type: "object", properties: { on: { type: "boolean" } }, required: ["on"] } },
   };
-  assert.deepEqual(initial(schema, schema), { id: "u1", count: 3, plan: "free", inner: { on: false } });
+  assert.deepEqual(initialValueOf(schema, schema), {
+    id: "u1",
+    count: 3,
+    plan: "free",
+    inner: { on: false },
+  });
 });
 
 test("a call can be copied as a command, quoted for a shell", () => {
   assert.equal(
-    commandOf({ service: "shop.orders", member: "place" }, { user: "it's me", quantity: 2 }),
+    shellCommandOf({ service: "shop.orders", member: "place" }, { user: "it's me", quantity: 2 }),
     `muon call shop.orders place 'user=it'\\''s me' quantity:=2`,
   );
   assert.equal(
-    commandOf({ service: "a", member: "b", node: "4e75" }, { list: [1] }),
+    shellCommandOf({ service: "a", member: "b", node: "4e75" }, { list: [1] }),
     `muon call a b '{"list":[1]}' --node 4e75`,
   );
-  assert.equal(commandOf({ service: "a", member: "b" }, undefined), "muon call a b");
+  assert.equal(shellCommandOf({ service: "a", member: "b" }, undefined), "muon call a b");
 });
 
 test("names share what they begin with, up to a dot", () => {
@@ -147,10 +155,10 @@ test("names share what they begin with, up to a dot", () => {
 
 test("lines on the map stay when nothing flows, until a service leaves", () => {
   const services = (names: readonly string[]) => names.map((name) => ({ name }));
-  const first = merge(undefined, { time: 1, services: services(["a", "b"]), edges: [edge("a", "b")] });
-  const quiet = merge(first, { time: 2, edges: [] });
+  const first = applyUpdate(undefined, { time: 1, services: services(["a", "b"]), edges: [edge("a", "b")] });
+  const quiet = applyUpdate(first, { time: 2, edges: [] });
   assert.deepEqual(quiet.edges, [{ ...edge("a", "b"), rate: 0 }]);
-  assert.deepEqual(merge(quiet, { time: 3, services: services(["a"]), edges: [] }).edges, []);
+  assert.deepEqual(applyUpdate(quiet, { time: 3, services: services(["a"]), edges: [] }).edges, []);
 });
 
 test("a finding about failures gets the error of the last one, and a link to that call", () => {
@@ -161,7 +169,7 @@ test("a finding about failures gets the error of the last one, and a link to tha
     status: "internal",
     start: 1,
   };
-  const state = merge(undefined, {
+  const state = applyUpdate(undefined, {
     time: 1,
     findings: [{
       ok: "warn",
@@ -182,7 +190,7 @@ test("findings begin where a failure began, and one service does not crowd out t
   const failure = (service, name) => (
     { ok: "warn", isUrgent: true, what: `${service} ${name}`, about: { kind: "failure", service, name } }
   );
-  const state = merge(undefined, {
+  const state = applyUpdate(undefined, {
     time: 1,
     edges: [{ from: "", to: "shop", rate: 9, errors: 9 }, { from: "shop", to: "pay", rate: 9, errors: 9 }],
     findings: [
@@ -197,6 +205,6 @@ test("findings begin where a failure began, and one service does not crowd out t
 
 test("names keep their common beginning hidden beside muon os, whose names stay whole", () => {
   const names = ["acme.shop.orders", "acme.shop.users", "muon.kv"];
-  const state = merge(undefined, { time: 1, services: names.map((name) => ({ name })) });
+  const state = applyUpdate(undefined, { time: 1, services: names.map((name) => ({ name })) });
   assert.deepEqual(names.map((name) => withoutPrefix(state, name)), ["orders", "users", "muon.kv"]);
 });
