@@ -117,7 +117,7 @@ export class IdempotencyKeyStore {
     const { clock, entropy } = this.#system;
     const attempt = { ...claimRequest, key: `${ONCE_ID}/${claimRequest.key}`, context, id: uuid(entropy) };
     for (let delay: number = POLL_DELAY.first;; delay = Math.min(2 * delay, POLL_DELAY.longest)) {
-      const { entry, revision } = await this.#read(attempt, context);
+      const { entry, revision } = await this.#readEntry(attempt, context);
       if (entry?.claim === attempt.id) return await this.#confirmClaim(attempt, revision, entry.until!);
       if (entry !== undefined) checkRepeat(entry, claimRequest);
       if (entry?.response !== undefined) {
@@ -149,7 +149,7 @@ export class IdempotencyKeyStore {
     const timer = this.#system.clock.after(maxWait, resolve, { background: false });
     context.waitUntil(
       this.#encodeOutcome(claim, outcome).then(async (value) => {
-        const writtenRevision = await this.#write(claim, value, claim.revision).catch((): undefined =>
+        const writtenRevision = await this.#writeEntry(claim, value, claim.revision).catch((): undefined =>
           undefined
         );
         resolve();
@@ -160,12 +160,15 @@ export class IdempotencyKeyStore {
     timer.cancel();
   }
 
-  async #read(
+  async #readEntry(
     { key }: KeyClaimAttempt,
     call?: StoreCall,
   ): Promise<{ entry: KeyEntry | undefined; revision: number }> {
-    const found = await this.store.use((kv) => kv.get(key), call, `get ${ONCE_ID}`);
-    return { entry: found && decodeStoredValue<KeyEntry>(found.value), revision: found?.revision ?? 0 };
+    const storedEntry = await this.store.use((kv) => kv.get(key), call, `get ${ONCE_ID}`);
+    return {
+      entry: storedEntry && decodeStoredValue<KeyEntry>(storedEntry.value),
+      revision: storedEntry?.revision ?? 0,
+    };
   }
 
   /**
@@ -176,7 +179,7 @@ export class IdempotencyKeyStore {
     if (!attempt.renewsTtl) return;
     const { context } = attempt;
     context.waitUntil(
-      this.#write(attempt, encodeStoredValue(entry), revision).catch((error) => {
+      this.#writeEntry(attempt, encodeStoredValue(entry), revision).catch((error) => {
         context.log.warn("an idempotency key is not renewed, so it expires at its earlier time", { error });
       }),
     );
@@ -191,7 +194,7 @@ export class IdempotencyKeyStore {
     const claimDuration = Math.ceil(timeout) + CLAIM_GRACE_PERIOD;
     const value = encodeStoredValue({ request, input, claim: id, until: expiresAt } satisfies KeyEntry);
     try {
-      return await this.#write({ ...attempt, ttl: attempt.ttl + claimDuration }, value, revision);
+      return await this.#writeEntry({ ...attempt, ttl: attempt.ttl + claimDuration }, value, revision);
     } catch (error) {
       // Remove the claim in the background, because the failed write may have been applied.
       context.waitUntil(this.#retryReplacingClaim(attempt, null));
@@ -252,7 +255,7 @@ export class IdempotencyKeyStore {
    * Writes or deletes the entry of a key. The call's deadline does not apply, because after a timeout it would be
    * unknown whether the write has happened.
    */
-  #write(
+  #writeEntry(
     { key, ttl, context }: KeyClaimAttempt,
     value: Uint8Array | null,
     revision: number,
@@ -269,8 +272,8 @@ export class IdempotencyKeyStore {
     for (const delay of WRITE_RETRY_DELAYS) {
       await sleep(this.#system.clock, delay);
       try {
-        const { entry, revision } = await this.#read(attempt);
-        if (entry?.claim === attempt.id) await this.#write(attempt, value, revision);
+        const { entry, revision } = await this.#readEntry(attempt);
+        if (entry?.claim === attempt.id) await this.#writeEntry(attempt, value, revision);
         return;
       } catch (thrown) {
         error = thrown;

@@ -29,10 +29,10 @@ export const toComparableResource: Resource<ToComparable> = {
     let nextId = 0;
     return (value) => {
       if (typeof value === "symbol") return { symbol: value.description };
-      const visible = isData(value, 0) ? { data: value } : undefined;
-      if (visible !== undefined && !mayHideState(value)) return visible;
+      const visibleData = isData(value, 0) ? { data: value } : undefined;
+      if (visibleData !== undefined && !mayHideState(value)) return visibleData;
       if (!ids.has(value as object)) ids.set(value as object, nextId++);
-      return { ...visible, node: nodeId, id: ids.get(value as object) };
+      return { ...visibleData, node: nodeId, id: ids.get(value as object) };
     };
   },
 };

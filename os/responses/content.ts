@@ -16,13 +16,13 @@ import { describeClass } from "./transparent_class.ts";
  * `groups`. In any other list the order may matter: it may be a path, or begin with the current tenant.
  */
 export function contentTextOfClaims(claims: object): string | undefined {
-  const sorted = Object.entries(claims).map(([name, claim]) => {
+  const sortedClaims = Object.entries(claims).map(([name, claim]) => {
     const list = SCOPE_CLAIMS.test(name) && typeof claim === "string" ? claim.split(" ") : claim;
     const isSet = UNORDERED_CLAIMS.test(name) && Array.isArray(list) &&
       list.every((item) => typeof item === "string");
     return [name, isSet ? list.toSorted() : claim];
   });
-  return contentTextOf(Object.fromEntries(sorted));
+  return contentTextOf(Object.fromEntries(sortedClaims));
 }
 
 /** Returns a text that is the same for equal values in all processes, or `undefined` if the value may have hidden state. */
@@ -40,13 +40,13 @@ export function contentTextOf(value: unknown, depth = 0): string | undefined {
   const fields = isList
     ? Array.from(value as Iterable<unknown>, (item) => ["", item] as const)
     : Object.entries(value);
-  const parts: string[] = [];
+  const textParts: string[] = [];
   for (const [name, field] of fields) {
     const content = contentTextOf(field, depth + 1);
     if (content === undefined) return undefined;
-    parts.push(JSON.stringify(name) + content);
+    textParts.push(JSON.stringify(name) + content);
   }
-  return `${type}(${(isList ? parts : parts.sort()).join()})`;
+  return `${type}(${(isList ? textParts : textParts.sort()).join()})`;
 }
 
 /**

@@ -44,7 +44,7 @@ interface Load {
 export class SharedLoads {
   readonly #clock: Clock;
   readonly #usesPolling: boolean;
-  readonly #running = new Map<string, Load>();
+  readonly #runningLoadsByKey = new Map<string, Load>();
 
   /**
    * @param options `polls`: whether waiting calls poll for the result instead of being woken. On workerd, one request
@@ -70,14 +70,16 @@ export class SharedLoads {
     caller?: CallerFields,
   ): Promise<SharedLoadResult> {
     for (;;) {
-      const runningLoad = this.#running.get(key);
+      const runningLoad = this.#runningLoadsByKey.get(key);
       if (runningLoad === undefined || runningLoad.until <= this.#clock.now()) {
         return await this.#run(key, context, load, caller);
       }
-      const varies = runningLoad.caller?.varies();
-      if (varies !== undefined && caller?.differenceFrom(varies) !== undefined) return { varies };
+      const variedBy = runningLoad.caller?.varies();
+      if (variedBy !== undefined && caller?.differenceFrom(variedBy) !== undefined) {
+        return { varies: variedBy };
+      }
       while (runningLoad.result === undefined && runningLoad.until > this.#clock.now()) {
-        await this.#wait(runningLoad, context.signal);
+        await this.#waitForLoad(runningLoad, context.signal);
       }
       if (typeof runningLoad.result === "object") return runningLoad.result;
     }
@@ -96,11 +98,11 @@ export class SharedLoads {
     };
     const finish = (result: SharedLoadResult | "abandoned"): void => {
       load.result ??= result;
-      if (this.#running.get(key) === load) this.#running.delete(key);
+      if (this.#runningLoadsByKey.get(key) === load) this.#runningLoadsByKey.delete(key);
       for (const wake of load.wakeCallbacks) wake();
     };
     const abandon = (): void => finish("abandoned");
-    this.#running.set(key, load);
+    this.#runningLoadsByKey.set(key, load);
     context.signal.addEventListener("abort", abandon);
     const result = await run();
     context.signal.removeEventListener("abort", abandon);
@@ -108,10 +110,12 @@ export class SharedLoads {
     return result;
   }
 
-  async #wait(load: Load, signal: AbortSignal): Promise<void> {
+  async #waitForLoad(load: Load, signal: AbortSignal): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const ms = this.#usesPolling ? POLL_INTERVAL : Math.max(0, Math.ceil(load.until - this.#clock.now()));
-    const timer = this.#clock.after(ms, resolve, { background: false });
+    const delayMs = this.#usesPolling
+      ? POLL_INTERVAL
+      : Math.max(0, Math.ceil(load.until - this.#clock.now()));
+    const timer = this.#clock.after(delayMs, resolve, { background: false });
     if (!this.#usesPolling) load.wakeCallbacks.add(resolve);
     try {
       await untilAborted(promise, signal);

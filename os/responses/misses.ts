@@ -61,17 +61,26 @@ export class CacheMissTracker {
     for (const [field, value] of identity) digests.set(field, exactDigest(value));
     const lastMiss = this.#lastMisses.get(request);
     const couldHaveHit = lastMiss?.generation === generation && now < lastMiss.expires;
-    const changed = couldHaveHit ? differingFields(lastMiss.digests, digests) : [];
-    const changes = new Map(changed.map((field) => [field, (lastMiss?.changes.get(field) ?? 0) + 1]));
+    const changedFields = couldHaveHit ? differingFields(lastMiss.digests, digests) : [];
+    const changeCountsByField = new Map(
+      changedFields.map((field) => [field, (lastMiss?.changes.get(field) ?? 0) + 1]),
+    );
     this.#lastMisses.delete(request);
-    this.#lastMisses.set(request, { digests, changes, generation, expires: now + this.#ttl });
+    this.#lastMisses.set(request, {
+      digests,
+      changes: changeCountsByField,
+      generation,
+      expires: now + this.#ttl,
+    });
     if (this.#lastMisses.size > MAX_TRACKED_REQUESTS) {
       this.#lastMisses.delete(this.#lastMisses.keys().next().value!);
     }
-    const causes = changed.filter((field) => changes.get(field) === CONSECUTIVE_MISSES_TO_REPORT);
-    if (causes.length === 0) return undefined;
+    const fieldsToReport = changedFields.filter((field) =>
+      changeCountsByField.get(field) === CONSECUTIVE_MISSES_TO_REPORT
+    );
+    if (fieldsToReport.length === 0) return undefined;
     this.#hasReported = true;
     this.#lastMisses.clear();
-    return causes;
+    return fieldsToReport;
   }
 }

@@ -121,12 +121,12 @@ export function once(options: OnceOptions = {}): Interceptor {
       const callerKey = await awaitOptionResult("by", by?.(context));
       // Do not record what `compare` reads. If it takes one cookie from the header, the other cookies must not be
       // compared.
-      const compared = await awaitOptionResult(
+      const comparedValue = await awaitOptionResult(
         "compare",
         CallerReads.of(context).unrecorded(() => compare?.(context)),
       );
       const { owner, proof: comparedMetadata } = ownerOf(context, callerKey);
-      const input = digest(name, call.input, undefined);
+      const inputDigest = digest(name, call.input, undefined);
       // Give the handler at least its full timeout. If it ended at a caller's shorter deadline, the key would be left
       // without a response.
       const handlerTimeout = context.deadline === undefined
@@ -135,12 +135,12 @@ export function once(options: OnceOptions = {}): Interceptor {
       const keyStore = call.use(idempotencyKeys);
       const claimOrResponse = await keyStore.claim(context, {
         key: `${call.service}/${digest(owner, key)}`,
-        input,
-        request: comparedMetadata === undefined ? input : digest(name, call.input, comparedMetadata),
+        input: inputDigest,
+        request: comparedMetadata === undefined ? inputDigest : digest(name, call.input, comparedMetadata),
         caller: callerKey === undefined
           ? new IdempotencyKeyCaller(context, { key, mounted: site.edge || site.web === true })
           : undefined,
-        compared: compared === undefined ? undefined : digest(key, compared),
+        compared: comparedValue === undefined ? undefined : digest(key, comparedValue),
         timeout: Math.min(handlerTimeout, ONCE_DEFAULTS.longest),
         mayRerun: idempotent,
         ttl,
@@ -154,15 +154,15 @@ export function once(options: OnceOptions = {}): Interceptor {
       CallerReads.of(context).beginHandler(context);
       const getAddedMetadata = watchMetadata(context);
       // Let the handler continue if the caller disconnects, because that caller will retry.
-      const detached = context.detach({ timeout: claimOrResponse.timeout });
+      const detachedContext = context.detach({ timeout: claimOrResponse.timeout });
       let output: unknown;
       try {
-        output = await handler(withContext(call, detached));
+        output = await handler(withContext(call, detachedContext));
       } catch (error) {
         await keyStore.end(claimOrResponse, outcomeOfError(error, site, getAddedMetadata()));
         throw error;
       } finally {
-        ((detached as Context & Parent).calls as Detachment).finish();
+        ((detachedContext as Context & Parent).calls as Detachment).finish();
       }
       await keyStore.end(claimOrResponse, { response: { output, ...getAddedMetadata() } });
       return output;

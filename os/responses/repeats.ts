@@ -60,7 +60,7 @@ export class IdempotencyKeyCaller {
   readonly #idempotencyKey: string;
   readonly #tokenScheme: string;
   /** The content of each field, as text. It is captured in the constructor, because the handler may change a value. */
-  readonly #contents = new Map<CallerFieldName, readonly (string | undefined)[]>();
+  readonly #contentsByField = new Map<CallerFieldName, readonly (string | undefined)[]>();
   readonly #sentMetadataDigests: ReadonlyMap<CallerFieldName, string> | undefined;
 
   /**
@@ -103,10 +103,10 @@ export class IdempotencyKeyCaller {
     knownMatches: KnownMatches,
   ): string | undefined {
     if (varies === undefined) return undefined;
-    const matches = (field: CallerFieldName): boolean =>
+    const fieldMatches = (field: CallerFieldName): boolean =>
       (knownMatches.compared && replaced?.includes(field)) ||
       contents.some(([stored, content]) => stored === field && content === this.#contentDigest(field));
-    const differingField = this.#fields.differencesFrom(varies).find((field) => !matches(field));
+    const differingField = this.#fields.differencesFrom(varies).find((field) => !fieldMatches(field));
     if (differingField !== undefined || this.#sentMetadataDigests === undefined || knownMatches.compared) {
       return differingField;
     }
@@ -136,12 +136,14 @@ export class IdempotencyKeyCaller {
 
   /** Adds a content to a field. A field has several contents if two keys of `ctx.values` have the same name. */
   #addContent(field: CallerFieldName, content: string | undefined): void {
-    this.#contents.set(field, [...this.#contents.get(field) ?? [], content]);
+    this.#contentsByField.set(field, [...this.#contentsByField.get(field) ?? [], content]);
   }
 
   #contentDigest(field: CallerFieldName): string | undefined {
-    const contents = this.#contents.get(field);
-    return contents === undefined || contents.includes(undefined) ? undefined : this.#digest(contents);
+    const contents = this.#contentsByField.get(field);
+    return contents === undefined || contents.includes(undefined)
+      ? undefined
+      : this.#saltedDigestOf(contents);
   }
 
   /**
@@ -157,7 +159,7 @@ export class IdempotencyKeyCaller {
     const digests = new Map<CallerFieldName, string>();
     for (const [name, value] of Object.entries(stableMetadataOf(metadata))) {
       const stablePart = stablePartOf(name, value, this.#tokenScheme);
-      if (stablePart !== undefined) digests.set(`metadata ${name}`, this.#digest(stablePart));
+      if (stablePart !== undefined) digests.set(`metadata ${name}`, this.#saltedDigestOf(stablePart));
     }
     return digests;
   }
@@ -166,7 +168,7 @@ export class IdempotencyKeyCaller {
    * Returns a digest that is salted with the idempotency key, so that readers of the store cannot test guessed
    * passwords against it.
    */
-  #digest(value: unknown): string {
+  #saltedDigestOf(value: unknown): string {
     return digest(this.#idempotencyKey, value).slice(0, 32);
   }
 }

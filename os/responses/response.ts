@@ -91,7 +91,7 @@ export function replayResponse(
   if (header.length > 0) context.setHeader(header);
   if (trailer.length > 0) context.setTrailer(trailer);
   if (error === undefined) return output;
-  const thrown = new MuonError(error.status, error.detail, error);
-  if (error.own) withReason(thrown, "outcome_unknown");
-  throw error.inner ? ofCall(thrown) : thrown;
+  const replayedError = new MuonError(error.status, error.detail, error);
+  if (error.own) withReason(replayedError, "outcome_unknown");
+  throw error.inner ? ofCall(replayedError) : replayedError;
 }

@@ -45,17 +45,17 @@ export function createShortcutInterceptor(
   install: (site: ShortcutTarget) => InstalledShortcut,
   unsetOptionRows: HasEditionRows = {},
 ): Interceptor {
-  const rule = "must be the last in the interceptors of a method, so that it bypasses no guard";
+  const ruleText = "must be the last in the interceptors of a method, so that it bypasses no guard";
   const placeholder: Interceptor = () => {
     throw new TypeError(
-      `${name}() ${rule}. It cannot be an interceptor of a service, a subscription or a client`,
+      `${name}() ${ruleText}. It cannot be an interceptor of a service, a subscription or a client`,
     );
   };
   const installShortcut: Shortcut["installShortcut"] = (site) => {
     const { definition, endpoint, implementation } = site;
     const { interceptors = [], kind = "unary" } = endpoint;
     if (interceptors.indexOf(placeholder) < interceptors.length - 1) {
-      throw unsuitableMethodError(site, `${name}() ${rule}`);
+      throw unsuitableMethodError(site, `${name}() ${ruleText}`);
     }
     if (kind !== "unary") throw unsuitableMethodError(site, `${name}() does not work with streams`);
     const { respond, uses, metadata, events } = install(site);

@@ -13,7 +13,7 @@ const METHOD_SIGNATURE = /^[\w$\s]*\(([\w$\s,]*)\)\s*\{/;
 /** Matches the names of local variables, and the parameter of an arrow function. */
 const LOCAL_DECLARATIONS = /(?<=\b(?:const|let)\s+)[\w$]+|(?<=\()[\w$]+(?=\)?\s*=>)/g;
 /** Matches member accesses, and the keys of object literals. */
-const PROPERTIES = /(?<!\.)\.[\w$]+|[{,]\s*[\w$]+\s*:/g;
+const PROPERTY_NAME_PATTERN = /(?<!\.)\.[\w$]+|[{,]\s*[\w$]+\s*:/g;
 /** Matches code that can reach state without naming a variable, and syntax that could hide a variable from the search. */
 const UNANALYZABLE_CODE = /constructor|__proto__|[#/\\"'`]|[^\s -~]/;
 
@@ -30,7 +30,7 @@ const STATELESS_NAMES: ReadonlySet<string> = new Set([
   ..."Array Boolean Date Error JSON Math Number RangeError String TypeError".split(" "),
 ]);
 
-const descriptions = new WeakMap<object, string | undefined>();
+const descriptionsByPrototype = new WeakMap<object, string | undefined>();
 
 /**
  * Returns a text with the names and method sources of a class and its base classes. Returns `undefined` if the class
@@ -38,8 +38,8 @@ const descriptions = new WeakMap<object, string | undefined>();
  */
 export function describeClass(prototype: object | null): string | undefined {
   if (prototype === null || prototype === Object.prototype) return "";
-  if (!descriptions.has(prototype)) descriptions.set(prototype, describe(prototype));
-  return descriptions.get(prototype);
+  if (!descriptionsByPrototype.has(prototype)) descriptionsByPrototype.set(prototype, describe(prototype));
+  return descriptionsByPrototype.get(prototype);
 }
 
 function describe(prototype: object): string | undefined {
@@ -52,9 +52,9 @@ function describe(prototype: object): string | undefined {
     const { value, get } = Object.getOwnPropertyDescriptor(prototype, key)!;
     return sourceOf(get ?? value);
   });
-  const base = describeClass(Object.getPrototypeOf(prototype));
-  if (base === undefined || !members.every(isSelfContained)) return undefined;
-  return JSON.stringify([type.name, members, base]);
+  const baseDescription = describeClass(Object.getPrototypeOf(prototype));
+  if (baseDescription === undefined || !members.every(isSelfContained)) return undefined;
+  return JSON.stringify([type.name, members, baseDescription]);
 }
 
 function sourceOf(member: unknown): string {
@@ -67,7 +67,7 @@ function isSelfContained(source: string): boolean {
   const body = source.slice(signature[0].length).replace(COMMENTS_AND_STRINGS, embeddedCodeOf);
   if (UNANALYZABLE_CODE.test(body)) return false;
   const localNames = new Set([...namesIn(signature[1]!), ...body.match(LOCAL_DECLARATIONS) ?? []]);
-  return namesIn(body.replace(PROPERTIES, " ")).every((name) =>
+  return namesIn(body.replace(PROPERTY_NAME_PATTERN, " ")).every((name) =>
     localNames.has(name) || STATELESS_NAMES.has(name)
   );
 }

@@ -164,7 +164,7 @@ class RingKv implements Kv {
     { isRead, options }: { readonly isRead: boolean; readonly options: KvOptions | undefined },
   ): Promise<T | undefined> {
     if (!this.#members.known) await untilAborted(this.#members.load(), options?.signal);
-    const failures = new Map<string | undefined, number>();
+    const failureCountsByAddress = new Map<string | undefined, number>();
     for (let tries = 0;; tries++) {
       throwIfAborted(options);
       const owner = this.#members.ownerOf(key);
@@ -174,18 +174,18 @@ class RingKv implements Kv {
         if (owner !== undefined) return await call(this.#clientOf(owner));
       } catch (error) {
         if (!(error instanceof MuonError)) throw error;
-        if (error.status === "deadline_exceeded") throw this.#unavailable(error, isRead);
+        if (error.status === "deadline_exceeded") throw this.#unavailableError(error, isRead);
         if (error.status !== "unavailable" && error.status !== "not_found") throw error;
         failure = error;
       }
       const hasMoved = failure?.id === KEY_MOVED_ERROR_ID;
       const isSafeToRetry = isRead || hasMoved || failure === undefined || failure.notProcessed;
-      const failureCount = (failures.get(owner?.address) ?? 0) + (hasMoved ? 0 : 1);
-      failures.set(owner?.address, failureCount);
+      const failureCount = (failureCountsByAddress.get(owner?.address) ?? 0) + (hasMoved ? 0 : 1);
+      failureCountsByAddress.set(owner?.address, failureCount);
       // Fail after a few failed calls to the same member. A member that stops leaves the registry first, whereas a
       // crashed member stays listed for a long time, so waiting is useless.
       if (!isSafeToRetry || failureCount === MAX_FAILURES_PER_MEMBER || tries === RETRY_DELAYS.length) {
-        throw this.#unavailable(failure, isSafeToRetry);
+        throw this.#unavailableError(failure, isSafeToRetry);
       }
       await sleep(this.#clock, RETRY_DELAYS[tries]!, { signal: options?.signal });
     }
@@ -203,12 +203,12 @@ class RingKv implements Kv {
     return client;
   }
 
-  #unavailable(cause: MuonError | undefined, isSafeToRetry: boolean): MuonError {
+  #unavailableError(cause: MuonError | undefined, isSafeToRetry: boolean): MuonError {
     const { name } = this.#definition;
-    const outcome = isSafeToRetry ? "" : ". It is unknown whether the write has happened";
+    const outcomeText = isSafeToRetry ? "" : ". It is unknown whether the write has happened";
     const message = cause === undefined
       ? `${name} has no member: start a service with serveRing, or "muon os" for the ring without a name`
-      : `The member of ${name} that owns the key cannot be used: ${cause.detail}${outcome}`;
+      : `The member of ${name} that owns the key cannot be used: ${cause.detail}${outcomeText}`;
     return new MuonError("unavailable", message, { id: "muon.kv", cause });
   }
 }

@@ -96,10 +96,10 @@ export class RingMembers implements AsyncDisposable {
         return [event];
       },
       changed: (_, records) => {
-        const before = this.#nodes;
+        const previousNodes = this.#nodes;
         this.#nodes = new Map(records.flatMap(({ nodes }) => nodes).map((node) => [node.address, node]));
         this.#addresses = [...this.#nodes.keys()];
-        this.#events?.changed(this.#addresses.filter((address) => !before.has(address)));
+        this.#events?.changed(this.#addresses.filter((address) => !previousNodes.has(address)));
       },
     });
   }

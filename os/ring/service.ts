@@ -97,14 +97,14 @@ function parseMemoryLimit(value: unknown): number {
  * Otherwise the old value would come back when that member leaves.
  */
 class Member implements AsyncDisposable {
-  readonly #ring: string;
+  readonly #ringName: string;
   readonly #context: ResourceContext;
   readonly #shard: Shard;
   readonly #members: RingMembers;
   #lastHeartbeat: { readonly timer: Timer; readonly at: number } | undefined;
 
   constructor(ring: string, context: ResourceContext, limit: number) {
-    this.#ring = ring;
+    this.#ringName = ring;
     this.#context = context;
     context.use(ownRings).add(ring);
     const shard = this.#shard = new Shard(limit, context.system.clock);
@@ -135,12 +135,12 @@ class Member implements AsyncDisposable {
     if (this.#lastHeartbeat === undefined || clock.now() - this.#lastHeartbeat.at > HEARTBEAT.frozen) {
       this.#heartbeat();
     }
-    const owner = this.#members.ownerOf(key)?.address;
-    if (owner !== undefined && owner === address()) return this.#shard;
+    const ownerAddress = this.#members.ownerOf(key)?.address;
+    if (ownerAddress !== undefined && ownerAddress === address()) return this.#shard;
     throw new MuonError(
       "not_found",
-      `The member ${address()} of ${this.#ring} does not own the key; its registry names ${
-        owner ?? "no member"
+      `The member ${address()} of ${this.#ringName} does not own the key; its registry names ${
+        ownerAddress ?? "no member"
       }`,
       { id: KEY_MOVED_ERROR_ID, notProcessed: true },
     );
@@ -161,9 +161,9 @@ class Member implements AsyncDisposable {
 
   #heartbeat(): void {
     const { clock } = this.#context.system;
-    const at = clock.now();
-    if (at - (this.#lastHeartbeat?.at ?? at) > HEARTBEAT.frozen) this.#shard.drop();
+    const now = clock.now();
+    if (now - (this.#lastHeartbeat?.at ?? now) > HEARTBEAT.frozen) this.#shard.drop();
     this.#lastHeartbeat?.timer.cancel();
-    this.#lastHeartbeat = { at, timer: clock.after(HEARTBEAT.every, () => this.#heartbeat()) };
+    this.#lastHeartbeat = { at: now, timer: clock.after(HEARTBEAT.every, () => this.#heartbeat()) };
   }
 }

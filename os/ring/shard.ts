@@ -68,20 +68,20 @@ export class Shard {
       );
     }
     const revision = this.#revision = nextRevision(this.#revision, this.#clock.wall());
-    const old = this.#remove(key);
-    const until = this.#clock.now() + (ttl ?? Infinity);
+    const previousEntry = this.#remove(key);
+    const expiresAt = this.#clock.now() + (ttl ?? Infinity);
     if (value) {
       // Copy the value, because a view would keep the whole received message in memory.
       const entry = {
         key,
         value: new Uint8Array(value),
         revision,
-        until: keepTtl && old ? old.until : until,
+        until: keepTtl && previousEntry ? previousEntry.until : expiresAt,
       };
       this.#evictToFit(sizeOf(entry));
       this.#insert(entry);
-    } else if (value === undefined && old !== undefined) {
-      this.#insert(ttl === undefined ? old : { ...old, until });
+    } else if (value === undefined && previousEntry !== undefined) {
+      this.#insert(ttl === undefined ? previousEntry : { ...previousEntry, until: expiresAt });
     }
     return revision;
   }

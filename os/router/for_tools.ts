@@ -48,8 +48,10 @@ export const routeOfCall: Resource<
     try {
       const entry = await until(deadline.signal, new JsonDocuments(store, `${ROUTES_BUCKET}/`).get(service));
       if (entry === undefined) return [];
-      const pairs = new Map(Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]));
-      return new RouteTable(entry.value).choose(pairs, context.system.random).weights;
+      const metadataByLowerCaseKey = new Map(
+        Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]),
+      );
+      return new RouteTable(entry.value).choose(metadataByLowerCaseKey, context.system.random).weights;
     } catch (error) {
       if (cannotKeepRoutes(error)) return [];
       throw deadline.signal.aborted
@@ -62,17 +64,17 @@ export const routeOfCall: Resource<
 function startOnceStoreExists(context: ResourceContext): MirrorStarter {
   return async (mirror, { bucket, signal }) => {
     context.use(stores).of(bucket).leaveEvents();
-    const load = () =>
+    const loadMirror = () =>
       mirror.load().catch((error) => {
         if (!cannotKeepRoutes(error)) throw error;
         mirror[Symbol.dispose]();
       });
-    if (!await isStoreFileMissing(context, bucket)) return await load();
+    if (!await isStoreFileMissing(context, bucket)) return await loadMirror();
     const loadLater = async () => {
       while (await isStoreFileMissing(context, bucket)) {
         await sleep(context.system.clock, FILE_POLL_INTERVAL, { signal, background: true });
       }
-      if (!signal.aborted) await load();
+      if (!signal.aborted) await loadMirror();
     };
     loadLater().catch((error) => signal.aborted || context.log.warn("cannot read the routes", { error }));
   };

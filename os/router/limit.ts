@@ -130,13 +130,13 @@ function localLimit({ rate, burst }: RateAndBurst, by: LimitKeyFunction | undefi
   const interceptor: Interceptor = (next) => (call) => {
     // Let events pass: a refused event would use up its retries, and become a dead letter.
     if (call.kind === "event" && call.side === "server") return next(call);
-    const admit = (key: string) => {
+    const admitCall = (key: string) => {
       checkKeyLength(key);
       call.use(buckets).take(key);
       return next(call);
     };
     const key = limitKeyOf(call, by);
-    return isPromise(key) ? key.then(admit) : admit(key);
+    return isPromise(key) ? key.then(admitCall) : admitCall(key);
   };
   const needs: InterceptorNeeds = {
     prepareFor({ name: service, subscriptions }, { log }) {

@@ -65,36 +65,36 @@ export class LoadMeter {
           ceiling: roundWeight(ceiling / 2),
         }];
       }
-      const measured = measure(before, sample);
+      const measurement = measureLoad(before, sample);
       // Also count a node as busy if it has recently missed samples: on a crowded machine, a node can be overloaded
       // while it uses less than `MIN_BUSY_UTILIZATION` of a core.
-      isAnyNodeBusy ||= measured !== undefined &&
-        (measured.utilization >= MIN_BUSY_UTILIZATION || ceiling < 1);
-      const capacity = measured && ((previousCapacity ?? measured.capacity) + measured.capacity) / 2;
+      isAnyNodeBusy ||= measurement !== undefined &&
+        (measurement.utilization >= MIN_BUSY_UTILIZATION || ceiling < 1);
+      const capacity = measurement && ((previousCapacity ?? measurement.capacity) + measurement.capacity) / 2;
       return [sample.node, { sample, capacity, ceiling: ceiling < 1 ? 2 * ceiling : undefined }];
     }));
     const nodes = [...this.#nodes.values()];
     if (!isAnyNodeBusy) { for (const node of nodes) node.capacity = undefined; }
     const capacities = nodes.flatMap(({ capacity }) => capacity ?? []).sort((a, b) => a - b);
     if (capacities.length < 2 && nodes.every(({ ceiling }) => ceiling === undefined)) return undefined;
-    const median = capacities[capacities.length >> 1] ?? 1;
-    const weightOf = ({ capacity = median, ceiling = Infinity }: NodeMeasurements) =>
-      roundWeight(Math.min(ceiling, capacity / median));
+    const medianCapacity = capacities[capacities.length >> 1] ?? 1;
+    const weightOf = ({ capacity = medianCapacity, ceiling = Infinity }: NodeMeasurements) =>
+      roundWeight(Math.min(ceiling, capacity / medianCapacity));
     return { weights: Object.fromEntries(Array.from(this.#nodes, ([id, node]) => [id, weightOf(node)])) };
   }
 }
 
-function measure(before: LoadSample | undefined, { stats, at }: LoadSample) {
+function measureLoad(before: LoadSample | undefined, { stats, at }: LoadSample) {
   if (before?.stats?.cpu === undefined || stats?.cpu === undefined) return undefined;
-  const seconds = (at - before.at) / 1_000;
-  const calls = stats.requests - stats.inflight - (before.stats.requests - before.stats.inflight);
-  const utilization = (stats.cpu - before.stats.cpu) / seconds;
+  const elapsedSeconds = (at - before.at) / 1_000;
+  const finishedCallCount = stats.requests - stats.inflight - (before.stats.requests - before.stats.inflight);
+  const utilization = (stats.cpu - before.stats.cpu) / elapsedSeconds;
   // Skip the sample if there are too few calls, or if the counters have gone down, as happens when a node restarts with
   // the same id.
-  if (calls < MIN_CALLS_PER_SAMPLE || !(utilization > 0)) return undefined;
+  if (finishedCallCount < MIN_CALLS_PER_SAMPLE || !(utilization > 0)) return undefined;
   // Count failed calls as extra load: a node that fails every call needs little CPU, and must not attract more calls.
-  const failureRate = Math.max(0, stats.errors - before.stats.errors) / calls;
-  return { utilization, capacity: calls / seconds / (utilization + failureRate) };
+  const failureRate = Math.max(0, stats.errors - before.stats.errors) / finishedCallCount;
+  return { utilization, capacity: finishedCallCount / elapsedSeconds / (utilization + failureRate) };
 }
 
 /**
@@ -117,7 +117,7 @@ async function reportLoads(
   signal: AbortSignal,
 ): Promise<void> {
   const loads = new JsonDocuments<Load>(use(stores).of(LOADS_BUCKET), `${LOADS_BUCKET}/`);
-  const meters = new Map<string, LoadMeter>();
+  const metersByService = new Map<string, LoadMeter>();
   const measureAll = async () => {
     const muonNodes = registeredNodesOf(await recordsOf(registry, { signal })).filter(({ node }) =>
       node.metadata.server === "muon"
@@ -130,10 +130,10 @@ async function reportLoads(
       async (registeredNode) => ({ ...await statsOf(caller, registeredNode, signal), at: clock.now() }),
     );
     const services = Map.groupBy(samples, ({ service }) => service);
-    for (const service of meters.keys()) if (!services.has(service)) meters.delete(service);
+    for (const service of metersByService.keys()) if (!services.has(service)) metersByService.delete(service);
     await Promise.all(Array.from(services, async ([service, samples]) => {
-      if (!meters.has(service)) meters.set(service, new LoadMeter());
-      const load = meters.get(service)!.add(samples);
+      if (!metersByService.has(service)) metersByService.set(service, new LoadMeter());
+      const load = metersByService.get(service)!.add(samples);
       if (load !== undefined && !signal.aborted) await loads.write(service, load, { ttl: LOAD_TTL });
     }));
   };

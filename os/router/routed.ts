@@ -34,16 +34,16 @@ export class Routing implements Disposable {
    */
   loading: Promise<void> | undefined;
   readonly #context: ResourceContext;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #tables: Mirror<RouteTable>;
-  readonly #loads: Mirror<{ readonly weights: readonly Weight[]; readonly expires: number }>;
+  readonly #loadsMirror: Mirror<{ readonly weights: readonly Weight[]; readonly expires: number }>;
 
-  constructor(context: ResourceContext, start: MirrorStarter = (mirror) => mirror.load()) {
+  constructor(context: ResourceContext, start: MirrorStarter = (createMirror) => createMirror.load()) {
     this.#context = context;
-    const mirror = <T>(bucket: string, parse: (value: unknown) => T) =>
+    const createMirror = <T>(bucket: string, parse: (value: unknown) => T) =>
       new Mirror(context, { store: context.use(stores).of(bucket), prefix: `${bucket}/`, parse });
-    this.#tables = mirror(ROUTES_BUCKET, (value) => new RouteTable(value));
-    this.#loads = mirror(LOADS_BUCKET, (value) => {
+    this.#tables = createMirror(ROUTES_BUCKET, (value) => new RouteTable(value));
+    this.#loadsMirror = createMirror(LOADS_BUCKET, (value) => {
       const byNode = weightsOf(value);
       const weight: Weight = {
         name: `${WEIGHT_NAME_PREFIX}load`,
@@ -53,17 +53,17 @@ export class Routing implements Disposable {
       // Track the expiry locally, because a store that is down cannot report that the entry has expired.
       return { weights: [weight], expires: context.system.clock.now() + LOAD_TTL };
     });
-    (this.loading = this.#load(start)).catch(() => {});
+    (this.loading = this.#loadMirrors(start)).catch(() => {});
   }
 
-  async #load(start: MirrorStarter): Promise<void> {
+  async #loadMirrors(start: MirrorStarter): Promise<void> {
     using deadline = deadlineIn(this.#context.system.clock, INITIAL_LOAD_TIMEOUT);
-    const { signal } = this.#closing;
-    const started = [
+    const { signal } = this.#closeController;
+    const mirrorStarts = [
       start(this.#tables, { bucket: ROUTES_BUCKET, signal }),
-      start(this.#loads, { bucket: LOADS_BUCKET, signal }),
+      start(this.#loadsMirror, { bucket: LOADS_BUCKET, signal }),
     ];
-    await until(deadline.signal, Promise.all(started)).catch((error) => {
+    await until(deadline.signal, Promise.all(mirrorStarts)).catch((error) => {
       if (cannotKeepRoutes(error)) throw error;
       this.#context.log.warn("cannot read the routes; calls go to all versions until the store responds", {
         error: deadline.signal.aborted ? `no response within ${INITIAL_LOAD_TIMEOUT} ms` : error,
@@ -79,7 +79,7 @@ export class Routing implements Disposable {
     call.weights &&= call.weights.filter(({ name }) => !name.startsWith(WEIGHT_NAME_PREFIX));
     const table = this.#tables.entries.get(call.service);
     if (table !== undefined) addWeights(call, table.choose(call.metadata, random).weights);
-    const load = this.#loads.entries.get(call.service);
+    const load = this.#loadsMirror.entries.get(call.service);
     if (load !== undefined && clock.now() < load.expires) addWeights(call, load.weights);
     return call;
   }
@@ -96,9 +96,9 @@ export class Routing implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#closing.abort();
+    this.#closeController.abort();
     this.#tables[Symbol.dispose]();
-    this.#loads[Symbol.dispose]();
+    this.#loadsMirror[Symbol.dispose]();
   }
 }
 

@@ -51,13 +51,13 @@ export class StoreRouter implements Router {
   readonly #context: ResourceContext;
   readonly #routes: JsonDocuments<readonly Route[]>;
   readonly #loads: JsonDocuments<Load>;
-  readonly #changes: ChangeRecorder;
+  readonly #changeRecorder: ChangeRecorder;
 
   constructor(context: ResourceContext) {
     this.#context = context;
     this.#routes = new JsonDocuments(context.use(stores).of(ROUTES_BUCKET), `${ROUTES_BUCKET}/`);
     this.#loads = new JsonDocuments(context.use(stores).of(LOADS_BUCKET), `${LOADS_BUCKET}/`);
-    this.#changes = new ChangeRecorder(context, {
+    this.#changeRecorder = new ChangeRecorder(context, {
       store: context.use(stores).of(ROUTES_BUCKET),
       topic: routeChanged,
     });
@@ -66,7 +66,7 @@ export class StoreRouter implements Router {
   async create(input: NewRoute, authorOptions?: AuthorOptions): Promise<void> {
     const { before, ...route } = checked(NEW_ROUTE_SCHEMA, input, "route");
     const { service } = route;
-    await this.#change({ ...route, ...authorOptions }, (routes) => {
+    await this.#changeRoutes({ ...route, ...authorOptions }, (routes) => {
       if (routes.some(({ id }) => id === route.id)) {
         throw new MuonError("already_exists", `${service} already has a route "${route.id}": update it`, {
           id: ROUTES_BUCKET,
@@ -96,7 +96,7 @@ export class StoreRouter implements Router {
 
   async update(input: Route, authorOptions?: AuthorOptions): Promise<void> {
     const route = checked(ROUTE_SCHEMA, input, "route");
-    await this.#change(
+    await this.#changeRoutes(
       { ...route, ...authorOptions },
       (routes) => routes.with(indexOf(routes, route), route),
     );
@@ -104,7 +104,10 @@ export class StoreRouter implements Router {
 
   async delete(input: RouteKey, authorOptions?: AuthorOptions): Promise<void> {
     const key = checked(ROUTE_KEY_SCHEMA, routeKeyOf(input), "key");
-    await this.#change({ ...key, ...authorOptions }, (routes) => routes.toSpliced(indexOf(routes, key), 1));
+    await this.#changeRoutes(
+      { ...key, ...authorOptions },
+      (routes) => routes.toSpliced(indexOf(routes, key), 1),
+    );
   }
 
   async search(query?: { readonly service?: string }): Promise<readonly Route[]> {
@@ -146,21 +149,29 @@ export class StoreRouter implements Router {
   }
 
   /** Changes the routes of a service, and retries if another writer has changed them meanwhile. */
-  async #change(
+  async #changeRoutes(
     { service, id, author }: RouteKey & AuthorOptions,
     change: (routes: readonly Route[]) => readonly Route[],
   ): Promise<void> {
     for (;;) {
       const { value = [], revision = 0 } = await this.#routes.get(service) ?? {};
       const routes = change(value);
-      const [before, after] = [value, routes].map((list) => list.find((route) => route.id === id));
-      const action = before === undefined
+      const [routeBefore, routeAfter] = [value, routes].map((list) => list.find((route) => route.id === id));
+      const action = routeBefore === undefined
         ? "route.created"
-        : after === undefined
+        : routeAfter === undefined
         ? "route.deleted"
         : "route.updated";
       const step = this.#routes.step(service, routes.length === 0 ? null : routes, { revision });
-      if (await this.#changes.commit(step, { action, id, author, before, after })) return;
+      if (
+        await this.#changeRecorder.commit(step, {
+          action,
+          id,
+          author,
+          before: routeBefore,
+          after: routeAfter,
+        })
+      ) return;
     }
   }
 }

@@ -134,7 +134,7 @@ export function optional(field: Field): Field {
  */
 export function fields<T>(fieldsByName: { readonly [K in keyof T]-?: Field }): StandardSchemaV1<T> {
   const entries = Object.entries<Field>(fieldsByName);
-  const json = () => ({
+  const toJsonSchema = () => ({
     type: "object",
     properties: Object.fromEntries(entries.map(([name, field]) => [name, field.json])),
     required: entries.filter(([, field]) => !field.optional).map(([name]) => name),
@@ -144,7 +144,7 @@ export function fields<T>(fieldsByName: { readonly [K in keyof T]-?: Field }): S
     "~standard": {
       version: 1,
       vendor: "muon",
-      jsonSchema: { input: json, output: json },
+      jsonSchema: { input: toJsonSchema, output: toJsonSchema },
       validate(input) {
         const object = input ?? {};
         if (!isObject(object)) return { issues: [{ message: "must be an object" }] };
@@ -159,8 +159,8 @@ export function fields<T>(fieldsByName: { readonly [K in keyof T]-?: Field }): S
         for (const [name, field] of entries) {
           if (field.accepts(object[name])) value[name] = object[name];
           else if (!field.optional || (object[name] ?? null) !== null) {
-            const missing = object[name] === undefined ? "is missing; it " : "";
-            issues.push({ path: [name], message: `${missing}must be ${field.expected}` });
+            const missingText = object[name] === undefined ? "is missing; it " : "";
+            issues.push({ path: [name], message: `${missingText}must be ${field.expected}` });
           }
         }
         return issues.length === 0 ? { value: value as T } : { issues };

@@ -92,11 +92,11 @@ export function backgroundResource(
   return {
     name,
     open(context) {
-      const closing = new AbortController();
-      work(context, closing.signal).catch((error) =>
+      const closeController = new AbortController();
+      work(context, closeController.signal).catch((error) =>
         context.log.error("background work has ended", { resource: name, error })
       );
-      return closing;
+      return closeController;
     },
     close: (closing) => closing.abort(),
   };
@@ -111,12 +111,12 @@ const REMOTE_PARTS = ["event", "log", "monitor", "router", "trace"] as const;
  * @throws {TypeError} If the setting lists an unknown part.
  */
 export function usesService({ setting }: ResourceContext, part: typeof REMOTE_PARTS[number]): boolean {
-  const listed = setting("os_services", "").split(/[\s,]+/).filter((name) => name !== "");
-  const unknown = listed.find((name) =>
+  const listedNames = setting("os_services", "").split(/[\s,]+/).filter((name) => name !== "");
+  const unknownName = listedNames.find((name) =>
     name !== "all" && !REMOTE_PARTS.some((remotePart) => remotePart === name)
   );
-  if (unknown === undefined) return listed.includes(part) || listed.includes("all");
+  if (unknownName === undefined) return listedNames.includes(part) || listedNames.includes("all");
   throw new TypeError(
-    `The setting os_services must be "all" or a list of ${REMOTE_PARTS.join(", ")}: it has "${unknown}"`,
+    `The setting os_services must be "all" or a list of ${REMOTE_PARTS.join(", ")}: it has "${unknownName}"`,
   );
 }

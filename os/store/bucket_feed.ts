@@ -40,7 +40,7 @@ export class BucketFeed {
   readonly #endController = new AbortController();
   readonly #session: WatchSession;
   /** The subscribed watches, by prefix. */
-  readonly #subscribers = new Map<string, Set<FeedSubscriber>>();
+  readonly #subscribersByPrefix = new Map<string, Set<FeedSubscriber>>();
   /**
    * The lengths of all prefixes that have been watched, so that the watches of a key can be looked up by its
    * beginnings.
@@ -72,9 +72,9 @@ export class BucketFeed {
 
   /** Returns the prefixes that are currently watched, or `undefined` if there are more than `limit`. */
   watched(limit: number): Pick<FeedSubscriber, "prefix" | "exact">[] | undefined {
-    if (this.#subscribers.size > limit) return undefined;
+    if (this.#subscribersByPrefix.size > limit) return undefined;
     return Array.from(
-      this.#subscribers,
+      this.#subscribersByPrefix,
       ([prefix, group]) => ({ prefix, exact: [...group].every(({ exact }) => exact) }),
     );
   }
@@ -102,7 +102,7 @@ export class BucketFeed {
       }
     }
     for (const [subscriber, backlog] of backlogs) {
-      if (backlog >= MAX_BACKLOG_KEYS) this.#remove(subscriber);
+      if (backlog >= MAX_BACKLOG_KEYS) this.#removeSubscriber(subscriber);
       subscriber.session.wake();
     }
     this.#currentRead!.resolve();
@@ -126,8 +126,11 @@ export class BucketFeed {
   add(subscriber: FeedSubscriber): void {
     const { prefix, session } = subscriber;
     this.#prefixLengths.add(prefix.length);
-    this.#subscribers.set(prefix, (this.#subscribers.get(prefix) ?? new Set()).add(subscriber));
-    session.signal.addEventListener("abort", () => this.#remove(subscriber));
+    this.#subscribersByPrefix.set(
+      prefix,
+      (this.#subscribersByPrefix.get(prefix) ?? new Set()).add(subscriber),
+    );
+    session.signal.addEventListener("abort", () => this.#removeSubscriber(subscriber));
   }
 
   /**
@@ -136,7 +139,9 @@ export class BucketFeed {
    */
   take(subscriber: FeedSubscriber): KeyChange[] | undefined {
     if (this.#failure !== undefined) throw this.#failure.error;
-    if (this.signal.aborted || !this.#subscribers.get(subscriber.prefix)?.has(subscriber)) return undefined;
+    if (this.signal.aborted || !this.#subscribersByPrefix.get(subscriber.prefix)?.has(subscriber)) {
+      return undefined;
+    }
     const changes = [...subscriber.changes.values()];
     subscriber.changes.clear();
     return changes;
@@ -149,22 +154,22 @@ export class BucketFeed {
     this.#endController.abort();
     this.#currentRead?.resolve();
     this.#nextRead.resolve();
-    for (const group of this.#subscribers.values()) for (const { session } of group) session.wake();
+    for (const group of this.#subscribersByPrefix.values()) for (const { session } of group) session.wake();
   }
 
-  #remove(subscriber: FeedSubscriber): void {
-    const group = this.#subscribers.get(subscriber.prefix);
+  #removeSubscriber(subscriber: FeedSubscriber): void {
+    const group = this.#subscribersByPrefix.get(subscriber.prefix);
     subscriber.changes.clear();
     group?.delete(subscriber);
-    if (group?.size === 0) this.#subscribers.delete(subscriber.prefix);
-    if (this.#subscribers.size === 0) this.end();
+    if (group?.size === 0) this.#subscribersByPrefix.delete(subscriber.prefix);
+    if (this.#subscribersByPrefix.size === 0) this.end();
   }
 
   #subscribersOf(key: string): FeedSubscriber[] {
     const subscribers: FeedSubscriber[] = [];
     for (const length of this.#prefixLengths) {
       if (length > key.length) continue;
-      for (const subscriber of this.#subscribers.get(key.slice(0, length)) ?? []) {
+      for (const subscriber of this.#subscribersByPrefix.get(key.slice(0, length)) ?? []) {
         if (!subscriber.exact || length === key.length) subscribers.push(subscriber);
       }
     }

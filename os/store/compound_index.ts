@@ -58,7 +58,7 @@ export interface IndexPlanOptions {
 }
 
 type Search = Omit<DbFilter, "table"> & Partial<DbQuery>;
-type Equality = Extract<DbCondition, { readonly in: unknown }>;
+type EqualityCondition = Extract<DbCondition, { readonly in: unknown }>;
 
 /** Whether a value is a list of two or three different field names, as a compound index needs. */
 export function isCompoundFieldList(fields: unknown): fields is readonly string[] {
@@ -126,7 +126,7 @@ function planOf(
   const usedConditions: DbCondition[] = [];
   let combinations: DbValue[][] = [[]];
   for (const field of fields.slice(0, -1)) {
-    const equality = where.find((condition): condition is Equality =>
+    const equality = where.find((condition): condition is EqualityCondition =>
       condition.field === field && "in" in condition
     );
     if (equality === undefined || combinations.length * equality.in.length > MAX_RANGES) return undefined;
@@ -145,16 +145,16 @@ function planOf(
     (order === undefined
       ? lastFieldCondition !== undefined && "in" in lastFieldCondition
       : order.field === lastField && isWhole(after?.value ?? null));
-  const descending = isOrdered && order?.descending === true;
-  const lastFieldRanges = lastFieldRangesOf(lastFieldCondition, descending).flatMap((range) => {
+  const isDescending = isOrdered && order?.descending === true;
+  const lastFieldRanges = lastFieldRangesOf(lastFieldCondition, isDescending).flatMap((range) => {
     if (!isOrdered || after === undefined) return range;
-    return order === undefined ? { ...range, afterKey: after.key } : restOfRange(range, after, descending);
+    return order === undefined ? { ...range, afterKey: after.key } : restOfRange(range, after, isDescending);
   });
   return {
     fields,
     ranges: combinations.flatMap((equal) => lastFieldRanges.map((range) => ({ equal, ...range }))),
     isOrdered,
-    descending,
+    descending: isDescending,
     rest: where.filter((condition) =>
       condition !== lastFieldCondition && !usedConditions.includes(condition)
     ),

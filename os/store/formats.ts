@@ -109,18 +109,20 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
    * The markers that have been needed so far, by key. They are created lazily, because on the edge each request opens
    * the store, and most need no marker.
    */
-  readonly #markers = new Map<string, Marker>();
-  readonly #layoutMarkers: readonly Marker[];
+  readonly #markersByKey = new Map<string, FormatMarker>();
+  readonly #layoutMarkers: readonly FormatMarker[];
 
   constructor(kv: Kv, options: FormatCheckOptions) {
     this.#kv = kv;
     this.#options = options;
     this.dump = kv.dump && ((options) => this.#dump(options));
-    this.#layoutMarkers = STORES_WITH_LAYOUT_MARKER.includes(kv.name) ? [this.#marker(LAYOUT_MARKER)] : [];
+    this.#layoutMarkers = STORES_WITH_LAYOUT_MARKER.includes(kv.name)
+      ? [this.#getOrCreateMarker(LAYOUT_MARKER)]
+      : [];
   }
 
   readonly get = (key: string, options?: KvOptions): Promise<KvEntry | undefined> =>
-    this.#check(key, options)?.then(() => this.#kv.get(key, options)) ?? this.#kv.get(key, options);
+    this.#checkMarkers(key, options)?.then(() => this.#kv.get(key, options)) ?? this.#kv.get(key, options);
 
   readonly commit = (steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> => {
     for (const { key } of steps) {
@@ -167,8 +169,8 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
 
   #commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     for (const { key } of steps) {
-      const checking = this.#check(key, options);
-      if (checking !== undefined) return checking.then(() => this.#commit(steps, options));
+      const pendingCheck = this.#checkMarkers(key, options);
+      if (pendingCheck !== undefined) return pendingCheck.then(() => this.#commit(steps, options));
     }
     return this.#kv.commit(steps, options);
   }
@@ -189,38 +191,40 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   }
 
   async *#dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    for (const marker of MARKER_KEYS) await this.#check(marker.slice(0, -MARKER_NAME.length), options);
+    for (const markerKey of MARKER_KEYS) {
+      await this.#checkMarkers(markerKey.slice(0, -MARKER_NAME.length), options);
+    }
     for await (const entry of this.#kv.dump!(options)) if (!this.#recordIfMarker(entry)) yield entry;
   }
 
   async *#list(prefix: string, options?: KvListOptions): AsyncGenerator<KvEntry, void> {
-    await this.#check(prefix, options);
+    await this.#checkMarkers(prefix, options);
     for await (const entry of this.#kv.list(prefix, options)) {
-      if (this.#recordIfMarker(entry)) await this.#check(prefix, options);
+      if (this.#recordIfMarker(entry)) await this.#checkMarkers(prefix, options);
       else yield entry;
     }
   }
 
   async *#watch(prefix: string, { signal, exact }: KvWatchOptions = {}): AsyncGenerator<KvChange, void> {
     const markers = this.#markersOf(prefix);
-    const end = new AbortController();
-    const stop = (): void => end.abort();
+    const watchController = new AbortController();
+    const stop = (): void => watchController.abort();
     signal?.addEventListener("abort", stop);
-    for (const { watches } of markers) watches.add(end);
+    for (const { watches } of markers) watches.add(watchController);
     try {
-      await this.#check(prefix, { signal });
+      await this.#checkMarkers(prefix, { signal });
       signal?.throwIfAborted();
-      for await (const change of this.#kv.watch(prefix, { signal: end.signal, exact })) {
-        const visible = this.#withoutMarkers(change);
-        if (end.signal.aborted) break;
-        if (visible !== undefined) yield visible;
+      for await (const change of this.#kv.watch(prefix, { signal: watchController.signal, exact })) {
+        const visibleChange = this.#withoutMarkers(change);
+        if (watchController.signal.aborted) break;
+        if (visibleChange !== undefined) yield visibleChange;
       }
-      end.signal.throwIfAborted();
+      watchController.signal.throwIfAborted();
     } catch (error) {
-      if (!signal?.aborted) throw end.signal.reason ?? error;
+      if (!signal?.aborted) throw watchController.signal.reason ?? error;
     } finally {
       signal?.removeEventListener("abort", stop);
-      for (const { watches } of markers) watches.delete(end);
+      for (const { watches } of markers) watches.delete(watchController);
     }
   }
 
@@ -239,43 +243,44 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
   /** Returns whether an entry is a format marker, and if so, records its value. */
   #recordIfMarker(entry: KvEntry): boolean {
     if (!MARKER_KEYS.has(entry.key)) return false;
-    this.#marker(entry.key).update(entry);
+    this.#getOrCreateMarker(entry.key).update(entry);
     return true;
   }
 
-  #marker(key: string): Marker {
-    let marker = this.#markers.get(key);
+  #getOrCreateMarker(key: string): FormatMarker {
+    let marker = this.#markersByKey.get(key);
     if (marker === undefined) {
       const isLayout = key === LAYOUT_MARKER;
-      const content = isLayout ? "entries" : DATA_NAMES_BY_PREFIX[key.slice(0, -MARKER_NAME.length)];
-      marker = new Marker(this.#kv, {
+      const dataName = isLayout ? "entries" : DATA_NAMES_BY_PREFIX[key.slice(0, -MARKER_NAME.length)];
+      marker = new FormatMarker(this.#kv, {
         ...this.#options,
         key,
         known: isLayout ? this.#kv.format : undefined,
-        what: `the ${content} in the store ${this.#options.url}`,
+        what: `the ${dataName} in the store ${this.#options.url}`,
       });
-      this.#markers.set(key, marker);
+      this.#markersByKey.set(key, marker);
     }
     return marker;
   }
 
-  #markersOf(key: string): readonly Marker[] {
+  #markersOf(key: string): readonly FormatMarker[] {
     if (!key.startsWith("muon.")) return this.#layoutMarkers;
     // All prefixes of the outbox share one marker.
     const lookupKey = key.startsWith("muon.outbox.") ? "muon.outbox/" : key;
     const prefix = MARKED_PREFIXES.find((candidate) => lookupKey.startsWith(candidate));
     return prefix === undefined
       ? this.#layoutMarkers
-      : [...this.#layoutMarkers, this.#marker(prefix + MARKER_NAME)];
+      : [...this.#layoutMarkers, this.#getOrCreateMarker(prefix + MARKER_NAME)];
   }
 
   /**
    * Checks the markers that apply to a key. Returns no promise if the key is already known to be usable. A marker's own
    * key is always usable, because its reader may be a newer version.
    */
-  #check(key: string, options?: KvOptions): Promise<void> | undefined {
+  #checkMarkers(key: string, options?: KvOptions): Promise<void> | undefined {
     const marker = this.#markersOf(key).find((candidate) => !candidate.usable && candidate.key !== key);
-    return marker && untilAborted(marker.check(), options?.signal).then(() => this.#check(key, options));
+    return marker &&
+      untilAborted(marker.check(), options?.signal).then(() => this.#checkMarkers(key, options));
   }
 }
 
@@ -286,7 +291,7 @@ type MarkerOptions = FormatCheckOptions & {
 };
 
 /** The state of one format marker, as this process last read it. */
-class Marker {
+class FormatMarker {
   /** The running watches of the marker's data. If the format becomes a newer one, they are aborted with the error. */
   readonly watches = new Set<AbortController>();
   readonly #kv: Kv;
@@ -304,7 +309,7 @@ class Marker {
     return this.#options.key;
   }
 
-  /** Whether {@link Marker.check} would have to read the store. */
+  /** Whether {@link FormatMarker.check} would have to read the store. */
   get needsRead(): boolean {
     return !this.#hasBeenRead && this.#isolateCache?.get() === undefined;
   }
@@ -350,14 +355,14 @@ class Marker {
       timeout.abort(new MuonError("unavailable", message, { id: "muon.kv" }));
     });
     try {
-      const recent = this.#isolateCache;
-      const cached = recent?.get();
+      const isolateCache = this.#isolateCache;
+      const cached = isolateCache?.get();
       const entry = cached ? cached.value : await this.#kv.get(key, {
         signal: timeout.signal,
         routine: this.#hasBeenRead,
         poll: this.#hasBeenRead,
       });
-      if (cached === undefined) recent?.set(entry);
+      if (cached === undefined) isolateCache?.set(entry);
       this.update(entry);
     } catch (error) {
       // Ignore a denied read, because an account may be limited to its own keys.

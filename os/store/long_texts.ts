@@ -27,11 +27,11 @@ const LONG_TEXTS_DETAIL_TYPE = "muon.db.LongTexts";
  */
 export function longTextsError({ table, field }: DbField, fullKeys: readonly string[]): MuonError {
   const keys = fullKeys.slice(0, MAX_REPORTED_KEYS).map((key) => key.slice(table.length + 1));
-  const list = JSON.stringify(keys) + (keys.length < fullKeys.length ? ", and more" : "");
+  const keysText = JSON.stringify(keys) + (keys.length < fullKeys.length ? ", and more" : "");
   return new MuonError(
     "failed_precondition",
     `The field ${field} of the table ${table} cannot get an index, because it has more than ${MAX_INDEXED_BYTES} bytes ` +
-      `in the rows with these keys: ${list}. No row was changed. Shorten these texts, or delete the rows`,
+      `in the rows with these keys: ${keysText}. No row was changed. Shorten these texts, or delete the rows`,
     { id: "muon.db", details: [{ type: LONG_TEXTS_DETAIL_TYPE, value: { table, field, keys } }] },
   );
 }

@@ -21,8 +21,13 @@ export class MemoryUniqueIndex implements DbField {
     this.field = field;
     const byValue = Map.groupBy(rows, (row) => this.#valueOf(row));
     byValue.delete(null);
-    const groups = [...byValue.values()].filter((group) => group.length > 1);
-    if (groups.length > 0) throw notUniqueError(this, groups.map((group) => group.map(({ key }) => key)));
+    const duplicateGroups = [...byValue.values()].filter((group) => group.length > 1);
+    if (duplicateGroups.length > 0) {
+      throw notUniqueError(
+        this,
+        duplicateGroups.map((group) => group.map(({ key }) => key)),
+      );
+    }
     for (const row of rows) this.add(row);
   }
 
@@ -38,11 +43,11 @@ export class MemoryUniqueIndex implements DbField {
       const value = this.#valueOf(step);
       writtenValues.set(step.key, value);
       if (value === null) continue;
-      const holder = newHolders.get(value) ?? this.#keysByValue.get(value) ?? step.key;
-      const stillHoldsValue = writtenValues.has(holder)
-        ? writtenValues.get(holder) === value
-        : isAlive(holder);
-      if (holder !== step.key && stillHoldsValue) throw duplicateError(this);
+      const holderKey = newHolders.get(value) ?? this.#keysByValue.get(value) ?? step.key;
+      const stillHoldsValue = writtenValues.has(holderKey)
+        ? writtenValues.get(holderKey) === value
+        : isAlive(holderKey);
+      if (holderKey !== step.key && stillHoldsValue) throw duplicateError(this);
       newHolders.set(value, step.key);
     }
   }

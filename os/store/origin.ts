@@ -47,7 +47,7 @@ export class StoreOriginCheck {
   readonly #store: WithOrigin;
   readonly #options: StoreOriginCheckOptions;
   #firstOrigin: number | undefined;
-  #reading: Promise<void> | undefined;
+  #pendingRead: Promise<void> | undefined;
   #isLost = false;
 
   /** Starts to read the origin periodically in the background. */
@@ -59,7 +59,7 @@ export class StoreOriginCheck {
 
   /** Reads the origin now. Never rejects: while the store is unreachable, the last result stays valid. */
   refresh(): Promise<void> {
-    return this.#reading ??= this.#read().finally(() => this.#reading = undefined);
+    return this.#pendingRead ??= this.#readOrigin().finally(() => this.#pendingRead = undefined);
   }
 
   /**
@@ -73,7 +73,7 @@ export class StoreOriginCheck {
     throw new MuonError("data_loss", message, { id: "muon.kv" });
   }
 
-  async #read(): Promise<void> {
+  async #readOrigin(): Promise<void> {
     try {
       // Create an origin only at first. After a loss, a new origin would collide with the row that a restore brings
       // back.

@@ -55,8 +55,8 @@ type ListConditions<T> = [ListField<T>] extends [never] ? unknown
 type DateConditions<T> = [DateField<T>] extends [never] ? unknown
   : { readonly [K in DateField<T>]?: Condition<T[K] | string> };
 /**
- * Allows a `Partial` of a row to be used as `where`. A list literal still does not compile, because its type has an
- * item 0.
+ * The declared type of a list field. A condition accepts it, so that a `Partial` of a row compiles as `where`. The member
+ * `0?: never` still refuses a list literal such as `["a"]`.
  */
 type DeclaredList<List> = List & { readonly 0?: never; readonly has?: never };
 type ItemOf<List> = List extends readonly (infer Item)[] ? NonNullable<Item> : never;
@@ -124,10 +124,10 @@ export function compileQuery(table: string, query: AnyQuery, dates?: DateFields)
   const has = fields.flatMap(([field, condition]) =>
     isHas(condition) ? itemOf(checkedField(field), condition) : []
   );
-  const descending = typeof order === "string" && order.startsWith("-");
+  const isDescending = typeof order === "string" && order.startsWith("-");
   const sortOrder = order === undefined
     ? undefined
-    : { field: checkedField(descending ? order.slice(1) : order), descending };
+    : { field: checkedField(isDescending ? order.slice(1) : order), descending: isDescending };
   return {
     table,
     where: fields.flatMap(([field, condition]) =>
@@ -155,7 +155,7 @@ export function decompileQuery({ table, where, has = [], order, after, offset, l
   };
 }
 
-type Position = NonNullable<DbQuery["after"]>;
+type CursorPosition = NonNullable<DbQuery["after"]>;
 type Sorting = Pick<DbQuery, "table" | "order">;
 
 /**
@@ -163,7 +163,7 @@ type Sorting = Pick<DbQuery, "table" | "order">;
  *
  * @param row The value of the entry, if the caller has already parsed it.
  */
-export function cursorPositionOf(entry: KvEntry, { order }: Sorting, row?: unknown): Position {
+export function cursorPositionOf(entry: KvEntry, { order }: Sorting, row?: unknown): CursorPosition {
   if (order === undefined) return { key: entry.key, value: null };
   return {
     key: entry.key,
@@ -172,12 +172,12 @@ export function cursorPositionOf(entry: KvEntry, { order }: Sorting, row?: unkno
 }
 
 /** Encodes a position as a URL-safe cursor. The cursor stays valid if the entry is changed or deleted. */
-export function cursorOf({ key, value }: Position, { table, order }: Sorting): string {
+export function cursorOf({ key, value }: CursorPosition, { table, order }: Sorting): string {
   const json = JSON.stringify([orderText(order), key.slice(table.length + 1), value]);
   return toBase64Url(utf8(json));
 }
 
-function parseCursor(cursor: string, { table, order }: Sorting): Position {
+function parseCursor(cursor: string, { table, order }: Sorting): CursorPosition {
   try {
     const [cursorOrder, key, value] = JSON.parse(text(fromBase64Url(cursor)));
     if (cursorOrder === orderText(order) && isKey(key)) {
@@ -248,8 +248,9 @@ function conditionsOf(
     }
     const bound = normalizeTime(toStored(`${path}.${end}`, condition[end]));
     if (dates?.onInvalidBound !== undefined && isInvalidDateBound(bound, { field, dates })) {
-      const rule = `${path}.${end} must be a date, or the beginning of an ISO text, such as 2030 or 2030-02`;
-      dates.onInvalidBound(invalidQueryError(rule, condition[end]), field);
+      const ruleText =
+        `${path}.${end} must be a date, or the beginning of an ISO text, such as 2030 or 2030-02`;
+      dates.onInvalidBound(invalidQueryError(ruleText, condition[end]), field);
     }
     return bound;
   });

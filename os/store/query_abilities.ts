@@ -22,23 +22,25 @@ export function checkStoreSupportsQuery(
   hasIndex: (field: string) => boolean = () => true,
 ): void {
   const { can, queryOptions } = store;
-  const unsupported = (action: string, advice?: string) => unsupportedError(store, action, advice);
+  const createUnsupportedError = (action: string, advice?: string) => unsupportedError(store, action, advice);
   if (has.length > 0 && !queryOptions?.includes("has")) {
-    throw unsupported(`search the list ${has[0]!.field} of ${table} with has`);
+    throw createUnsupportedError(`search the list ${has[0]!.field} of ${table} with has`);
   }
   if (offset && !queryOptions?.includes("offset")) {
-    throw unsupported(`skip rows of ${table} with offset`, "Use after, or choose");
+    throw createUnsupportedError(`skip rows of ${table} with offset`, "Use after, or choose");
   }
-  if (order !== undefined && can.order === false) throw unsupported(`sort ${table} by ${order.field}`);
+  if (order !== undefined && can.order === false) {
+    throw createUnsupportedError(`sort ${table} by ${order.field}`);
+  }
   for (const condition of can.textRanges === false ? where : []) {
     if ("from" in condition && typeof condition.from === "string") {
-      throw unsupported(`search ${table} for a range of texts in ${condition.field}`);
+      throw createUnsupportedError(`search ${table} for a range of texts in ${condition.field}`);
     }
   }
   if (can.unindexed !== false) return;
   for (const { field } of order === undefined ? where : [...where, order]) {
     if (hasIndex(field)) continue;
-    throw unsupported(
+    throw createUnsupportedError(
       `search ${table} by ${field}, which has no index`,
       "Add it to the option index, or choose",
     );

@@ -18,8 +18,8 @@ export function valueBytesOf(entries: readonly Pick<KvStep, "value">[]): number 
 
 /** Returns the first entries, up to and including the entry at which the values total `bytes`. */
 export function takeUpToBytes<T extends Pick<KvStep, "value">>(entries: T[], bytes = Infinity): T[] {
-  let total = 0;
-  const lastIndex = entries.findIndex(({ value }) => (total += value?.length ?? 0) >= bytes);
+  let totalBytes = 0;
+  const lastIndex = entries.findIndex(({ value }) => (totalBytes += value?.length ?? 0) >= bytes);
   return lastIndex < 0 ? entries : entries.slice(0, lastIndex + 1);
 }
 
@@ -46,8 +46,8 @@ export class PageSizeEstimator {
   /** Updates the page size of a bucket from a page that was read. The page's values may still be encoded. */
   note(bucket: string, page: readonly { readonly value?: Uint8Array | string | null }[]): void {
     if (page.length === 0) return;
-    const total = page.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 1);
-    this.#sizes.set(bucket, Math.ceil(this.#targetBytes * page.length / total));
+    const totalBytes = page.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 1);
+    this.#sizes.set(bucket, Math.ceil(this.#targetBytes * page.length / totalBytes));
   }
 
   /** Resets a bucket to the small size of a first page. */
@@ -72,17 +72,17 @@ export async function* readInPages<T extends Pick<KvEntry, "key" | "value">>(
   { after = "", limit = Infinity }: KvListOptions,
   read: (after: string, size: number) => Promise<readonly T[]>,
 ): AsyncGenerator<T, void> {
-  let from = after;
+  let afterKey = after;
   let size = LIST_PAGE_ENTRIES;
-  for (let remaining = limit; remaining > 0;) {
-    const page = await read(from, Math.min(size, remaining));
+  for (let remainingCount = limit; remainingCount > 0;) {
+    const page = await read(afterKey, Math.min(size, remainingCount));
     const isLast = page.length < size && valueBytesOf(page) < PAGE_BYTES;
     yield* page;
     if (isLast) return;
-    remaining -= page.length;
+    remainingCount -= page.length;
     // Request at most twice as many entries as the last page had, because a server also does work for the rows that it
     // omits.
     size = Math.min(LIST_PAGE_ENTRIES, 2 * page.length);
-    from = page.at(-1)!.key;
+    afterKey = page.at(-1)!.key;
   }
 }

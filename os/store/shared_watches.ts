@@ -25,7 +25,7 @@ export class SharedWatches {
   readonly #store: Pick<Kv, "get" | "list">;
   readonly #clock: Clock;
   readonly #readChanges: ReadChanges;
-  readonly #feeds = new Map<string, BucketFeed>();
+  readonly #feedsByBucket = new Map<string, BucketFeed>();
 
   constructor(store: Pick<Kv, "get" | "list">, clock: Clock, readChanges: ReadChanges) {
     this.#store = store;
@@ -35,14 +35,14 @@ export class SharedWatches {
 
   /** Whether no watch is running. */
   get isIdle(): boolean {
-    return this.#feeds.size === 0;
+    return this.#feedsByBucket.size === 0;
   }
 
   /** Triggers a read of the changes of a bucket, or of all buckets if none is given. */
   readonly wake = (bucket?: string): void => {
     // Also wake the feed for `""`, because a prefix without a bucket may cover any bucket.
-    for (const name of bucket === undefined ? this.#feeds.keys() : [bucket, ""]) {
-      this.#feeds.get(name)?.wake();
+    for (const name of bucket === undefined ? this.#feedsByBucket.keys() : [bucket, ""]) {
+      this.#feedsByBucket.get(name)?.wake();
     }
   };
 
@@ -53,7 +53,7 @@ export class SharedWatches {
     { exact = false }: KvWatchOptions = {},
   ): AsyncGenerator<KvChange, void> {
     const subscriber: FeedSubscriber = { prefix, exact, session, changes: new Map() };
-    const feed = this.#join(subscriber);
+    const feed = this.#joinFeed(subscriber);
     let changes = await this.#initialSync(feed, subscriber);
     for (; changes !== undefined; changes = feed.take(subscriber)) {
       yield* changes;
@@ -72,8 +72,10 @@ export class SharedWatches {
     await untilAborted(feed.currentRead(), signal);
     if (feed.take(subscriber) === undefined) return undefined;
     const entries = new Map<string, KvEntry>();
-    const listed = exact ? [await this.#store.get(prefix, { signal })] : this.#store.list(prefix, { signal });
-    for await (const entry of listed) if (entry !== undefined) entries.set(entry.key, entry);
+    const listedEntries = exact
+      ? [await this.#store.get(prefix, { signal })]
+      : this.#store.list(prefix, { signal });
+    for await (const entry of listedEntries) if (entry !== undefined) entries.set(entry.key, entry);
     await untilAborted(feed.nextRead(), signal);
     const changes = feed.take(subscriber);
     for (const change of changes ?? []) {
@@ -84,13 +86,13 @@ export class SharedWatches {
   }
 
   /** Adds a watch to the feed of its bucket, and starts that feed if it is new. */
-  #join(subscriber: FeedSubscriber): BucketFeed {
+  #joinFeed(subscriber: FeedSubscriber): BucketFeed {
     const bucket = bucketOf(subscriber.prefix);
-    const feed = this.#feeds.get(bucket) ?? new BucketFeed(bucket, this.#clock);
+    const feed = this.#feedsByBucket.get(bucket) ?? new BucketFeed(bucket, this.#clock);
     feed.add(subscriber);
-    if (this.#feeds.has(bucket)) return feed;
-    this.#feeds.set(feed.bucket, feed);
-    feed.signal.addEventListener("abort", () => this.#feeds.delete(feed.bucket));
+    if (this.#feedsByBucket.has(bucket)) return feed;
+    this.#feedsByBucket.set(feed.bucket, feed);
+    feed.signal.addEventListener("abort", () => this.#feedsByBucket.delete(feed.bucket));
     this.#readChanges(feed).then(() => feed.end(), (error) => feed.end({ error }));
     return feed;
   }

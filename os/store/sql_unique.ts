@@ -69,10 +69,12 @@ export class SqlUniqueFields {
       } catch (error) {
         if (!this.#constraints.isViolation(error)) throw error;
         const allConstraints = await this.#constraints.list();
-        const violated = allConstraints.find(({ name }) => messageOf(error).includes(name));
-        if (violated === undefined) throw error;
+        const violatedConstraint = allConstraints.find(({ name }) => messageOf(error).includes(name));
+        if (violatedConstraint === undefined) throw error;
         // Do not attach the database's error as the cause, because it may quote the value.
-        if (attempt === MAX_ATTEMPTS || await this.#isTaken(violated, steps)) throw duplicateError(violated);
+        if (attempt === MAX_ATTEMPTS || await this.#isTaken(violatedConstraint, steps)) {
+          throw duplicateError(violatedConstraint);
+        }
         for (const unique of allConstraints) await this.#removeExpired(sameValueFilterOf(unique, steps));
       }
     }
@@ -101,8 +103,8 @@ export class SqlUniqueFields {
     if ((await this.#constraintOf(unique))?.complete) return;
     for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt++) {
       await this.#removeExpired({ table, where: [] });
-      const groups = await this.#findDuplicates(unique);
-      if (groups.length > 0) throw notUniqueError(unique, groups);
+      const duplicateGroups = await this.#findDuplicates(unique);
+      if (duplicateGroups.length > 0) throw notUniqueError(unique, duplicateGroups);
       if (await this.#constraints.create(unique)) return;
     }
     throw new MuonError(
@@ -123,14 +125,14 @@ export class SqlUniqueFields {
    * error can say that there are more.
    */
   async #findDuplicates({ table, field }: DbField): Promise<string[][]> {
-    const groups: string[][] = [];
+    const duplicateGroups: string[][] = [];
     for (const key of await this.#constraints.repeated({ table, field }, REPORTED_DUPLICATES.values + 1)) {
       const row = await this.#rows.get(key);
       const filter = sameValueFilterOf({ table, field }, row === undefined ? [] : [row]);
       const rows = await this.#rows.find({ ...filter, limit: REPORTED_DUPLICATES.keys + 1 });
-      if (rows.length > 1) groups.push(rows.map(({ key }) => key));
+      if (rows.length > 1) duplicateGroups.push(rows.map(({ key }) => key));
     }
-    return groups;
+    return duplicateGroups;
   }
 
   /** Whether an unexpired row that the steps do not write has one of the values that they write. */

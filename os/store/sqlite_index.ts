@@ -61,9 +61,9 @@ export function rowFieldSql(row: string, field: string): string {
  * Returns the SQL after `FROM` that reads each {@link ITEM_SQL} of a list. The integer test excludes objects, because
  * only the items of a list have numbers as keys.
  */
-function listItemsSql(row: string, list: string): string {
-  const json = `CAST(${row}.value AS TEXT)`;
-  return `json_each(CASE WHEN json_valid(${json}) THEN ${json} END, '$.${list}') AS item
+function listItemsSql(row: string, listField: string): string {
+  const jsonSql = `CAST(${row}.value AS TEXT)`;
+  return `json_each(CASE WHEN json_valid(${jsonSql}) THEN ${jsonSql} END, '$.${listField}') AS item
     WHERE typeof(item.key) = 'integer' AND item.atom IS NOT NULL`;
 }
 
@@ -89,10 +89,10 @@ export class TableIndexes {
   /** Returns the index of a field, or the compound index with a name such as `customer,at`. */
   of(field: string): SqliteIndex | undefined {
     const name = indexNameOf(this.#table, field);
-    if (this.#names.includes(name)) {
+    if (this.#indexNames.includes(name)) {
       return { field: fieldExpressionsOf(SQLITE_DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
     }
-    if (!this.#names.includes(`${name}/rows`) || nextKeyToIndex(this.#database, name) !== undefined) {
+    if (!this.#indexNames.includes(`${name}/rows`) || nextKeyToIndex(this.#database, name) !== undefined) {
       return undefined;
     }
     return { field: "field", from: `"${name}/rows"` };
@@ -100,14 +100,14 @@ export class TableIndexes {
 
   /** Returns the fields of each compound index. */
   compound(): (readonly string[])[] {
-    return this.#names.flatMap((name) => {
+    return this.#indexNames.flatMap((name) => {
       const [, , index, kind] = name.replaceAll("^", "").split("/");
       const fields = kind === "rows" ? compoundFieldsOf(index) : undefined;
       return fields !== undefined && this.of(index!) !== undefined ? [fields] : [];
     });
   }
 
-  get #names(): readonly string[] {
+  get #indexNames(): readonly string[] {
     const prefix = indexNameOf(this.#table, "");
     // The upper bound ends in `0`, which is the character after `/`.
     return this.#cachedNames ??= this.#database.prepare(
@@ -136,14 +136,14 @@ export function leadingColumnNames(fields: readonly unknown[]): string[] {
 export function buildIndex(database: SqlRunner, table: string, field: string): boolean {
   if (findIndex(database, table, field) !== undefined) return true;
   const name = indexNameOf(table, field);
-  const [list, fields] = [listFieldOf(field), compoundFieldsOf(field)];
-  const expression = list === undefined
+  const [listField, fields] = [listFieldOf(field), compoundFieldsOf(field)];
+  const expression = listField === undefined
     ? (fields ?? [field]).flatMap((part) => fieldExpressionsOf(SQLITE_DIALECT, part)).join()
     : ITEM_SQL;
   database.exec("CREATE TABLE IF NOT EXISTS indexing(name TEXT PRIMARY KEY, next TEXT NOT NULL)");
-  const from = nextKeyToIndex(database, name);
-  if (from === undefined) {
-    const isSmallFile = list === undefined &&
+  const startKey = nextKeyToIndex(database, name);
+  if (startKey === undefined) {
+    const isSmallFile = listField === undefined &&
       database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE_FILE_ENTRIES}`).get() === undefined;
     database.exec(
       isSmallFile && fields === undefined
@@ -154,16 +154,16 @@ export function buildIndex(database: SqlRunner, table: string, field: string): b
     while (isSmallFile && fields !== undefined && !buildIndex(database, table, field));
     return isSmallFile;
   }
-  const end = `${table}0`;
+  const endKey = `${table}0`;
   const next = database.prepare(
     `SELECT key FROM kv WHERE key>=? AND key<? ORDER BY key LIMIT 1 OFFSET ${ROWS_PER_TRANSACTION}`,
   )
-    .get(from, end)?.key;
-  const rows = list === undefined ? "kv WHERE" : `kv, ${listItemsSql("kv", list)} AND`;
+    .get(startKey, endKey)?.key;
+  const rows = listField === undefined ? "kv WHERE" : `kv, ${listItemsSql("kv", listField)} AND`;
   database.prepare(
     `INSERT OR IGNORE INTO "${name}/rows" SELECT ${expression}, kv.key FROM ${rows} kv.key>=? AND kv.key<?`,
   )
-    .run(from, next ?? end);
+    .run(startKey, next ?? endKey);
   if (next === undefined) database.prepare("DELETE FROM indexing WHERE name=?").run(name);
   else database.prepare("UPDATE indexing SET next=? WHERE name=?").run(next, name);
   return next === undefined;
@@ -183,27 +183,29 @@ export function dropIndexTables(database: SqlRunner): void {
 
 /** Returns the statements that create an empty index table, with its triggers. */
 function createIndexTableSql(name: string, table: string, field: string): string {
-  const list = listFieldOf(field);
-  const when = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
+  const listField = listFieldOf(field);
+  const whenClauseOf = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
   const fields = compoundFieldsOf(field) ?? [field];
   const columns = [...leadingColumnNames(fields.slice(1)), "field"];
   const valuesIn = (row: "old" | "new"): string[] => fields.map((part) => rowFieldSql(row, part));
-  const [added, removed] = list === undefined
+  const [addedRowsSql, removedRowsCondition] = listField === undefined
     ? [
       `VALUES(${valuesIn("new").join()}, new.key)`,
       valuesIn("old").map((value, position) => `${columns[position]} = ${value}`).join(" AND "),
     ]
     : [
-      `SELECT DISTINCT ${ITEM_SQL}, new.key FROM ${listItemsSql("new", list)}`,
-      `field IN (SELECT ${ITEM_SQL} FROM ${listItemsSql("old", list)})`,
+      `SELECT DISTINCT ${ITEM_SQL}, new.key FROM ${listItemsSql("new", listField)}`,
+      `field IN (SELECT ${ITEM_SQL} FROM ${listItemsSql("old", listField)})`,
     ];
-  const add = `INSERT INTO "${name}/rows" ${added};`;
-  const remove = `DELETE FROM "${name}/rows" WHERE ${removed} AND key = old.key;`;
-  const definitions = columns.map((column) => `${column} NOT NULL`).join(", ");
-  return `CREATE TABLE "${name}/rows"(${definitions}, key TEXT NOT NULL, PRIMARY KEY(${columns.join()}, key)) WITHOUT ROWID;
-    CREATE TRIGGER "${name}/insert" AFTER INSERT ON kv ${when("new")} BEGIN ${add} END;
-    CREATE TRIGGER "${name}/update" AFTER UPDATE OF value ON kv ${when("new")} BEGIN ${remove} ${add} END;
-    CREATE TRIGGER "${name}/delete" AFTER DELETE ON kv ${when("old")} BEGIN ${remove} END;
+  const add = `INSERT INTO "${name}/rows" ${addedRowsSql};`;
+  const deleteSql = `DELETE FROM "${name}/rows" WHERE ${removedRowsCondition} AND key = old.key;`;
+  const columnDefinitions = columns.map((column) => `${column} NOT NULL`).join(", ");
+  return `CREATE TABLE "${name}/rows"(${columnDefinitions}, key TEXT NOT NULL, PRIMARY KEY(${columns.join()}, key)) WITHOUT ROWID;
+    CREATE TRIGGER "${name}/insert" AFTER INSERT ON kv ${whenClauseOf("new")} BEGIN ${add} END;
+    CREATE TRIGGER "${name}/update" AFTER UPDATE OF value ON kv ${
+    whenClauseOf("new")
+  } BEGIN ${deleteSql} ${add} END;
+    CREATE TRIGGER "${name}/delete" AFTER DELETE ON kv ${whenClauseOf("old")} BEGIN ${deleteSql} END;
     INSERT INTO indexing VALUES('${name}', '${table}/')`;
 }
 

@@ -62,10 +62,12 @@ export function rangesAfter(
       ? [sameValueRange, laterValuesRange]
       : [laterValuesRange];
   }
-  const [first, last] = "is" in range ? [range.is, range.is] : [range.first, range.last];
-  if (first !== undefined && comparePositionTo(first) < 0) return [range];
-  if (last !== undefined && comparePositionTo(last) > 0) return [];
-  return "is" in range ? [sameValueRange] : [sameValueRange, { first: value, last, withoutFirst: true }];
+  const [firstValue, lastValue] = "is" in range ? [range.is, range.is] : [range.first, range.last];
+  if (firstValue !== undefined && comparePositionTo(firstValue) < 0) return [range];
+  if (lastValue !== undefined && comparePositionTo(lastValue) > 0) return [];
+  return "is" in range
+    ? [sameValueRange]
+    : [sameValueRange, { first: value, last: lastValue, withoutFirst: true }];
 }
 
 /** Returns the part of a `SELECT` after `WHERE` that reads a range in order. */

@@ -81,10 +81,11 @@ export class SqliteSearch {
   *find({ offset = 0, after, ...query }: DbQuery, now: number): Generator<void, readonly KvEntry[]> {
     for (let rowsToSkip = offset; rowsToSkip > 0; rowsToSkip -= MAX_SKIPPED_ROWS) {
       const limit = Math.min(rowsToSkip, MAX_SKIPPED_ROWS);
-      const skipping: SearchQuery = { ...query, after, limit, bytes: undefined, positionsOnly: true };
-      const last = (yield* new QueryExecution(this.#database, skipping, now).run()).rows[limit - 1];
-      if (last === undefined) return [];
-      after = { key: last.key, value: last.sorted };
+      const skipQuery: SearchQuery = { ...query, after, limit, bytes: undefined, positionsOnly: true };
+      const lastSkippedRow =
+        (yield* new QueryExecution(this.#database, skipQuery, now).run()).rows[limit - 1];
+      if (lastSkippedRow === undefined) return [];
+      after = { key: lastSkippedRow.key, value: lastSkippedRow.sorted };
       yield;
     }
     const search = new QueryExecution(this.#database, { ...query, after }, now);
@@ -108,7 +109,7 @@ class QueryExecution {
   readonly #now: number;
   /** Whether the result is in the order of keys. */
   readonly #isInKeyOrder: boolean;
-  readonly #statements = new Map<string, SqlStatement>();
+  readonly #statementsBySql = new Map<string, SqlStatement>();
 
   constructor(database: SqlRunner, query: SearchQuery, now: number) {
     this.#database = database;
@@ -120,8 +121,8 @@ class QueryExecution {
 
   *run(): Generator<void, SearchResult> {
     const plans = this.#query.where.length === 0 ? [] : indexPlansFor(this.#indexes.compound(), this.#query);
-    const exact = isExactPlan(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
-    return exact ?? (yield* this.#race(this.#accessPathsFor(plans)));
+    const exactResult = isExactPlan(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
+    return exactResult ?? (yield* this.#raceAccessPaths(this.#accessPathsFor(plans)));
   }
 
   /**
@@ -135,9 +136,10 @@ class QueryExecution {
     let costSinceYield = 0;
     for (const range of ranges) {
       const { sql, values } = rangeSql(range, { table, index, descending });
-      const from = `FROM ${index.from} CROSS JOIN kv USING(key) WHERE ${NOT_EXPIRED_SQL} AND ${sql} LIMIT ?`;
+      const fromSql =
+        `FROM ${index.from} CROSS JOIN kv USING(key) WHERE ${NOT_EXPIRED_SQL} AND ${sql} LIMIT ?`;
       if (limit === undefined) {
-        const [row] = this.#all(`SELECT count(*) AS n FROM (SELECT 0 ${from})`, [
+        const [row] = this.#queryRows(`SELECT count(*) AS n FROM (SELECT 0 ${fromSql})`, [
           this.#now,
           ...values,
           SLICE_SIZE.most,
@@ -150,13 +152,13 @@ class QueryExecution {
         yield;
       }
       const sortExpression = order === undefined ? "0" : "field";
-      const page: SelectPage = (value, maxRows) =>
-        this.#all(`SELECT key, ${value} AS value, revision, ${sortExpression} AS sorted ${from}`, [
+      const selectPage: SelectPage = (value, maxRows) =>
+        this.#queryRows(`SELECT key, ${value} AS value, revision, ${sortExpression} AS sorted ${fromSql}`, [
           ...[this.#now, ...values, maxRows],
         ]);
       const foundRows = bytes === undefined
-        ? page(positionsOnly ? "''" : "value", limit) as Row[]
-        : readPage<Row>(page, limit, bytes);
+        ? selectPage(positionsOnly ? "''" : "value", limit) as Row[]
+        : readPage<Row>(selectPage, limit, bytes);
       // Cut the merged page at `bytes`: the page of one range may have ended there, and rows of other ranges must not
       // follow that gap.
       result.rows = result.rows.length === 0
@@ -168,7 +170,7 @@ class QueryExecution {
   }
 
   /** Reads slices of the access paths, always of the cheapest so far, and returns the path that finishes first. */
-  *#race(paths: readonly AccessPath[]): Generator<void, AccessPath> {
+  *#raceAccessPaths(paths: readonly AccessPath[]): Generator<void, AccessPath> {
     const { limit = Infinity, bytes = Infinity } = this.#query;
     for (let costSinceYield = 0;;) {
       const finishedPath = paths.find(({ ranges, ordered, rows }) =>
@@ -204,25 +206,33 @@ class QueryExecution {
     const paths: AccessPath[] = [];
     const orderIndex = order && !plans[0]?.isOrdered ? this.#indexes.of(order.field) : undefined;
     if (order !== undefined && orderIndex !== undefined) {
-      const meets = where.find(({ field }) => field === order.field);
-      const ranges = indexRangesOf(meets, order.descending).flatMap((range) =>
+      const orderFieldCondition = where.find(({ field }) => field === order.field);
+      const ranges = indexRangesOf(orderFieldCondition, order.descending).flatMap((range) =>
         after === undefined
           ? range
           : rangesAfter(range, { key: after.key, value: after.value ?? -Infinity }, order.descending)
       );
-      paths.push(path({ index: orderIndex, meets, ordered: true, ranges }));
+      paths.push(path({ index: orderIndex, meets: orderFieldCondition, ordered: true, ranges }));
     }
-    const undecided = conditionsNotEnforcedBy(plans, where);
-    for (const meets of [...undecided, ...has].filter((condition) => condition !== paths[0]?.meets)) {
-      const index = this.#indexes.of("item" in meets ? `${meets.field}[]` : meets.field);
+    const unenforcedConditions = conditionsNotEnforcedBy(plans, where);
+    for (
+      const orderFieldCondition of [...unenforcedConditions, ...has].filter((condition) =>
+        condition !== paths[0]?.meets
+      )
+    ) {
+      const index = this.#indexes.of(
+        "item" in orderFieldCondition ? `${orderFieldCondition.field}[]` : orderFieldCondition.field,
+      );
       if (index === undefined) continue;
-      const ranges = indexRangesOf(meets, false).map((range) =>
+      const ranges = indexRangesOf(orderFieldCondition, false).map((range) =>
         isInKeyOrder && !("first" in range) ? { ...range, after: after?.key } : range
       );
-      const ordered = isInKeyOrder && ranges.length === 1 && "is" in ranges[0]!;
-      paths.push(path({ index, meets, ordered, ranges }));
+      const isOrdered = isInKeyOrder && ranges.length === 1 && "is" in ranges[0]!;
+      paths.push(path({ index, meets: orderFieldCondition, ordered: isOrdered, ranges }));
     }
-    const [onlyPath, secondPath] = paths.filter(({ meets }) => meets !== undefined);
+    const [onlyPath, secondPath] = paths.filter(({ meets: orderFieldCondition }) =>
+      orderFieldCondition !== undefined
+    );
     if (
       onlyPath?.meets !== undefined && secondPath === undefined && "in" in onlyPath.meets &&
       isMultiValueCondition(onlyPath.meets)
@@ -230,10 +240,15 @@ class QueryExecution {
       onlyPath.cost = -headStartRowsOf(onlyPath.meets, this.#query);
     }
     paths.unshift(...plans.map((plan) => {
-      const ordered = plan.isOrdered && plan.ranges.length === 1;
-      return path({ index: this.#indexes.of(plan.fields.join()), plan, ordered, ranges: [...plan.ranges] });
+      const isOrdered = plan.isOrdered && plan.ranges.length === 1;
+      return path({
+        index: this.#indexes.of(plan.fields.join()),
+        plan,
+        ordered: isOrdered,
+        ranges: [...plan.ranges],
+      });
     }));
-    if (paths.length === 0 || isInKeyOrder && !paths.some(({ ordered }) => ordered)) {
+    if (paths.length === 0 || isInKeyOrder && !paths.some(({ ordered: isOrdered }) => isOrdered)) {
       const ranges = [{ is: undefined, after: isInKeyOrder ? after?.key : undefined }];
       paths.unshift(path({ index: undefined, ordered: isInKeyOrder, ranges }));
     }
@@ -244,28 +259,32 @@ class QueryExecution {
   #readSlice(path: AccessPath): number {
     const { table, where, has, order, limit, bytes, positionsOnly } = this.#query;
     const { index, plan, size } = path;
-    const descending = plan?.descending ?? (path.ordered && order?.descending === true);
+    const isDescending = plan?.descending ?? (path.ordered && order?.descending === true);
     const range = path.ranges.pop()!;
     const otherRanges = path.ranges.length;
-    const { sql, values } = rangeSql(range, { table, index, descending });
+    const { sql, values } = rangeSql(range, { table, index, descending: isDescending });
     const indexOnlySql = `FROM ${index?.from ?? "kv"} WHERE ${sql}`;
     const rowsRead = Number(
-      this.#all(`SELECT count(*) AS n FROM (SELECT 1 ${indexOnlySql} LIMIT ?)`, [...values, size])[0]!.n,
+      this.#queryRows(`SELECT count(*) AS n FROM (SELECT 1 ${indexOnlySql} LIMIT ?)`, [...values, size])[0]!
+        .n,
     );
     if (rowsRead === 0) return 0;
     if (rowsRead === size) {
       const columns = `${index?.field ?? "NULL"} AS last, key`;
-      const [row] = this.#all(`SELECT ${columns} ${indexOnlySql} LIMIT 1 OFFSET ?`, [...values, size - 1]);
+      const [row] = this.#queryRows(`SELECT ${columns} ${indexOnlySql} LIMIT 1 OFFSET ?`, [
+        ...values,
+        size - 1,
+      ]);
       const key = String(row?.key);
       const remainingRanges = index === undefined
         ? [{ is: undefined, after: key }]
-        : rangesAfter(range, { key, value: row?.last as SqliteFieldValue }, descending);
+        : rangesAfter(range, { key, value: row?.last as SqliteFieldValue }, isDescending);
       // The row may be missing, because another process may have deleted rows since they were counted.
       if (row !== undefined) path.ranges.push(...remainingRanges.reverse());
       path.size = Math.min(SLICE_SIZE.most, 2 * size);
     }
     const isUnmet = (condition: DbCondition | DbItem): boolean => condition !== path.meets;
-    const unmet = { where: plan?.rest ?? where.filter(isUnmet), has: has?.filter(isUnmet) };
+    const unmetConditions = { where: plan?.rest ?? where.filter(isUnmet), has: has?.filter(isUnmet) };
     const rows = index === undefined
       ? `(SELECT * ${indexOnlySql} LIMIT ?) AS kv`
       : `(SELECT key ${indexOnlySql} LIMIT ?) CROSS JOIN kv USING(key)`;
@@ -275,8 +294,8 @@ class QueryExecution {
       : `${table}0`;
     const sortExpression = order === undefined ? "0" : fieldExpressionsOf(SQLITE_DIALECT, order.field)[0];
     const select = (columns: string, maxRows?: number) => {
-      const filter = searchSql(SQLITE_DIALECT, { ...this.#query, ...unmet, limit: maxRows });
-      return this.#all(
+      const filter = searchSql(SQLITE_DIALECT, { ...this.#query, ...unmetConditions, limit: maxRows });
+      return this.#queryRows(
         `SELECT ${columns} FROM ${rows} WHERE key < ? AND ${NOT_EXPIRED_SQL} AND ${filter.sql}`,
         [
           ...[...values, size, keyUpperBound, this.#now],
@@ -288,13 +307,13 @@ class QueryExecution {
       path.count += Number(select("count(*) AS n")[0]!.n);
       return rowsRead;
     }
-    const page: SelectPage = (value, maxRows) =>
+    const selectPage: SelectPage = (value, maxRows) =>
       select(`key, ${value} AS value, revision, ${sortExpression} AS sorted`, maxRows);
     // Apply the `bytes` limit only to an ordered path. An unordered path rereads all its rows for each page, so its
     // pages should be as long as possible.
     const foundRows = path.ordered && bytes !== undefined
-      ? readPage<Row>(page, limit, bytes)
-      : page(positionsOnly ? "''" : "value", limit) as Row[];
+      ? readPage<Row>(selectPage, limit, bytes)
+      : selectPage(positionsOnly ? "''" : "value", limit) as Row[];
     if (foundRows.length > 0) path.rows = this.#mergeRows(path.rows, foundRows);
     // Drop the rest of an ordered range that has filled a page, because it could only come after that page.
     if (plan?.isOrdered && foundRows.length === limit) path.ranges.length = otherRanges;
@@ -312,9 +331,9 @@ class QueryExecution {
       .slice(0, this.#query.limit);
   }
 
-  #all(sql: string, values: readonly SqlValue[]): ReturnType<SqlStatement["all"]> {
-    let statement = this.#statements.get(sql);
-    if (statement === undefined) this.#statements.set(sql, statement = this.#database.prepare(sql));
+  #queryRows(sql: string, values: readonly SqlValue[]): ReturnType<SqlStatement["all"]> {
+    let statement = this.#statementsBySql.get(sql);
+    if (statement === undefined) this.#statementsBySql.set(sql, statement = this.#database.prepare(sql));
     return statement.all(...values);
   }
 }

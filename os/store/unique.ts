@@ -49,10 +49,10 @@ export function notUniqueError({ table, field }: DbField, groups: readonly (read
   const keys = groups.slice(0, REPORTED_DUPLICATES.values)
     .map((group) => group.slice(0, REPORTED_DUPLICATES.keys).map((key) => key.slice(table.length + 1)));
   const isTruncated = keys.flat().length < groups.flat().length;
-  const list = keys.map((group) => JSON.stringify(group)).join(", ") + (isTruncated ? ", and more" : "");
+  const keysText = keys.map((group) => JSON.stringify(group)).join(", ") + (isTruncated ? ", and more" : "");
   return new MuonError(
     "failed_precondition",
-    `The field ${field} of the table ${table} cannot be unique, because the rows with these keys share a value: ${list}. ` +
+    `The field ${field} of the table ${table} cannot be unique, because the rows with these keys share a value: ${keysText}. ` +
       "No row was changed. Change or delete all but one row of each group",
     { id: "muon.db", details: [{ type: NOT_UNIQUE_DETAIL_TYPE, value: { table, field, keys } }] },
   );

@@ -117,9 +117,9 @@ export class VersionedKv implements Kv {
   readonly isCreated: Kv["isCreated"];
   readonly #backend: Backend & Partial<RangedBackend>;
   readonly #clock: Clock;
-  readonly #watches: WatchRunner;
+  readonly #watchRunner: WatchRunner;
   /** The prefixes for which a sweep of expired entries is scheduled. */
-  readonly #sweeps = new Set<string>();
+  readonly #prefixesToSweep = new Set<string>();
 
   constructor(backend: Backend, clock: Clock) {
     this.name = backend.name;
@@ -129,14 +129,14 @@ export class VersionedKv implements Kv {
     this.isCreated = backend.isCreated?.bind(backend);
     this.#backend = backend;
     this.#clock = clock;
-    this.#watches = new WatchRunner(clock, backend);
+    this.#watchRunner = new WatchRunner(clock, backend);
   }
 
   async get(key: string, { signal, progressed, routine }: KvOptions = {}): Promise<KvEntry | undefined> {
-    const stored = this.#decodeIfUnexpired(
+    const storedEntry = this.#decodeIfUnexpired(
       await untilAborted(this.#backend.read(key, { progressed, routine }), signal),
     );
-    return stored && entryOf(stored);
+    return storedEntry && entryOf(storedEntry);
   }
 
   async commit(
@@ -169,83 +169,85 @@ export class VersionedKv implements Kv {
     const { before, limit = Infinity } = READ_RANGE in this.#backend ? options : {} as KvListOptions;
     const now = this.#clock.wall();
     const candidates = READ_RANGE in this.#backend && bucketOf(prefix) !== ""
-      ? this.#range(prefix, options)
+      ? this.#readRange(prefix, options)
       : await untilAborted(this.#scan(prefix, { progressed, routine }), signal);
-    let remaining = limit;
-    for await (const stored of candidates) {
-      if (before !== undefined && byUtf8(stored.key, before) >= 0) return;
-      if (stored.expires <= now || byUtf8(stored.key, after) <= 0) continue;
-      yield entryOf(stored);
-      if (--remaining === 0) return;
+    let remainingCount = limit;
+    for await (const storedEntry of candidates) {
+      if (before !== undefined && byUtf8(storedEntry.key, before) >= 0) return;
+      if (storedEntry.expires <= now || byUtf8(storedEntry.key, after) <= 0) continue;
+      yield entryOf(storedEntry);
+      if (--remainingCount === 0) return;
     }
   }
 
   async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
-    for (const stored of await untilAborted(this.#scan("", { progressed }), signal)) {
-      const ttl = stored.expires - this.#clock.wall();
-      if (ttl > 0) yield { ...entryOf(stored), ttl: ttl === Infinity ? undefined : ttl };
+    for (const storedEntry of await untilAborted(this.#scan("", { progressed }), signal)) {
+      const ttl = storedEntry.expires - this.#clock.wall();
+      if (ttl > 0) yield { ...entryOf(storedEntry), ttl: ttl === Infinity ? undefined : ttl };
     }
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
     if (this.can.watch === false) return unsupportedIterable(this.name, "watch");
-    return this.#watches.run((session) => this.#watchSession(prefix, session, options), options);
+    return this.#watchRunner.run((session) => this.#watchSession(prefix, session, options), options);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    if (this.#watches.closed) return;
-    this.#watches.close();
+    if (this.#watchRunner.closed) return;
+    this.#watchRunner.close();
     await this.#backend[Symbol.asyncDispose]();
   }
 
   #decodeIfUnexpired(found: Versioned): DecodedEntry | undefined {
-    const stored = decode(found);
-    return stored !== undefined && stored.expires > this.#clock.wall() ? stored : undefined;
+    const storedEntry = decode(found);
+    return storedEntry !== undefined && storedEntry.expires > this.#clock.wall() ? storedEntry : undefined;
   }
 
   /** Converts a commit step to a step for the backend. Returns `undefined` if its condition does not hold. */
   async #toSwap({ key, value, revision, ttl, keepTtl }: KvStep): Promise<Swap | undefined> {
-    const found = revision === undefined && value !== undefined && !keepTtl
+    const rawEntry = revision === undefined && value !== undefined && !keepTtl
       ? undefined
       : await this.#backend.read(key);
-    const old = found && this.#decodeIfUnexpired(found);
-    if (revision !== undefined && revision !== (old?.revision ?? 0)) return undefined;
+    const previousEntry = rawEntry && this.#decodeIfUnexpired(rawEntry);
+    if (revision !== undefined && revision !== (previousEntry?.revision ?? 0)) return undefined;
     if (ttl !== undefined) this.#sweepLater(key.slice(0, key.indexOf("/") + 1) || key);
-    const expiresAt = value && keepTtl && old
-      ? old.expires
+    const expiresAt = value && keepTtl && previousEntry
+      ? previousEntry.expires
       : Math.ceil(this.#clock.wall() + (ttl ?? Infinity));
     const expires = expiresAt === Infinity ? undefined : expiresAt;
-    const extendsLife = value === undefined && old !== undefined && ttl !== undefined;
+    const extendsLife = value === undefined && previousEntry !== undefined && ttl !== undefined;
     const data = extendsLife
-      ? encode(old.value, { expires, revision: old.revision })
+      ? encode(previousEntry.value, { expires, revision: previousEntry.revision })
       : value && encode(value, { expires });
-    return { key, data, version: found?.version };
+    return { key, data, version: rawEntry?.version };
   }
 
   async #scan(prefix: string, options?: KvOptions): Promise<DecodedEntry[]> {
-    const found = (await this.#backend.scan(prefix, options)).filter(({ key }) => key.startsWith(prefix));
-    return found.flatMap((versioned) => decode(versioned) ?? []).sort((a, b) => byUtf8(a.key, b.key));
+    const rawEntries = (await this.#backend.scan(prefix, options)).filter(({ key }) =>
+      key.startsWith(prefix)
+    );
+    return rawEntries.flatMap((versioned) => decode(versioned) ?? []).sort((a, b) => byUtf8(a.key, b.key));
   }
 
-  async *#range(prefix: string, options: KvListOptions): AsyncGenerator<DecodedEntry, void> {
-    const found = this.#backend[READ_RANGE]!(prefix, options);
+  async *#readRange(prefix: string, options: KvListOptions): AsyncGenerator<DecodedEntry, void> {
+    const rawEntries = this.#backend[READ_RANGE]!(prefix, options);
     for await (
-      const versioned of options.signal === undefined ? found : iterateUntil(found, options.signal)
+      const versioned of options.signal === undefined ? rawEntries : iterateUntil(rawEntries, options.signal)
     ) {
       if (versioned.key.startsWith(prefix)) yield decode(versioned)!;
     }
   }
 
   #sweepLater(prefix: string): void {
-    if (this.#sweeps.has(prefix)) return;
-    this.#sweeps.add(prefix);
+    if (this.#prefixesToSweep.has(prefix)) return;
+    this.#prefixesToSweep.add(prefix);
     this.#clock.after(SWEEP_DELAY, () => {
-      this.#sweeps.delete(prefix);
-      if (!this.#watches.closed) this.#sweep(prefix).catch(() => this.#sweepLater(prefix));
+      this.#prefixesToSweep.delete(prefix);
+      if (!this.#watchRunner.closed) this.#sweepExpired(prefix).catch(() => this.#sweepLater(prefix));
     });
   }
 
-  async #sweep(prefix: string): Promise<void> {
+  async #sweepExpired(prefix: string): Promise<void> {
     for (const { key, version, expires } of await this.#scan(prefix)) {
       if (expires <= this.#clock.wall()) await this.#backend.swap([{ key, version, data: null }]);
       else if (expires < Infinity) this.#sweepLater(prefix);
@@ -259,7 +261,7 @@ export class VersionedKv implements Kv {
   ): AsyncGenerator<KvChange, void> {
     const changedKeys = new Set<string | undefined>();
     let hasEnded = false;
-    const listening = (async () => {
+    const changeListenerDone = (async () => {
       for await (const key of this.#backend.changes(prefix, session.signal)) {
         if (key !== undefined && !(exact ? key === prefix : key.startsWith(prefix))) continue;
         changedKeys.add(exact ? prefix : key);
@@ -269,13 +271,13 @@ export class VersionedKv implements Kv {
       hasEnded = true;
       session.wake();
     });
-    listening.catch(() => {}); // The error is awaited below, unless the reader has stopped.
+    changeListenerDone.catch(() => {}); // The error is awaited below, unless the reader has stopped.
     let knownEntries: Map<string, DecodedEntry> | undefined;
     for (;;) {
       const entries = [...knownEntries?.values() ?? []];
       const now = this.#clock.wall();
       await session.wait(entries.reduce((ms, { expires }) => Math.min(ms, expires - now), SWEEP_DELAY));
-      if (hasEnded) return await listening;
+      if (hasEnded) return await changeListenerDone;
       // Wait until the backend is listening. A report before that would wrongly say that there are no entries.
       if (knownEntries === undefined && changedKeys.size === 0) continue;
       const expiredKeys = entries.filter(({ expires }) => expires <= this.#clock.wall()).map(({ key }) =>
@@ -287,16 +289,16 @@ export class VersionedKv implements Kv {
         ...changedKeys as Set<string>,
       ]);
       changedKeys.clear();
-      const found = needsFullScan
+      const scannedEntries = needsFullScan
         ? await this.#scan(prefix)
         : (await Promise.all([...keys].map((key) => this.#backend.read(key)))).flatMap((versioned) =>
           decode(versioned) ?? []
         );
-      const alive = found.filter(({ expires }) => expires > this.#clock.wall());
-      if (knownEntries !== undefined) yield* applyAndDiff(knownEntries, { keys, alive });
+      const unexpiredEntries = scannedEntries.filter(({ expires }) => expires > this.#clock.wall());
+      if (knownEntries !== undefined) yield* applyAndDiff(knownEntries, { keys, alive: unexpiredEntries });
       else {
-        knownEntries = new Map(alive.map((stored) => [stored.key, stored]));
-        yield { type: "sync", entries: alive.map(entryOf) };
+        knownEntries = new Map(unexpiredEntries.map((storedEntry) => [storedEntry.key, storedEntry]));
+        yield { type: "sync", entries: unexpiredEntries.map(entryOf) };
       }
     }
   }
@@ -310,12 +312,12 @@ function* applyAndDiff(
   knownEntries: Map<string, DecodedEntry>,
   { keys, alive }: { readonly keys: Set<string>; readonly alive: readonly DecodedEntry[] },
 ): Generator<KvChange, void> {
-  for (const stored of alive) {
-    keys.delete(stored.key);
-    if (knownEntries.get(stored.key)?.revision !== stored.revision) {
-      yield { type: "set", entry: entryOf(stored) };
+  for (const storedEntry of alive) {
+    keys.delete(storedEntry.key);
+    if (knownEntries.get(storedEntry.key)?.revision !== storedEntry.revision) {
+      yield { type: "set", entry: entryOf(storedEntry) };
     }
-    knownEntries.set(stored.key, stored);
+    knownEntries.set(storedEntry.key, storedEntry);
   }
   for (const key of keys) if (knownEntries.delete(key)) yield { type: "delete", key };
 }

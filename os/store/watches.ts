@@ -78,7 +78,7 @@ export class WatchRunner {
    *   change.
    */
   async *run(
-    follow: (session: WatchSession) => AsyncIterable<KvChange>,
+    follow: (sessionController: WatchSession) => AsyncIterable<KvChange>,
     { signal: callerSignal }: KvOptions = {},
   ): AsyncGenerator<KvChange, void> {
     const signal = AbortSignal.any([
@@ -87,11 +87,11 @@ export class WatchRunner {
     ]);
     let retryDelay = RETRY_DELAY;
     for (let hasReported = false; !signal.aborted;) {
-      const session = new AbortController();
-      const end = () => session.abort();
-      signal.addEventListener("abort", end);
+      const sessionController = new AbortController();
+      const endSession = () => sessionController.abort();
+      signal.addEventListener("abort", endSession);
       try {
-        for await (const change of follow(new WatchSession(this.#clock, session.signal))) {
+        for await (const change of follow(new WatchSession(this.#clock, sessionController.signal))) {
           hasReported = true;
           retryDelay = RETRY_DELAY;
           yield change;
@@ -103,8 +103,8 @@ export class WatchRunner {
         await sleep(this.#clock, retryDelay, { signal, background: !this.#keepsAlive }).catch(() => {});
         retryDelay = Math.min(2 * retryDelay, this.#maxRetryDelay);
       } finally {
-        signal.removeEventListener("abort", end);
-        end();
+        signal.removeEventListener("abort", endSession);
+        endSession();
       }
     }
   }

@@ -28,7 +28,7 @@ export function parseNextRunText(text: unknown): number {
 export function parseLastRunText(
   note: string = "",
 ): { readonly time: number; readonly status: string } | undefined {
-  const [, began = "", status] = /^last run (\S+) on .*: (\w+)$/.exec(note) ?? [];
-  const time = new Date(began).getTime();
-  return status === undefined || Number.isNaN(time) ? undefined : { time, status };
+  const [, beganText = "", status] = /^last run (\S+) on .*: (\w+)$/.exec(note) ?? [];
+  const beganAt = new Date(beganText).getTime();
+  return status === undefined || Number.isNaN(beganAt) ? undefined : { time: beganAt, status };
 }

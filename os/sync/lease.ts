@@ -41,7 +41,7 @@ export class SelfRenewingLease implements Lease {
   readonly #abortController = new AbortController();
   #renewalTimer: Timer | undefined;
   #expiryTimer: Timer | undefined;
-  #releasing: Promise<void> | undefined;
+  #pendingRelease: Promise<void> | undefined;
 
   constructor(grant: LockGrant, options: LeaseOptions) {
     this.lock = grant.lock;
@@ -49,7 +49,7 @@ export class SelfRenewingLease implements Lease {
     this.metadata = fenceMetadata([...options.inheritedFences, grant]);
     this.#ttl = grant.ttl;
     this.#options = options;
-    this.#schedule(grant.asked);
+    this.#scheduleRenewalAndExpiry(grant.asked);
   }
 
   get signal(): AbortSignal {
@@ -62,7 +62,7 @@ export class SelfRenewingLease implements Lease {
   }
 
   release(): Promise<void> {
-    return this.#end("was released");
+    return this.#endLease("was released");
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -75,15 +75,16 @@ export class SelfRenewingLease implements Lease {
    *
    * @param slack How much longer than its time to live the lock was renewed for, in ms.
    */
-  #schedule(requestedAt: number, slack = 0): void {
+  #scheduleRenewalAndExpiry(requestedAt: number, slack = 0): void {
     const { clock } = this.#options;
-    const delay = (fraction: number) => Math.max(0, requestedAt + fraction * this.#ttl - clock.now());
+    const delayUntilFraction = (fraction: number) =>
+      Math.max(0, requestedAt + fraction * this.#ttl - clock.now());
     this.#expiryTimer?.cancel();
     this.#expiryTimer = clock.after(
-      delay(TTL_FRACTION.giveUp) + slack,
+      delayUntilFraction(TTL_FRACTION.giveUp) + slack,
       () => this.#markLost("it could not be renewed in time"),
     );
-    this.#renewalTimer = clock.after(delay(TTL_FRACTION.renew), () => void this.#renew(), {
+    this.#renewalTimer = clock.after(delayUntilFraction(TTL_FRACTION.renew), () => void this.#renew(), {
       routine: slack > 0,
     });
   }
@@ -95,11 +96,11 @@ export class SelfRenewingLease implements Lease {
     const slack = locks.store.url.startsWith("memory:") ? clock.slack?.() ?? 0 : 0;
     try {
       const isHeld = await locks.renew(this, this.#ttl + slack);
-      if (this.#releasing !== undefined) return;
-      if (isHeld) this.#schedule(requestedAt, slack);
+      if (this.#pendingRelease !== undefined) return;
+      if (isHeld) this.#scheduleRenewalAndExpiry(requestedAt, slack);
       else this.#markLost("it has expired, or was removed from the store");
     } catch (error) {
-      if (this.#releasing !== undefined) return;
+      if (this.#pendingRelease !== undefined) return;
       log.debug("a lock was not renewed; retrying", { lock: this.lock, error });
       this.#renewalTimer = clock.after(TTL_FRACTION.retry * this.#ttl, () => void this.#renew());
     }
@@ -111,17 +112,17 @@ export class SelfRenewingLease implements Lease {
    */
   #markLost(reason: string): void {
     this.#options.log.warn("a lock was lost", { lock: this.lock, reason });
-    this.#releasing = Promise.resolve();
+    this.#pendingRelease = Promise.resolve();
     this.#options.onEnded();
-    void this.#end(`was lost: ${reason}`);
+    void this.#endLease(`was lost: ${reason}`);
   }
 
-  #end(outcomeText: string): Promise<void> {
+  #endLease(outcomeText: string): Promise<void> {
     const { locks, log, onEnded: ended } = this.#options;
     this.#renewalTimer?.cancel();
     this.#expiryTimer?.cancel();
     this.interrupt(new MuonError("aborted", `The lock ${this.lock} ${outcomeText}`, { id: "muon.sync" }));
-    return this.#releasing ??= locks.release(this).catch((error) => {
+    return this.#pendingRelease ??= locks.release(this).catch((error) => {
       log.warn("a lock was not released, and will expire", { lock: this.lock, error });
     }).then(ended);
   }

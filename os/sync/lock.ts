@@ -67,13 +67,13 @@ export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
     isBuiltIn: true,
     open(context) {
       const { hostname, pid } = context.system.platform;
-      const shared = {
+      const sharedState = {
         context,
         locks: context.use(lockStore),
         leases: new Set<Lease>(),
         closing: new AbortController(),
       };
-      return new DistributedLock(shared, { lock: name, ttl, node: `${hostname}:${pid}` });
+      return new DistributedLock(sharedState, { lock: name, ttl, node: `${hostname}:${pid}` });
     },
     ready: (lock) => lock.ready(),
     bind: (lock, call) => withTrackedCalls(lock.within(call), call),
@@ -92,40 +92,43 @@ interface SharedLockState {
 }
 
 class DistributedLock implements Lock {
-  readonly #shared: SharedLockState;
-  readonly #claim: LockRequest;
+  readonly #sharedState: SharedLockState;
+  readonly #lockRequest: LockRequest;
 
   constructor(shared: SharedLockState, claim: LockRequest) {
-    this.#shared = shared;
-    this.#claim = claim;
+    this.#sharedState = shared;
+    this.#lockRequest = claim;
   }
 
   within(call: StoreCall): DistributedLock {
-    return new DistributedLock(this.#shared, { ...this.#claim, call });
+    return new DistributedLock(this.#sharedState, { ...this.#lockRequest, call });
   }
 
   for(key: string): DistributedLock {
-    return new DistributedLock(this.#shared, { ...this.#claim, lock: fullKeyOf(this.#claim.lock, key) });
+    return new DistributedLock(this.#sharedState, {
+      ...this.#lockRequest,
+      lock: fullKeyOf(this.#lockRequest.lock, key),
+    });
   }
 
   async acquire(options: WaitOptions = {}): Promise<SelfRenewingLease> {
     warnOfNames(options, { names: ["signal"], of: "lock.acquire" });
     const { signal } = options;
-    const inheritedFences = fencesOf(this.#claim.call);
+    const inheritedFences = fencesOf(this.#lockRequest.call);
     return this.#createLease(
-      await this.#shared.locks.wait(this.#claim, this.#combineSignals(signal)),
+      await this.#sharedState.locks.wait(this.#lockRequest, this.#combineSignals(signal)),
       inheritedFences,
     );
   }
 
   async try(): Promise<Lease | undefined> {
-    const inheritedFences = fencesOf(this.#claim.call);
-    const grant = await this.#shared.locks.take(this.#claim, this.#combineSignals());
+    const inheritedFences = fencesOf(this.#lockRequest.call);
+    const grant = await this.#sharedState.locks.take(this.#lockRequest, this.#combineSignals());
     return grant && this.#createLease(grant, inheritedFences);
   }
 
   async holder(): Promise<LockHolder | undefined> {
-    const storedLock = await this.#shared.locks.read(this.#claim.lock, this.#claim.call);
+    const storedLock = await this.#sharedState.locks.read(this.#lockRequest.lock, this.#lockRequest.call);
     return storedLock && { node: storedLock.node, since: storedLock.since, token: storedLock.token };
   }
 
@@ -138,7 +141,7 @@ class DistributedLock implements Lock {
     try {
       for (;;) {
         await this.#leadOneTerm(work, signal);
-        await sleep(this.#shared.context.system.clock, REELECTION_DELAY, { signal });
+        await sleep(this.#sharedState.context.system.clock, REELECTION_DELAY, { signal });
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -146,13 +149,13 @@ class DistributedLock implements Lock {
   }
 
   ready(): Promise<void> {
-    return this.#shared.locks.store.ready(LOCKS_BUCKET);
+    return this.#sharedState.locks.store.ready(LOCKS_BUCKET);
   }
 
   async report(): Promise<ResourceFact[]> {
-    const { lock: name } = this.#claim;
+    const { lock: name } = this.#lockRequest;
     const reportLines: ResourceFact[] = [];
-    for await (const { lock, node, since } of this.#shared.locks.held(name)) {
+    for await (const { lock, node, since } of this.#sharedState.locks.held(name)) {
       if (reportLines.length === MAX_REPORTED_HOLDERS) {
         return [...reportLines, { name: "more holders", value: "not shown" }];
       }
@@ -167,27 +170,30 @@ class DistributedLock implements Lock {
 
   /** Ends all waits and releases all leases, so that other processes need not wait for their expiry. */
   async close(): Promise<void> {
-    const { closing, leases } = this.#shared;
-    const message = `The lock ${this.#claim.lock} is closed, because its mesh or service has stopped`;
+    const { closing, leases } = this.#sharedState;
+    const message = `The lock ${this.#lockRequest.lock} is closed, because its mesh or service has stopped`;
     closing.abort(new MuonError("canceled", message, { id: "muon.sync" }));
     await Promise.all([...leases].map((lease) => lease.release()));
   }
 
-  async #leadOneTerm(work: (term: Lease) => unknown, signal: AbortSignal): Promise<void> {
-    const { log } = this.#shared.context;
-    await using term = await this.acquire({ signal });
+  async #leadOneTerm(work: (termLease: Lease) => unknown, signal: AbortSignal): Promise<void> {
+    const { log } = this.#sharedState.context;
+    await using termLease = await this.acquire({ signal });
     signal.throwIfAborted();
-    signal.addEventListener("abort", () => term.interrupt(signal.reason), { signal: term.signal });
-    log.info("elected as leader", { lock: term.lock });
+    signal.addEventListener("abort", () => termLease.interrupt(signal.reason), { signal: termLease.signal });
+    log.info("elected as leader", { lock: termLease.lock });
     try {
-      await work(term);
+      await work(termLease);
     } catch (error) {
-      log[term.signal.aborted ? "debug" : "error"]("the work of a leader failed", { lock: term.lock, error });
+      log[termLease.signal.aborted ? "debug" : "error"]("the work of a leader failed", {
+        lock: termLease.lock,
+        error,
+      });
     }
   }
 
   #createLease(grant: LockGrant, inheritedFences: readonly Fence[]): SelfRenewingLease {
-    const { locks, leases, context: { log, system: { clock } } } = this.#shared;
+    const { locks, leases, context: { log, system: { clock } } } = this.#sharedState;
     const lease = new SelfRenewingLease(grant, {
       locks,
       inheritedFences,
@@ -200,7 +206,7 @@ class DistributedLock implements Lock {
   }
 
   #combineSignals(signal?: AbortSignal): AbortSignal {
-    const signals = [signal, this.#claim.call?.signal, this.#shared.closing.signal];
+    const signals = [signal, this.#lockRequest.call?.signal, this.#sharedState.closing.signal];
     return AbortSignal.any(signals.filter((candidate) => candidate !== undefined));
   }
 }

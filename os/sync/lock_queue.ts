@@ -42,7 +42,7 @@ export class LockWaiter {
   #waiterIds: readonly string[] = [];
   #revision = 0;
   #maySkipAhead = false;
-  #entering: Promise<void> | undefined;
+  #queueEntryWrite: Promise<void> | undefined;
 
   constructor(store: Store, lock: string, system: Pick<System, "clock" | "entropy">) {
     this.#store = store;
@@ -67,13 +67,15 @@ export class LockWaiter {
   enter(): Promise<void> {
     this.#id ||= uuid(this.#system.entropy);
     this.#maySkipAhead = false;
-    return this.#entering = this.#updateQueue((ids) => ids.includes(this.#id) ? ids : [...ids, this.#id]);
+    return this.#queueEntryWrite = this.#updateQueue((ids) =>
+      ids.includes(this.#id) ? ids : [...ids, this.#id]
+    );
   }
 
   /** Leaves the queue. This never rejects, because other waiters skip a waiter that fails to leave. */
   async leave(): Promise<void> {
-    if (this.#entering === undefined) return;
-    await this.#entering.then(() =>
+    if (this.#queueEntryWrite === undefined) return;
+    await this.#queueEntryWrite.then(() =>
       this.#updateQueue((ids) => ids.includes(this.#id) ? ids.filter((id) => id !== this.#id) : ids)
     ).catch(() => {});
   }
@@ -107,7 +109,7 @@ export class LockWaiter {
           else continue;
         }
         // A store without transactions has no queue, so this waiter counts as first.
-        const position = this.#entering === undefined ? 0 : this.#waiterIds.indexOf(this.#id);
+        const position = this.#queueEntryWrite === undefined ? 0 : this.#waiterIds.indexOf(this.#id);
         if (position < 0 || position === 0 && isLockFree) return true;
         // Keep the timer running while the first waiter is the same, so that new waiters do not prolong the wait for a
         // dead process.

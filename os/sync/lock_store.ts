@@ -103,15 +103,17 @@ export class LockStore {
   /** Waits for a lock and acquires it. Rejects with the signal's reason. */
   async wait(claim: LockRequest, signal: AbortSignal): Promise<LockGrant> {
     const previousWaiter = this.#lastWaiters.get(claim.lock) ?? Promise.resolve();
-    const granted = untilAborted(previousWaiter, signal).then(() => this.#acquireThroughQueue(claim, signal));
-    const waiterDone = Promise.allSettled([previousWaiter, granted]).then(() => {
+    const pendingGrant = untilAborted(previousWaiter, signal).then(() =>
+      this.#acquireThroughQueue(claim, signal)
+    );
+    const waiterDone = Promise.allSettled([previousWaiter, pendingGrant]).then(() => {
       if (this.#lastWaiters.get(claim.lock) === waiterDone) this.#lastWaiters.delete(claim.lock);
     });
     this.#lastWaiters.set(claim.lock, waiterDone);
     // Keep the process alive with a timer, because a watch alone does not.
     const keepAliveTimer = this.#context.system.clock.after(2 ** 31 - 1, () => {}, { background: false });
     try {
-      return await granted;
+      return await pendingGrant;
     } finally {
       keepAliveTimer.cancel();
     }
@@ -153,8 +155,8 @@ export class LockStore {
     const { log, system } = this.#context;
     const waiter = new LockWaiter(this.store, claim.lock, system);
     const leaveQueue = () => {
-      const leaving = waiter.leave().then(() => void this.#pendingQueueExits.delete(leaving));
-      this.#pendingQueueExits.add(leaving);
+      const queueExit = waiter.leave().then(() => void this.#pendingQueueExits.delete(queueExit));
+      this.#pendingQueueExits.add(queueExit);
     };
     // Start leaving the queue as soon as the signal aborts, because a closing mesh waits only for waiters that have
     // begun to leave.

@@ -91,7 +91,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
   /** For each job on the edge, a time at which the platform already had this schedule. */
   readonly #deployTimes = new Map<string, number>();
   /** The jobs that are scheduled on this node, by their names. */
-  readonly #jobs = new Map<string, Job>();
+  readonly #jobsByName = new Map<string, Job>();
   /** The active runs that operators have requested. Shutdown waits for them. */
   readonly #onDemandRuns = new Set<Promise<unknown>>();
   #parsedSchedule: Promise<NextTimeFunction> | undefined;
@@ -110,7 +110,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
 
   /** Checks the schedule and the store. */
   async ready(): Promise<void> {
-    await this.#parse();
+    await this.#parseScheduleOnce();
     await this.#context.use(lockStore).store.ready(LOCKS_BUCKET);
   }
 
@@ -140,36 +140,40 @@ export class Schedule implements Scheduler, RunsOnDemand {
 
   /** Whether a job is running, or may be due before `time` (in ms since the epoch). */
   isDueBefore(time: number): boolean {
-    return [...this.#jobs.keys()].some((name) => (this.#dueTimes.get(name) ?? -Infinity) < time);
+    return [...this.#jobsByName.keys()].some((name) => (this.#dueTimes.get(name) ?? -Infinity) < time);
   }
 
   async schedule(job: Job): Promise<void> {
     const { log, system: { clock } } = this.#context;
     const { name, stopping: signal } = job;
-    this.#jobs.set(name, job);
-    const started = clock.wall();
-    const nextTimeAfter = await this.#parse();
+    this.#jobsByName.set(name, job);
+    const startedAt = clock.wall();
+    const nextTimeAfter = await this.#parseScheduleOnce();
     const maySleep = this.#staysAwake !== undefined;
-    let due = this.#options.catchUp || maySleep ? undefined : nextTimeAfter(started);
+    let dueAt = this.#options.catchUp || maySleep ? undefined : nextTimeAfter(startedAt);
     for (let isFailing = false; !signal.aborted;) {
       try {
-        if (due === undefined) {
+        if (dueAt === undefined) {
           const lastRun = await this.#runs.get(name);
-          due = Math.min(
-            nextTimeAfter(lastRun === undefined && maySleep ? await this.since(name) : started),
-            lastRun === undefined ? Infinity : await this.#dueAfter(name, lastRun, started),
+          dueAt = Math.min(
+            nextTimeAfter(lastRun === undefined && maySleep ? await this.since(name) : startedAt),
+            lastRun === undefined ? Infinity : await this.#dueAfter(name, lastRun, startedAt),
           );
         }
-        this.#dueTimes.set(name, due);
-        while (clock.wall() < due) {
-          await sleepUntilPoll(clock, { poll: CLOCK_RECHECK_INTERVAL, due: Math.ceil(due - clock.wall()) }, {
-            signal,
-          });
+        this.#dueTimes.set(name, dueAt);
+        while (clock.wall() < dueAt) {
+          await sleepUntilPoll(
+            clock,
+            { poll: CLOCK_RECHECK_INTERVAL, due: Math.ceil(dueAt - clock.wall()) },
+            {
+              signal,
+            },
+          );
         }
-        const began = await this.#tryRun(job, due);
+        const beganAt = await this.#tryRun(job, dueAt);
         isFailing = false;
-        if (began !== undefined) {
-          due = nextTimeAfter(Math.max(due, Math.min(began, clock.wall())));
+        if (beganAt !== undefined) {
+          dueAt = nextTimeAfter(Math.max(dueAt, Math.min(beganAt, clock.wall())));
           continue;
         }
       } catch (error) {
@@ -186,7 +190,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
    * scheduled run.
    */
   async runOnDemand(name: string, signal: AbortSignal): Promise<JobResult> {
-    const job = this.#jobs.get(name);
+    const job = this.#jobsByName.get(name);
     if (job === undefined) {
       // Use `not_found`, so that the caller tries another node. After `unavailable`, the caller could not know that
       // nothing has run.
@@ -210,14 +214,14 @@ export class Schedule implements Scheduler, RunsOnDemand {
 
   async runIfDue(job: Job): Promise<number> {
     const { clock } = this.#context.system;
-    const nextTimeAfter = await this.#parse();
+    const nextTimeAfter = await this.#parseScheduleOnce();
     const lastRun = await this.#runs.get(job.name);
-    const due = lastRun === undefined
+    const dueAt = lastRun === undefined
       ? nextTimeAfter(await this.since(job.name))
       : await this.#dueAfter(job.name, lastRun, this.#deployTimes.get(job.name) ?? clock.wall());
-    if (clock.wall() < due) return due;
-    const began = await this.#tryRun(job, due);
-    return began === undefined ? clock.wall() + RETRY_DELAY : nextTimeAfter(began);
+    if (clock.wall() < dueAt) return dueAt;
+    const beganAt = await this.#tryRun(job, dueAt);
+    return beganAt === undefined ? clock.wall() + RETRY_DELAY : nextTimeAfter(beganAt);
   }
 
   /**
@@ -234,14 +238,14 @@ export class Schedule implements Scheduler, RunsOnDemand {
       "muon.jobs/!since/",
     );
     for (;;) {
-      const found = await firstSeenTimes.get(name);
-      if (found !== undefined) return found.value.since;
-      const since = first ?? Math.floor(clock.wall());
-      if (await firstSeenTimes.write(name, { since }, { revision: 0 })) return since;
+      const storedFirstSeen = await firstSeenTimes.get(name);
+      if (storedFirstSeen !== undefined) return storedFirstSeen.value.since;
+      const firstSeenAt = first ?? Math.floor(clock.wall());
+      if (await firstSeenTimes.write(name, { since: firstSeenAt }, { revision: 0 })) return firstSeenAt;
     }
   }
 
-  #parse(): Promise<NextTimeFunction> {
+  #parseScheduleOnce(): Promise<NextTimeFunction> {
     const { clock } = this.#context.system;
     return this.#parsedSchedule ??= parseSchedule(this.#options, clock);
   }
@@ -256,20 +260,20 @@ export class Schedule implements Scheduler, RunsOnDemand {
     deployed: number,
   ): Promise<number> {
     const now = this.#context.system.clock.wall();
-    const nextTimeAfter = await this.#parse();
+    const nextTimeAfter = await this.#parseScheduleOnce();
     const storedNextTime = lastRun.next === null ? Infinity : lastRun.next;
     // A run counts as missed only if both the stored schedule and the current schedule have been due since the last
     // run.
     const missedTime = Math.max(storedNextTime ?? -Infinity, nextTimeAfter(lastRun.began));
     if (missedTime <= now) return missedTime;
-    const due = nextTimeAfter(Math.max(lastRun.began, deployed));
+    const dueAt = nextTimeAfter(Math.max(lastRun.began, deployed));
     // Do not write the record while a node of the release preview 5 runs the job. That node would lose the status of
     // its run if the record changed.
     const isOldRunOpen = storedNextTime === undefined && lastRun.status === "started";
-    if (due !== storedNextTime && !isOldRunOpen) {
-      await this.#runs.write(name, { ...lastRun, next: due }, { revision });
+    if (dueAt !== storedNextTime && !isOldRunOpen) {
+      await this.#runs.write(name, { ...lastRun, next: dueAt }, { revision });
     }
-    return due;
+    return dueAt;
   }
 
   /**
@@ -280,24 +284,24 @@ export class Schedule implements Scheduler, RunsOnDemand {
     const { log, system: { clock, platform } } = this.#context;
     const lastRun = await untilAborted(this.#runs.get(job.name), job.stopping);
     if (lastRun !== undefined && lastRun.value.began >= time) {
-      const { began, node } = lastRun.value;
-      if (began > clock.wall() + CLOCK_RECHECK_INTERVAL) {
+      const { began: beganAt, node } = lastRun.value;
+      if (beganAt > clock.wall() + CLOCK_RECHECK_INTERVAL) {
         log.warn("a job is skipped, because its last run is in the future; check the clocks", {
           job: job.name,
-          began: isoTime(began),
+          began: isoTime(beganAt),
           node,
         });
       }
-      return began;
+      return beganAt;
     }
     if (this.#staysAwake?.() === false || await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
-    const nextTimeAfter = await this.#parse();
-    const began = Math.max(time, Math.floor(clock.wall()));
+    const nextTimeAfter = await this.#parseScheduleOnce();
+    const beganAt = Math.max(time, Math.floor(clock.wall()));
     const run = {
-      began,
-      next: nextTimeAfter(began),
+      began: beganAt,
+      next: nextTimeAfter(beganAt),
       node: `${platform.hostname}:${platform.pid}`,
       status: "started",
     };
@@ -307,13 +311,15 @@ export class Schedule implements Scheduler, RunsOnDemand {
     );
     if (revision === undefined) return undefined;
     const status = await this.#run(job, { time, lease });
-    let stored: StoredJobRun | undefined = { value: run, revision };
+    let storedRun: StoredJobRun | undefined = { value: run, revision };
     // Retry after a conflict, because a node with a changed schedule may have stored its next time meanwhile.
-    while (stored?.value.began === began) {
-      if (await this.#runs.write(job.name, { ...stored.value, status }, { revision: stored.revision })) break;
-      stored = await this.#runs.get(job.name);
+    while (storedRun?.value.began === beganAt) {
+      if (
+        await this.#runs.write(job.name, { ...storedRun.value, status }, { revision: storedRun.revision })
+      ) break;
+      storedRun = await this.#runs.get(job.name);
     }
-    return began;
+    return beganAt;
   }
 
   async #run(job: Job, tick: Tick, ended?: (result: JobResult) => void): Promise<string> {
@@ -350,8 +356,8 @@ async function parseSchedule(
       // Search on until the result is really later. In the hour that is repeated when daylight saving time ends, a
       // local time may resolve to its earlier instant.
       for (let from = after;; from += 60_000) {
-        const time = cron.nextRun(new Date(from))?.getTime() ?? Infinity;
-        if (time > after) return time;
+        const nextRunAt = cron.nextRun(new Date(from))?.getTime() ?? Infinity;
+        if (nextRunAt > after) return nextRunAt;
       }
     };
     if (nextTimeAfter(clock.wall()) === Infinity) throw new RangeError("it has no future time");

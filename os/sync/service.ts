@@ -60,7 +60,7 @@ export const syncDefinition: ServiceDefinition<SyncMethods> = {
 /** Implements the service `muon.sync` with the store that `--kv` chooses. It keeps no state of its own. */
 export const syncService: SyncMethods = {
   async acquire(input, ctx) {
-    const lock = validLockNameOf(input);
+    const lockName = validLockNameOf(input);
     const { ttl = LOCK_TTL.default, wait = false, node = ctx.peer.address || "unknown" } = input;
     if (typeof ttl !== "number" || !(ttl >= LOCK_TTL.min && ttl <= LOCK_TTL.max)) {
       throw invalidArgumentError(`ttl must be ${LOCK_TTL.min} to ${LOCK_TTL.max} ms`);
@@ -68,7 +68,7 @@ export const syncService: SyncMethods = {
     if (typeof wait !== "boolean") throw invalidArgumentError("wait must be true or false");
     if (!isKey(node)) throw invalidArgumentError("node must be a text of 1 to 512 bytes");
     const locks = ctx.use(lockStore);
-    const lockRequest = { lock, ttl, node, call: ctx };
+    const lockRequest = { lock: lockName, ttl, node, call: ctx };
     const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
     const grant = await (wait ? locks.wait(lockRequest, signal) : locks.take(lockRequest, signal)).catch(
       (cause) => {
@@ -79,8 +79,10 @@ export const syncService: SyncMethods = {
         });
       },
     );
-    if (grant === undefined) throw new MuonError("aborted", `The lock ${lock} is held`, { id: "muon.sync" });
-    return { lock, token: grant.token, ttl, metadata: fenceMetadata([grant]) };
+    if (grant === undefined) {
+      throw new MuonError("aborted", `The lock ${lockName} is held`, { id: "muon.sync" });
+    }
+    return { lock: lockName, token: grant.token, ttl, metadata: fenceMetadata([grant]) };
   },
   async renew(input, ctx) {
     const fence = fenceOf(input);
@@ -95,18 +97,18 @@ export const syncService: SyncMethods = {
 };
 
 function validLockNameOf(input: { readonly lock: string } | undefined): string {
-  const lock = typeof input?.lock === "string" ? input.lock : "";
-  const [name, key] = lock.split(/\/(.*)/s);
-  if (lock.startsWith("muon.")) throw invalidArgumentError('Names that begin with "muon." are reserved');
-  if (isName(name) && (key === undefined || isKey(key))) return lock;
+  const lockName = typeof input?.lock === "string" ? input.lock : "";
+  const [name, key] = lockName.split(/\/(.*)/s);
+  if (lockName.startsWith("muon.")) throw invalidArgumentError('Names that begin with "muon." are reserved');
+  if (isName(name) && (key === undefined || isKey(key))) return lockName;
   throw invalidArgumentError(
     'lock must be NAME or NAME/KEY; a name has 1 to 128 letters, digits, ".", "-" or "_"',
   );
 }
 
 function fenceOf(input: Fence): Fence {
-  const lock = validLockNameOf(input);
-  if (Number.isSafeInteger(input.token) && input.token > 0) return { lock, token: input.token };
+  const lockName = validLockNameOf(input);
+  if (Number.isSafeInteger(input.token) && input.token > 0) return { lock: lockName, token: input.token };
   throw invalidArgumentError("token must be the number that Sync.Acquire returned");
 }
 

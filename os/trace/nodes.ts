@@ -52,11 +52,11 @@ export class NodeTraces implements Traces {
     const recordings: Recording[] = [];
     const unread = await this.#queryNodes({ trace: id }, (recording) => recordings.push(recording), signal);
     const [spans, lines] = [spansOf(recordings), linesOf(recordings)];
-    const omitted = spans.splice(RESULT_LIMITS.spans).length + lines.splice(RESULT_LIMITS.lines).length;
+    const omittedCount = spans.splice(RESULT_LIMITS.spans).length + lines.splice(RESULT_LIMITS.lines).length;
     return {
       spans: spans.map(toTraceSpan),
       lines: lines.map((item) => ({ ...item.line, recordedBy: nodeNameOf(item) })),
-      omitted,
+      omitted: omittedCount,
       unread,
     };
   }
@@ -65,14 +65,17 @@ export class NodeTraces implements Traces {
     warnOfNames(options, { names: ["signal"], of: "traces.search" });
     const { signal } = options;
     const { limit = 20, ...query } = checked(TRACE_QUERY, input, "query");
-    let newest: readonly NodeSpan[] = [];
+    let newestSpans: readonly NodeSpan[] = [];
     const unread = await this.#queryNodes({ what: ["calls", "spans"] }, (recording) => {
-      const candidates = [...newest, ...spansOf([recording]).filter(({ span }) => matches(span, query))];
+      const candidates = [
+        ...newestSpans,
+        ...spansOf([recording]).filter(({ span }) => matchesQuery(span, query)),
+      ];
       candidates.sort((a, b) => b.span.start - a.span.start);
-      const traces = Map.groupBy(candidates, ({ span }) => span.trace || span);
-      newest = Array.from(traces.values(), ([latest]) => latest!).slice(0, limit);
+      const spansByTrace = Map.groupBy(candidates, ({ span }) => span.trace || span);
+      newestSpans = Array.from(spansByTrace.values(), ([latest]) => latest!).slice(0, limit);
     }, signal);
-    return { spans: newest.map(toTraceSpan), unread };
+    return { spans: newestSpans.map(toTraceSpan), unread };
   }
 
   async #queryNodes(
@@ -89,7 +92,10 @@ function toTraceSpan(item: NodeSpan): TraceSpan {
   return { ...item.span, recordedBy: nodeNameOf(item) };
 }
 
-function matches(span: Span, { service, endpoint, failed, minDuration = 0, since = 0 }: TraceQuery): boolean {
+function matchesQuery(
+  span: Span,
+  { service, endpoint, failed, minDuration = 0, since = 0 }: TraceQuery,
+): boolean {
   return (service === undefined || span.service === service) &&
     (endpoint === undefined || span.endpoint === endpoint) &&
     (failed === undefined || failed === (span.status !== "ok")) && span.ms >= minDuration &&

@@ -67,9 +67,9 @@ export const traceService: TraceMethods = {
   record({ spans }, ctx) {
     // Skip invalid spans instead of refusing the whole input. An untrusted caller can choose the name of a failing
     // call, and that must not lose the other spans.
-    const valid = spans.filter((span) => !("issues" in SPAN_SCHEMA["~standard"].validate(span)));
-    for (const span of valid) ctx.use(ownRecorder)?.add(span);
-    return { kept: valid.length };
+    const validSpans = spans.filter((span) => !("issues" in SPAN_SCHEMA["~standard"].validate(span)));
+    for (const span of validSpans) ctx.use(ownRecorder)?.add(span);
+    return { kept: validSpans.length };
   },
 };
 

@@ -43,24 +43,27 @@ export async function locateRun(
   id: string,
   call: RunCall,
 ): Promise<LocatedRun> {
-  const caller = call.values.get(ACCOUNT)?.id ?? call.metadata.get(CALLER_ACCOUNT_HEADER);
+  const callerAccountId = call.values.get(ACCOUNT)?.id ?? call.metadata.get(CALLER_ACCOUNT_HEADER);
   const requestedAccount = call.metadata.get(RUN_ACCOUNT_HEADER);
-  const refusal = (status: MuonError["status"], text: string): MuonError =>
+  const createRefusal = (status: MuonError["status"], text: string): MuonError =>
     new MuonError(status, text, { id: WORKFLOW_ERROR_ID });
   if (!workflow.settings.perAccount) {
-    if (requestedAccount === undefined) return { id, account: caller };
-    throw refusal("invalid_argument", `The call names an account, but ${workflow.member} lacks perAccount`);
+    if (requestedAccount === undefined) return { id, account: callerAccountId };
+    throw createRefusal(
+      "invalid_argument",
+      `The call names an account, but ${workflow.member} lacks perAccount`,
+    );
   }
-  const account = requestedAccount ?? caller;
+  const account = requestedAccount ?? callerAccountId;
   if (!account) {
-    throw refusal(
+    throw createRefusal(
       "unauthenticated",
       `The runs of ${workflow.member} belong to accounts, and the call has none. ` +
         "The workflow needs a guard such as allow, or a gateway that authenticates",
     );
   }
-  if (account !== caller && !call.values.get(ACCOUNT)?.scopes.includes(ALL_RUNS_SCOPE)) {
-    throw refusal(
+  if (account !== callerAccountId && !call.values.get(ACCOUNT)?.scopes.includes(ALL_RUNS_SCOPE)) {
+    throw createRefusal(
       "permission_denied",
       `A caller needs the scope ${ALL_RUNS_SCOPE} for the runs of another account`,
     );

@@ -227,7 +227,7 @@ export function workflows<T>(
     { account, ...otherOptions }: RunOptions = {},
   ): FullWorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
     warnOfNames(otherOptions, { names: ["account"], of: "a run" });
-    const call = async (
+    const callOperation = async (
       operation: WorkflowOperation,
       fields: object,
       options?: CallOptions,
@@ -250,23 +250,24 @@ export function workflows<T>(
     };
     return {
       id,
-      start: async (input, options) => void await call("start", { input }, withCause(caller, options)),
-      send: async (signal, ...[data, options]) => void await call("send", { signal, data }, options),
-      cancel: async (options) => void await call("cancel", {}, options),
+      start: async (input, options) =>
+        void await callOperation("start", { input }, withCause(caller, options)),
+      send: async (signal, ...[data, options]) => void await callOperation("send", { signal, data }, options),
+      cancel: async (options) => void await callOperation("cancel", {}, options),
       resume: async (options) => {
         const { noEffect = false, ...otherOptions } = options ?? {};
         if (noEffect === false) {
-          await call("resume", {}, "noEffect" in Object(options) ? otherOptions : options);
+          await callOperation("resume", {}, "noEffect" in Object(options) ? otherOptions : options);
         } else if (noEffect === true) await asOperator({ action: "resume", noEffect }, otherOptions);
         else throw new TypeError(`noEffect must be true or false: current value is ${valueText(noEffect)}`);
       },
       retry: (options) => asOperator({ action: "retry" }, options),
-      status: (options) => call("status", {}, options),
+      status: (options) => callOperation("status", {}, options),
       result: async (options = {}) => {
         const output = await pollForOutput(
           caller,
           options,
-          (optionsWithTimeout) => call("result", {}, optionsWithTimeout),
+          (optionsWithTimeout) => callOperation("result", {}, optionsWithTimeout),
         );
         // Restore the bytes and bigints of a protobuf message, which JSON has converted to other types.
         const outputSchema = definition?.isContract ? definition.workflows?.[workflow]?.output : undefined;
@@ -335,11 +336,11 @@ async function pollForOutput(
   const deadline = clock.now() + Math.min(timeout, caller.remaining?.() ?? Infinity);
   let lastResult: RunResult | undefined;
   let failingSince: number | undefined;
-  for (let remaining = deadline - clock.now(); remaining > 0; remaining = deadline - clock.now()) {
+  for (let remainingMs = deadline - clock.now(); remainingMs > 0; remainingMs = deadline - clock.now()) {
     try {
       lastResult = await requestResult({
         ...options,
-        timeout: Math.ceil(Math.min(remaining, maxResultWait(clock))),
+        timeout: Math.ceil(Math.min(remainingMs, maxResultWait(clock))),
       });
       if (lastResult.state === "done") return lastResult.output;
       failingSince = undefined;

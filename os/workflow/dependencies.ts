@@ -15,7 +15,7 @@ import type { RunLimiters } from "./store/run_limiters.ts";
 import type { RunRecord } from "./store/run_record.ts";
 import type { RunStore, WorkflowStoreCall } from "./store/run_store.ts";
 
-/** The dependencies of the engine that runs one workflow on one node. */
+/** The dependencies of the code that runs one workflow on one node. */
 export interface EngineDependencies extends HasEdition {
   /** The workflow's names and settings. */
   readonly workflow: NamedWorkflow;

@@ -41,12 +41,12 @@ export function createEngine(
   const edition = findServiceInContext(context, service)?.edition;
   const workflow = { ...declared, settings: withEditionDefaults({ edition }, declared.settings) };
   const { clock, platform } = system;
-  const runs = new RunStore(store, new WorkflowKeys(service, member));
+  const runStore = new RunStore(store, new WorkflowKeys(service, member));
   const dependencies: EngineDependencies = {
     workflow,
     edition,
-    runs,
-    gates: new RunLimiters(runs, workflow, clock),
+    runs: runStore,
+    gates: new RunLimiters(runStore, workflow, clock),
     endings: new RunEndNotifier(),
     owners: new ClaimOwners(workflow, context),
     system,

@@ -81,7 +81,12 @@ export async function prepareNewRun(
     ...(parent !== undefined || isAccountScopedId(id)) && { parent, format: 2 },
     ...getsFormat3(dependencies, run.parentHead) && { format: 3 },
   };
-  const facts = [{ ...run.fact, time }];
-  const entry = runs.appending(id, 0, facts);
-  return { head: runRecord, facts, entry: entry.value, steps: [entry, ...limiterEntry?.steps ?? []] };
+  const journalEntries = [{ ...run.fact, time }];
+  const entry = runs.appending(id, 0, journalEntries);
+  return {
+    head: runRecord,
+    facts: journalEntries,
+    entry: entry.value,
+    steps: [entry, ...limiterEntry?.steps ?? []],
+  };
 }

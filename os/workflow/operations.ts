@@ -96,10 +96,10 @@ export class WorkflowOperations {
   /** For guards: returns the account that started the run which a request refers to. */
   async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
     const { runs } = this.#dependencies;
-    const stored = await runs.head((await locateRun(this.#dependencies, request.id, ctx)).id, ctx);
-    return stored === undefined || stored.head.deleting
+    const storedRun = await runs.head((await locateRun(this.#dependencies, request.id, ctx)).id, ctx);
+    return storedRun === undefined || storedRun.head.deleting
       ? undefined
-      : await readStarterAccount(runs, stored, ctx);
+      : await readStarterAccount(runs, storedRun, ctx);
   }
 
   /** Stores a signal, and wakes the run if it is waiting. */
@@ -114,7 +114,7 @@ export class WorkflowOperations {
     }
     const signalDigest = digest(ctx.values.get(ACCOUNT)?.id, signal, idempotencyKey).slice(0, 32);
     const key = runs.keys.under("in", id) + signalDigest;
-    await this.#update(id, ctx, async (runRecord, now) => {
+    await this.#updateRunRecord(id, ctx, async (runRecord, now) => {
       const existingSignal = await runs.get(key, ctx);
       if (existingSignal !== undefined) {
         if (decode<StoredSignal>(existingSignal.value).digest === sentSignal.digest) return undefined;
@@ -155,7 +155,7 @@ export class WorkflowOperations {
     call: WorkflowStoreCall,
   ): Promise<void> {
     const { workflow: { settings: { retention } }, runs, gates, endings, owners } = this.#dependencies;
-    const updated = await this.#update(id, call, async (runRecord, now) => {
+    const updatedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
       if (runRecord.canceled) return undefined;
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be canceled");
       // Do not wake a retried run that is waiting for its limit, because its undos also need a permit of the limit.
@@ -183,13 +183,13 @@ export class WorkflowOperations {
         ],
       };
     });
-    if (updated?.head.ended !== undefined) endings.ended(id, { state: "canceled" });
-    else if (updated !== undefined) void owners.notify(updated);
+    if (updatedRun?.head.ended !== undefined) endings.ended(id, { state: "canceled" });
+    else if (updatedRun !== undefined) void owners.notify(updatedRun);
   }
 
   /** Makes a blocked run due now. */
   async resume({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await this.#update(id, call, (runRecord, now) => {
+    await this.#updateRunRecord(id, call, (runRecord, now) => {
       if (runRecord.ended !== undefined) throw tooLateError(id, runRecord, "cannot be resumed");
       return runRecord.state === "blocked"
         ? { head: { ...wokenRunRecord(runRecord, now), blocks: undefined } }
@@ -199,7 +199,7 @@ export class WorkflowOperations {
 
   /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
   async resumeWithNewKey({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
-    await this.#update(id, call, async (runRecord, now) => ({
+    await this.#updateRunRecord(id, call, async (runRecord, now) => ({
       head: {
         ...wokenRunRecord(await withNewKey(this.#dependencies.runs, { id, head: runRecord }), now),
         blocks: undefined,
@@ -217,26 +217,26 @@ export class WorkflowOperations {
    * step, which callers outside the mesh must not see.
    */
   async status({ id }: RunRequest, call: WorkflowStoreCall): Promise<RunStatus> {
-    const stored = await this.#dependencies.runs.getExisting(id, call);
-    const open = this.#worker.slots?.executionOf(stored)?.openTasks() ?? stored.head.open;
+    const storedRun = await this.#dependencies.runs.getExisting(id, call);
+    const openTasks = this.#worker.slots?.executionOf(storedRun)?.openTasks() ?? storedRun.head.open;
     const reason = this.#dependencies.workflow.settings.expose.includes("status")
       ? undefined
-      : stored.head.reason;
-    return statusOf({ ...stored, head: { ...stored.head, open, reason } });
+      : storedRun.head.reason;
+    return statusOf({ ...storedRun, head: { ...storedRun.head, open: openTasks, reason } });
   }
 
   /** Waits for the end of a run, for as long as one call may last. */
   result({ id }: RunRequest, ctx: Context): Promise<RunResult> {
     return waitForRunResult(this.#dependencies, {
       id,
-      isOnThisNode: (stored) => this.#worker.slots?.executionOf(stored) !== undefined,
+      isOnThisNode: (storedRun) => this.#worker.slots?.executionOf(storedRun) !== undefined,
     }, ctx);
   }
 
   /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */
   async delete({ id }: RunRequest, call: WorkflowStoreCall): Promise<void> {
     const { runs, gates } = this.#dependencies;
-    const markedRun = await this.#update(id, call, async (runRecord, now) => {
+    const markedRun = await this.#updateRunRecord(id, call, async (runRecord, now) => {
       if (runRecord.ended === undefined && (runRecord.state !== "blocked" || runRecord.owner !== undefined)) {
         throw ownError(
           "failed_precondition",
@@ -259,25 +259,25 @@ export class WorkflowOperations {
   }
 
   /** Changes a run record, and retries after a conflict. `decide` returns `undefined` if there is nothing to change. */
-  #update(
+  #updateRunRecord(
     id: string,
     call: WorkflowStoreCall,
     decide: (runRecord: RunRecord, now: number) => RunUpdate | undefined | Promise<RunUpdate | undefined>,
   ): Promise<StoredRunRecord | undefined> {
     const { runs, system: { clock } } = this.#dependencies;
     return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
-      const stored = await runs.getExisting(id, call);
-      const update = await decide(stored.head, Math.floor(clock.wall()));
+      const storedRun = await runs.getExisting(id, call);
+      const update = await decide(storedRun.head, Math.floor(clock.wall()));
       if (update === undefined) return undefined;
       const revision = await runs.commit(
-        [...runs.replacing(stored, update.head), ...update.steps ?? []],
+        [...runs.replacing(storedRun, update.head), ...update.steps ?? []],
         call,
       );
       if (revision === undefined) return CONFLICT;
-      const updated = { id, head: update.head, revision };
+      const updatedRun = { id, head: update.head, revision };
       if (update.head.ended !== undefined) wakeParent(this.#dependencies, update.head);
-      else if (!this.#worker.slots?.wake(updated)) this.#worker.expect(update.head.due);
-      return updated;
+      else if (!this.#worker.slots?.wake(updatedRun)) this.#worker.expect(update.head.due);
+      return updatedRun;
     });
   }
 }

@@ -28,7 +28,7 @@ export interface AwaitedRun {
   /** The id under which the run is stored. */
   readonly id: string;
   /** Whether this node is executing the run, and so will probably be the node that ends it. */
-  readonly isOnThisNode: (stored: StoredRunRecord) => boolean;
+  readonly isOnThisNode: (storedRun: StoredRunRecord) => boolean;
 }
 
 /**
@@ -47,12 +47,12 @@ export async function waitForRunResult(
   const wakeup = new Wakeup();
   let endedHere: RunEnd | undefined;
   let hasWarned = false;
-  using _listening = endings.listen(id, (end) => {
-    endedHere = end;
+  using _listening = endings.listen(id, (runEnd) => {
+    endedHere = runEnd;
     wakeup.raise();
   });
-  const responded = new AbortController();
-  const waitSignal = AbortSignal.any([ctx.signal, ctx.stopping, responded.signal]);
+  const responseController = new AbortController();
+  const waitSignal = AbortSignal.any([ctx.signal, ctx.stopping, responseController.signal]);
   waitSignal.addEventListener("abort", wakeup.raise, { once: true });
   try {
     const isNotified = await wakeup.followInVirtualTime(
@@ -61,29 +61,31 @@ export async function waitForRunResult(
       waitSignal,
     );
     for (let pollDelay: number = POLL_DELAY.first;; pollDelay = Math.min(2 * pollDelay, POLL_DELAY.longest)) {
-      const stored = await runs.getExisting(id, ctx);
-      if (stored.head.ended !== undefined) {
-        const end = await readRunEnd(runs, stored, ctx);
-        if (end !== undefined) return responseTo(id, end);
-        await checkRetried(runs, stored, ctx);
+      const storedRun = await runs.getExisting(id, ctx);
+      if (storedRun.head.ended !== undefined) {
+        const runEnd = await readRunEnd(runs, storedRun, ctx);
+        if (runEnd !== undefined) return responseTo(id, runEnd);
+        await checkRetried(runs, storedRun, ctx);
         continue;
       }
-      if (clock.at !== undefined && !hasWarned && staysBlocked(stored.head, clock.wall())) {
+      if (clock.at !== undefined && !hasWarned && staysBlocked(storedRun.head, clock.wall())) {
         hasWarned = true;
         // Warn on the console, because a test on a virtual clock seldom has a log, and would otherwise hang without any
         // message.
         console.warn(
-          `muon: result() waits for the run "${publicId(id)}", which is blocked. ${stored.head.reason}`,
+          `muon: result() waits for the run "${publicId(id)}", which is blocked. ${storedRun.head.reason}`,
         );
       }
-      const nextReadDelay = isNotified ? Infinity : isHere(stored) ? POLL_DELAY.longest : pollDelay;
-      const wait = Math.max(0, Math.min(nextReadDelay, deadline - clock.now()));
-      if (!waitSignal.aborted) await wakeup.wait((raise) => clock.after(wait, raise));
+      const nextReadDelay = isNotified ? Infinity : isHere(storedRun) ? POLL_DELAY.longest : pollDelay;
+      const waitMs = Math.max(0, Math.min(nextReadDelay, deadline - clock.now()));
+      if (!waitSignal.aborted) await wakeup.wait((raise) => clock.after(waitMs, raise));
       if (endedHere !== undefined) return responseTo(id, endedHere);
-      if (waitSignal.aborted || clock.now() >= deadline) return unfinishedResultOf(dependencies, stored.head);
+      if (waitSignal.aborted || clock.now() >= deadline) {
+        return unfinishedResultOf(dependencies, storedRun.head);
+      }
     }
   } finally {
-    responded.abort(null);
+    responseController.abort(null);
   }
 }
 
@@ -99,9 +101,9 @@ export async function readRunEnd(
   call: WorkflowStoreCall,
 ): Promise<RunEnd | undefined> {
   const entry = await runs.get(runs.keys.log(id, runRecord.lastEntry!), call);
-  const end = decode<readonly JournalEntry[] | undefined>(entry?.value)?.at(-1);
-  return end?.kind === "end" && end.time === runRecord.ended
-    ? { state: runRecord.state, value: end.value }
+  const lastJournalEntry = decode<readonly JournalEntry[] | undefined>(entry?.value)?.at(-1);
+  return lastJournalEntry?.kind === "end" && lastJournalEntry.time === runRecord.ended
+    ? { state: runRecord.state, value: lastJournalEntry.value }
     : undefined;
 }
 
@@ -137,9 +139,10 @@ async function checkRetried(
   { id, head: runRecord, revision }: StoredRunRecord,
   call: WorkflowStoreCall,
 ): Promise<void> {
-  const current = await runs.head(id, call);
+  const currentRun = await runs.head(id, call);
   if (
-    current?.head.started === runRecord.started && current.revision !== revision && !current.head.deleting
+    currentRun?.head.started === runRecord.started && currentRun.revision !== revision &&
+    !currentRun.head.deleting
   ) {
     return;
   }

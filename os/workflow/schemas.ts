@@ -26,10 +26,10 @@ export const RUN_ID: Field = {
 };
 
 const ANY_VALUE: Field = { expected: "any value", json: {}, accepts: () => true };
-const TEXT: Json = { type: "string" };
-const NUMBER: Json = { type: "number" };
-const TEXT_LIST: Json = { type: "array", items: TEXT };
-const STATE: Json = { type: "string", enum: RUN_STATES };
+const TEXT_SCHEMA: Json = { type: "string" };
+const NUMBER_SCHEMA: Json = { type: "number" };
+const TEXT_LIST: Json = { type: "array", items: TEXT_SCHEMA };
+const RUN_STATE_SCHEMA: Json = { type: "string", enum: RUN_STATES };
 
 /** Returns the schemas of each operation. */
 export function operationSchemasOf(
@@ -65,25 +65,29 @@ export function operationSchemasOf(
     result: {
       input: runIdSchema,
       output: schemaWithJson((embed) =>
-        objectJson({ state: STATE }, { output: embed("output", output), reason: TEXT })
+        objectJson({ state: RUN_STATE_SCHEMA }, { output: embed("output", output), reason: TEXT_SCHEMA })
       ),
     },
   };
 }
 
 function statusJson(): Json {
-  const child = objectJson({ workflow: TEXT, id: TEXT }, { account: TEXT });
-  const task = objectJson({ type: TEXT, name: TEXT }, { until: NUMBER, signals: TEXT_LIST, child });
+  const childSchema = objectJson({ workflow: TEXT_SCHEMA, id: TEXT_SCHEMA }, { account: TEXT_SCHEMA });
+  const taskSchema = objectJson({ type: TEXT_SCHEMA, name: TEXT_SCHEMA }, {
+    until: NUMBER_SCHEMA,
+    signals: TEXT_LIST,
+    child: childSchema,
+  });
   return objectJson(
     {
-      id: TEXT,
-      state: STATE,
-      version: NUMBER,
-      started: NUMBER,
-      open: { type: "array", items: task },
+      id: TEXT_SCHEMA,
+      state: RUN_STATE_SCHEMA,
+      version: NUMBER_SCHEMA,
+      started: NUMBER_SCHEMA,
+      open: { type: "array", items: taskSchema },
       unread: TEXT_LIST,
     },
-    { restarts: NUMBER, ended: NUMBER, reason: TEXT },
+    { restarts: NUMBER_SCHEMA, ended: NUMBER_SCHEMA, reason: TEXT_SCHEMA },
   );
 }
 

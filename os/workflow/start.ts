@@ -88,16 +88,19 @@ export class RunStarter {
 
   async #prepareStart({ id: givenId, input: rawInput }: StartRequest, ctx: Context): Promise<PreparedStart> {
     const dependencies = this.#dependencies;
-    const located = await locateRun(dependencies, givenId, ctx);
+    const locatedRun = await locateRun(dependencies, givenId, ctx);
     const { value, ...input } = await checkRunInput(dependencies, rawInput);
     const verifiedAccount = ctx.values.get(ACCOUNT);
     // If a service starts a run for a user, give the steps the user's account without scopes or claims, so that they do
     // not mistake the service for the user.
-    const account = verifiedAccount === undefined || verifiedAccount.id === located.account
+    const account = verifiedAccount === undefined || verifiedAccount.id === locatedRun.account
       ? verifiedAccount
-      : { id: located.account!, scopes: [], claims: {} };
+      : { id: locatedRun.account!, scopes: [], claims: {} };
     const cause = storesStartCauses(dependencies, dependencies.workflow.settings)
-      ? digest(startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy), located.account).slice(0, 32)
+      ? digest(startCauseOf(ctx.metadata) ?? uuid(dependencies.system.entropy), locatedRun.account).slice(
+        0,
+        32,
+      )
       : undefined;
     const startEntry: NewRun["fact"] = {
       kind: "start",
@@ -107,7 +110,7 @@ export class RunStarter {
       ...cause !== undefined && { seed: digest(cause, input.digest) },
       ...applies("keysFromCause", dependencies) && { isCaused: true },
     };
-    return { givenId, located, input, fact: startEntry, cause };
+    return { givenId, located: locatedRun, input, fact: startEntry, cause };
   }
 
   /**
@@ -120,18 +123,18 @@ export class RunStarter {
   ): Promise<string | undefined> {
     const { workflow: { settings: { perAccount, reuseId } }, gates, runs, log } = this.#dependencies;
     let causes = cause === undefined ? undefined : [cause];
-    const attempt = async (): Promise<string | undefined | typeof CONFLICT> => {
+    const attemptStart = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
       const predatesPerAccount = perAccount && !isAccountScopedId(id);
       if (
-        !predatesPerAccount && await this.#create({ ...input, ...located, fact: startEntry, causes }, ctx)
+        !predatesPerAccount && await this.#createRun({ ...input, ...located, fact: startEntry, causes }, ctx)
       ) return;
-      const stored = await runs.head(id, ctx);
-      if (stored !== undefined && !stored.head.deleting) {
-        const { head: runRecord } = stored;
+      const storedRun = await runs.head(id, ctx);
+      if (storedRun !== undefined && !storedRun.head.deleting) {
+        const { head: runRecord } = storedRun;
         const earlierCauses = runRecord.causes ?? [];
         if (cause !== undefined && earlierCauses.includes(cause, 1)) return;
-        if (cause === undefined || cause === earlierCauses[0] || !await isCanceledOrFailed(runs, stored)) {
+        if (cause === undefined || cause === earlierCauses[0] || !await isCanceledOrFailed(runs, storedRun)) {
           if (runRecord.input !== input.digest) {
             const text = `The run "${givenId}" was started with another input`;
             throw new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID });
@@ -159,25 +162,25 @@ export class RunStarter {
         if (runRecord.ended === undefined) return id;
         causes = [cause, ...earlierCauses].slice(0, MAX_STORED_CAUSES);
       }
-      if (stored !== undefined) await deleteRun(runs, stored);
+      if (storedRun !== undefined) await deleteRun(runs, storedRun);
       if (predatesPerAccount) located = await locateRun(this.#dependencies, givenId, ctx);
       return CONFLICT;
     };
     return input.gate === undefined
-      ? runs.store.keyMutexes.run(runs.keys.of("run", located.id), attempt)
-      : gates.commitExclusively(input.gate, attempt);
+      ? runs.store.keyMutexes.run(runs.keys.of("run", located.id), attemptStart)
+      : gates.commitExclusively(input.gate, attemptStart);
   }
 
   /** Commits a new run. Returns `false` if the run already exists, or its limiter state has changed. */
-  async #create(run: NewRun, ctx: Context): Promise<boolean> {
+  async #createRun(run: NewRun, ctx: Context): Promise<boolean> {
     const { runs, system: { clock } } = this.#dependencies;
     const { id } = run;
     const { facts, entry, ...created } = await prepareNewRun(this.#dependencies, run);
     const sentAt = clock.now();
     let { head: runRecord } = created;
-    const started = Promise.withResolvers<ClaimedRun | undefined>();
+    const startResult = Promise.withResolvers<ClaimedRun | undefined>();
     const slots = this.#worker.slotsForNewRuns();
-    if (runRecord.state === "running" && slots?.reserve(id, started.promise)) {
+    if (runRecord.state === "running" && slots?.reserve(id, startResult.promise)) {
       runRecord = slots.withNewClaim(runRecord);
     }
     try {
@@ -193,11 +196,11 @@ export class RunStarter {
         revision,
         last: entry,
       };
-      started.resolve({ claim: { id, head: runRecord, revision, sentAt }, journal });
+      startResult.resolve({ claim: { id, head: runRecord, revision, sentAt }, journal });
       if (runRecord.owner === undefined) this.#worker.expect(runRecord.due);
       return true;
     } finally {
-      started.resolve(undefined);
+      startResult.resolve(undefined);
     }
   }
 }

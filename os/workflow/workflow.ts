@@ -40,7 +40,7 @@ import type { NamedWorkflow } from "./replay/replay.ts";
 type WorkflowDeclaration = Omit<NamedWorkflow, "service">;
 
 /** Maps each scheduler to the declaration of its workflow. */
-const declarations = new WeakMap<object, WorkflowDeclaration>();
+const declarationsByScheduler = new WeakMap<object, WorkflowDeclaration>();
 
 /** The engines of a process, by workflow and by service name. A parent and its child find each other's engines here. */
 const engines: Resource<Map<WorkflowDeclaration, Map<string, Engine>>> = {
@@ -118,14 +118,15 @@ export function Workflow<
   const E extends ErrorDeclarations | undefined = undefined,
 >(options?: WorkflowOptions<I, O, S, E>): WorkflowDecorator<I, O, S, E>;
 export function Workflow(options: WorkflowOptions = {}, ...rest: unknown[]): unknown {
-  const decorator = "@Workflow";
+  const decoratorName = "@Workflow";
   if (rest.length > 0) {
     return noteMember([options, ...rest], {
-      decorator,
+      decorator: decoratorName,
       note: "@Workflow lacks its parentheses: write @Workflow()",
     });
   }
-  return (...args: unknown[]) => noteMember(args, { decorator, note: workflowMetadataOf(options) });
+  return (...args: unknown[]) =>
+    noteMember(args, { decorator: decoratorName, note: workflowMetadataOf(options) });
 }
 
 function workflowMetadataOf(options: WorkflowOptions): WorkflowNote | string {
@@ -150,7 +151,7 @@ function schedulerOf(declaration: WorkflowDeclaration): Resource<WorkflowSchedul
     open: (context) => new WorkflowScheduler(context, declaration),
     ready: (opened) => opened.ready(),
   };
-  declarations.set(scheduler, declaration);
+  declarationsByScheduler.set(scheduler, declaration);
   return scheduler;
 }
 
@@ -159,7 +160,7 @@ function partsOf(
   member: string,
   { jobs, edition }: WorkflowOwner,
 ): WorkflowParts {
-  const { settings } = declarations.get(scheduler)!;
+  const { settings } = declarationsByScheduler.get(scheduler)!;
   const { name: storedName, version, input, output, signals, editionRows } = settings;
   return {
     scheduler,
@@ -215,7 +216,7 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
     const { createEngine } = await this.#loadEngineModule();
     const findSibling = (name: string): Engine | undefined => {
       const job = findWorkflow(jobs, name);
-      return job && engineFor(declarations.get(job.scheduler)!);
+      return job && engineFor(declarationsByScheduler.get(job.scheduler)!);
     };
     const engineFor = (declaration: WorkflowDeclaration): Engine => {
       const byService = this.#engines.get(declaration) ?? new Map<string, Engine>();

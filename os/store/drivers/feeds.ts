@@ -56,19 +56,19 @@ interface Feed<T> {
 
 /** The change feeds of one store, which its watches share. */
 export class SharedChangeFeeds<T extends KeyedChange> {
-  readonly #open: OpenFeed<T>;
+  readonly #openFeed: OpenFeed<T>;
   readonly #usesSingleFeed: boolean;
-  readonly #feeds = new Map<string, Feed<T>>();
+  readonly #feedsByRange = new Map<string, Feed<T>>();
 
   /** @param options `single`: whether all watches share one feed of the whole store. */
   constructor(open: OpenFeed<T>, options: { readonly single?: boolean } = {}) {
-    this.#open = open;
+    this.#openFeed = open;
     this.#usesSingleFeed = options.single ?? false;
   }
 
   /** The number of running watches. */
   get watches(): number {
-    return [...this.#feeds.values()].reduce((sum, { readers }) => sum + readers.size, 0);
+    return [...this.#feedsByRange.values()].reduce((sum, { readers }) => sum + readers.size, 0);
   }
 
   /**
@@ -113,15 +113,15 @@ export class SharedChangeFeeds<T extends KeyedChange> {
   /** Returns the prefixes of the feeds that could serve a watch, the best first. */
   #rangesFor(prefix: string): string[] {
     if (this.#usesSingleFeed) return [""];
-    const { size } = this.#feeds;
+    const { size } = this.#feedsByRange;
     const bucket = bucketOf(prefix) === "" ? prefix : `${bucketOf(prefix)}/`;
-    const existing = [...this.#feeds.keys()].filter((range) => prefix.startsWith(range));
-    const wider = size >= WIDENING_THRESHOLDS.store
+    const existingRanges = [...this.#feedsByRange.keys()].filter((range) => prefix.startsWith(range));
+    const widerRanges = size >= WIDENING_THRESHOLDS.store
       ? ["", bucket]
       : size >= WIDENING_THRESHOLDS.bucket
       ? [bucket]
       : [];
-    return [...new Set([...existing, ...wider, prefix])];
+    return [...new Set([...existingRanges, ...widerRanges, prefix])];
   }
 
   async #subscribe(
@@ -129,7 +129,7 @@ export class SharedChangeFeeds<T extends KeyedChange> {
     { reader, signal }: { readonly reader: Reader<T>; readonly signal: AbortSignal },
   ): Promise<FeedSubscription<T>> {
     signal.throwIfAborted();
-    const { readers, ready, end } = this.#feeds.get(range) ?? this.#start(range);
+    const { readers, ready, end } = this.#feedsByRange.get(range) ?? this.#start(range);
     const unsubscribe = (): void => {
       readers.delete(reader);
       if (readers.size === 0) end.abort();
@@ -149,9 +149,9 @@ export class SharedChangeFeeds<T extends KeyedChange> {
 
   #start(range: string): Feed<T> {
     const feed: Feed<T> = { readers: new Set(), ready: Promise.withResolvers(), end: new AbortController() };
-    this.#feeds.set(range, feed);
+    this.#feedsByRange.set(range, feed);
     feed.end.signal.addEventListener("abort", () => {
-      this.#feeds.delete(range);
+      this.#feedsByRange.delete(range);
       for (const { wake } of feed.readers) wake();
     });
     // If the feed fails after it was ready, only interrupt it. The watches then start again, and report the failure if
@@ -163,7 +163,7 @@ export class SharedChangeFeeds<T extends KeyedChange> {
   }
 
   async #distributeChanges(range: string, { readers, ready, end }: Feed<T>): Promise<void> {
-    for await (const batch of this.#open(range, end.signal)) {
+    for await (const batch of this.#openFeed(range, end.signal)) {
       ready.resolve();
       for (const { prefix, changes, wake } of readers) {
         for (const change of batch) {

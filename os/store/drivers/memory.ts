@@ -42,7 +42,7 @@ export class KvMemory {
   readonly unique = new Map<string, MemoryUniqueIndex>();
   readonly #system: Pick<System, "clock">;
   readonly #entries = new Map<string, StoredEntry>();
-  readonly #watches = new Set<(changes: readonly KvChange[]) => void>();
+  readonly #changeListeners = new Set<(changes: readonly KvChange[]) => void>();
   /**
    * The keys in sorted order. Maintaining them slows down writes, so they are created only by the first list with a
    * limit.
@@ -61,8 +61,8 @@ export class KvMemory {
    */
   attach(closed: AbortSignal): void {
     for (const [key, { entry }] of this.#storeCount++ === 0 ? this.#entries : []) {
-      if (this.get(key) === undefined) this.#remove(key);
-      else if (this.ttlOf(key) !== undefined) this.#put(entry, this.ttlOf(key));
+      if (this.get(key) === undefined) this.#removeEntry(key);
+      else if (this.ttlOf(key) !== undefined) this.#putEntry(entry, this.ttlOf(key));
     }
     closed.addEventListener("abort", () => {
       for (const { timer } of --this.#storeCount === 0 ? this.#entries.values() : []) timer?.cancel();
@@ -71,8 +71,10 @@ export class KvMemory {
 
   /** Returns the entry with this key, unless it is missing or has expired. */
   get(key: string): KvEntry | undefined {
-    const stored = this.#entries.get(key);
-    return stored === undefined || stored.expiresAt <= this.#system.clock.now() ? undefined : stored.entry;
+    const storedEntry = this.#entries.get(key);
+    return storedEntry === undefined || storedEntry.expiresAt <= this.#system.clock.now()
+      ? undefined
+      : storedEntry.entry;
   }
 
   /** Returns an entry's remaining time to live in ms, or `undefined` if it does not expire. */
@@ -86,23 +88,25 @@ export class KvMemory {
     for (const { key, revision } of steps) {
       if (revision !== undefined && (this.get(key)?.revision ?? 0) !== revision) return undefined;
     }
-    for (const unique of this.unique.values()) unique.check(steps, (key) => this.get(key) !== undefined);
+    for (const uniqueIndex of this.unique.values()) {
+      uniqueIndex.check(steps, (key) => this.get(key) !== undefined);
+    }
     const revision = this.#nextRevision();
     const changes: KvChange[] = [];
     for (const { key, value, ttl, keepTtl } of steps) {
       const oldEntry = this.get(key);
       if (value === undefined) {
-        if (ttl !== undefined && oldEntry !== undefined) this.#put(oldEntry, ttl);
+        if (ttl !== undefined && oldEntry !== undefined) this.#putEntry(oldEntry, ttl);
       } else if (value === null) {
         if (this.#entries.has(key)) changes.push({ type: "delete", key });
-        this.#remove(key);
+        this.#removeEntry(key);
       } else {
         const entry = { key, value: plainBytes(value).slice(), revision };
-        this.#put(entry, keepTtl && oldEntry !== undefined ? this.ttlOf(key) : ttl);
+        this.#putEntry(entry, keepTtl && oldEntry !== undefined ? this.ttlOf(key) : ttl);
         changes.push({ type: "set", entry });
       }
     }
-    this.#report(changes);
+    this.#reportChanges(changes);
     return revision;
   }
 
@@ -121,13 +125,13 @@ export class KvMemory {
 
   /** Calls a function with all changes, until the returned object is disposed. */
   watch(changed: (changes: readonly KvChange[]) => void): Disposable {
-    this.#watches.add(changed);
-    return { [Symbol.dispose]: () => void this.#watches.delete(changed) };
+    this.#changeListeners.add(changed);
+    return { [Symbol.dispose]: () => void this.#changeListeners.delete(changed) };
   }
 
-  #put(entry: KvEntry, ttl: number | undefined): void {
-    this.#release(entry.key);
-    for (const unique of this.unique.values()) unique.add(entry);
+  #putEntry(entry: KvEntry, ttl: number | undefined): void {
+    this.#releaseTimerAndUniqueValues(entry.key);
+    for (const uniqueIndex of this.unique.values()) uniqueIndex.add(entry);
     this.#sortedKeys?.add(entry.key);
     const expiresAt = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
     this.#entries.set(entry.key, { entry, expiresAt, timer: this.#expireAt(entry.key, expiresAt) });
@@ -137,38 +141,38 @@ export class KvMemory {
     if (expiresAt === Infinity) return undefined;
     const { clock } = this.#system;
     return clock.after(Math.min(MAX_DELAY, Math.max(0, expiresAt - clock.now())), () => {
-      const stored = this.#entries.get(key);
-      if (stored === undefined || stored.expiresAt !== expiresAt) return;
+      const storedEntry = this.#entries.get(key);
+      if (storedEntry === undefined || storedEntry.expiresAt !== expiresAt) return;
       if (expiresAt > clock.now()) {
-        this.#entries.set(key, { ...stored, timer: this.#expireAt(key, expiresAt) });
+        this.#entries.set(key, { ...storedEntry, timer: this.#expireAt(key, expiresAt) });
         return;
       }
-      this.#remove(key);
+      this.#removeEntry(key);
       this.#nextRevision();
-      this.#report([{ type: "delete", key }]);
+      this.#reportChanges([{ type: "delete", key }]);
     });
   }
 
-  #remove(key: string): void {
-    this.#release(key);
+  #removeEntry(key: string): void {
+    this.#releaseTimerAndUniqueValues(key);
     this.#entries.delete(key);
     this.#sortedKeys?.delete(key);
   }
 
   /** Cancels the expiry timer of an entry, and frees its unique values. */
-  #release(key: string): void {
-    const stored = this.#entries.get(key);
-    if (stored === undefined) return;
-    stored.timer?.cancel();
-    for (const unique of this.unique.values()) unique.remove(stored.entry);
+  #releaseTimerAndUniqueValues(key: string): void {
+    const storedEntry = this.#entries.get(key);
+    if (storedEntry === undefined) return;
+    storedEntry.timer?.cancel();
+    for (const uniqueIndex of this.unique.values()) uniqueIndex.remove(storedEntry.entry);
   }
 
   #nextRevision(): number {
     return this.#revision = nextRevision(this.#revision, this.#system.clock.wall());
   }
 
-  #report(changes: readonly KvChange[]): void {
-    if (changes.length > 0) { for (const changed of [...this.#watches]) changed(changes); }
+  #reportChanges(changes: readonly KvChange[]): void {
+    if (changes.length > 0) { for (const listener of [...this.#changeListeners]) listener(changes); }
   }
 }
 
@@ -186,12 +190,12 @@ export class MemoryKv implements Db {
   readonly queryOptions = ["has", "offset"] as const;
   readonly #memory: KvMemory;
   readonly #loop: FairLoop;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
 
   constructor(system: Pick<System, "clock" | "platform">, memory: KvMemory = new KvMemory(system)) {
     this.#memory = memory;
     // `attach` may be missing, because an earlier release in the same process may have created the shared memory.
-    memory.attach?.(this.#closing.signal);
+    memory.attach?.(this.#closeController.signal);
     this.#loop = new FairLoop(system.platform);
   }
 
@@ -224,17 +228,17 @@ export class MemoryKv implements Db {
   }
 
   async *watch(prefix: string, { signal }: KvOptions = {}): AsyncGenerator<KvChange, void> {
-    const ended = this.#closing.signal;
-    const sync = (): KvChange => ({ type: "sync", entries: this.#memory.list(prefix) });
+    const closeSignal = this.#closeController.signal;
+    const createSyncChange = (): KvChange => ({ type: "sync", entries: this.#memory.list(prefix) });
     const changes = new PushIterator<KvChange>({
-      signal: signal === undefined ? ended : AbortSignal.any([signal, ended]),
+      signal: signal === undefined ? closeSignal : AbortSignal.any([signal, closeSignal]),
       // If the reader is too slow, replace its backlog with the current state.
-      overflow: () => [sync()],
+      overflow: () => [createSyncChange()],
     });
     using _watching = this.#memory.watch((allChanges) => {
       for (const change of allChanges) if (keyOf(change).startsWith(prefix)) changes.push(change);
     });
-    changes.push(sync());
+    changes.push(createSyncChange());
     yield* changes;
   }
 
@@ -249,10 +253,10 @@ export class MemoryKv implements Db {
 
   async addUnique({ table, field }: DbField): Promise<void> {
     await this.#loop.next();
-    const { unique } = this.#memory;
+    const { unique: uniqueIndex } = this.#memory;
     const id = `${table}/${field}`;
-    if (!unique.has(id)) {
-      unique.set(id, new MemoryUniqueIndex({ table, field }, this.#memory.list(`${table}/`)));
+    if (!uniqueIndex.has(id)) {
+      uniqueIndex.set(id, new MemoryUniqueIndex({ table, field }, this.#memory.list(`${table}/`)));
     }
   }
 
@@ -272,7 +276,7 @@ export class MemoryKv implements Db {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#closing.abort();
+    this.#closeController.abort();
     return Promise.resolve();
   }
 }

@@ -59,18 +59,19 @@ export async function forEachInGroups<T>(
 
 /** Lets concurrent callers share one running operation. */
 export class SingleFlight<T> {
-  readonly #running = new Map<string, Promise<T>>();
+  readonly #pendingResultsByName = new Map<string, Promise<T>>();
 
   /** Returns the result of the running operation with this name, or starts the operation if none is running. */
   run(name: string, work: () => Promise<T>): Promise<T> {
-    const running = this.#running.get(name) ?? work().finally(() => this.#running.delete(name));
-    this.#running.set(name, running);
-    return running;
+    const pendingResult = this.#pendingResultsByName.get(name) ??
+      work().finally(() => this.#pendingResultsByName.delete(name));
+    this.#pendingResultsByName.set(name, pendingResult);
+    return pendingResult;
   }
 
   /** Returns the promise of the running operation with this name, if there is one. */
   running(name: string): Promise<T> | undefined {
-    return this.#running.get(name);
+    return this.#pendingResultsByName.get(name);
   }
 }
 
@@ -79,12 +80,12 @@ export class SingleFlight<T> {
  * caller had run it.
  */
 export class FreshSingleFlight<T> {
-  readonly #shared = new SingleFlight<T>();
+  readonly #singleFlight = new SingleFlight<T>();
 
   /** Starts the operation with this name. If one is already running, first waits for it to end. */
   async run(name: string, work: () => Promise<T>): Promise<T> {
-    await this.#shared.running(name)?.catch(() => {});
-    return await this.#shared.run(name, work);
+    await this.#singleFlight.running(name)?.catch(() => {});
+    return await this.#singleFlight.run(name, work);
   }
 }
 

@@ -63,11 +63,13 @@ export async function resolveStoredRunId(
   // Return the id unchanged: the operator's action will report that the run does not exist.
   if (found.length === 0) return id;
   if (found.length === 1 && next === undefined) return found[0]!.id;
-  const accounts = found.map(({ head: runRecord }) => JSON.stringify(runRecord.account)).sort().join(", ");
+  const accountsText = found.map(({ head: runRecord }) => JSON.stringify(runRecord.account)).sort().join(
+    ", ",
+  );
   const moreText = next === undefined ? "" : ", and maybe others";
   throw new MuonError(
     "invalid_argument",
-    `Name an account. These have a run "${id}": ${accounts}${moreText}`,
+    `Name an account. These have a run "${id}": ${accountsText}${moreText}`,
     {
       id: WORKFLOW_ERROR_ID,
     },

@@ -67,20 +67,28 @@ export async function selectRuns(
 ): Promise<RunSelection> {
   const { runs, system: { clock } } = engine.parts;
   const now = clock.wall();
-  const keep = (stored: StoredRunRecord): boolean =>
-    IS_APPLICABLE[action](stored.head) && matchesCriteria(stored, criteria, now);
-  const search = { prefix: criteria.prefix, after, limit, most: MAX_SCANNED_ENTRIES.index, keep };
-  const groups = indexGroupsFor(criteria).filter((group) => INDEX_GROUPS_BY_ACTION[action].includes(group));
+  const isSelectable = (storedRun: StoredRunRecord): boolean =>
+    IS_APPLICABLE[action](storedRun.head) && matchesCriteria(storedRun, criteria, now);
+  const search = {
+    prefix: criteria.prefix,
+    after,
+    limit,
+    most: MAX_SCANNED_ENTRIES.index,
+    keep: isSelectable,
+  };
+  const indexGroups = indexGroupsFor(criteria).filter((group) =>
+    INDEX_GROUPS_BY_ACTION[action].includes(group)
+  );
   const { found, ...rest } = action === "resume" || criteria.state === "blocked"
     ? await findRuns(runs, { ...search, area: "blocked" })
-    : await findRunsInIdOrder(engine, groups, search) ??
+    : await findRunsInIdOrder(engine, indexGroups, search) ??
       await findRuns(runs, { ...search, area: "run", most: MAX_SCANNED_ENTRIES.heads });
   const isAwaitedByParent = action === "delete"
     ? await Promise.all(found.map(({ head: runRecord }) => isResultAwaitedByParent(runs, runRecord)))
     : [];
-  const selected = found.filter((_, position) => !isAwaitedByParent[position]);
+  const selectedRuns = found.filter((_, position) => !isAwaitedByParent[position]);
   return {
-    runs: selected.map(({ id, head: runRecord }) => ({ id, mark: changeMarkOf(runRecord) })),
+    runs: selectedRuns.map(({ id, head: runRecord }) => ({ id, mark: changeMarkOf(runRecord) })),
     ...rest,
   };
 }
@@ -119,9 +127,9 @@ async function changeSelectedRun(
   const runs = new SelectedRunStore(
     dependencies.runs,
     id,
-    (stored) =>
-      changeMarkOf(stored.head) === mark && IS_APPLICABLE[action](stored.head) &&
-      matchesCriteria(stored, criteria, dependencies.system.clock.wall()),
+    (storedRun) =>
+      changeMarkOf(storedRun.head) === mark && IS_APPLICABLE[action](storedRun.head) &&
+      matchesCriteria(storedRun, criteria, dependencies.system.clock.wall()),
   );
   try {
     if (action === "delete") return await deleteSelectedRun({ ...dependencies, runs }, id);
@@ -146,12 +154,12 @@ async function deleteSelectedRun(
   { runs, log, system: { clock } }: EngineDependencies,
   id: string,
 ): Promise<BulkOutcome> {
-  const stored = await runs.getExisting(id);
-  if (await isResultAwaitedByParent(runs, stored.head)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
-  const warning = await warningOfDeletion(runs, stored);
+  const storedRun = await runs.getExisting(id);
+  if (await isResultAwaitedByParent(runs, storedRun.head)) return { ...EMPTY_BULK_OUTCOME, skipped: 1 };
+  const warning = await warningOfDeletion(runs, storedRun);
   // Mark the run as due now, so that another node finishes the deletion if this node dies.
-  const markedRun = await runs.replace(stored, {
-    ...stored.head,
+  const markedRun = await runs.replace(storedRun, {
+    ...storedRun.head,
     deleting: true,
     due: Math.floor(clock.wall()),
   });
@@ -177,9 +185,9 @@ function changeMarkOf({ ended, started, newKeys = {} }: RunRecord): number {
 class SelectedRunStore extends RunStore {
   hasChanged = false;
   readonly #id: string;
-  readonly #isSelected: (stored: StoredRunRecord) => boolean;
+  readonly #isSelected: (storedRun: StoredRunRecord) => boolean;
 
-  constructor({ store, keys }: RunStore, id: string, isSelected: (stored: StoredRunRecord) => boolean) {
+  constructor({ store, keys }: RunStore, id: string, isSelected: (storedRun: StoredRunRecord) => boolean) {
     super(store, keys);
     this.#id = id;
     this.#isSelected = isSelected;
@@ -187,8 +195,8 @@ class SelectedRunStore extends RunStore {
 
   override async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
     if (id !== this.#id) return await super.getExisting(id, call);
-    const stored = await this.head(id, call);
-    if (stored !== undefined && !stored.head.deleting && this.#isSelected(stored)) return stored;
+    const storedRun = await this.head(id, call);
+    if (storedRun !== undefined && !storedRun.head.deleting && this.#isSelected(storedRun)) return storedRun;
     this.hasChanged = true;
     throw new MuonError("not_found", "The run has changed since it was selected", { id: WORKFLOW_ERROR_ID });
   }

@@ -67,13 +67,13 @@ export class FailedRunIndex {
       const cleanupSteps: KvStep[] = [];
       await Promise.all(
         ids.slice(offset, offset + REPAIR_BATCH_SIZE).map(async (id) => {
-          const stored = await runs.head(id);
-          if (stored?.head.state !== "failed") {
-            cleanupSteps.push(runs.unchangedStep(stored ?? { id, revision: 0 }), {
+          const storedRun = await runs.head(id);
+          if (storedRun?.head.state !== "failed") {
+            cleanupSteps.push(runs.unchangedStep(storedRun ?? { id, revision: 0 }), {
               key: runs.keys.of("failed", id),
               value: null,
             });
-          } else if (!stored.head.deleting) groups.push(singleRunGroupOf(stored, recentFrom));
+          } else if (!storedRun.head.deleting) groups.push(singleRunGroupOf(storedRun, recentFrom));
         }),
       );
       // Ignore a conflict: the next count removes the stale keys.
@@ -84,22 +84,27 @@ export class FailedRunIndex {
 
   async #searchSlice(): Promise<boolean> {
     const { runs, system: { clock } } = this.#dependencies;
-    const after = this.#searchCursor;
+    const searchCursor = this.#searchCursor;
     const { found, next } = await findRuns(runs, {
       area: "run",
-      after,
+      after: searchCursor,
       limit: SEARCH_SLICE_LIMITS.failed,
       most: SEARCH_SLICE_LIMITS.heads,
       keep: ({ head: runRecord }) => runRecord.state === "failed",
     });
     // Stale keys may push an existing key out of this range. That key is then written again, which does no harm.
-    const range = { after: after && runs.keys.of("failed", after), limit: SEARCH_SLICE_LIMITS.failed };
+    const range = {
+      after: searchCursor && runs.keys.of("failed", searchCursor),
+      limit: SEARCH_SLICE_LIMITS.failed,
+    };
     const entries = found.length === 0 ? [] : await runs.list(runs.keys.of("failed"), range);
-    const indexed = new Set(entries.map(({ key }) => idOfKey(key)));
-    const missing = found.filter(({ id }) => !indexed.has(id));
-    for (let offset = 0; offset < missing.length; offset += REPAIR_BATCH_SIZE) {
-      const batch = missing.slice(offset, offset + REPAIR_BATCH_SIZE);
-      if (!await this.#addKeys(batch)) await Promise.all(batch.map((stored) => this.#addKeys([stored])));
+    const indexedIds = new Set(entries.map(({ key }) => idOfKey(key)));
+    const unindexedRuns = found.filter(({ id }) => !indexedIds.has(id));
+    for (let offset = 0; offset < unindexedRuns.length; offset += REPAIR_BATCH_SIZE) {
+      const batch = unindexedRuns.slice(offset, offset + REPAIR_BATCH_SIZE);
+      if (!await this.#addKeys(batch)) {
+        await Promise.all(batch.map((storedRun) => this.#addKeys([storedRun])));
+      }
     }
     this.#searchCursor = next;
     if (next === undefined) this.#trustedUntil = clock.now() + this.#searchedSlices * TRUST_TIME_PER_SLICE;
@@ -110,26 +115,26 @@ export class FailedRunIndex {
   /** Adds the index keys of failed runs. Returns `false` if one of their run records has changed. */
   async #addKeys(failed: readonly StoredRunRecord[]): Promise<boolean> {
     const { runs } = this.#dependencies;
-    const steps = failed.flatMap((stored): KvStep[] => [
-      runs.unchangedStep(stored),
-      { key: runs.keys.of("failed", stored.id), value: runIndexValueOf(stored.head) },
+    const steps = failed.flatMap((storedRun): KvStep[] => [
+      runs.unchangedStep(storedRun),
+      { key: runs.keys.of("failed", storedRun.id), value: runIndexValueOf(storedRun.head) },
     ]);
     return await runs.commit(steps) !== undefined;
   }
 }
 
-function singleRunGroupOf(stored: StoredRunRecord, recentFrom: number): FailureGroup {
-  const cause = failureCauseOf(stored);
-  const latest = stored.head.ended!;
+function singleRunGroupOf(storedRun: StoredRunRecord, recentFrom: number): FailureGroup {
+  const cause = failureCauseOf(storedRun);
+  const endedAt = storedRun.head.ended!;
   return {
     group: failureGroupIdOf(cause),
     step: cause.step && stepPatternOf(cause.step),
     error: cause.error,
     count: 1,
-    recent: latest >= recentFrom ? 1 : 0,
-    latest,
+    recent: endedAt >= recentFrom ? 1 : 0,
+    latest: endedAt,
     isFault: isFault(cause),
-    ...stored.head.hasUndone && { hasUndone: true },
-    ...stored.head.parent && { parent: stored.head.parent.workflow },
+    ...storedRun.head.hasUndone && { hasUndone: true },
+    ...storedRun.head.parent && { parent: storedRun.head.parent.workflow },
   };
 }

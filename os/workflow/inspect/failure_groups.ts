@@ -37,21 +37,21 @@ export async function countFailures(
   { searches, pages, pageSize }: FailureCountLimits,
 ): Promise<FailureCount> {
   let isComplete = false;
-  for (let requests = 0; requests < searches && !isComplete; requests++) {
+  for (let requestCount = 0; requestCount < searches && !isComplete; requestCount++) {
     ({ isComplete } = await sendRequest({ action: "index" }));
   }
   const groups: FailureGroup[] = [];
-  let after: string | undefined;
-  for (let requests = 0; requests < pages; requests++) {
-    const page = await sendRequest({ action: "failures", after, limit: pageSize });
+  let cursor: string | undefined;
+  for (let requestCount = 0; requestCount < pages; requestCount++) {
+    const page = await sendRequest({ action: "failures", after: cursor, limit: pageSize });
     groups.push(...page.groups);
-    after = page.next;
-    if (after === undefined) break;
+    cursor = page.next;
+    if (cursor === undefined) break;
   }
   return {
     failed: groups.reduce((sum, { count }) => sum + count, 0),
     failures: topGroupsOf(mergeFailureGroups(groups)),
-    ...(!isComplete || after !== undefined) && { hasMoreFailed: true },
+    ...(!isComplete || cursor !== undefined) && { hasMoreFailed: true },
   };
 }
 
@@ -72,21 +72,21 @@ export function mergeFailureGroups(partialGroups: readonly FailureGroup[]): Fail
  * errors that contain names produce a group for each run.
  */
 function topGroupsOf(groups: readonly FailureGroup[]): FailureGroup[] {
-  const folded = [...Map.groupBy(groups.toSorted(bySize), ({ step }) => step).values()].flatMap(
+  const foldedGroups = [...Map.groupBy(groups.toSorted(bySize), ({ step }) => step).values()].flatMap(
     (stepGroups) => {
       if (stepGroups.length <= MAX_FAILURE_GROUPS.ofStep) return stepGroups;
-      const rest = stepGroups.slice(MAX_FAILURE_GROUPS.ofStep - 1);
+      const remainingGroups = stepGroups.slice(MAX_FAILURE_GROUPS.ofStep - 1);
       const otherErrorsGroup: FailureGroup = {
-        ...sumGroups(rest),
+        ...sumGroups(remainingGroups),
         group: undefined,
-        error: `${rest.length} other errors`,
+        error: `${remainingGroups.length} other errors`,
       };
       return [...stepGroups.slice(0, MAX_FAILURE_GROUPS.ofStep - 1), otherErrorsGroup];
     },
   );
   // Prefer faults when the list is cut. A shop, for example, may have many kinds of everyday failures, which must not
   // push a bug off the list.
-  return folded.sort((a, b) => Number(b.isFault) - Number(a.isFault) || bySize(a, b))
+  return foldedGroups.sort((a, b) => Number(b.isFault) - Number(a.isFault) || bySize(a, b))
     .slice(0, MAX_FAILURE_GROUPS.all).sort(bySize);
 }
 

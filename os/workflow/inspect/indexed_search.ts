@@ -48,15 +48,15 @@ export async function findLatestRuns(
   search: RunSearch,
 ): Promise<RunSearchResult> {
   const { prefix, after, limit, most: maxScanned, keep } = search;
-  const [, started, id] = /^(\d{1,15}):(.+)$/s.exec(after ?? "") ?? [];
+  const [, startTimeText, id] = /^(\d{1,15}):(.+)$/s.exec(after ?? "") ?? [];
   if (after !== undefined && id === undefined) {
     throw invalidRequestError(
       "To continue a list of the latest runs, give the value that its last page has named",
     );
   }
-  const afterRank = after && indexRankOf("latest", { id: id!, started: Number(started) });
+  const afterRank = after && indexRankOf("latest", { id: id!, started: Number(startTimeText) });
   const isIndexed = await index.update();
-  let latest: { readonly stored: StoredRunRecord; readonly rank: string }[] = [];
+  let latestRuns: { readonly stored: StoredRunRecord; readonly rank: string }[] = [];
   let scanCursor: string | undefined;
   // With a prefix, try a scan of the run records first. The matching runs may be few and old, and then the scan is
   // faster than the index.
@@ -70,13 +70,13 @@ export async function findLatestRuns(
       most: scanLimit,
       keep,
     });
-    const ranked = found.map((stored) => ({ stored, rank: rankOfRun("latest", stored) })).filter(({ rank }) =>
-      afterRank === undefined || byUtf8(rank, afterRank) > 0
-    );
-    latest = [...latest, ...ranked].sort((a, b) => byUtf8(a.rank, b.rank)).slice(0, limit + 1);
+    const rankedRuns = found.map((stored) => ({ stored, rank: rankOfRun("latest", stored) })).filter((
+      { rank },
+    ) => afterRank === undefined || byUtf8(rank, afterRank) > 0);
+    latestRuns = [...latestRuns, ...rankedRuns].sort((a, b) => byUtf8(a.rank, b.rank)).slice(0, limit + 1);
     if (next === undefined) {
-      const page = latest.slice(0, limit);
-      const nextPage = latest.length > limit && { next: cursorOf("latest", page.at(-1)!.rank) };
+      const page = latestRuns.slice(0, limit);
+      const nextPage = latestRuns.length > limit && { next: cursorOf("latest", page.at(-1)!.rank) };
       return { found: page.map(({ stored }) => stored), ...nextPage };
     }
     if (isIndexed) break;
@@ -112,12 +112,12 @@ async function findInIndex(
   },
 ): Promise<RunSearchResult> {
   const { keys } = runs;
-  const found: StoredRunRecord[] = [];
+  const foundRuns: StoredRunRecord[] = [];
   let lastRank = afterRank;
   for (
-    let searched = 0, batchSize = Math.min(KEYS_PER_BATCH, limit + 1);
-    searched < maxScanned;
-    searched += batchSize, batchSize = KEYS_PER_BATCH
+    let searchedCount = 0, batchSize = Math.min(KEYS_PER_BATCH, limit + 1);
+    searchedCount < maxScanned;
+    searchedCount += batchSize, batchSize = KEYS_PER_BATCH
   ) {
     const runsByRank = new Map<
       string,
@@ -133,16 +133,18 @@ async function findInIndex(
           range,
         )
       ) {
-        const started = order === "state" ? decode<RunIndexValue>(value).started : startTimeOfRank(key);
-        runsByRank.set(key.slice(keyPrefix.length), { id: idOfKey(key), started, group });
+        const startedAt = order === "state" ? decode<RunIndexValue>(value).started : startTimeOfRank(key);
+        runsByRank.set(key.slice(keyPrefix.length), { id: idOfKey(key), started: startedAt, group });
       }
     }
     const ranks = [...runsByRank.keys()].sort(byUtf8).slice(0, batchSize);
     const page = ranks.map((rank) => runsByRank.get(rank)!);
     const records = await readRunRecords(runs, page.map(({ id }) => id), {
-      mayBeDense: order === "state" && searched > 0,
+      mayBeDense: order === "state" && searchedCount > 0,
     });
-    const staleEntries = page.filter(({ started }, position) => records[position]?.head.started !== started);
+    const staleEntries = page.filter(({ started: startedAt }, position) =>
+      records[position]?.head.started !== startedAt
+    );
     // Ignore a failure to remove stale keys. They do no harm, so a store that refuses writes must not fail the listing.
     await removeStaleIndexKeys(runs, staleEntries).catch(() => {});
     for (const [position, stored] of records.entries()) {
@@ -150,14 +152,14 @@ async function findInIndex(
         stored !== undefined && !stored.head.deleting && rankOfRun(order, stored) === ranks[position] &&
         keep(stored)
       ) {
-        if (found.length === limit) return { found, next: cursorOf(order, lastRank!) };
-        found.push(stored);
+        if (foundRuns.length === limit) return { found: foundRuns, next: cursorOf(order, lastRank!) };
+        foundRuns.push(stored);
       }
       lastRank = ranks[position];
     }
-    if (ranks.length < batchSize) return { found };
+    if (ranks.length < batchSize) return { found: foundRuns };
   }
-  return { found, next: cursorOf(order, lastRank!) };
+  return { found: foundRuns, next: cursorOf(order, lastRank!) };
 }
 
 /**
@@ -170,10 +172,10 @@ async function readRunRecords(
   { mayBeDense }: { readonly mayBeDense: boolean },
 ): Promise<(StoredRunRecord | undefined)[]> {
   const { keys } = runs;
-  const range = mayBeDense && ids.length > 1
+  const rangeEntries = mayBeDense && ids.length > 1
     ? await runs.list(keys.of("run"), { after: keys.of("run", ids[0]), limit: ids.length })
     : [];
-  const entriesById = new Map(range.map((entry) => [idOfKey(entry.key), entry]));
+  const entriesById = new Map(rangeEntries.map((entry) => [idOfKey(entry.key), entry]));
   return await Promise.all(ids.map((id) => {
     const entry = entriesById.get(id);
     return entry === undefined

@@ -52,9 +52,9 @@ export async function listRuns(
   const { runs, system: { clock } } = engine.parts;
   const { state, prefix } = criteria;
   const now = clock.wall();
-  const keep = (stored: StoredRunRecord): boolean => matchesCriteria(stored, criteria, now);
-  const search = { prefix, after, limit, most: MAX_SCANNED_RUNS, keep };
-  const find = async (): Promise<RunSearchResult> => {
+  const isMatch = (stored: StoredRunRecord): boolean => matchesCriteria(stored, criteria, now);
+  const search = { prefix, after, limit, most: MAX_SCANNED_RUNS, keep: isMatch };
+  const findMatchingRuns = async (): Promise<RunSearchResult> => {
     if (latest) return await findLatestRuns(engine, indexGroupsFor(criteria), search);
     if (state === "blocked") return await findRuns(runs, { ...search, area: state });
     if (state === "failed") {
@@ -63,7 +63,7 @@ export async function listRuns(
     return await findRunsInIdOrder(engine, indexGroupsFor(criteria), search) ??
       await findRuns(runs, { ...search, area: "run" });
   };
-  const { found, ...rest } = await find();
+  const { found, ...rest } = await findMatchingRuns();
   return { runs: found.map(toListedRun), ...rest };
 }
 
@@ -133,11 +133,14 @@ function isAwaitingRetry({ state, ended, open = [] }: RunRecord): boolean {
 export async function backlogOf({ runs, system: { clock } }: EngineDependencies): Promise<WorkflowBacklog> {
   const now = Math.floor(clock.wall());
   const poll = savesStatements(clock);
-  const [blocked, [oldest]] = await Promise.all([
+  const [blockedKeys, [oldestDueKey]] = await Promise.all([
     runs.list(runs.keys.of("blocked"), { limit: MAX_COUNTED_RUNS, poll }),
     liveDueKeys(runs, { before: now, limit: 1, poll }),
   ]);
-  return { blocked: blocked.length, overdue: oldest === undefined ? 0 : now - timeOfDueKey(oldest.key) };
+  return {
+    blocked: blockedKeys.length,
+    overdue: oldestDueKey === undefined ? 0 : now - timeOfDueKey(oldestDueKey.key),
+  };
 }
 
 /**
@@ -159,12 +162,13 @@ export async function workflowSummaryOf(
     !isMarkedAsEnded(value) && versionOfIndexValue(value) > version
   );
   const records = await readRunRecords(runs, higherVersionKeys.slice(0, maxRecordReads));
-  const live = mergeLiveRuns(
+  const liveRuns = mergeLiveRuns(
     records,
     dueKeys.length === MAX_COUNTED_RUNS ? await firstLiveRuns(engine, maxRecordReads) : [],
   );
   const newerRunCount =
-    live.filter(({ head: runRecord }) => runRecord.version > version && runRecord.due !== undefined).length;
+    liveRuns.filter(({ head: runRecord }) => runRecord.version > version && runRecord.due !== undefined)
+      .length;
   return {
     version,
     ...backlog,

@@ -34,25 +34,33 @@ export async function liveDueKeys(
   { before, limit, maxRecordReads: mostRead = Infinity, poll }: LiveKeysOptions,
 ): Promise<KvEntry[]> {
   const { keys } = runs;
-  const live: KvEntry[] = [];
-  let after: string | undefined;
+  const liveKeys: KvEntry[] = [];
+  let afterKey: string | undefined;
   for (
     let pageSize = Math.min(limit, READ_BATCH_SIZE.keys), readCount = 0;;
     pageSize = Math.min(4 * pageSize, READ_BATCH_SIZE.keys)
   ) {
-    const page = await runs.list(keys.of("due"), { after, before: keys.due(before), limit: pageSize, poll });
+    const page = await runs.list(keys.of("due"), {
+      after: afterKey,
+      before: keys.due(before),
+      limit: pageSize,
+      poll,
+    });
     const possiblyLive = page.filter(({ value }) => !isMarkedAsEnded(value));
     for (
       let offset = 0;
-      offset < possiblyLive.length && live.length < limit;
+      offset < possiblyLive.length && liveKeys.length < limit;
       offset += READ_BATCH_SIZE.heads
     ) {
       const batch = possiblyLive.slice(offset, offset + READ_BATCH_SIZE.heads);
-      const ended = await findUnmarkedEndedRuns(runs, batch.slice(0, Math.max(0, mostRead - readCount)));
+      const endedEntries = await findUnmarkedEndedRuns(
+        runs,
+        batch.slice(0, Math.max(0, mostRead - readCount)),
+      );
       readCount += batch.length;
-      live.push(...batch.filter((entry) => !ended.has(entry)));
+      liveKeys.push(...batch.filter((entry) => !endedEntries.has(entry)));
     }
-    if (live.length >= limit || page.length < pageSize) return live.slice(0, limit);
-    after = page.at(-1)!.key;
+    if (liveKeys.length >= limit || page.length < pageSize) return liveKeys.slice(0, limit);
+    afterKey = page.at(-1)!.key;
   }
 }

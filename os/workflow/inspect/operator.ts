@@ -124,26 +124,29 @@ async function changeRun(
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {
-  const stored = await runs.getExisting(id);
-  const { head: runRecord } = stored;
-  const openTasksInMemory = worker.slots?.executionOf(stored)?.openTasks();
-  const open = openTasksInMemory ?? runRecord.open ?? [];
+  const storedRun = await runs.getExisting(id);
+  const { head: runRecord } = storedRun;
+  const openTasksInMemory = worker.slots?.executionOf(storedRun)?.openTasks();
+  const openTasks = openTasksInMemory ?? runRecord.open ?? [];
   const { facts, damage } = await runs.journal(id, runRecord);
   const [start] = facts;
   // The list of open tasks is reliable only if this node executes the run, or the run is waiting. In other states, the
   // list in the run record may be older than the journal.
   const isOpenListComplete = (openTasksInMemory !== undefined || runRecord.state === "waiting") &&
-    open.length < MAX_LISTED_OPEN_TASKS;
+    openTasks.length < MAX_LISTED_OPEN_TASKS;
   const allTasks = isOpenListComplete
-    ? withClosedPauses(timeLineOf(facts, open), open)
-    : timeLineOf(facts, open);
-  const openNames = new Set(open.map(({ name }) => name));
+    ? withClosedPauses(timeLineOf(facts, openTasks), openTasks)
+    : timeLineOf(facts, openTasks);
+  const openNames = new Set(openTasks.map(({ name }) => name));
   const tasks = allTasks.filter(({ name }, index) =>
     index >= allTasks.length - MAX_TIMELINE_TASKS || openNames.has(name)
   );
   return {
-    ...statusOf({ ...stored, head: { ...runRecord, open, reason: runRecord.reason ?? damage } }),
-    ...accountFieldsOf({ id, head: { account: await readStarterAccount(runs, stored) } }),
+    ...statusOf({
+      ...storedRun,
+      head: { ...runRecord, open: openTasks, reason: runRecord.reason ?? damage },
+    }),
+    ...accountFieldsOf({ id, head: { account: await readStarterAccount(runs, storedRun) } }),
     now: Math.floor(system.clock.wall()),
     canceled: runRecord.canceled === true,
     due: runRecord.owner === undefined ? runRecord.due : undefined,

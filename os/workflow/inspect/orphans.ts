@@ -22,18 +22,18 @@ export async function findOrphanedWorkflows(
 ): Promise<OrphanedWorkflow[]> {
   const now = Math.floor(clock.wall());
   const orphans: OrphanedWorkflow[] = [];
-  for (let after: string | undefined;;) {
-    const [first] = await ownRuns.list(DUE_INDEX_PREFIX, { after, limit: 1 });
-    if (first === undefined) return orphans;
-    after = first.key;
-    const workflowPath = workflowOfDueKey(first.key);
+  for (let afterKey: string | undefined;;) {
+    const [firstDueEntry] = await ownRuns.list(DUE_INDEX_PREFIX, { after: afterKey, limit: 1 });
+    if (firstDueEntry === undefined) return orphans;
+    afterKey = firstDueEntry.key;
+    const workflowPath = workflowOfDueKey(firstDueEntry.key);
     if (workflowPath === undefined) continue;
     const [service, workflow] = [workflowPath.split("/")[0]!, idOfKey(workflowPath)];
     const runs = new RunStore(ownRuns.store, new WorkflowKeys(service, workflow));
     // Skip the rest of this workflow's keys: a colon sorts after the digits of every time.
     const endOfWorkflowKeys = `${runs.keys.of("due")}:`;
-    if (endOfWorkflowKeys > after) after = endOfWorkflowKeys;
-    if (served.includes(`${service}/${workflow}`) || !(timeOfDueKey(first.key) <= now)) continue;
+    if (endOfWorkflowKeys > afterKey) afterKey = endOfWorkflowKeys;
+    if (served.includes(`${service}/${workflow}`) || !(timeOfDueKey(firstDueEntry.key) <= now)) continue;
     const liveKeys = await liveDueKeys(runs, {
       before: now + 1,
       limit: MAX_COUNTED_RUNS,
@@ -47,7 +47,7 @@ export async function findOrphanedWorkflows(
       service,
       workflow,
       due: dueKeys.length,
-      overdue: now - timeOfDueKey((liveKeys[0] ?? first).key),
+      overdue: now - timeOfDueKey((liveKeys[0] ?? firstDueEntry).key),
       haveEnded,
     });
   }

@@ -39,7 +39,7 @@ const STORED_ID: Field = { ...RUN_ID, accepts: (id) => isKey(id) && utf8(id).len
  * Validates a paging cursor, which is a stored run id. In a list of the latest runs, the id is preceded by the run's
  * start time.
  */
-const CURSOR: Field = {
+const CURSOR_FIELD: Field = {
   ...STORED_ID,
   accepts: (after) =>
     STORED_ID.accepts(typeof after === "string" ? after.replace(/^\d{1,15}:(?=.)/s, "") : after),
@@ -71,7 +71,7 @@ const REQUEST_SCHEMA = fields<OperatorRequest>({
   group: optional(matching(/^[\da-f]{8}$/, "the 8 characters that name a group of failures")),
   account: optional(TEXT),
   olderThan: optional(integer(0, Number.MAX_SAFE_INTEGER)),
-  after: optional(CURSOR),
+  after: optional(CURSOR_FIELD),
   latest: optional(BOOLEAN),
   limit: optional(integer(1, PAGE_SIZE.most)),
   exact: optional(BOOLEAN),

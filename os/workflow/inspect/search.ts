@@ -47,9 +47,9 @@ export async function findRuns(
   { area, prefix, after, limit, most: maxScanned, keep }: RunSearchOptions,
 ): Promise<RunSearchResult> {
   const batchSize = area === "run" ? READ_BATCH_SIZE.heads : READ_BATCH_SIZE.index;
-  const found: StoredRunRecord[] = [];
+  const foundRuns: StoredRunRecord[] = [];
   let lastId = after;
-  for (let searched = 0; searched < maxScanned; searched += batchSize) {
+  for (let searchedCount = 0; searchedCount < maxScanned; searchedCount += batchSize) {
     const range = { after: lastId && runs.keys.of(area, lastId), limit: batchSize };
     const entries = await runs.list(runs.keys.of(area, prefix), range);
     const records = await Promise.all(
@@ -61,14 +61,14 @@ export async function findRuns(
     );
     for (const [index, stored] of records.entries()) {
       if (stored !== undefined && !stored.head.deleting && keep(stored)) {
-        if (found.length === limit) return { found, next: lastId };
-        found.push(stored);
+        if (foundRuns.length === limit) return { found: foundRuns, next: lastId };
+        foundRuns.push(stored);
       }
       lastId = idOfKey(entries[index]!.key);
     }
-    if (entries.length < batchSize) return { found };
+    if (entries.length < batchSize) return { found: foundRuns };
   }
-  return { found, next: lastId };
+  return { found: foundRuns, next: lastId };
 }
 
 /** Whether a run matches all criteria. `now` is in ms since the epoch. */

@@ -19,26 +19,29 @@ const MAX_LISTED_FAILURES = 20;
  *   journal entry until its first attempt has ended.
  */
 export function timeLineOf(facts: readonly JournalEntry[], open: readonly OpenTask[] = []): TimedTask[] {
-  const tasks = new Map<string, TimedTask>();
+  const tasksByKey = new Map<string, TimedTask>();
   for (const journalEntry of facts) {
     if ("name" in journalEntry) {
-      tasks.set(taskKeyOf(journalEntry), applyJournalEntry(tasks.get(taskKeyOf(journalEntry)), journalEntry));
+      tasksByKey.set(
+        taskKeyOf(journalEntry),
+        applyJournalEntry(tasksByKey.get(taskKeyOf(journalEntry)), journalEntry),
+      );
     } else {
-      for (const [key, task] of tasks) {
+      for (const [key, task] of tasksByKey) {
         if (task.outcome !== "open") continue;
-        tasks.set(key, { ...task, outcome: "dropped", ended: journalEntry.time, until: undefined });
+        tasksByKey.set(key, { ...task, outcome: "dropped", ended: journalEntry.time, until: undefined });
       }
     }
   }
   const began = facts.at(-1)?.time;
   for (const task of open) {
-    const recordedTask = tasks.get(taskKeyOf(task));
-    if (recordedTask?.outcome === "open") tasks.set(taskKeyOf(task), { ...task, ...recordedTask });
+    const recordedTask = tasksByKey.get(taskKeyOf(task));
+    if (recordedTask?.outcome === "open") tasksByKey.set(taskKeyOf(task), { ...task, ...recordedTask });
     else if (recordedTask === undefined && began !== undefined) {
-      tasks.set(taskKeyOf(task), { ...task, outcome: "open", began, failures: 0, failedAt: [] });
+      tasksByKey.set(taskKeyOf(task), { ...task, outcome: "open", began, failures: 0, failedAt: [] });
     }
   }
-  return [...tasks.values()].sort((a, b) => a.began - b.began);
+  return [...tasksByKey.values()].sort((a, b) => a.began - b.began);
 }
 
 /**
@@ -49,12 +52,12 @@ export function timeLineOf(facts: readonly JournalEntry[], open: readonly OpenTa
  */
 export function withClosedPauses(tasks: readonly TimedTask[], open: readonly OpenTask[]): TimedTask[] {
   const openKeys = new Set(open.map(taskKeyOf));
-  const endTimes = tasks.flatMap(({ ended }) => ended ?? []).sort((a, b) => a - b);
+  const endTimes = tasks.flatMap(({ ended: endedAt }) => endedAt ?? []).sort((a, b) => a - b);
   return tasks.map((task) => {
     const isPause = task.type === "sleep" || task.type === "wait";
     if (!isPause || task.outcome !== "open" || openKeys.has(taskKeyOf(task))) return task;
-    const ended = endTimes.find((time) => time > task.began) ?? task.began;
-    return { ...task, outcome: "dropped", ended, until: undefined };
+    const endedAt = endTimes.find((time) => time > task.began) ?? task.began;
+    return { ...task, outcome: "dropped", ended: endedAt, until: undefined };
   });
 }
 
@@ -66,7 +69,7 @@ function taskKeyOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
 function applyJournalEntry(previous: TimedTask | undefined, journalEntry: JournalTaskEntry): TimedTask {
   const { kind, type, name, time, until, signal } = journalEntry;
   const { began = journalEntry.began ?? time, failures = 0, failedAt = [], reason } = previous ?? {};
-  const attempts = kind === "retry" || kind === "error"
+  const failureFields = kind === "retry" || kind === "error"
     ? {
       failures: failures + 1,
       failedAt: [...failedAt, time].slice(-MAX_LISTED_FAILURES),
@@ -74,7 +77,7 @@ function applyJournalEntry(previous: TimedTask | undefined, journalEntry: Journa
     }
     : { failures, failedAt, reason };
   const child = journalEntry.child ?? previous?.child;
-  const task = { type, name, began, ...attempts, ...child && { child } };
+  const task = { type, name, began, ...failureFields, ...child && { child } };
   if (kind === "open" || kind === "retry" || kind === "cancel") return { ...task, outcome: "open", until };
   if (kind === "error") return { ...task, outcome: "failed", ended: time };
   return {

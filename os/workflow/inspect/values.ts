@@ -32,10 +32,10 @@ export interface RunValue {
 export function recordedValuesOf({ facts }: ExportedJournal): RunValue[] {
   const values: RunValue[] = [];
   let hasFailed = false;
-  for (const exported of facts) {
-    if (exported.value === undefined) continue;
-    const bytes = fromBase64(exported.value);
-    const journalEntry = exported as unknown as JournalEntry;
+  for (const exportedEntry of facts) {
+    if (exportedEntry.value === undefined) continue;
+    const bytes = fromBase64(exportedEntry.value);
+    const journalEntry = exportedEntry as unknown as JournalEntry;
     const { time } = journalEntry;
     if (journalEntry.kind === "start") values.push({ kind: "input", time, value: decode(bytes) });
     else if ("name" in journalEntry) {

@@ -157,7 +157,7 @@ type StoredError =
 export function encodeError(error: MuonError): Uint8Array {
   const { status, id, code, details, answered, notProcessed } = error;
   const detail = truncateReason(redactForCaller(error.detail));
-  const stored: StoredError = {
+  const storedError: StoredError = {
     status,
     detail,
     id,
@@ -169,9 +169,13 @@ export function encodeError(error: MuonError): Uint8Array {
     ...givenReason(error) && { reason: givenReason(error)! },
   };
   try {
-    return encodeValue(stored, "error");
+    return encodeValue(storedError, "error");
   } catch {
-    return encode({ ...stored, detail: `${detail} (its details cannot be recorded)`, details: undefined });
+    return encode({
+      ...storedError,
+      detail: `${detail} (its details cannot be recorded)`,
+      details: undefined,
+    });
   }
 }
 

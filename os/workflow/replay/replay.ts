@@ -141,7 +141,7 @@ export class Replay {
   readonly #undoneCalls = new Set<Task | undefined>();
   readonly #log: Logger;
   /** Maps each result of `flow.restart` to its encoded input. */
-  readonly #restarts = new Map<unknown, Uint8Array>();
+  readonly #restartInputsByResult = new Map<unknown, Uint8Array>();
   readonly #waits: OpenWaits;
   #now: number;
   #isInMethodTick = false;
@@ -159,10 +159,10 @@ export class Replay {
    * if there are none.
    */
   tasks(): Task[] {
-    const open = Array.from(this.#openTasks.values(), ({ task }) => task);
-    if (this.undoing === undefined) return open;
-    const children = open.filter((task) => task.type === "call" && task.child !== undefined);
-    return children.length > 0 ? children : this.#pendingUndos.slice(-1);
+    const openTasks = Array.from(this.#openTasks.values(), ({ task }) => task);
+    if (this.undoing === undefined) return openTasks;
+    const childCalls = openTasks.filter((task) => task.type === "call" && task.child !== undefined);
+    return childCalls.length > 0 ? childCalls : this.#pendingUndos.slice(-1);
   }
 
   /**
@@ -278,26 +278,26 @@ export class Replay {
       this.#setOutcome(this.#outcomeOf(await this.#options.method(input, this.#createFlow() as never)));
     } catch (thrown) {
       this.thrown = errorsIn(thrown).map((error) => ({ error, task: this.#failedTasks.get(error) }));
-      const [first] = this.thrown;
+      const [firstThrown] = this.thrown;
       this.#setOutcome(
-        first === undefined
+        firstThrown === undefined
           ? {
             as: "bug",
             reason: `The method has thrown an error that is no MuonError: ${reasonTextOf(thrown)}`,
             error: thrown,
           }
-          : { as: "failed", ...first },
+          : { as: "failed", ...firstThrown },
       );
     }
   }
 
   #outcomeOf(output: unknown): MethodOutcome {
-    const input = this.#restarts.get(output);
+    const input = this.#restartInputsByResult.get(output);
     if (input !== undefined) {
       if (this.#isNewEntry) this.#waits.warnOfRestart(this.#options.workflow);
       return { as: "restarted", input };
     }
-    if (this.#restarts.size === 0) return { as: "returned", output };
+    if (this.#restartInputsByResult.size === 0) return { as: "returned", output };
     return {
       as: "bug",
       reason: "The method has not returned the result of flow.restart: write return flow.restart(…)",
@@ -342,19 +342,19 @@ export class Replay {
           return createCallTask({ name, tag }, { method, input }, options);
         }),
       [RACE_METHOD]: (promises) => this.#race(promises),
-      restart: (input) => this.#restart(input),
+      restart: (input) => this.#createRestartResult(input),
       error: (type: string, data?: unknown) => declaredError({ type, data }, { service, endpoint }),
     };
   }
 
-  #restart(input: unknown): Restart<never> {
-    const restart = { "~restart": input as never };
+  #createRestartResult(input: unknown): Restart<never> {
+    const restartResult = { "~restart": input as never };
     try {
-      this.#restarts.set(restart, encodeValue(input, "input of flow.restart"));
+      this.#restartInputsByResult.set(restartResult, encodeValue(input, "input of flow.restart"));
     } catch (error) {
       this.#setOutcome({ as: "bug", reason: reasonTextOf(error) });
     }
-    return restart;
+    return restartResult;
   }
 
   /**
@@ -380,28 +380,28 @@ export class Replay {
     for (const pause of losers) this.#freshPauses.delete(pause);
     const winner = Promise.race(promises);
     winner.catch(() => {});
-    const open = tasks.map(({ name }) => this.#openTasks.get(name));
-    if (open.includes(undefined)) this.#closeLosers(losers);
-    else for (const racer of open) racer!.rivals.push(...losers);
+    const pendingTasks = tasks.map(({ name }) => this.#openTasks.get(name));
+    if (pendingTasks.includes(undefined)) this.#closeLosers(losers);
+    else for (const racer of pendingTasks) racer!.rivals.push(...losers);
     return winner;
   }
 
   #closeLosers(losers: readonly SleepOrWait[]): void {
     for (const pause of losers) {
-      const open = this.#openTasks.get(pause.name);
+      const pendingTask = this.#openTasks.get(pause.name);
       this.#openTasks.delete(pause.name);
       this.#waits.onWaitEnded(pause);
       // Reject the promise. If it stayed pending, a method that awaits it again could hang for ever without an error.
-      open?.reject(
+      pendingTask?.reject(
         new TypeError(`A race has closed ${taskLabelOf(pause)}, so it cannot be awaited any more`),
       );
     }
   }
 
   #beginTask(type: TaskType, name: string, create: () => Task): Promise<never> {
-    const pending = Promise.withResolvers<unknown>();
+    const taskResult = Promise.withResolvers<unknown>();
     // Prevent an unhandled rejection, because a step may fail while the method awaits another step.
-    pending.promise.catch(() => {});
+    taskResult.promise.catch(() => {});
     try {
       if (!this.#isInMethodTick) {
         throw new TypeError(`it is asked for after other work. ${AWAIT_ONLY_FLOW_HINT}`);
@@ -412,15 +412,15 @@ export class Replay {
       }
       const task = create();
       this.#usedNames.add(name);
-      this.#openTasks.set(name, { ...pending, task, rivals: [] });
-      this.#tasksByPromise.set(pending.promise, task);
+      this.#openTasks.set(name, { ...taskResult, task, rivals: [] });
+      this.#tasksByPromise.set(taskResult.promise, task);
       this.#waits.onTaskRequested(task);
       if (isSleepOrWait(task)) this.#freshPauses.add(task);
       else if (task.undo !== undefined) this.#pendingUndos.push(createUndoTask(task));
     } catch (error) {
       this.#reportMisuse(`Cannot begin ${taskLabelOf({ type, name })}: ${messageOf(error)}`);
     }
-    return pending.promise as Promise<never>;
+    return taskResult.promise as Promise<never>;
   }
 
   /**

@@ -128,13 +128,13 @@ export function createStepTask(name: string, work: Step["work"], options: StepOp
   checkFunctions({ undo, retryAfter });
   const problem = timeoutProblem(timeout);
   if (problem !== undefined) throw new RangeError(problem);
-  const retry = options.retry === undefined ? STORED_RETRY : retryPolicyOf(options.retry, STORED_RETRY);
+  const retryPolicy = options.retry === undefined ? STORED_RETRY : retryPolicyOf(options.retry, STORED_RETRY);
   return {
     type: "step",
     name,
     work,
     undo,
-    retry,
+    retry: retryPolicy,
     retryAfter,
     hasOwnAttempts: options.retry?.attempts !== undefined,
     timeout: timeout > MAX_DELAY ? Infinity : timeout,
@@ -166,13 +166,21 @@ export function createCallTask(
 ): ChildCall {
   checkNames(options, { names: ["id", "undo"], of: "call" });
   const { id, undo } = options;
-  const workflow = typeof method === "function" ? method.name : method;
-  if (typeof workflow !== "string") {
+  const workflowName = typeof method === "function" ? method.name : method;
+  if (typeof workflowName !== "string") {
     throw new TypeError(`its workflow must be a method or its name: current value is ${valueText(method)}`);
   }
   if (id !== undefined && !RUN_ID.accepts(id)) throw new TypeError(`its id must be ${RUN_ID.expected}`);
   checkFunctions({ undo });
-  return { type: "call", name, tag, workflow, id, undo, input: encodeValue(input, `input of ${workflow}`) };
+  return {
+    type: "call",
+    name,
+    tag,
+    workflow: workflowName,
+    id,
+    undo,
+    input: encodeValue(input, `input of ${workflowName}`),
+  };
 }
 
 /** @throws {RangeError} If the time of `flow.sleep` is invalid. */

@@ -25,13 +25,13 @@ export class RestoredEntries {
 
   /** Yields the entries under a prefix, one page at a time. */
   async *pages(prefix: string): AsyncIterable<readonly KvEntry[]> {
-    let after: string | undefined;
+    let afterKey: string | undefined;
     for (;;) {
       this.#signal.throwIfAborted();
-      const page = await this.runs.list(prefix, { after, limit: PAGE_SIZE });
+      const page = await this.runs.list(prefix, { after: afterKey, limit: PAGE_SIZE });
       yield page;
       if (page.length < PAGE_SIZE) return;
-      after = page.at(-1)!.key;
+      afterKey = page.at(-1)!.key;
     }
   }
 

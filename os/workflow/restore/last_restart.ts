@@ -24,7 +24,7 @@ export async function alignWithLastRestart(
   const { id, head: runRecord } = stored;
   if (runRecord.ended !== undefined) return stored;
   let lastStartFields: Partial<RunRecord> | undefined;
-  let unread: readonly string[] = [];
+  let unreadDigests: readonly string[] = [];
   for await (const page of entries.pages(runs.keys.under("log", id))) {
     for (const { key, value } of page) {
       const [journalEntry] = decodeJournalBatch(value) ?? [];
@@ -33,7 +33,7 @@ export async function alignWithLastRestart(
         journalEntry?.kind !== "start" ||
         (journalEntry.restart?.started ?? journalEntry.time) !== runRecord.started
       ) continue;
-      unread = journalEntry.unread ?? [];
+      unreadDigests = journalEntry.unread ?? [];
       lastStartFields = {
         restarts: undefined,
         version: runRecord.firstVersion ?? runRecord.version,
@@ -48,7 +48,7 @@ export async function alignWithLastRestart(
   // If the run record is older than the restart, keep only the signals that the restart lists as unread. The run had
   // received the others before it restarted.
   const isRecordOlder = lastStartFields.firstEntry! > (runRecord.firstEntry ?? 0);
-  const inbox = runRecord.inbox.filter(({ digest }) => !isRecordOlder || unread.includes(digest));
+  const inbox = runRecord.inbox.filter(({ digest }) => !isRecordOlder || unreadDigests.includes(digest));
   const resetFields = {
     inbox,
     owner: undefined,

@@ -63,17 +63,17 @@ export class LimiterRepair {
       this.#storedLimiters.get(name) ?? {};
     const limiterUnchanged = { key: keys.of("gate", name), revision };
     const updateRun = async (id: string, fields: Partial<RunRecord>): Promise<void> => {
-      const stored = await entries.runs.getExisting(id);
+      const storedRun = await entries.runs.getExisting(id);
       await entries.commit(
         limiterUnchanged,
-        ...entries.runs.replacing(stored, { ...stored.head, ...fields }),
+        ...entries.runs.replacing(storedRun, { ...storedRun.head, ...fields }),
       );
     };
     const queueEntries = new Map(
       (await entries.all(keys.under("queue", name))).map(({ key, value }) => [key, decode(value)]),
     );
     let { running } = limiterRuns;
-    let waiting = 0;
+    let waitingCount = 0;
     let position = 0;
     for (const { id, queued } of limiterRuns.queue.sort((a, b) => a.queued - b.queued)) {
       // Admit queued runs up to the stored count of running runs. Only the code knows the real limit, but it allows at
@@ -83,7 +83,7 @@ export class LimiterRepair {
         await updateRun(id, { state: "running", due: now, queued: undefined, reason: undefined });
         continue;
       }
-      waiting++;
+      waitingCount++;
       // Make the positions unique, because a limiter that was empty for a moment assigns the same numbers again.
       position = Math.max(position + 1, queued);
       if (position !== queued) await updateRun(id, { queued: position });
@@ -92,10 +92,10 @@ export class LimiterRepair {
       queueEntries.delete(key);
     }
     for (const key of queueEntries.keys()) await entries.commit(limiterUnchanged, { key, value: null });
-    if (running === limiter.running && waiting === limiter.waiting && position <= limiter.last) return;
+    if (running === limiter.running && waitingCount === limiter.waiting && position <= limiter.last) return;
     const value = running === 0
       ? null
-      : encode({ ...limiter, running, waiting, last: Math.max(position, limiter.last) });
+      : encode({ ...limiter, running, waiting: waitingCount, last: Math.max(position, limiter.last) });
     await entries.commit({ ...limiterUnchanged, value });
   }
 

@@ -46,17 +46,21 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
     ...missing.map(({ signal }) => `the signal "${signal}", which must be sent again`),
     ...straySignals.length > 0 ? ["a signal, which must be sent again"] : [],
   ]);
-  const loss = losses.size === 0 ? undefined : `The backup lacks ${[...losses].join(", and ")}`;
+  const lossDescription = losses.size === 0 ? undefined : `The backup lacks ${[...losses].join(", and ")}`;
   const isInboxUnchanged = inbox.length === runRecord.inbox.length;
   // A run that has not begun keeps its position in the queue of its limit.
   if (((runRecord.unclaimed && facts.length === 1) || runRecord.requeued) && !hasGap) {
-    return { head: isInboxUnchanged ? runRecord : { ...runRecord, inbox }, strays: straySignals, loss };
+    return {
+      head: isInboxUnchanged ? runRecord : { ...runRecord, inbox },
+      strays: straySignals,
+      loss: lossDescription,
+    };
   }
   const lacksCancellation = !runRecord.canceled &&
     facts.some(({ kind, value }) => (kind === "undo" || kind === "end") && value === undefined);
   const isInconsistent = runRecord.unclaimed || lacksCancellation ||
     (runRecord.state === "waiting" && !hasSameWaits(run));
-  if (loss === undefined && isInboxUnchanged && !isInconsistent) {
+  if (lossDescription === undefined && isInboxUnchanged && !isInconsistent) {
     return { head: runRecord, strays: straySignals };
   }
   const resetRecord: RunRecord = {
@@ -69,11 +73,11 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
     ...lacksCancellation && { canceled: true },
   };
   return {
-    head: loss === undefined
+    head: lossDescription === undefined
       ? { ...resetRecord, due: now }
-      : { ...resetRecord, state: "blocked", reason: loss, due: undefined },
+      : { ...resetRecord, state: "blocked", reason: lossDescription, due: undefined },
     strays: straySignals,
-    loss,
+    loss: lossDescription,
   };
 }
 
@@ -82,9 +86,11 @@ export function reconcile(run: RestoredRun, now: number): ReconciledRun {
  * woken.
  */
 function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
-  const recorded = timeLineOf(facts).filter(({ outcome }) => outcome === "open");
-  return recorded.length === open.length &&
-    open.every(({ name, until }) => recorded.some((task) => task.name === name && task.until === until));
+  const recordedOpenTasks = timeLineOf(facts).filter(({ outcome }) => outcome === "open");
+  return recordedOpenTasks.length === open.length &&
+    open.every(({ name, until }) =>
+      recordedOpenTasks.some((task) => task.name === name && task.until === until)
+    );
 }
 
 /**
@@ -97,12 +103,14 @@ function matchSignals(
   const receivedDigests = new Set(
     facts.map((journalEntry) => journalEntry.kind === "ok" ? journalEntry.digest : undefined),
   );
-  const unread = runRecord.inbox.filter(({ digest }) => !receivedDigests.has(digest) && !spent.get(digest));
-  const data = new Map([...signals].map(([digest, value]) => [digest, toBase64(value)]));
-  const knownDigests = new Set([...receivedDigests, ...unread.map(({ digest }) => digest)]);
+  const unreadSignals = runRecord.inbox.filter(({ digest }) =>
+    !receivedDigests.has(digest) && !spent.get(digest)
+  );
+  const base64ByDigest = new Map([...signals].map(([digest, value]) => [digest, toBase64(value)]));
+  const knownDigests = new Set([...receivedDigests, ...unreadSignals.map(({ digest }) => digest)]);
   const unknownDigestsByData = Map.groupBy(
-    [...data.keys()].filter((digest) => !knownDigests.has(digest)),
-    (digest) => data.get(digest),
+    [...base64ByDigest.keys()].filter((digest) => !knownDigests.has(digest)),
+    (digest) => base64ByDigest.get(digest),
   );
   for (const journalEntry of facts) {
     if (
@@ -110,14 +118,14 @@ function matchSignals(
     ) continue;
     const receivedData = toBase64(journalEntry.value!);
     if (unknownDigestsByData.get(receivedData)?.pop() !== undefined) continue;
-    const index = unread.findIndex(({ signal, digest }) =>
-      signal === journalEntry.signal && (data.get(digest) ?? receivedData) === receivedData
+    const index = unreadSignals.findIndex(({ signal, digest }) =>
+      signal === journalEntry.signal && (base64ByDigest.get(digest) ?? receivedData) === receivedData
     );
-    if (index >= 0) unread.splice(index, 1);
+    if (index >= 0) unreadSignals.splice(index, 1);
   }
   return {
-    inbox: unread.filter(({ digest }) => data.has(digest)),
-    missing: unread.filter(({ digest }) => !data.has(digest)),
+    inbox: unreadSignals.filter(({ digest }) => base64ByDigest.has(digest)),
+    missing: unreadSignals.filter(({ digest }) => !base64ByDigest.has(digest)),
     strays: [
       ...[...unknownDigestsByData.values()].flat(),
       ...[...spent.keys()].filter((digest) => !spent.get(digest)),

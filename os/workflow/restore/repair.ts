@@ -24,7 +24,7 @@ import { reconcile, type RestoredRun } from "./reconcile.ts";
 export interface RunRepairOptions {
   /** The current time, in ms since the epoch. */
   readonly now: number;
-  /** Aborts the check. */
+  /** Aborts the repair. */
   readonly signal: AbortSignal;
   /** Called with a description of what a run has lost. */
   readonly onLoss: (id: string, loss: string) => void;
@@ -45,13 +45,17 @@ export async function repairRuns(runs: RunStore, options: RunRepairOptions): Pro
   for await (const page of entries.pages(runs.keys.of("run"))) {
     await Promise.all(page.map(async ({ key, value, revision }) => {
       const id = idOfKey(key);
-      const stored: StoredRunRecord = { id, head: decodeRunRecord(value), revision };
-      await addIndexKeys(entries, stored);
+      const storedRun: StoredRunRecord = { id, head: decodeRunRecord(value), revision };
+      await addIndexKeys(entries, storedRun);
       const onLoss = (id: string, loss: string): void => options.onLoss(publicId(id), loss);
-      const runRecord = await repairRun(entries, await alignWithLastRestart(entries, stored, options.now), {
-        ...options,
-        onLoss,
-      });
+      const runRecord = await repairRun(
+        entries,
+        await alignWithLastRestart(entries, storedRun, options.now),
+        {
+          ...options,
+          onLoss,
+        },
+      );
       if (runRecord === undefined) return;
       ids.add(id);
       limiterRepair.add({ id, head: runRecord });
@@ -67,22 +71,22 @@ export async function repairRuns(runs: RunStore, options: RunRepairOptions): Pro
  * Adds the missing index keys of a run. Nodes remove a stale due key by themselves, but cannot notice that a key is
  * missing.
  */
-async function addIndexKeys(entries: RestoredEntries, stored: StoredRunRecord): Promise<void> {
+async function addIndexKeys(entries: RestoredEntries, storedRun: StoredRunRecord): Promise<void> {
   const { runs } = entries;
-  const [, ...indexSteps] = runs.replacing({ id: stored.id, revision: 0 }, stored.head);
+  const [, ...indexSteps] = runs.replacing({ id: storedRun.id, revision: 0 }, storedRun.head);
   for (const step of indexSteps) {
-    if (await runs.get(step.key) === undefined) await entries.commit(runs.unchangedStep(stored), step);
+    if (await runs.get(step.key) === undefined) await entries.commit(runs.unchangedStep(storedRun), step);
   }
 }
 
 /** Repairs one run. Returns its run record afterwards, or `undefined` if the run is removed. */
 async function repairRun(
   entries: RestoredEntries,
-  stored: StoredRunRecord,
+  storedRun: StoredRunRecord,
   { now, onLoss }: RunRepairOptions,
 ): Promise<RunRecord | undefined> {
   const { runs } = entries;
-  const { id, head: runRecord } = stored;
+  const { id, head: runRecord } = storedRun;
   if (runRecord.ended !== undefined) {
     const hasResult = !runRecord.deleting && runRecord.state !== "canceled";
     if (hasResult && await runs.get(runs.keys.log(id, runRecord.lastEntry!)) === undefined) {
@@ -99,9 +103,12 @@ async function repairRun(
   // If a journal entry exists but cannot be read, the backup is not at fault. Leave the run's entries as they are: a
   // node will block the run.
   if (entriesAfterGap[0]?.key === runs.keys.log(id, journal.entries)) return runRecord;
-  const [first] = journal.facts;
-  if (first?.kind !== "start" || (first.restart?.started ?? first.time) !== runRecord.started) {
-    await entries.commit(...runs.replacing(stored, undefined));
+  const [firstJournalEntry] = journal.facts;
+  if (
+    firstJournalEntry?.kind !== "start" ||
+    (firstJournalEntry.restart?.started ?? firstJournalEntry.time) !== runRecord.started
+  ) {
+    await entries.commit(...runs.replacing(storedRun, undefined));
     onLoss(id, "It is left out, because the backup lacks its input: start it again");
     return undefined;
   }
@@ -110,24 +117,27 @@ async function repairRun(
       { key, value },
     ) => [idOfKey(key), decode<StoredSignal>(value)]),
   );
-  const reconciled = reconcile({
+  const reconciledRun = reconcile({
     head: runRecord,
     facts: journal.facts,
     hasGap: entriesAfterGap.length > 0,
     ...classifySignals(signals, journal),
   }, now);
-  const straySignalKeys = reconciled.strays.map((digest) => runs.keys.under("in", id) + digest);
+  const straySignalKeys = reconciledRun.strays.map((digest) => runs.keys.under("in", id) + digest);
   for (const key of [...entriesAfterGap.map(({ key }) => key), ...straySignalKeys]) {
-    await entries.commit(runs.unchangedStep(stored), { key, value: null });
+    await entries.commit(runs.unchangedStep(storedRun), { key, value: null });
   }
-  if (reconciled.head !== runRecord) await entries.commit(...runs.replacing(stored, reconciled.head));
-  if (reconciled.loss !== undefined) {
+  if (reconciledRun.head !== runRecord) {
+    await entries.commit(...runs.replacing(storedRun, reconciledRun.head));
+  }
+  if (reconciledRun.loss !== undefined) {
     onLoss(
       id,
-      reconciled.loss + (reconciled.head.state === "blocked" ? ". It is blocked until you resume it" : ""),
+      reconciledRun.loss +
+        (reconciledRun.head.state === "blocked" ? ". It is blocked until you resume it" : ""),
     );
   }
-  return reconciled.head;
+  return reconciledRun.head;
 }
 
 /**
@@ -135,18 +145,19 @@ async function repairRun(
  * restart has consumed all signals except those that it lists as unread.
  */
 function classifySignals(
-  stored: ReadonlyMap<string, StoredSignal>,
+  storedRun: ReadonlyMap<string, StoredSignal>,
   { facts, entries }: Journal,
 ): Pick<RestoredRun, "signals" | "spent"> {
   const { restart, unread = [] } = facts[0] as JournalStartEntry;
   const signals = new Map<string, Uint8Array>();
-  const spent = new Map<string, boolean>();
-  for (const [digest, { value, restarts = Infinity, spentBy }] of stored) {
-    if (spentBy !== undefined) spent.set(digest, spentBy < entries);
-    else if (restarts < (restart?.restarts ?? 0) && !unread.includes(digest)) spent.set(digest, true);
-    else signals.set(digest, value!);
+  const consumedSignalsByDigest = new Map<string, boolean>();
+  for (const [digest, { value, restarts = Infinity, spentBy }] of storedRun) {
+    if (spentBy !== undefined) consumedSignalsByDigest.set(digest, spentBy < entries);
+    else if (restarts < (restart?.restarts ?? 0) && !unread.includes(digest)) {
+      consumedSignalsByDigest.set(digest, true);
+    } else signals.set(digest, value!);
   }
-  return { signals, spent };
+  return { signals, spent: consumedSignalsByDigest };
 }
 
 /**
@@ -169,9 +180,9 @@ async function removeStaleKeys(entries: RestoredEntries, state: "blocked" | "fai
   const { runs } = entries;
   for (const { key } of await entries.all(runs.keys.of(state))) {
     const id = idOfKey(key);
-    const stored = await runs.head(id);
-    if (stored?.head.state !== state) {
-      await entries.commit(runs.unchangedStep(stored ?? { id, revision: 0 }), { key, value: null });
+    const storedRun = await runs.head(id);
+    if (storedRun?.head.state !== state) {
+      await entries.commit(runs.unchangedStep(storedRun ?? { id, revision: 0 }), { key, value: null });
     }
   }
 }

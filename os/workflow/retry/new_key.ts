@@ -25,8 +25,8 @@ export async function withNewKey(
 ): Promise<RunRecord> {
   const { step } = reasonFieldsOf(runRecord);
   const waitsForOperator = runRecord.state === "blocked" && runRecord.due === undefined;
-  const facts = waitsForOperator ? (await runs.journal(id, runRecord)).facts : [];
-  const lastStepEntry = facts.findLast((journalEntry): journalEntry is JournalTaskEntry =>
+  const journalEntries = waitsForOperator ? (await runs.journal(id, runRecord)).facts : [];
+  const lastStepEntry = journalEntries.findLast((journalEntry): journalEntry is JournalTaskEntry =>
     "name" in journalEntry && journalEntry.name === step
   );
   if (

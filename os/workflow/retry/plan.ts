@@ -58,15 +58,15 @@ export async function planRetry(
   const undoTaskEntry = taskEntriesIn(batchesAfterUndo).find(({ type }) => type === "undo");
   if (undoTaskEntry !== undefined) throw cannotRetryError(id, `it has run ${taskLabelOf(undoTaskEntry)}`);
 
-  const failure = undoBatch?.facts[0]?.kind === "undo" ? undoBatch.facts[0] : undefined;
+  const undoEntry = undoBatch?.facts[0]?.kind === "undo" ? undoBatch.facts[0] : undefined;
   // The last batch before the undos made the method fail, so no later entry depends on its errors. Skip the empty
   // batches that earlier retries have left.
-  const causeBatch = failure?.reason === undefined
+  const causeBatch = undoEntry?.reason === undefined
     ? undefined
     : batchesBeforeUndo.findLast(({ facts }) => facts.length > 0);
   const errorsToRetry = new Set(errorEntriesIn([...causeBatch ? [causeBatch] : [], ...batchesAfterUndo]));
-  const step = failure && reasonFieldsOf(failure).step;
-  const failedStepEntry = errorEntriesIn(batchesBeforeUndo).find(({ name }) => name === step);
+  const failedStepName = undoEntry && reasonFieldsOf(undoEntry).step;
+  const failedStepEntry = errorEntriesIn(batchesBeforeUndo).find(({ name }) => name === failedStepName);
   if (failedStepEntry !== undefined && !errorsToRetry.has(failedStepEntry)) {
     const continuesWith = (errors: ReadonlySet<JournalEntry>): Promise<boolean> =>
       wouldContinue(
@@ -82,9 +82,9 @@ export async function planRetry(
     }
   }
 
-  const children: RetryPlan[] = [];
+  const childPlans: RetryPlan[] = [];
   for (const { child } of errorsToRetry) {
-    if (child !== undefined) children.push(...await planChildRetry(engine, child, call));
+    if (child !== undefined) childPlans.push(...await planChildRetry(engine, child, call));
   }
   const changedBatches = batches.filter(({ facts }) =>
     facts.some((journalEntry) =>
@@ -102,7 +102,7 @@ export async function planRetry(
       ...causeBatch ? [rewriteErrorsAsAttempts(causeBatch, errorsToRetry)] : [],
       ...undoBatch ? [{ ...undoBatch, facts: [] }] : [],
     ],
-    children,
+    children: childPlans,
   };
 }
 
@@ -121,13 +121,13 @@ async function planChildRetry(
 ): Promise<RetryPlan[]> {
   const engine = parent.parts.findSibling(workflow);
   if (engine === undefined) throw cannotRetryError(id, `this code lacks its workflow ${workflow}`);
-  const stored = await engine.parts.runs.head(storedId(id, account), call);
-  if (stored?.head.parent === undefined || stored.head.deleting) {
+  const storedChild = await engine.parts.runs.head(storedId(id, account), call);
+  if (storedChild?.head.parent === undefined || storedChild.head.deleting) {
     throw cannotRetryError(id, "it has been deleted");
   }
-  const { state, canceled, byParent } = stored.head;
+  const { state, canceled, byParent } = storedChild.head;
   if (canceled && !byParent) throw cannotRetryError(id, "a caller has canceled it");
-  return state === "canceled" || state === "failed" ? [await planRetry(engine, stored, call)] : [];
+  return state === "canceled" || state === "failed" ? [await planRetry(engine, storedChild, call)] : [];
 }
 
 /** Returns the batches of a journal, without the last batch, which ends the run. */

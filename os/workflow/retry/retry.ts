@@ -21,10 +21,10 @@ import { cannotRetryError, planRetry, type RetryingEngine, type RetryPlan } from
 export function retryRun(engine: RetryingEngine, id: string, call: WorkflowStoreCall): Promise<void> {
   const { runs } = engine.parts;
   return runs.store.keyMutexes.run(runs.keys.of("run", id), async () => {
-    const stored = await runs.getExisting(id, call);
-    const { parent, state } = stored.head;
+    const storedRun = await runs.getExisting(id, call);
+    const { parent, state } = storedRun.head;
     if (state !== "failed") throw cannotRetryError(id, `its state is ${state}`);
-    if (parent === undefined) return await applyRetryPlan(await planRetry(engine, stored, call), call);
+    if (parent === undefined) return await applyRetryPlan(await planRetry(engine, storedRun, call), call);
     throw cannotRetryError(
       id,
       `it is a child. Retry its parent, the run "${publicId(parent.id)}" of ${parent.workflow}`,
@@ -40,7 +40,9 @@ async function applyRetryPlan(plan: RetryPlan, call: WorkflowStoreCall): Promise
     key: runs.keys.log(id, index),
     value: encode(facts),
   });
-  for (const child of plan.children) if (await applyRetryPlan(child, call) === CONFLICT) return CONFLICT;
+  for (const childPlan of plan.children) {
+    if (await applyRetryPlan(childPlan, call) === CONFLICT) return CONFLICT;
+  }
   for (const batch of plan.earlyRewrites) {
     if (await runs.commit([runs.unchangedStep(stored), writeStepOf(batch)], call) === undefined) {
       return CONFLICT;

@@ -160,7 +160,7 @@ export class RunningAttempt implements Carrier {
     if (recorder?.samples(isSampled(traceparent))) {
       joinSpan(ctx, recorder.open(spanInfo, traceparent, ctx.metadata));
     }
-    const began = Math.floor(clock.wall());
+    const beganAt = Math.floor(clock.wall());
     const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
       const message = `The timeout of ${taskLabelOf(this.#step)} is over after ${timeout} ms`;
       this.abandon(new MuonError("deadline_exceeded", message, { id: WORKFLOW_ERROR_ID }));
@@ -177,7 +177,7 @@ export class RunningAttempt implements Carrier {
       const output = await this.#result.promise;
       hasReturned = true;
       const value = type === "undo" ? undefined : encodeValue(output, `output of ${taskLabelOf(this.#step)}`);
-      return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
+      return { kind: "ok", type, name, began: beganAt, time: Math.floor(clock.wall()), value };
     } catch (thrown) {
       const error = MuonError.from(thrown);
       failure = this.#controller === undefined ? thrown : unwrapAbort(thrown, this.#controller.signal);
@@ -192,14 +192,14 @@ export class RunningAttempt implements Carrier {
         ...hintFor(thrown),
       });
       if (ctx.span === undefined) {
-        recorder?.keep({ ...spanInfo, ...spanEnd, ms: clock.wall() - began }, traceparent);
+        recorder?.keep({ ...spanInfo, ...spanEnd, ms: clock.wall() - beganAt }, traceparent);
       }
       this.hasUnknownOutcome = hasUnknownOutcome(error);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
       this.needsOperator = this.blocksRun && this.#scope.judgesErrors && this.hasUnknownOutcome;
       return {
         ...this.#failureEntryOf(error, () => this.#customRetryDelay(thrown, ctx.log)),
-        began,
+        began: beganAt,
         reason: reasonTextOf(thrown),
         ...this.needsOperator && { neededOperator: true },
       };
@@ -214,8 +214,8 @@ export class RunningAttempt implements Carrier {
     const { type, name, work, undo, output, failures } = this.#step;
     const stepKeyOf = (type: Step["type"]): string => {
       const newKeyCount = newKeys?.[`${type} ${name}`];
-      const task = newKeyCount === undefined ? [type, name] : [type, name, newKeyCount];
-      return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...task);
+      const taskIdentity = newKeyCount === undefined ? [type, name] : [type, name, newKeyCount];
+      return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...taskIdentity);
     };
     const attempt = { key: stepKeyOf(type), attempt: failures + 1 };
     ctx[STEP_KEY_PROPERTY] = attempt.key;

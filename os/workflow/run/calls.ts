@@ -52,7 +52,7 @@ export function nextChildTask(
     & { readonly head: RunRecord; readonly isUndoing: boolean },
 ): DueChildTask | undefined {
   if (calls.length === 0) return undefined;
-  const unstarted = calls.filter(({ child }) => child === undefined);
+  const unstartedCalls = calls.filter(({ child }) => child === undefined);
   const startedCallsByTag = new Map(
     calls.flatMap((call) => call.child === undefined ? [] : [[call.tag, call]]),
   );
@@ -61,18 +61,18 @@ export function nextChildTask(
   );
   // Start children before collecting results, unless many notifications have piled up: each child that ends rewrites
   // all notifications in the run record.
-  if (notices.length >= (unstarted.length === 0 ? 1 : MAX_CHILDREN_PER_TASK)) {
+  if (notices.length >= (unstartedCalls.length === 0 ? 1 : MAX_CHILDREN_PER_TASK)) {
     const endedCalls = notices.slice(0, MAX_CHILDREN_PER_TASK).map(({ call }) =>
       startedCallsByTag.get(call)!
     );
     return { errand: { to: "collect", calls: endedCalls }, at: Math.min(now, notices[0]!.time) };
   }
-  if (unstarted.length > 0) {
-    return { errand: { to: "start", calls: unstarted.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
+  if (unstartedCalls.length > 0) {
+    return { errand: { to: "start", calls: unstartedCalls.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
   }
-  const uncanceled = isUndoing ? calls.filter(({ isCanceled }) => !isCanceled) : [];
-  if (uncanceled.length > 0) {
-    return { errand: { to: "cancel", calls: uncanceled.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
+  const uncanceledCalls = isUndoing ? calls.filter(({ isCanceled }) => !isCanceled) : [];
+  if (uncanceledCalls.length > 0) {
+    return { errand: { to: "cancel", calls: uncanceledCalls.slice(0, MAX_CHILDREN_PER_TASK) }, at: now };
   }
   return { errand: { to: "check", calls }, at: nextCheckTime(calls, runRecord) };
 }

@@ -78,22 +78,27 @@ export function performChildTask(
   parentRun: ParentRunContext,
   { to, calls }: ChildTask,
 ): Promise<ChildTaskResult> {
-  return { start, collect, cancel, check }[to](parentRun, calls);
+  return { start, collect: collectChildResults, cancel: cancelChildren, check: checkChildren }[to](
+    parentRun,
+    calls,
+  );
 }
 
 /** Starts the first child, and as many of the following children as can share its commit. */
 async function start(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
   const callsInCommit = callsSharingCommit(parentRun, calls);
-  const reports = await Promise.all(callsInCommit.map((call) => startChild(parentRun, call)));
-  const steps = reports.flatMap(({ steps = [] }) => steps);
+  const startResults = await Promise.all(callsInCommit.map((call) => startChild(parentRun, call)));
+  const steps = startResults.flatMap(({ steps = [] }) => steps);
   const bytes = steps.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
-  if (bytes > MAX_VALUE_BYTES || reports.some(({ fault, notices }) => (fault ?? notices) !== undefined)) {
-    return reports[0]!;
+  if (
+    bytes > MAX_VALUE_BYTES || startResults.some(({ fault, notices }) => (fault ?? notices) !== undefined)
+  ) {
+    return startResults[0]!;
   }
   return {
-    facts: reports.flatMap(({ facts }) => facts),
+    facts: startResults.flatMap(({ facts }) => facts),
     steps,
-    onCommit: () => reports.forEach(({ onCommit }) => onCommit?.()),
+    onCommit: () => startResults.forEach(({ onCommit }) => onCommit?.()),
   };
 }
 
@@ -106,12 +111,12 @@ function callsSharingCommit(
   calls: readonly ChildCall[],
 ): readonly ChildCall[] {
   let bytes = 0;
-  const end = calls.findIndex(({ workflow, id, input }, index) =>
+  const endIndex = calls.findIndex(({ workflow, id, input }, index) =>
     dependencies.findSibling(workflow)?.parts.workflow.settings.limit !== undefined ||
     (id !== undefined && calls.findIndex((other) => other.id === id) < index) ||
     (bytes += input.length) > MAX_VALUE_BYTES / 2
   );
-  return end < 0 ? calls : calls.slice(0, Math.max(1, end));
+  return endIndex < 0 ? calls : calls.slice(0, Math.max(1, endIndex));
 }
 
 async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise<ChildTaskResult> {
@@ -150,15 +155,15 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   };
   const childId = storedId(child.id, child.account);
   const openEntry: JournalTaskEntry = { ...callEntryOf(call, "open", now), child };
-  const existing = await runs.head(childId, storeCallOptions);
-  const isChildOfThisCall = existing?.head.parent?.call === tag;
+  const existingRun = await runs.head(childId, storeCallOptions);
+  const isChildOfThisCall = existingRun?.head.parent?.call === tag;
   // A restore may have brought back the run record of an ended child without its result. Delete such a child, and start
   // it again.
-  const isLost = isChildOfThisCall && existing.head.ended !== undefined &&
-    await readRunEnd(runs, existing, storeCallOptions) === undefined;
-  if (existing?.head.deleting || isLost) await deleteRun(runs, existing);
+  const isLost = isChildOfThisCall && existingRun.head.ended !== undefined &&
+    await readRunEnd(runs, existingRun, storeCallOptions) === undefined;
+  if (existingRun?.head.deleting || isLost) await deleteRun(runs, existingRun);
   else if (isChildOfThisCall) return { facts: [openEntry], notices: withNoticesFor(parentRun, [call]) };
-  else if (existing !== undefined) {
+  else if (existingRun !== undefined) {
     const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
     return {
       facts: [errorEntryOf(call, new MuonError("already_exists", text, { id: WORKFLOW_ERROR_ID }), now)],
@@ -172,7 +177,7 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
     seed: tag,
     ...isCaused && { isCaused },
   } as const;
-  const created = await prepareNewRun(engine.parts, {
+  const newRunCommit = await prepareNewRun(engine.parts, {
     ...input,
     id: childId,
     fact: startEntry,
@@ -182,8 +187,8 @@ async function startChild(parentRun: ParentRunContext, call: ChildCall): Promise
   });
   return {
     facts: [openEntry],
-    steps: [...runs.replacing({ id: childId, revision: 0 }, created.head), ...created.steps],
-    onCommit: () => engine.worker.expect(created.head.due),
+    steps: [...runs.replacing({ id: childId, revision: 0 }, newRunCommit.head), ...newRunCommit.steps],
+    onCommit: () => engine.worker.expect(newRunCommit.head.due),
   };
 }
 
@@ -202,15 +207,23 @@ function defaultId(parentId: string, { name, tag }: ChildCall): string {
   return characters.join("") + suffix;
 }
 
-async function collect(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
+async function collectChildResults(
+  parentRun: ParentRunContext,
+  calls: readonly ChildCall[],
+): Promise<ChildTaskResult> {
   const results = await Promise.all(calls.map((call) => readChildResult(parentRun, call)));
-  const facts = results.filter((journalEntry) => journalEntry !== undefined);
-  const missing = facts.find(({ kind }) => kind === "retry");
-  if (missing !== undefined) return { facts: [], fault: { reason: missing.reason!, fact: missing } };
+  const journalEntries = results.filter((journalEntry) => journalEntry !== undefined);
+  const missingChildEntry = journalEntries.find(({ kind }) => kind === "retry");
+  if (missingChildEntry !== undefined) {
+    return { facts: [], fault: { reason: missingChildEntry.reason!, fact: missingChildEntry } };
+  }
   // Keep a call's notification until its journal entry is recorded, because one commit may not have capacity for all
   // entries.
   const runningTags = new Set(calls.filter((_, index) => results[index] === undefined).map(({ tag }) => tag));
-  return { facts, notices: (parentRun.head.notices ?? []).filter(({ call }) => !runningTags.has(call)) };
+  return {
+    facts: journalEntries,
+    notices: (parentRun.head.notices ?? []).filter(({ call }) => !runningTags.has(call)),
+  };
 }
 
 /** Returns the journal entry for a child's result, or `undefined` if the child has not ended. */
@@ -220,37 +233,48 @@ async function readChildResult(
 ): Promise<JournalTaskEntry | undefined> {
   const { parts: dependencies, isUndoing, patience: storeCallOptions, now } = parentRun;
   const { workflow, id } = call.child!;
-  const stored = await readChild(parentRun, call);
-  if (stored !== undefined && stored.head.ended === undefined) return undefined;
-  const end = stored && await readRunEnd(dependencies.runs.ofSibling(workflow), stored, storeCallOptions);
-  if (end === undefined) {
-    const missing = `The child "${id}" of ${workflow} has been deleted or lost`;
+  const storedChild = await readChild(parentRun, call);
+  if (storedChild !== undefined && storedChild.head.ended === undefined) return undefined;
+  const childEnd = storedChild &&
+    await readRunEnd(dependencies.runs.ofSibling(workflow), storedChild, storeCallOptions);
+  if (childEnd === undefined) {
+    const missingChildMessage = `The child "${id}" of ${workflow} has been deleted or lost`;
     if (isUndoing) {
-      return errorEntryOf(call, new MuonError("not_found", missing, { id: WORKFLOW_ERROR_ID }), now);
+      return errorEntryOf(
+        call,
+        new MuonError("not_found", missingChildMessage, { id: WORKFLOW_ERROR_ID }),
+        now,
+      );
     }
-    return { ...callEntryOf(call, "retry", now), reason: `${missing}. To start it again, resume this run` };
+    return {
+      ...callEntryOf(call, "retry", now),
+      reason: `${missingChildMessage}. To start it again, resume this run`,
+    };
   }
-  if (end.state === "done") return { ...callEntryOf(call, "ok", now), value: end.value };
-  const failure = end.state === "failed"
-    ? { ...callEntryOf(call, "error", now), value: end.value, reason: stored!.head.reason! }
+  if (childEnd.state === "done") return { ...callEntryOf(call, "ok", now), value: childEnd.value };
+  const failure = childEnd.state === "failed"
+    ? { ...callEntryOf(call, "error", now), value: childEnd.value, reason: storedChild!.head.reason! }
     : errorEntryOf(call, canceledError(id), now);
-  return { ...failure, child: call.child!, ...stored!.head.hasUndone && { hasUndone: true } };
+  return { ...failure, child: call.child!, ...storedChild!.head.hasUndone && { hasUndone: true } };
 }
 
 /** Cancels children. The parent gets a notification for each child, because the child may have ended already. */
-async function cancel(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
+async function cancelChildren(
+  parentRun: ParentRunContext,
+  calls: readonly ChildCall[],
+): Promise<ChildTaskResult> {
   const { parts: dependencies, patience: storeCallOptions, now } = parentRun;
   const uncancelable: string[] = [];
   await Promise.all(calls.map(async (call) => {
-    const stored = await readChild(parentRun, call);
-    if (stored === undefined || stored.head.ended !== undefined) return;
+    const storedChild = await readChild(parentRun, call);
+    if (storedChild === undefined || storedChild.head.ended !== undefined) return;
     const { workflow, id } = call.child!;
     const engine = dependencies.findSibling(workflow);
     if (engine === undefined) {
       return void uncancelable.push(`the child "${id}": this code lacks its workflow ${workflow}`);
     }
     try {
-      await engine.operations.cancel({ id: stored.id, byParent: true }, storeCallOptions);
+      await engine.operations.cancel({ id: storedChild.id, byParent: true }, storeCallOptions);
     } catch (error) {
       if (!["failed_precondition", "not_found"].includes(MuonError.from(error).status)) throw error;
     }
@@ -262,13 +286,16 @@ async function cancel(parentRun: ParentRunContext, calls: readonly ChildCall[]):
   };
 }
 
-async function check(parentRun: ParentRunContext, calls: readonly ChildCall[]): Promise<ChildTaskResult> {
+async function checkChildren(
+  parentRun: ParentRunContext,
+  calls: readonly ChildCall[],
+): Promise<ChildTaskResult> {
   const endedOrLostCalls: ChildCall[] = [];
   for (let offset = 0; offset < calls.length; offset += MAX_CHILDREN_PER_TASK) {
     await Promise.all(
       calls.slice(offset, offset + MAX_CHILDREN_PER_TASK).map(async (call) => {
-        const stored = await readChild(parentRun, call);
-        if (stored === undefined || stored.head.ended !== undefined) endedOrLostCalls.push(call);
+        const storedChild = await readChild(parentRun, call);
+        if (storedChild === undefined || storedChild.head.ended !== undefined) endedOrLostCalls.push(call);
       }),
     );
   }
@@ -283,11 +310,11 @@ async function readChild(
   { parts: dependencies, patience: storeCallOptions }: ParentRunContext,
   { child, tag }: ChildCall,
 ): Promise<StoredRunRecord | undefined> {
-  const stored = await dependencies.runs.ofSibling(child!.workflow).head(
+  const storedChild = await dependencies.runs.ofSibling(child!.workflow).head(
     storedId(child!.id, child!.account),
     storeCallOptions,
   );
-  return stored?.head.parent?.call === tag && !stored.head.deleting ? stored : undefined;
+  return storedChild?.head.parent?.call === tag && !storedChild.head.deleting ? storedChild : undefined;
 }
 
 function withNoticesFor(

@@ -50,10 +50,10 @@ export async function conclusionOf(
   }
   try {
     const label = `output of ${member}`;
-    const checked = output === undefined
+    const validatedOutput = output === undefined
       ? outcome.output
       : await validate(output, outcome.output, label, "internal");
-    return { as: "returned", value: encodeValue(checked, label) };
+    return { as: "returned", value: encodeValue(validatedOutput, label) };
   } catch (error) {
     return { as: "bug", reason: reasonTextOf(error) };
   }

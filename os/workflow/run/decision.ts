@@ -180,11 +180,11 @@ function blockForFault(
     return { leave: { ...blockedRunRecord(activeRecord, FULL_JOURNAL_MESSAGE, now), due: undefined } };
   }
   const faultsNeedingOperator = faults.filter(({ name }) => activeAttempts.get(name)!.needsOperator);
-  const facts = firstCommitBatchOf([
+  const journalEntries = firstCommitBatchOf([
     ...faults.filter((journalEntry) => !faultsNeedingOperator.includes(journalEntry)),
     ...faultsNeedingOperator,
   ]);
-  if (facts.length < faults.length) return { facts };
+  if (journalEntries.length < faults.length) return { facts: journalEntries };
   if (faultsNeedingOperator[0] !== undefined) {
     const prefix = `Only resume repeats ${taskLabelOf(faultsNeedingOperator[0])}: `;
     const advice = noEffectAdvice(
@@ -196,9 +196,9 @@ function blockForFault(
       advice,
       now,
     });
-    return { facts, leave: { ...blockedRecord, due: undefined } };
+    return { facts: journalEntries, leave: { ...blockedRecord, due: undefined } };
   }
-  return { facts, leave: blockedByAttempt(activeRecord, fault, { now }) };
+  return { facts: journalEntries, leave: blockedByAttempt(activeRecord, fault, { now }) };
 }
 
 function blockedByAttempt(
@@ -236,19 +236,24 @@ function blockForCall(
  */
 function decideUndo(situation: RunSituation): Decision {
   const { replay, head: runRecord, size, busy: activeAttempts, finished: finishedEntries, now } = situation;
-  const [first] = finishedEntries;
-  if (first?.type === "undo") {
-    const { blocksRun, hasUnknownOutcome } = activeAttempts.get(first.name)!;
-    if (first.kind === "error" || (first.kind === "retry" && journalUsageOf(size) >= 2)) {
-      const prefix = `The last attempt of ${taskLabelOf(first)} has failed: `;
-      const blockedRecord = blockedByAttempt(runRecord, first, {
+  const [firstFinishedEntry] = finishedEntries;
+  if (firstFinishedEntry?.type === "undo") {
+    const { blocksRun, hasUnknownOutcome } = activeAttempts.get(firstFinishedEntry.name)!;
+    if (
+      firstFinishedEntry.kind === "error" ||
+      (firstFinishedEntry.kind === "retry" && journalUsageOf(size) >= 2)
+    ) {
+      const prefix = `The last attempt of ${taskLabelOf(firstFinishedEntry)} has failed: `;
+      const blockedRecord = blockedByAttempt(runRecord, firstFinishedEntry, {
         lead: prefix,
-        advice: hasUnknownOutcome ? noEffectAdvice(first) : "",
+        advice: hasUnknownOutcome ? noEffectAdvice(firstFinishedEntry) : "",
         now,
       });
-      return { facts: [first], leave: { ...blockedRecord, due: undefined } };
+      return { facts: [firstFinishedEntry], leave: { ...blockedRecord, due: undefined } };
     }
-    if (blocksRun) return { facts: [first], leave: blockedByAttempt(runRecord, first, { now }) };
+    if (blocksRun) {
+      return { facts: [firstFinishedEntry], leave: blockedByAttempt(runRecord, firstFinishedEntry, { now }) };
+    }
   }
   const tasks = replay.tasks();
   if (activeAttempts.size > 0 && tasks[0]?.type !== "call") {
@@ -269,8 +274,8 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
   // End only one sleep or wait per commit, because the method may then wait for a signal that arrived before the next
   // sleep or wait ended.
   const [endedPause] = endedSleepsAndWaits(pauses, runRecord.inbox, now);
-  const unopened = pauses.filter((pause) => pause.until === undefined && pause !== endedPause?.pause);
-  const openEntries = unopened.map((pause) => openEntryOf(pause, now));
+  const unopenedPauses = pauses.filter((pause) => pause.until === undefined && pause !== endedPause?.pause);
+  const openEntries = unopenedPauses.map((pause) => openEntryOf(pause, now));
   const calls = tasks.filter((task) => task.type === "call");
   const isUndoing = replay.undoing !== undefined;
   const { errand: childTask, at: childTaskAt = Infinity } =
@@ -298,24 +303,28 @@ function decideOpenTasks(situation: RunSituation, tasks: readonly Task[]): Decis
       }],
     };
   }
-  const facts = firstCommitBatchOf([...openEntries, ...finishedEntries]);
+  const journalEntries = firstCommitBatchOf([...openEntries, ...finishedEntries]);
   const waitingTasks = [
     ...idleSteps,
     ...pauses.map((pause) => ({ ...pause, until: pause.until ?? pause.deadlineFrom(now) })),
   ];
-  if (stepsToBegin.length > 0 || activeAttempts.size > 0 || facts.length < unopened.length) {
-    const next = earliestDeadlineOf(waitingTasks.filter(({ until = now }) => until > now), now);
-    return { begin: stepsToBegin, facts, next: childTaskAt > now ? Math.min(next, childTaskAt) : next };
+  if (stepsToBegin.length > 0 || activeAttempts.size > 0 || journalEntries.length < unopenedPauses.length) {
+    const nextDeadline = earliestDeadlineOf(waitingTasks.filter(({ until = now }) => until > now), now);
+    return {
+      begin: stepsToBegin,
+      facts: journalEntries,
+      next: childTaskAt > now ? Math.min(nextDeadline, childTaskAt) : nextDeadline,
+    };
   }
-  const due = Math.max(now, Math.min(earliestDeadlineOf(waitingTasks, now), childTaskAt));
+  const dueAt = Math.max(now, Math.min(earliestDeadlineOf(waitingTasks, now), childTaskAt));
   const activeRecord = activeRunRecord(runRecord, replay, [...waitingTasks, ...calls]);
-  const state = activeRecord.state === "running" && due > now ? "waiting" : activeRecord.state;
+  const state = activeRecord.state === "running" && dueAt > now ? "waiting" : activeRecord.state;
   return {
-    facts,
+    facts: journalEntries,
     leave: {
       ...activeRecord,
       state,
-      due: toDueTime(due),
+      due: toDueTime(dueAt),
       owner: undefined,
       takeovers: undefined,
       blocks: undefined,
@@ -333,7 +342,7 @@ function restart(
 ): Decision {
   const { seed, isCaused, time, metadata, account } = replay.start!;
   const restart = { restarts: (runRecord.restarts ?? 0) + 1, started: runRecord.started, version };
-  const unread = runRecord.inbox.map((signal) => signal.digest);
+  const unreadDigests = runRecord.inbox.map((signal) => signal.digest);
   return {
     facts: [{
       kind: "start",
@@ -344,7 +353,7 @@ function restart(
       seed: digest(seed ?? time),
       ...isCaused && { isCaused },
       restart,
-      unread,
+      unread: unreadDigests,
     }],
     leave: restartedRunRecord(runRecord, { ...restart, format, firstEntry: size.entries, due: now }),
   };

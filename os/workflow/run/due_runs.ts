@@ -110,31 +110,31 @@ export class DueRunScanner {
       this.#lastFullScanAt = this.#clock.now();
       this.#cursor = 0;
     }
-    const before = ahead === Infinity ? undefined : keys.due(now + ahead + 1);
-    let after = keys.due(Math.min(this.#cursor, now) - SCAN_OVERLAP);
+    const beforeKey = ahead === Infinity ? undefined : keys.due(now + ahead + 1);
+    let afterKey = keys.due(Math.min(this.#cursor, now) - SCAN_OVERLAP);
     let oldestDueTime = now;
-    let next = Infinity;
+    let nextDueAt = Infinity;
     let nextExpiry = Infinity;
-    let expired: TimeRange | undefined;
+    let expiredRange: TimeRange | undefined;
     const shouldReadRecords = this.#shouldReadRecords;
     this.#shouldReadRecords = false;
-    const due: DueRun[] = [];
+    const dueRuns: DueRun[] = [];
     for (let limit = Math.min(MAX_PAGE_SIZE, capacity + 1);; limit = Math.min(MAX_PAGE_SIZE, 4 * limit)) {
-      const page = await this.#runs.list(keys.of("due"), { after, before, limit, poll });
+      const page = await this.#runs.list(keys.of("due"), { after: afterKey, before: beforeKey, limit, poll });
       const supportedEntries = page.filter(({ value }) => versionOfIndexValue(value) <= this.#version);
-      const ended = shouldReadRecords
+      const endedEntries = shouldReadRecords
         ? await findUnmarkedEndedRuns(
           this.#runs,
           supportedEntries.filter(({ key }) => timeOfDueKey(key) <= now),
         )
         : undefined;
-      if (ended?.size) this.#shouldReadRecords = true;
+      if (endedEntries?.size) this.#shouldReadRecords = true;
       for (const entry of supportedEntries) {
         const run = { id: idOfKey(entry.key), time: timeOfDueKey(entry.key), entry };
-        if (isMarkedAsEnded(entry.value) || ended?.has(entry)) {
+        if (isMarkedAsEnded(entry.value) || endedEntries?.has(entry)) {
           if (run.time > now) nextExpiry = Math.min(nextExpiry, Math.max(run.time, this.#batchExpiriesUntil));
           else {
-            expired = { from: expired?.from ?? run.time, to: run.time };
+            expiredRange = { from: expiredRange?.from ?? run.time, to: run.time };
             // Do not delay deletions on a virtual clock, because a test expects them at their exact time.
             if (!this.#clock.virtual) this.#batchExpiriesUntil = now + EXPIRY_BATCH_WINDOW;
           }
@@ -142,16 +142,16 @@ export class DueRunScanner {
         }
         oldestDueTime = Math.min(oldestDueTime, run.time);
         if (run.time <= now && skips(run.id)) continue;
-        if (run.time <= now && due.length < capacity) due.push(run);
-        else next = Math.min(next, run.time);
+        if (run.time <= now && dueRuns.length < capacity) dueRuns.push(run);
+        else nextDueAt = Math.min(nextDueAt, run.time);
       }
-      if (next < Infinity || page.length < limit) break;
-      after = page.at(-1)!.key;
-      if (timeOfDueKey(after) >= nextExpiry) break;
+      if (nextDueAt < Infinity || page.length < limit) break;
+      afterKey = page.at(-1)!.key;
+      if (timeOfDueKey(afterKey) >= nextExpiry) break;
     }
     // Move the cursor past a live run only when its key is gone, because claiming the run may fail.
     this.#cursor = oldestDueTime;
-    return { due, next: Math.min(next, nextExpiry), expired };
+    return { due: dueRuns, next: Math.min(nextDueAt, nextExpiry), expired: expiredRange };
   }
 }
 
@@ -176,10 +176,10 @@ export function dueKeyRepairSteps(
   stored: StoredRunRecord | undefined,
 ): KvStep[] {
   const id = idOfKey(entry.key);
-  const due = stored?.head.due;
-  const correctSteps = due === undefined
+  const dueAt = stored?.head.due;
+  const correctSteps = dueAt === undefined
     ? []
-    : [{ key: runs.keys.due(due, id), value: runIndexValueOf(stored!.head) }];
+    : [{ key: runs.keys.due(dueAt, id), value: runIndexValueOf(stored!.head) }];
   return [
     runs.unchangedStep(stored ?? { id, revision: 0 }),
     {

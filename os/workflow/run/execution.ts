@@ -73,12 +73,12 @@ export class Execution {
   #areEntriesNew: boolean;
   #conclusion: MethodConclusion | undefined;
   #callFault: CallFault | undefined;
-  #restart: Execution["restart"];
+  #restartBatchPosition: Execution["restart"];
   #isHeadStale = false;
   #isAbandoned = false;
-  readonly #replayed = Promise.withResolvers<void>();
+  readonly #replayCompletion = Promise.withResolvers<void>();
   /** Settles when {@link Execution.run} has ended. */
-  readonly #released = Promise.withResolvers<void>();
+  readonly #releaseCompletion = Promise.withResolvers<void>();
 
   constructor(options: ExecutionOptions, { claim, journal, parked }: ClaimedRun) {
     const { parts: dependencies, host, isStopping } = options;
@@ -107,7 +107,7 @@ export class Execution {
 
   /** Resolves when the journal has been replayed, or this node has released the run. */
   get replayed(): Promise<void> {
-    return Promise.race([this.#replayed.promise, this.#released.promise]);
+    return Promise.race([this.#replayCompletion.promise, this.#releaseCompletion.promise]);
   }
 
   /** The run record as this node last saw it. */
@@ -125,13 +125,13 @@ export class Execution {
     if (owner !== undefined || (state !== "running" && state !== "waiting") || this.restart !== undefined) {
       return undefined;
     }
-    const end = this.#ownership.journalEnd;
-    return { replay: this.#replay, unapplied: this.#unappliedEntries, end, firstEntry, rewrites };
+    const journalEnd = this.#ownership.journalEnd;
+    return { replay: this.#replay, unapplied: this.#unappliedEntries, end: journalEnd, firstEntry, rewrites };
   }
 
   /** The index and revision of the journal batch with which this node has restarted the run, if it has. */
   get restart(): Readonly<Record<"index" | "revision", number>> | undefined {
-    return this.#restart;
+    return this.#restartBatchPosition;
   }
 
   /** Describes the tasks that have not ended; `undefined` during a replay. */
@@ -170,7 +170,7 @@ export class Execution {
       }
     }
     this.abandon();
-    this.#released.resolve();
+    this.#releaseCompletion.resolve();
   }
 
   get #log(): Logger {
@@ -213,7 +213,7 @@ export class Execution {
       this.#isHeadStale = false;
       await ownership.refresh();
     }
-    if (replay.outcome !== undefined) this.#conclusion ??= await this.#conclude(replay.outcome);
+    if (replay.outcome !== undefined) this.#conclusion ??= await this.#concludeMethod(replay.outcome);
     if (this.#isAbandoned) return;
     if (this.head.canceled && replay.undoing === undefined) {
       const reason = new MuonError("canceled", "The run is canceled", { id: WORKFLOW_ERROR_ID });
@@ -259,10 +259,10 @@ export class Execution {
       await this.#replay.apply(journalEntry, this.#areEntriesNew);
     }
     this.#unappliedEntries = [];
-    this.#replayed.resolve();
+    this.#replayCompletion.resolve();
   }
 
-  async #conclude(outcome: MethodOutcome): Promise<MethodConclusion> {
+  async #concludeMethod(outcome: MethodOutcome): Promise<MethodConclusion> {
     const { parts: dependencies, host } = this.#options;
     const isFault = outcome.as === "failed" && requiresDeliberateErrors(dependencies, this.head) &&
       !this.#replay.thrown.every(({ error }) => isDeliberate(error));
@@ -276,8 +276,8 @@ export class Execution {
       dependencies.runs.journal(run.id, run.head)
     );
     const { entries, head: runRecord } = await planRunBlock(run, journal);
-    for (const replaced of entries.slice(0, -1)) {
-      if (!await this.#ownership.commit({ facts: [], replaced })) return;
+    for (const replacedBatch of entries.slice(0, -1)) {
+      if (!await this.#ownership.commit({ facts: [], replaced: replacedBatch })) return;
     }
     if (!await this.#ownership.commit({ facts: [], replaced: entries.at(-1), head: runRecord })) return;
     logRunRelease(this.#log, runRecord, this.#replay.outcome);
@@ -321,7 +321,7 @@ export class Execution {
     );
     this.#callFault = childTaskResult.fault;
     if (childTaskResult.fault !== undefined) return;
-    const facts = firstCommitBatchOf(childTaskResult.facts);
+    const journalEntries = firstCommitBatchOf(childTaskResult.facts);
     const recordWithNotices: RunRecord = {
       ...runRecord,
       format: runRecord.format ?? 2,
@@ -329,8 +329,8 @@ export class Execution {
       checked: now,
     };
     await this.#record(
-      { facts },
-      runRecordAfter(recordWithNotices, this.#replay, { facts }),
+      { facts: journalEntries },
+      runRecordAfter(recordWithNotices, this.#replay, { facts: journalEntries }),
       childTaskResult.steps,
     );
     if (this.#unappliedEntries.length > 0) childTaskResult.onCommit?.();
@@ -343,7 +343,7 @@ export class Execution {
   ): Promise<void> {
     const { endings, workflow: { settings: { retention } } } = this.#options.parts;
     const { entries } = this.#ownership.size;
-    const facts = [...decidedEntries];
+    const journalEntries = [...decidedEntries];
     const steps = [...extraSteps];
     if (receivedSignal !== undefined) {
       const entry = await this.#readSignalEntry(receivedSignal);
@@ -352,22 +352,22 @@ export class Execution {
         this.#replay.mismatch = `The data of the signal "${receivedSignal.signal}" is missing in the store`;
         return;
       }
-      facts.push({ ...facts.pop()!, value });
+      journalEntries.push({ ...journalEntries.pop()!, value });
       if (this.head.restarts !== undefined) {
         steps.push(dropSignalDataStep(entry!, { spentBy: entries, retention }));
       }
     }
     const usageBefore = journalUsageOf(this.#ownership.size);
-    if (!await this.#ownership.commit({ facts, head: runRecord, steps })) return;
-    this.#unappliedEntries = facts;
+    if (!await this.#ownership.commit({ facts: journalEntries, head: runRecord, steps })) return;
+    this.#unappliedEntries = journalEntries;
     this.#areEntriesNew = true;
-    if (facts[0]?.kind === "start") {
-      this.#restart = { index: entries, revision: this.#ownership.lastRevision };
+    if (journalEntries[0]?.kind === "start") {
+      this.#restartBatchPosition = { index: entries, revision: this.#ownership.lastRevision };
     }
     // Clear the fault, so that the undos proceed without the child that could not be started.
-    if (facts[0]?.kind === "undo") this.#callFault = undefined;
+    if (journalEntries[0]?.kind === "undo") this.#callFault = undefined;
     for (const journalEntry of this.#finishedEntries) {
-      if (facts.includes(journalEntry)) this.#activeAttempts.delete(journalEntry.name);
+      if (journalEntries.includes(journalEntry)) this.#activeAttempts.delete(journalEntry.name);
     }
     this.#finishedEntries = this.#finishedEntries.filter((journalEntry) =>
       this.#activeAttempts.has(journalEntry.name)
@@ -381,7 +381,7 @@ export class Execution {
     if (runRecord === undefined || runRecord.owner !== undefined) return;
     logRunRelease(this.#log, runRecord, this.#replay.outcome);
     if (runRecord.ended !== undefined) {
-      endings.ended(this.#id, { state: runRecord.state, value: facts.at(-1)?.value });
+      endings.ended(this.#id, { state: runRecord.state, value: journalEntries.at(-1)?.value });
     }
   }
 
@@ -416,7 +416,7 @@ export class Execution {
     // Abandon the running attempts, because a step that uses `flow` would otherwise wait until its timeout.
     this.#abandonAttempts(reason);
     this.#wakeup.raise();
-    await this.#released.promise;
+    await this.#releaseCompletion.promise;
     if (this.head.state !== "waiting") return;
     const runRecord = blockedRunRecord(this.head, reason, this.#options.parts.system.clock.wall());
     await this.#record({}, runRecord).catch((error) =>

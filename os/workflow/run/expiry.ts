@@ -77,7 +77,7 @@ export class ExpiredRunSweeper {
       const range = this.#pendingRange!;
       this.#pendingRange = undefined;
       try {
-        await this.#sweep(range, stopping);
+        await this.#sweepRange(range, stopping);
       } catch (error) {
         if (stopping.aborted) break;
         log.warn("cannot delete expired runs now; it is tried again", { error });
@@ -88,15 +88,19 @@ export class ExpiredRunSweeper {
     this.#activeSweep = undefined;
   }
 
-  async #sweep({ from, to }: TimeRange, stopping: AbortSignal): Promise<void> {
+  async #sweepRange({ from, to }: TimeRange, stopping: AbortSignal): Promise<void> {
     const { runs, endings, workflow: { settings: { version } }, system: { clock } } = this.#dependencies;
     const countEnded = (): number => [...endings.counts.values()].reduce((sum, count) => sum + count);
     const endedBefore = countEnded();
-    const before = runs.keys.due(to + 1);
+    const beforeKey = runs.keys.due(to + 1);
     let failure: { readonly error: unknown } | undefined;
-    for (let after = runs.keys.due(from), swept = 0; !stopping.aborted;) {
-      const began = clock.now();
-      const page = await runs.list(runs.keys.of("due"), { after, before, limit: RUNS_PER_BATCH });
+    for (let afterKey = runs.keys.due(from), sweptCount = 0; !stopping.aborted;) {
+      const beganAt = clock.now();
+      const page = await runs.list(runs.keys.of("due"), {
+        after: afterKey,
+        before: beforeKey,
+        limit: RUNS_PER_BATCH,
+      });
       const supportedEntries = page.filter(({ value }) => versionOfIndexValue(value) <= version);
       // Continue after an error, so that one unreadable run does not prevent the deletion of the runs after it.
       const stepsOf = (entry: KvEntry): Promise<readonly KvStep[]> =>
@@ -106,12 +110,12 @@ export class ExpiredRunSweeper {
         });
       await commitEach(runs, supportedEntries, { stepsOf, attempts: 2 });
       if (page.length < RUNS_PER_BATCH) break;
-      after = page.at(-1)!.key;
-      swept += page.length;
+      afterKey = page.at(-1)!.key;
+      sweptCount += page.length;
       // Pause for live runs only after this node has deleted more runs than it has ended meanwhile, so that deletion
       // always keeps up.
-      if (this.#options.isBusy() && swept > countEnded() - endedBefore) {
-        await sleep(clock, BUSY_PAUSE_FACTOR * (clock.now() - began), { signal: stopping });
+      if (this.#options.isBusy() && sweptCount > countEnded() - endedBefore) {
+        await sleep(clock, BUSY_PAUSE_FACTOR * (clock.now() - beganAt), { signal: stopping });
       }
     }
     if (failure !== undefined) throw failure.error;
@@ -120,17 +124,17 @@ export class ExpiredRunSweeper {
   /** Returns the steps that delete the run of a due key, or that extend its retention. */
   async #expiryStepsOf(entry: KvEntry): Promise<readonly KvStep[]> {
     const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#dependencies;
-    const stored = await runs.head(idOfKey(entry.key));
-    if (stored?.head.ended === undefined || stored.head.due !== timeOfDueKey(entry.key)) {
+    const storedRun = await runs.head(idOfKey(entry.key));
+    if (storedRun?.head.ended === undefined || storedRun.head.due !== timeOfDueKey(entry.key)) {
       // Leave the key of a live run to the scan for due runs. But repair a key that is marked as ended here, because
       // that scan skips it.
-      if (!isMarkedAsEnded(entry.value) && stored?.head.ended === undefined) return [];
+      if (!isMarkedAsEnded(entry.value) && storedRun?.head.ended === undefined) return [];
       if ((await runs.get(entry.key))?.revision !== entry.revision) return [];
-      await runs.commit(dueKeyRepairSteps(runs, entry, stored));
-      this.#options.onDue(stored?.head.due ?? Infinity);
+      await runs.commit(dueKeyRepairSteps(runs, entry, storedRun));
+      this.#options.onDue(storedRun?.head.due ?? Infinity);
       return [];
     }
-    const { head: runRecord } = stored;
+    const { head: runRecord } = storedRun;
     // Compute the expiry again, because the retention may have been raised since the run ended.
     let retainUntil = runRecord.deleting ? -Infinity : runRecord.ended! + retention;
     if (
@@ -140,11 +144,11 @@ export class ExpiredRunSweeper {
     }
     if (retainUntil > clock.wall()) {
       this.#options.onDue(retainUntil);
-      return runs.replacing(stored, { ...runRecord, due: toDueTime(retainUntil) });
+      return runs.replacing(storedRun, { ...runRecord, due: toDueTime(retainUntil) });
     }
-    const deletion = await prepareDeletionCommit(runs, stored);
+    const deletion = await prepareDeletionCommit(runs, storedRun);
     if (deletion.head === undefined) return deletion.steps;
-    await deleteRun(runs, stored);
+    await deleteRun(runs, storedRun);
     return [];
   }
 }

@@ -17,11 +17,11 @@ export function createMethodTickRunner(
   { system: { platform }, nextTurn }: EngineDependencies,
   log: Logger,
 ): ReplayOptions["inTurn"] {
-  const report = (error: unknown): void =>
+  const reportRejection = (error: unknown): void =>
     log.warn("a promise was rejected before it was awaited", { error });
   return (continueMethod) => {
     if (platform.containRejections !== undefined) {
-      return platform.containRejections(continueMethod, { endOfTurn: nextTurn, report });
+      return platform.containRejections(continueMethod, { endOfTurn: nextTurn, report: reportRejection });
     }
     continueMethod();
     return nextTurn();

@@ -61,7 +61,7 @@ export class RunOwnership {
    */
   readonly #configuredLease: number;
   readonly #storeCallOptions: WorkflowStoreCall;
-  #stored: StoredRunRecord;
+  #storedRun: StoredRunRecord;
   #renewedAt: number;
   #size: { readonly facts: number; readonly entries: number; readonly bytes: number };
   #lastRevision: number;
@@ -79,7 +79,7 @@ export class RunOwnership {
       service: dependencies.workflow.service,
       remaining: () => Math.max(this.#leaseLeft(), this.#configuredLease / 3),
     };
-    this.#stored = claim;
+    this.#storedRun = claim;
     this.#renewedAt = claim.sentAt;
     this.#size = {
       facts: journal.skipped + countLimitedEntries(journal.facts),
@@ -92,7 +92,7 @@ export class RunOwnership {
 
   /** The run record as this node last saw it. */
   get head(): RunRecord {
-    return this.#stored.head;
+    return this.#storedRun.head;
   }
 
   /** The size of the journal. */
@@ -134,11 +134,11 @@ export class RunOwnership {
    * @throws {LostRun}
    */
   async refresh(): Promise<void> {
-    const stored = await this.retryWhileStoreIsDown((storeCallOptions) =>
-      this.#runs.head(this.#stored.id, storeCallOptions)
+    const storedRun = await this.retryWhileStoreIsDown((storeCallOptions) =>
+      this.#runs.head(this.#storedRun.id, storeCallOptions)
     );
-    if (this.head.owner === undefined || stored?.head.owner !== this.head.owner) throw new LostRun();
-    this.#stored = stored;
+    if (this.head.owner === undefined || storedRun?.head.owner !== this.head.owner) throw new LostRun();
+    this.#storedRun = storedRun;
   }
 
   /**
@@ -190,7 +190,7 @@ export class RunOwnership {
 
   async #commit(change: OwnerCommit, extraSteps: readonly KvStep[]): Promise<boolean> {
     const runs = this.#runs;
-    const { id } = this.#stored;
+    const { id } = this.#storedRun;
     const { facts, entries, bytes } = this.#size;
     const sentAt = this.#clock.now();
     const entry = change.facts.length === 0 ? undefined : runs.appending(id, entries, change.facts);
@@ -206,16 +206,16 @@ export class RunOwnership {
     };
     const lastKey = runs.keys.log(id, entries - 1);
     const { replaced } = change;
-    const rewrite = replaced && { key: runs.keys.log(id, replaced.index), value: encode(replaced.facts) };
-    const lastRewrite = rewrite?.key === lastKey ? rewrite : undefined;
+    const rewriteStep = replaced && { key: runs.keys.log(id, replaced.index), value: encode(replaced.facts) };
+    const lastRewrite = rewriteStep?.key === lastKey ? rewriteStep : undefined;
     const steps = [
       ...runRecord === undefined
-        ? [runs.unchangedStep(this.#stored)]
-        : runs.replacing(this.#stored, runRecord),
+        ? [runs.unchangedStep(this.#storedRun)]
+        : runs.replacing(this.#storedRun, runRecord),
       // Make the commit conditional on the journal's last batch. A failover may lose the last batches but keep the run
       // record, and the next batch must then not leave a gap.
       ...this.#lastRevision === 0 ? [] : [{ ...lastRewrite, key: lastKey, revision: this.#lastRevision }],
-      ...rewrite === lastRewrite ? [] : [rewrite!],
+      ...rewriteStep === lastRewrite ? [] : [rewriteStep!],
       ...entry === undefined ? [] : [entry],
       ...extraSteps,
     ];
@@ -228,7 +228,7 @@ export class RunOwnership {
       revision = await this.#revisionIfWritten(entry);
       if (revision === undefined) return false;
     } else if (runRecord !== undefined) {
-      this.#stored = { id, head: runRecord, revision };
+      this.#storedRun = { id, head: runRecord, revision };
       this.#renewedAt = sentAt;
     }
     if (lastRewrite !== undefined) {
@@ -253,17 +253,19 @@ export class RunOwnership {
    */
   async #revisionIfWritten(entry: { readonly value: Uint8Array } | undefined): Promise<number | undefined> {
     const { entries } = this.#size;
-    const [last, next] = await Promise.all(
+    const [lastBatch, nextBatch] = await Promise.all(
       [entries - 1, entries].map((index) =>
         this.retryWhileStoreIsDown((storeCallOptions) =>
-          this.#runs.get(this.#runs.keys.log(this.#stored.id, index), storeCallOptions)
+          this.#runs.get(this.#runs.keys.log(this.#storedRun.id, index), storeCallOptions)
         )
       ),
     );
-    if ((last?.revision ?? 0) === this.#lastRevision) {
-      if (next === undefined) return undefined;
-      const { length } = next.value;
-      if (entry?.value.length === length && hasAt(next.value, 0, entry.value, length)) return next.revision;
+    if ((lastBatch?.revision ?? 0) === this.#lastRevision) {
+      if (nextBatch === undefined) return undefined;
+      const { length } = nextBatch.value;
+      if (entry?.value.length === length && hasAt(nextBatch.value, 0, entry.value, length)) {
+        return nextBatch.revision;
+      }
     }
     throw new MuonError("data_loss", "The journal in the store is not what this node has written", {
       id: WORKFLOW_ERROR_ID,

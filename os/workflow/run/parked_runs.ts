@@ -34,16 +34,16 @@ const MAX_CACHED_BYTES = 16 * 2 ** 20;
 /** The parked runs of one workflow. It is only a cache: any node may claim these runs. */
 export class ParkedRunCache {
   /** The cached runs, in the order in which they were parked. */
-  readonly #runs = new Map<string, ParkedRun>();
+  readonly #parkedRunsById = new Map<string, ParkedRun>();
   #bytes = 0;
 
   /** Caches a run if its journal is long, and evicts the oldest runs if the cache is too large. */
   keep(id: string, run: ParkedRun): void {
     if (Math.max(run.end.facts, run.end.entries - run.firstEntry) < MIN_CACHED_JOURNAL_LENGTH) return;
     this.take(id);
-    this.#runs.set(id, run);
+    this.#parkedRunsById.set(id, run);
     this.#bytes += run.end.bytes;
-    for (const oldestId of this.#runs.keys()) {
+    for (const oldestId of this.#parkedRunsById.keys()) {
       if (this.#bytes <= MAX_CACHED_BYTES) break;
       this.take(oldestId);
     }
@@ -54,9 +54,9 @@ export class ParkedRunCache {
    * replay can get past that.
    */
   take(id: string): ParkedRun | undefined {
-    const run = this.#runs.get(id);
+    const run = this.#parkedRunsById.get(id);
     if (run === undefined) return undefined;
-    this.#runs.delete(id);
+    this.#parkedRunsById.delete(id);
     this.#bytes -= run.end.bytes;
     return run.replay.outcome?.as === "bug" ? undefined : run;
   }

@@ -27,26 +27,26 @@ export function endedSleepsAndWaits(
   inbox: readonly UnreadSignal[],
   now: number,
 ): EndedSleepOrWait[] {
-  const unread = [...inbox];
-  const ended: EndedSleepOrWait[] = [];
+  const unreadSignals = [...inbox];
+  const endedPauses: EndedSleepOrWait[] = [];
   for (const pause of pauses) {
-    const index = unread.findIndex(({ signal, time }) =>
+    const index = unreadSignals.findIndex(({ signal, time }) =>
       pause.signals.includes(signal) && time <= (pause.until ?? pause.date ?? Infinity)
     );
     const deadline = pause.until ?? pause.deadlineFrom(now);
     if (index >= 0) {
-      const [receivedSignal] = unread.splice(index, 1);
-      ended.push({ pause, at: receivedSignal!.time, taken: receivedSignal });
-    } else if (deadline <= now) ended.push({ pause, at: deadline });
+      const [receivedSignal] = unreadSignals.splice(index, 1);
+      endedPauses.push({ pause, at: receivedSignal!.time, taken: receivedSignal });
+    } else if (deadline <= now) endedPauses.push({ pause, at: deadline });
   }
   // Signals that were sent in the same millisecond keep their order in the inbox.
   const rankOf = ({ taken: receivedSignal }: EndedSleepOrWait): number =>
     receivedSignal === undefined ? inbox.length : inbox.indexOf(receivedSignal);
-  return ended.sort((a, b) => a.at - b.at || rankOf(a) - rankOf(b));
+  return endedPauses.sort((a, b) => a.at - b.at || rankOf(a) - rankOf(b));
 }
 
 /** Returns the journal entry that begins a sleep or wait. */
 export function openEntryOf({ type, name, date, deadlineFrom }: SleepOrWait, now: number): JournalTaskEntry {
-  const until = date ?? deadlineFrom(now);
-  return { kind: "open", type, name, time: now, ...until < Infinity && { until } };
+  const deadline = date ?? deadlineFrom(now);
+  return { kind: "open", type, name, time: now, ...deadline < Infinity && { until: deadline } };
 }

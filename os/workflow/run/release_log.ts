@@ -28,10 +28,10 @@ export function logRunRelease(
       : undefined;
     log.warn("run failed", attachUnloggedError(fault, { reason }));
   } else if (state === "done" && inbox.length > 0) {
-    const signals = [...new Set(inbox.map(({ signal }) => signal))].join(", ");
+    const signalNamesText = [...new Set(inbox.map(({ signal }) => signal))].join(", ");
     log.warn("a run has ended with unread signals; flow.restart would keep them", {
       count: inbox.length,
-      signals,
+      signals: signalNamesText,
     });
   }
 }

@@ -18,19 +18,19 @@ export class ReplayBudget {
    * more than once.
    */
   async take(mebibytes: number): Promise<() => void> {
-    let reserved = Math.min(mebibytes, BUDGET_MEBIBYTES);
+    let reservedMebibytes = Math.min(mebibytes, BUDGET_MEBIBYTES);
     await new Promise<void>((admit) => {
-      this.#queue.push({ share: reserved, admit });
-      this.#admit();
+      this.#queue.push({ share: reservedMebibytes, admit });
+      this.#admitWaitingReplays();
     });
     return () => {
-      this.#freeMebibytes += reserved;
-      reserved = 0;
-      this.#admit();
+      this.#freeMebibytes += reservedMebibytes;
+      reservedMebibytes = 0;
+      this.#admitWaitingReplays();
     };
   }
 
-  #admit(): void {
+  #admitWaitingReplays(): void {
     while (this.#queue.length > 0 && this.#queue[0]!.share <= this.#freeMebibytes) {
       const { share: reserved, admit } = this.#queue.shift()!;
       this.#freeMebibytes -= reserved;

@@ -18,22 +18,22 @@ export interface RunEnd {
 export class RunEndNotifier {
   /** The number of runs that this node has ended, by their final state. */
   readonly counts: Map<RunState, number> = new Map([["done", 0], ["failed", 0], ["canceled", 0]]);
-  readonly #listeners = new Map<string, Set<(end: RunEnd) => void>>();
+  readonly #listenersByRunId = new Map<string, Set<(end: RunEnd) => void>>();
 
   /** Records that this node has committed the end of a run, and calls the run's listeners. */
   ended(id: string, end: RunEnd): void {
     this.counts.set(end.state, this.counts.get(end.state)! + 1);
-    for (const listener of this.#listeners.get(id) ?? []) listener(end);
+    for (const listener of this.#listenersByRunId.get(id) ?? []) listener(end);
   }
 
   /** Calls `listener` if this node ends the run. Dispose the result to stop listening. */
   listen(id: string, listener: (end: RunEnd) => void): Disposable {
-    const listeners = this.#listeners.get(id) ?? new Set();
-    this.#listeners.set(id, listeners.add(listener));
+    const listeners = this.#listenersByRunId.get(id) ?? new Set();
+    this.#listenersByRunId.set(id, listeners.add(listener));
     return {
       [Symbol.dispose]: (): void => {
         listeners.delete(listener);
-        if (listeners.size === 0) this.#listeners.delete(id);
+        if (listeners.size === 0) this.#listenersByRunId.delete(id);
       },
     };
   }

@@ -24,14 +24,16 @@ const BLOCKED_RETRY_DELAY = { first: 60_000, longest: 3_600_000 } as const;
 
 /** Returns the record of a run that is blocked, and will be tried again later. */
 export function blockedRunRecord(runRecord: RunRecord, reason: string, now: number): RunRecord {
-  const blocks = runRecord.blocks ?? 0;
-  const due = toDueTime(now + Math.min(BLOCKED_RETRY_DELAY.first * 2 ** blocks, BLOCKED_RETRY_DELAY.longest));
+  const blockCount = runRecord.blocks ?? 0;
+  const dueAt = toDueTime(
+    now + Math.min(BLOCKED_RETRY_DELAY.first * 2 ** blockCount, BLOCKED_RETRY_DELAY.longest),
+  );
   return {
     ...runRecord,
     state: "blocked",
     reason,
-    blocks: blocks + 1,
-    due,
+    blocks: blockCount + 1,
+    due: dueAt,
     owner: undefined,
     takeovers: undefined,
   };

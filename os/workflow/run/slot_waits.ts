@@ -32,7 +32,7 @@ export class SlotWaitMonitor {
     const options = { background: true, routine: true };
     this.#timer ??= this.#dependencies.system.clock.after(
       SLOT_WAIT_WARNING_THRESHOLD,
-      () => void this.#check(slots),
+      () => void this.#checkSlotWait(slots),
       options,
     );
   }
@@ -43,21 +43,21 @@ export class SlotWaitMonitor {
     this.#timer?.cancel();
   }
 
-  async #check(slots: RunSlots): Promise<void> {
+  async #checkSlotWait(slots: RunSlots): Promise<void> {
     const { runs, log, workflow: { settings: { concurrency, version } }, system: { clock } } =
       this.#dependencies;
     // Ignore errors here, because the worker already reports a store that is down.
     const scan = slots.freeSlots > 0 ? undefined : await new DueRunScanner(runs, clock, version)
       .scan({ capacity: 1, ahead: 0, skips: (id) => slots.skips(id) }).catch((): undefined => undefined);
-    const waited = clock.wall() - (scan?.due[0]?.time ?? Infinity);
+    const waitedMs = clock.wall() - (scan?.due[0]?.time ?? Infinity);
     this.#timer = undefined;
-    if (waited < SLOT_WAIT_WARNING_THRESHOLD || this.#isStopped) return this.watch(slots);
+    if (waitedMs < SLOT_WAIT_WARNING_THRESHOLD || this.#isStopped) return this.watch(slots);
     this.stop();
     log.warn(
       "runs wait because all slots of this node are taken; raise the workflow's option concurrency, or add nodes",
       {
         concurrency,
-        ms: Math.round(waited),
+        ms: Math.round(waitedMs),
       },
     );
   }

@@ -97,36 +97,38 @@ export class RunSlots {
   /** Returns the run record with a new claim by this node. */
   withNewClaim(runRecord: RunRecord): RunRecord {
     const { system: { clock }, workflow, owners } = this.#options.parts;
-    const takeovers = runRecord.owner === undefined ? runRecord.takeovers : (runRecord.takeovers ?? 0) + 1;
+    const takeoverCount = runRecord.owner === undefined
+      ? runRecord.takeovers
+      : (runRecord.takeovers ?? 0) + 1;
     return {
       ...runRecord,
       // A blocked run stays blocked until its replay has succeeded.
       ...runRecord.state === "waiting" && { state: "running", reason: undefined },
       owner: owners.newOwner(),
-      due: Math.ceil(clock.wall() + leaseDurationOf({ takeovers }, workflow.settings.lease)),
+      due: Math.ceil(clock.wall() + leaseDurationOf({ takeovers: takeoverCount }, workflow.settings.lease)),
       unclaimed: undefined,
       requeued: undefined,
       begun: runRecord.unclaimed ? Math.floor(clock.wall()) : runRecord.begun,
-      takeovers,
+      takeovers: takeoverCount,
     };
   }
 
   /** Reserves a slot for a run whose start is being committed. Returns `false` if no slot is free. */
   reserve(id: string, starting: Promise<ClaimedRun | undefined>): boolean {
-    return this.#occupy(id, async (slot) => {
-      const started = await starting;
-      if (started === undefined) slot.isTouched = true;
-      else await this.#execute(slot, started);
+    return this.#occupySlot(id, async (slot) => {
+      const claimedRun = await starting;
+      if (claimedRun === undefined) slot.isTouched = true;
+      else await this.#executeRun(slot, claimedRun);
     });
   }
 
   /** Claims a run that a scan has found. Returns `false` if there is no slot for it. */
   take(run: DueRun): boolean {
-    return this.#occupy(run.id, async (slot) => {
+    return this.#occupySlot(run.id, async (slot) => {
       const { runs } = this.#options.parts;
-      const stored = await runs.head(run.id);
-      if (stored?.head.due === run.time) await this.#claim(slot, stored);
-      else await runs.commit(dueKeyRepairSteps(runs, run.entry, stored));
+      const storedRun = await runs.head(run.id);
+      if (storedRun?.head.due === run.time) await this.#claimRun(slot, storedRun);
+      else await runs.commit(dueKeyRepairSteps(runs, run.entry, storedRun));
     });
   }
 
@@ -134,12 +136,12 @@ export class RunSlots {
    * Continues a run, if it is due, after a call to this node has changed its record. Returns `false` if the run is due,
    * but has to wait for a slot.
    */
-  wake(stored: StoredRunRecord): boolean {
+  wake(storedRun: StoredRunRecord): boolean {
     const { system: { clock }, workflow } = this.#options.parts;
-    const { owner, due = Infinity, version } = stored.head;
-    if (this.touch(stored.id)) return true;
+    const { owner, due = Infinity, version } = storedRun.head;
+    if (this.touch(storedRun.id)) return true;
     if (owner !== undefined || due > clock.wall() || version > workflow.settings.version) return true;
-    return this.#occupy(stored.id, (freeSlot) => this.#claim(freeSlot, stored));
+    return this.#occupySlot(storedRun.id, (freeSlot) => this.#claimRun(freeSlot, storedRun));
   }
 
   /** Notifies a run's slot that this node has changed the run record. Returns `false` if the run has no slot here. */
@@ -181,7 +183,7 @@ export class RunSlots {
     for (const { execution } of this.#slotsByRunId.values()) execution?.abandon();
   }
 
-  #occupy(id: string, work: (slot: Slot) => Promise<void>): boolean {
+  #occupySlot(id: string, work: (slot: Slot) => Promise<void>): boolean {
     if (this.freeSlots <= 0 || this.#slotsByRunId.has(id)) return false;
     const { parts: { log, system: { clock } }, onFree, isStopping } = this.#options;
     const { promise: freed, resolve } = Promise.withResolvers<void>();
@@ -207,22 +209,22 @@ export class RunSlots {
     return true;
   }
 
-  async #claim(slot: Slot, stored: StoredRunRecord): Promise<void> {
+  async #claimRun(slot: Slot, storedRun: StoredRunRecord): Promise<void> {
     const { runs, gates, log, system: { clock } } = this.#options.parts;
-    if (stored.head.ended !== undefined) return this.#options.onEnded();
+    if (storedRun.head.ended !== undefined) return this.#options.onEnded();
     // Put a queued run back to sleep. A node of the release preview 4 has woken it, because that release does not know
     // that a retried run can be queued.
-    if (stored.head.queued !== undefined) {
-      return void await runs.replace(stored, { ...stored.head, due: undefined });
+    if (storedRun.head.queued !== undefined) {
+      return void await runs.replace(storedRun, { ...storedRun.head, due: undefined });
     }
-    if (stored.head.mebibytes !== undefined && slot.endReplay === undefined) {
-      return await this.#claimWithinReplayBudget(slot, stored);
+    if (storedRun.head.mebibytes !== undefined && slot.endReplay === undefined) {
+      return await this.#claimWithinReplayBudget(slot, storedRun);
     }
     // Wait out the grace period. If the owner renews its lease meanwhile, the store refuses this claim.
-    const graceLeft = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
+    const graceLeft = storedRun.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
     if (graceLeft > 0) await sleep(clock, graceLeft);
-    if (await gates.admitNextOnBegin(stored.head)) this.#options.onAdmitted();
-    const runRecord = this.withNewClaim(stored.head);
+    if (await gates.admitNextOnBegin(storedRun.head)) this.#options.onAdmitted();
+    const runRecord = this.withNewClaim(storedRun.head);
     const { takeovers = 0 } = runRecord;
     if (takeovers >= MAX_TAKEOVERS) {
       const reason = `${takeovers} nodes in a row have died or frozen while they worked on the run`;
@@ -234,21 +236,24 @@ export class RunSlots {
         due: undefined,
         takeovers: SUSPECT_TAKEOVERS,
       };
-      if (await runs.replace(stored, blockedRecord)) {
-        log.error("run blocked", { run: publicId(stored.id), reason });
+      if (await runs.replace(storedRun, blockedRecord)) {
+        log.error("run blocked", { run: publicId(storedRun.id), reason });
       }
       return;
     }
     if (takeovers >= SUSPECT_TAKEOVERS) {
-      if (this.#hasSuspect()) return void this.#otherSuspects.add(stored.id);
+      if (this.#hasSuspect()) return void this.#otherSuspects.add(storedRun.id);
       this.#suspectSlot = slot;
     }
     const sentAt = clock.now();
-    const claim = await runs.replace(stored, runRecord);
+    const claim = await runs.replace(storedRun, runRecord);
     // Another node has claimed the run, or a call has changed its record and left it due.
     if (claim === undefined) slot.isTouched = true;
     // Return without `await`, or this function would keep the journal in memory for as long as the steps run.
-    else return this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#readJournal(stored) });
+    else {return this.#executeRun(slot, {
+        claim: { ...claim, sentAt },
+        ...await this.#readJournal(storedRun),
+      });}
   }
 
   /**
@@ -259,24 +264,26 @@ export class RunSlots {
     const { parts: { runs, workflow, system: { clock } }, isStopping } = this.#options;
     slot.endReplay = await this.#replayBudget.take(runRecord.mebibytes!);
     if (isStopping() || this.#isAbandoned) return;
-    const stored = await runs.head(id);
-    const { due = Infinity, version = Infinity } = stored?.head ?? {};
-    if (due <= clock.wall() && version <= workflow.settings.version) await this.#claim(slot, stored!);
+    const storedRun = await runs.head(id);
+    const { due = Infinity, version = Infinity } = storedRun?.head ?? {};
+    if (due <= clock.wall() && version <= workflow.settings.version) await this.#claimRun(slot, storedRun!);
     else slot.isTouched = true;
   }
 
   /** Reads the journal of a run, or only its new entries if this node has cached the state of the run's method. */
   async #readJournal({ id, head: runRecord }: StoredRunRecord): Promise<Omit<ClaimedRun, "claim">> {
     const { runs } = this.#options.parts;
-    const parked = this.#parkedRuns.take(id);
+    const parkedRun = this.#parkedRuns.take(id);
     const journal =
-      parked?.firstEntry === (runRecord.firstEntry ?? 0) && parked.rewrites === runRecord.rewrites
-        ? await runs.journalAfter(id, parked.end)
+      parkedRun?.firstEntry === (runRecord.firstEntry ?? 0) && parkedRun.rewrites === runRecord.rewrites
+        ? await runs.journalAfter(id, parkedRun.end)
         : undefined;
-    return journal === undefined ? { journal: await runs.journal(id, runRecord) } : { journal, parked };
+    return journal === undefined
+      ? { journal: await runs.journal(id, runRecord) }
+      : { journal, parked: parkedRun };
   }
 
-  #execute(slot: Slot, run: ClaimedRun): Promise<void> {
+  #executeRun(slot: Slot, run: ClaimedRun): Promise<void> {
     return this.#isAbandoned
       ? Promise.resolve()
       : this.#run(slot, new Execution(this.#options, run), run.claim);

@@ -83,12 +83,12 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
       ),
     );
   const errorsToRetry = stepErrorEntriesOf(faults);
-  const trial = await trialReplay(
+  const trialResult = await trialReplay(
     run,
     run,
     batches.flatMap((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry).facts),
   );
-  if (trial.mismatch !== undefined) {
+  if (trialResult.mismatch !== undefined) {
     const prefix = `The method has gone on after the error of ${taskLabelOf(failedTaskEntry)} ` +
       "with another task, as in catch or finally. " +
       "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
@@ -99,30 +99,36 @@ export async function planRunBlock(run: FaultedRun, journal: Journal): Promise<R
   const hasAny = (facts: ReadonlySet<unknown>) => (batch: JournalBatch): boolean =>
     batch.facts.some((journalEntry) => facts.has(journalEntry));
   const changedBatches = batches.filter(hasAny(errorsToRetry));
-  // Rewrite the errors that need an operator last. If this node dies between two commits, the next owner must still
-  // find such an error.
-  const ordered = [
+  // Rewrite the other batches first, and then the batches with an error that needs an operator. If this node dies between
+  // two commits, the next owner must still find such an error.
+  const orderedBatches = [
     ...changedBatches.filter((batch) => !hasAny(errorsNeedingOperator)(batch)),
     ...changedBatches.filter(hasAny(errorsNeedingOperator)),
   ];
-  const [first] = errorsNeedingOperator;
+  const [firstErrorNeedingOperator] = errorsNeedingOperator;
   const isOutcomeUnknown = faults.some(({ error, task }) =>
-    task?.name === first?.name && hasUnknownOutcome(error)
+    task?.name === firstErrorNeedingOperator?.name && hasUnknownOutcome(error)
   );
-  const otherSteps = first === undefined ? [] : otherFailedSteps(first, trial.tasks(), [...errorsToRetry]);
-  const advice = first && (isOutcomeUnknown || otherSteps.length > 0)
-    ? noEffectAdvice(first, otherSteps)
+  const otherSteps = firstErrorNeedingOperator === undefined
+    ? []
+    : otherFailedSteps(firstErrorNeedingOperator, trialResult.tasks(), [...errorsToRetry]);
+  const advice = firstErrorNeedingOperator && (isOutcomeUnknown || otherSteps.length > 0)
+    ? noEffectAdvice(firstErrorNeedingOperator, otherSteps)
     : "";
-  const explanation = first === undefined
+  const explanation = firstErrorNeedingOperator === undefined
     ? explain(`An attempt of ${taskLabelOf(failedTaskEntry)} has failed: `)
-    : explainError(`Only resume repeats ${taskLabelOf(first)}: `, first.reason! + advice, {
-      step: first.name,
-    });
+    : explainError(
+      `Only resume repeats ${taskLabelOf(firstErrorNeedingOperator)}: `,
+      firstErrorNeedingOperator.reason! + advice,
+      {
+        step: firstErrorNeedingOperator.name,
+      },
+    );
   return {
-    entries: ordered.map((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry)),
+    entries: orderedBatches.map((batch) => rewriteErrorsAsAttempts(batch, errorsToRetry)),
     head: {
-      ...blockedRecordOf(trial, explanation),
-      ...first !== undefined && { due: undefined },
+      ...blockedRecordOf(trialResult, explanation),
+      ...firstErrorNeedingOperator !== undefined && { due: undefined },
       rewrites: (runRecord.rewrites ?? 0) + 1,
     },
   };

@@ -10,12 +10,12 @@ import type { Store } from "../../kv/stores.ts";
 /** Wakes one loop. A wake-up that arrives while the loop is working ends its next wait immediately. */
 export class Wakeup {
   #isRaised = false;
-  #resolve: (() => void) | undefined;
+  #resolveWait: (() => void) | undefined;
 
   /** Ends the current wait, or the next wait if the loop is not waiting. */
   readonly raise = (): void => {
     this.#isRaised = true;
-    this.#resolve?.();
+    this.#resolveWait?.();
   };
 
   /** Discards pending wake-ups. A loop calls this before it checks its state. */
@@ -27,7 +27,7 @@ export class Wakeup {
   async wait(setTimer: (raise: () => void) => Timer | undefined): Promise<void> {
     if (!this.#isRaised) {
       const timer = setTimer(this.raise);
-      await new Promise<void>((resolve) => this.#resolve = resolve);
+      await new Promise<void>((resolve) => this.#resolveWait = resolve);
       timer?.cancel();
     }
     this.#isRaised = false;

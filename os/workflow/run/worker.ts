@@ -37,7 +37,7 @@ export class WorkflowWorker {
   /** The index that finds runs by their state and their start time. */
   readonly index: RunIndex;
   readonly #dependencies: EngineDependencies;
-  readonly #expiry: ExpiredRunSweeper;
+  readonly #expiredRunSweeper: ExpiredRunSweeper;
   readonly #dueRuns: DueRunScanner;
   readonly #wakeup = new Wakeup();
   #slots: RunSlots | undefined;
@@ -58,7 +58,7 @@ export class WorkflowWorker {
       dependencies.workflow.settings.version,
     );
     this.index = new RunIndex(dependencies);
-    this.#expiry = new ExpiredRunSweeper(dependencies, {
+    this.#expiredRunSweeper = new ExpiredRunSweeper(dependencies, {
       isBusy: () => this.#slots?.isEmpty === false,
       onDue: (time) => {
         if (time <= dependencies.system.clock.wall()) this.#dueRuns.rewind();
@@ -69,7 +69,7 @@ export class WorkflowWorker {
 
   /** Whether this node is executing a run, or deleting expired runs. */
   get isWorking(): boolean {
-    return this.#slots?.isEmpty === false || this.#expiry.isWorking;
+    return this.#slots?.isEmpty === false || this.#expiredRunSweeper.isWorking;
   }
 
   /**
@@ -108,7 +108,7 @@ export class WorkflowWorker {
   /** Works until the service stops, and then until its runs are parked. */
   async workUntilStop(job: HostedJob): Promise<void> {
     await Promise.all([
-      this.#work(job, { stopping: job.stopping, endsWhenIdle: false }),
+      this.#runWorkLoop(job, { stopping: job.stopping, endsWhenIdle: false }),
       this.#applyLimit(job.stopping),
       this.index.followUntil(job.stopping),
     ]);
@@ -119,7 +119,7 @@ export class WorkflowWorker {
     const { clock } = this.#dependencies.system;
     const timeLimit = new AbortController();
     const timer = clock.after(EDGE_WORK_DURATION, () => timeLimit.abort());
-    await this.#work(job, { stopping: timeLimit.signal, endsWhenIdle: true });
+    await this.#runWorkLoop(job, { stopping: timeLimit.signal, endsWhenIdle: true });
     timer.cancel();
     this.#dueRuns.rewind();
     const { next: nextDueAt, expired } = await this.#dueRuns.scan({
@@ -143,9 +143,9 @@ export class WorkflowWorker {
     const { gates, log, system: { clock } } = this.#dependencies;
     let isFailing = false;
     while (!stopping.aborted) {
-      let pages = 0;
+      let pageCount = 0;
       try {
-        pages = await gates.admitAfterDeploy(stopping);
+        pageCount = await gates.admitAfterDeploy(stopping);
         isFailing = false;
       } catch (error) {
         if (!isFailing && !stopping.aborted) {
@@ -161,13 +161,13 @@ export class WorkflowWorker {
       if (!gates.hasRate) return;
       const delay = timeUntilPollTick(
         clock,
-        Math.max(LIMITER_CHECK_INTERVAL.least, pages * LIMITER_CHECK_INTERVAL.page),
+        Math.max(LIMITER_CHECK_INTERVAL.least, pageCount * LIMITER_CHECK_INTERVAL.page),
       );
       await sleep(clock, delay, { signal: stopping, background: true, routine: true }).catch(() => {});
     }
   }
 
-  async #work(
+  async #runWorkLoop(
     job: HostedJob,
     { stopping, endsWhenIdle }: { readonly stopping: AbortSignal; readonly endsWhenIdle: boolean },
   ): Promise<void> {
@@ -226,7 +226,7 @@ export class WorkflowWorker {
       });
     }
     slotWaitMonitor.stop();
-    await Promise.all([slots.drained(), this.#expiry.idle()]);
+    await Promise.all([slots.drained(), this.#expiredRunSweeper.idle()]);
     this.#slots = undefined;
   }
 
@@ -249,23 +249,23 @@ export class WorkflowWorker {
     { ahead, stopping }: { readonly ahead: number; readonly stopping: AbortSignal },
   ): Promise<void> {
     const { log, system: { clock } } = this.#dependencies;
-    const poll = clock.wall() < this.#nextDueAt;
+    const isRoutinePoll = clock.wall() < this.#nextDueAt;
     this.#nextDueAt = Infinity;
     let nextDueAt = clock.wall() + POLL_INTERVAL;
     try {
       const scan = await this.#dueRuns.scan({
         capacity: slots.freeSlots,
         ahead,
-        poll,
+        poll: isRoutinePoll,
         skips: (id) => slots.skips(id),
       });
       if (this.#isFailing) slots.onOutageEnded();
       this.#isFailing = false;
       if ((scan.due.length === 0 && scan.expired === undefined) || !await job.isLeftToOthers?.()) {
-        if (scan.expired !== undefined) this.#expiry.sweep(scan.expired, stopping);
+        if (scan.expired !== undefined) this.#expiredRunSweeper.sweep(scan.expired, stopping);
         // New runs may have taken the free slots during the scan.
-        const unclaimed = scan.due.filter((run) => !slots.take(run));
-        nextDueAt = unclaimed[0]?.time ?? scan.next;
+        const unclaimedRuns = scan.due.filter((run) => !slots.take(run));
+        nextDueAt = unclaimedRuns[0]?.time ?? scan.next;
       }
     } catch (error) {
       if (!this.#isFailing && !job.stopping.aborted) {

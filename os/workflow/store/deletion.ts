@@ -24,12 +24,12 @@ interface DeletionCommit {
  * another node deletes the rest.
  */
 export async function deleteRun(runs: RunStore, endedRun: StoredRunRecord): Promise<void> {
-  let stored = endedRun;
+  let storedRun = endedRun;
   for (;;) {
-    const { steps, head: runRecord } = await prepareDeletionCommit(runs, stored);
+    const { steps, head: runRecord } = await prepareDeletionCommit(runs, storedRun);
     const revision = await runs.commit(steps);
     if (revision === undefined || runRecord === undefined) return;
-    stored = { id: stored.id, head: runRecord, revision };
+    storedRun = { id: storedRun.id, head: runRecord, revision };
   }
 }
 

@@ -21,16 +21,16 @@ export async function parentNotificationSteps(
   { parent, ended }: RunRecord,
   call?: WorkflowStoreCall,
 ): Promise<KvStep[]> {
-  const stored = await readLiveParent(runs, parent, call);
+  const storedParent = await readLiveParent(runs, parent, call);
   // Do not notify a parent that was retried and requeued, because it checks its children by itself. Also, the same
   // commit may change its record, to admit it under its limit.
-  if (stored === undefined || stored.head.requeued) return [];
+  if (storedParent === undefined || storedParent.head.requeued) return [];
   const runRecord = {
-    ...stored.head,
-    notices: withNotice(stored.head.notices, { call: parent!.call, time: ended! }),
+    ...storedParent.head,
+    notices: withNotice(storedParent.head.notices, { call: parent!.call, time: ended! }),
   };
   return runs.ofSibling(parent!.workflow).replacing(
-    stored,
+    storedParent,
     runRecord.state === "blocked" ? runRecord : wokenRunRecord(runRecord, ended!),
   );
 }
@@ -54,6 +54,6 @@ async function readLiveParent(
   parent: ParentRunRef | undefined,
   call?: WorkflowStoreCall,
 ): Promise<StoredRunRecord | undefined> {
-  const stored = parent && await runs.ofSibling(parent.workflow).head(parent.id, call);
-  return stored?.head.ended === undefined ? stored : undefined;
+  const storedParent = parent && await runs.ofSibling(parent.workflow).head(parent.id, call);
+  return storedParent?.head.ended === undefined ? storedParent : undefined;
 }

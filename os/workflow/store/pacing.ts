@@ -77,7 +77,7 @@ export function cancelBookedTimeSlot(limiter: RunRateState): void {
 /** Whether a run waits for a distant time slot, and would get an earlier slot at the current rate. */
 export function canBeginSooner(limiter: RunRateState, { pace, now }: RateAndTime): boolean {
   if (!isBookedOut(limiter, now)) return false;
-  const trial = { ...limiter };
-  cancelBookedTimeSlot(trial);
-  return bookTimeSlot(trial, limiter.booked!.id, { pace, now }) < limiter.booked!.at;
+  const limiterCopy = { ...limiter };
+  cancelBookedTimeSlot(limiterCopy);
+  return bookTimeSlot(limiterCopy, limiter.booked!.id, { pace, now }) < limiter.booked!.at;
 }

@@ -28,8 +28,8 @@ export function dropSignalDataStep(
   { key, value }: Pick<KvEntry, "key" | "value">,
   { spentBy, retention }: Readonly<Record<"spentBy" | "retention", number>>,
 ): KvStep {
-  const spent: StoredSignal = { digest: decode<StoredSignal>(value).digest, spentBy };
-  return { key, value: encode(spent), ...retention <= MAX_TTL && { ttl: Math.ceil(retention) } };
+  const consumedSignal: StoredSignal = { digest: decode<StoredSignal>(value).digest, spentBy };
+  return { key, value: encode(consumedSignal), ...retention <= MAX_TTL && { ttl: Math.ceil(retention) } };
 }
 
 /**
@@ -64,20 +64,20 @@ async function dropReceivedSignalData(
   { index, revision, retention }: RestartInfo,
 ): Promise<void> {
   const dropOptions = { spentBy: index, retention };
-  let after: string | undefined;
+  let afterKey: string | undefined;
   for (;;) {
-    const page = await runs.list(runs.keys.under("in", id), { after, limit: ENTRIES_PER_COMMIT });
+    const page = await runs.list(runs.keys.under("in", id), { after: afterKey, limit: ENTRIES_PER_COMMIT });
     // Stop if the restart's batch is gone, because these may then be the signals of a later run with the same id.
     if ((await runs.get(runs.keys.log(id, index)))?.revision !== revision) return;
     // Read the run record after the signals, so that its inbox includes every listed signal that is still unread.
-    const unread = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
+    const unreadDigests = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
     const steps = page
       .filter(({ key, value }) =>
-        !unread.has(idOfKey(key)) && decode<StoredSignal>(value).spentBy === undefined
+        !unreadDigests.has(idOfKey(key)) && decode<StoredSignal>(value).spentBy === undefined
       )
       .map((signal): KvStep => ({ ...dropSignalDataStep(signal, dropOptions), revision: signal.revision }));
     if (steps.length > 0 && await runs.commit(steps) === undefined) continue;
     if (page.length < ENTRIES_PER_COMMIT) return;
-    after = page.at(-1)!.key;
+    afterKey = page.at(-1)!.key;
   }
 }

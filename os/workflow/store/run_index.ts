@@ -70,7 +70,7 @@ export class RunIndex {
   readonly #log: Logger;
   readonly #clock: Clock;
   /** Number of the writes that this node has committed since its last round began. */
-  #writes = 0;
+  #writeCount = 0;
   /** Aborting this controller ends the pause between two rounds. */
   #pauseController: AbortController | undefined;
   /** The progress while the workflow has no runs. It is held only in memory, so that an unused store stays empty. */
@@ -89,8 +89,8 @@ export class RunIndex {
     this.#log = log;
     this.#clock = system.clock;
     runs.onCommit = (writes) => {
-      const wasBelow = this.#writes < ROUND_TRIGGER.writes;
-      if ((this.#writes += writes) >= ROUND_TRIGGER.writes && wasBelow) this.#pauseController?.abort();
+      const wasBelow = this.#writeCount < ROUND_TRIGGER.writes;
+      if ((this.#writeCount += writes) >= ROUND_TRIGGER.writes && wasBelow) this.#pauseController?.abort();
     };
   }
 
@@ -110,11 +110,11 @@ export class RunIndex {
     const clock = this.#clock;
     stopping.addEventListener("abort", () => this.#pauseController?.abort());
     for (let isFailing = false; !stopping.aborted;) {
-      const began = clock.now();
+      const beganAt = clock.now();
       try {
         if (!await this.#isSupportedByStore()) return;
         const { latest, earliest } = this.#nextRound;
-        if (this.#isComparing || began >= (this.#writes > 0 ? earliest : latest)) {
+        if (this.#isComparing || beganAt >= (this.#writeCount > 0 ? earliest : latest)) {
           await this.#enqueueRound({ isForList: false });
         }
         isFailing = false;
@@ -127,16 +127,16 @@ export class RunIndex {
       }
       if (stopping.aborted) return;
       const { signal } = this.#pauseController = new AbortController();
-      const pause = isFailing ? RETRY_DELAY : this.#pauseAfter(began);
+      const pause = isFailing ? RETRY_DELAY : this.#pauseAfter(beganAt);
       await sleep(clock, pause, { signal, background: true, routine: true }).catch(() => {});
     }
   }
 
-  #pauseAfter(began: number): number {
+  #pauseAfter(beganAt: number): number {
     const now = this.#clock.now();
     // Pause for as long as the round took, so that a full comparison uses at most half of the time.
-    if (this.#isComparing) return now - began;
-    return this.#writes < ROUND_TRIGGER.writes
+    if (this.#isComparing) return now - beganAt;
+    return this.#writeCount < ROUND_TRIGGER.writes
       ? timeUntilPollTick(this.#clock, ROUND_TRIGGER.after)
       : Math.max(0, this.#nextRound.earliest - now);
   }
@@ -161,15 +161,15 @@ export class RunIndex {
    */
   async #runRound({ isForList }: { readonly isForList: boolean }): Promise<boolean> {
     const runs = this.#runs;
-    const stored = await runs.get(runs.keys.progress);
-    const previousProgress = stored === undefined
+    const progressEntry = await runs.get(runs.keys.progress);
+    const previousProgress = progressEntry === undefined
       ? this.#unstoredProgress
-      : decode<IndexProgress>(stored.value);
+      : decode<IndexProgress>(progressEntry.value);
     this.#isComparing = previousProgress?.compared !== undefined;
     if (isForList && this.#isComparing) return false;
-    this.#writes = 0;
+    this.#writeCount = 0;
     const { entries, position } = await this.#readWritesSince(previousProgress?.position);
-    const written = entries === undefined
+    const writtenRuns = entries === undefined
       ? []
       : await this.#withDeferred(entries.map(decodeStoredRecord), previousProgress?.deferred);
     // Defer the runs that a node has just begun. Most of them end soon, and then their index keys are written only
@@ -177,14 +177,14 @@ export class RunIndex {
     const recentStartTime = this.#clock.wall() - ROUND_TRIGGER.after;
     const deferred = isForList
       ? []
-      : written.filter(({ head: runRecord }) =>
+      : writtenRuns.filter(({ head: runRecord }) =>
         runRecord.owner !== undefined && runRecord.started > recentStartTime
       )
         .slice(0, RECORDS_PER_BATCH).map(({ id }) => id);
     const deferredIds = new Set(deferred);
-    for (let offset = 0; offset < written.length; offset += RECORDS_PER_BATCH) {
+    for (let offset = 0; offset < writtenRuns.length; offset += RECORDS_PER_BATCH) {
       await this.#indexRuns(
-        written.slice(offset, offset + RECORDS_PER_BATCH).filter(({ id }) => !deferredIds.has(id)),
+        writtenRuns.slice(offset, offset + RECORDS_PER_BATCH).filter(({ id }) => !deferredIds.has(id)),
         {
           trustsLiveKeys: true,
         },
@@ -198,13 +198,17 @@ export class RunIndex {
       ...deferred.length > 0 && { deferred },
       ...this.#isComparing && { compared: records.at(-1)!.id },
     };
-    const hasRuns = stored !== undefined || records.length > 0 || Boolean(entries?.length);
+    const hasRuns = progressEntry !== undefined || records.length > 0 || Boolean(entries?.length);
     this.#unstoredProgress = hasRuns ? undefined : progress;
-    const hasMoved = compareAfter !== undefined || written.length > 0 ||
+    const hasMoved = compareAfter !== undefined || writtenRuns.length > 0 ||
       previousProgress!.deferred !== undefined ||
       (!isForList && position !== previousProgress!.position);
     if (hasRuns && hasMoved) {
-      const step = { key: runs.keys.progress, value: encode(progress), revision: stored?.revision ?? 0 };
+      const step = {
+        key: runs.keys.progress,
+        value: encode(progress),
+        revision: progressEntry?.revision ?? 0,
+      };
       // A conflict means that another node does the same work, so leave the comparison to that node for a while.
       if (await runs.commit([step]) === undefined) this.#isComparing = false;
     }
@@ -225,15 +229,15 @@ export class RunIndex {
 
   async #readWritesSince(since: string | undefined): Promise<RecentWrites> {
     const clock = this.#clock;
-    const began = clock.now();
+    const beganAt = clock.now();
     const query = { prefix: this.#runs.keys.of("run"), since, limit: MAX_INCREMENTAL_WRITES };
     const writes = await this.#runs.store.use((kv, options) =>
       (kv as WithWrittenSince)[WRITTEN_SINCE]!(query, options)
     );
     this.#nextRound = {
-      latest: savesStatements(clock) ? Infinity : began + writes.askAgainIn,
-      earliest: began +
-        Math.min(writes.askAgainIn, ROUND_PAUSE_FACTOR * (clock.now() - began)),
+      latest: savesStatements(clock) ? Infinity : beganAt + writes.askAgainIn,
+      earliest: beganAt +
+        Math.min(writes.askAgainIn, ROUND_PAUSE_FACTOR * (clock.now() - beganAt)),
     };
     return writes;
   }
@@ -242,37 +246,42 @@ export class RunIndex {
   async #compareRecordsAfter(after: string): Promise<readonly StoredRunRecord[]> {
     const runs = this.#runs;
     const { keys } = runs;
-    const rank = (id: string): string => indexRankOf("state", { id, started: 0 });
+    const rankOfId = (id: string): string => indexRankOf("state", { id, started: 0 });
     const records =
       (await runs.list(keys.of("run"), { after: keys.of("run", after), limit: RECORDS_PER_BATCH })).map(
         decodeStoredRecord,
       );
-    const unindexed = new Map(records.map((stored) => [stored.id, stored]));
-    const byId = new Map(unindexed);
-    const lastRank = records.length === RECORDS_PER_BATCH ? rank(records.at(-1)!.id) : undefined;
+    const unindexedRunsById = new Map(records.map((storedRun) => [storedRun.id, storedRun]));
+    const byId = new Map(unindexedRunsById);
+    const lastRank = records.length === RECORDS_PER_BATCH ? rankOfId(records.at(-1)!.id) : undefined;
     for (const group of RUN_INDEX_GROUPS) {
       const prefix = keys.indexKey("state", group);
-      for (let from: string | undefined = prefix + rank(after); from !== undefined;) {
-        const page: readonly KvEntry[] = (await runs.list(prefix, { after: from, limit: RECORDS_PER_BATCH }))
-          .filter((
-            { key },
-          ) => lastRank === undefined || byUtf8(key, prefix + lastRank) <= 0);
-        const stale = page.filter(({ key, value }) => {
-          const stored = byId.get(idOfKey(key));
+      for (let afterKey: string | undefined = prefix + rankOfId(after); afterKey !== undefined;) {
+        const page: readonly KvEntry[] =
+          (await runs.list(prefix, { after: afterKey, limit: RECORDS_PER_BATCH }))
+            .filter((
+              { key },
+            ) => lastRank === undefined || byUtf8(key, prefix + lastRank) <= 0);
+        const staleEntries = page.filter(({ key, value }) => {
+          const storedRun = byId.get(idOfKey(key));
           const { started, revision } = decode<RunIndexValue>(value);
           // A run counts as indexed only if the revision matches. A restore changes the revision, and may have brought
           // back only one of the two keys, so both are written again.
-          if (stored?.revision === revision) unindexed.delete(stored.id);
-          return !matchesIndexEntry(stored, group, started);
+          if (storedRun?.revision === revision) unindexedRunsById.delete(storedRun.id);
+          return !matchesIndexEntry(storedRun, group, started);
         });
         await removeStaleIndexKeys(
           runs,
-          stale.map(({ key, value }) => ({ ...decode<RunIndexValue>(value), id: idOfKey(key), group })),
+          staleEntries.map(({ key, value }) => ({
+            ...decode<RunIndexValue>(value),
+            id: idOfKey(key),
+            group,
+          })),
         );
-        from = page.length === RECORDS_PER_BATCH ? page.at(-1)!.key : undefined;
+        afterKey = page.length === RECORDS_PER_BATCH ? page.at(-1)!.key : undefined;
       }
     }
-    await this.#indexRuns([...unindexed.values()], { trustsLiveKeys: false });
+    await this.#indexRuns([...unindexedRunsById.values()], { trustsLiveKeys: false });
     return records;
   }
 
@@ -282,13 +291,13 @@ export class RunIndex {
   ): Promise<void> {
     const runs = this.#runs;
     const stepsOf = async (initialRecord: StoredRunRecord, isRepeat: boolean): Promise<readonly KvStep[]> => {
-      const stored = isRepeat ? await runs.head(initialRecord.id) : initialRecord;
-      if (stored === undefined || stored.head.deleting) return [];
-      const { id, head: runRecord, revision } = stored;
+      const storedRun = isRepeat ? await runs.head(initialRecord.id) : initialRecord;
+      if (storedRun === undefined || storedRun.head.deleting) return [];
+      const { id, head: runRecord, revision } = storedRun;
       const group = groupOfState(runRecord.state);
       const keysIn = (group: RunIndexGroup): string[] =>
         runs.keys.bothIndexKeys(group, { id, started: runRecord.started });
-      const [byId, latest] = keysIn(group) as [string, string];
+      const [byId, latestOrderKey] = keysIn(group) as [string, string];
       const mayBeInLiveGroup = !trustsLiveKeys || await runs.get(keysIn("live")[1]!) !== undefined;
       // Most writes of a live run leave its index keys unchanged.
       if (group === "live" && trustsLiveKeys && mayBeInLiveGroup) return [];
@@ -300,9 +309,9 @@ export class RunIndex {
         ? ["live"]
         : [];
       return [
-        runs.unchangedStep(stored),
+        runs.unchangedStep(storedRun),
         { key: byId, value: encode({ started: runRecord.started, revision } satisfies RunIndexValue) },
-        { key: latest, value: new Uint8Array() },
+        { key: latestOrderKey, value: new Uint8Array() },
         ...earlierGroups.filter((other) => other !== group).flatMap(keysIn).map((key) => ({
           key,
           value: null,

@@ -117,11 +117,11 @@ export class RunLimiters {
     name: string,
     id: string,
   ): Promise<{ readonly steps: KvStep[]; readonly admission: RunAdmission }> {
-    const { gate: limiter, revision } = await this.#read(name);
+    const { gate: limiter, revision } = await this.#readLimiterState(name);
     const steps = await this.#admitWaiting(name, limiter);
     let admission: RunAdmission;
     if (limiter.waiting === 0 && this.#canAdmit(limiter)) {
-      admission = this.#admit(name, limiter, { id, isLast: true });
+      admission = this.#admitRun(name, limiter, { id, isLast: true });
     } else {
       limiter.waiting++;
       limiter.last++;
@@ -140,7 +140,7 @@ export class RunLimiters {
   async prepareExit(runRecord: RunRecord): Promise<KvStep[]> {
     const { gate: name, queued, due } = runRecord;
     if (name === undefined) return [];
-    const { gate: limiter, revision } = await this.#read(name);
+    const { gate: limiter, revision } = await this.#readLimiterState(name);
     if (queued !== undefined) {
       limiter.waiting--;
       return [
@@ -173,12 +173,12 @@ export class RunLimiters {
    * away. Returns the number of pages that were read.
    */
   async admitAfterDeploy(stopping: AbortSignal): Promise<number> {
-    let after: string | undefined;
-    for (let pages = 1;; pages++) {
+    let afterKey: string | undefined;
+    for (let pageCount = 1;; pageCount++) {
       const page = await this.#runs.list(this.#runs.keys.of("gate"), {
-        after,
+        after: afterKey,
         limit: PAGE_SIZE,
-        poll: after === undefined,
+        poll: afterKey === undefined,
       });
       for (const { key, value } of page) {
         const name = idOfKey(key);
@@ -187,8 +187,8 @@ export class RunLimiters {
           isBehind = await this.commitExclusively(name, () => this.#admitBatch(name));
         }
       }
-      if (page.length < PAGE_SIZE || stopping.aborted) return pages;
-      after = page.at(-1)!.key;
+      if (page.length < PAGE_SIZE || stopping.aborted) return pageCount;
+      afterKey = page.at(-1)!.key;
     }
   }
 
@@ -197,7 +197,7 @@ export class RunLimiters {
    * sooner.
    */
   async #admitBatch(name: string): Promise<boolean | typeof CONFLICT> {
-    const { gate: limiter, revision } = await this.#read(name);
+    const { gate: limiter, revision } = await this.#readLimiterState(name);
     if (!this.#isBehind(limiter)) return false;
     const steps = await this.#admitWaiting(name, limiter);
     return await this.#runs.commit([...steps, this.#writeStepOf(name, limiter, revision)]) === undefined
@@ -210,7 +210,9 @@ export class RunLimiters {
    * state, so the commit is refused if these reads are stale.
    */
   async #admitWaiting(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
-    const steps = canBeginSooner(limiter, this.#rateAndTime()) ? await this.#rebook(name, limiter) : [];
+    const steps = canBeginSooner(limiter, this.#rateAndTime())
+      ? await this.#rebookTimeSlot(name, limiter)
+      : [];
     if (limiter.waiting <= 0 || !this.#canAdmit(limiter)) return steps;
     const limit = Math.min(limiter.waiting, this.#freePermits(limiter), MAX_ADMITTED_PER_COMMIT);
     const queue = this.#runs.keys.under("queue", name);
@@ -220,35 +222,38 @@ export class RunLimiters {
     });
     for (const entry of frontEntries) {
       if (!this.#canAdmit(limiter)) break;
-      const stored = await this.#runs.head(decode(entry.value));
+      const storedRun = await this.#runs.head(decode(entry.value));
       limiter.waiting--;
       limiter.passed = Number(entry.key.slice(queue.length));
       steps.push({ key: entry.key, value: null });
-      if (stored?.head.queued === undefined) continue;
-      const admission = this.#admit(name, limiter, { id: stored.id, isLast: entry === frontEntries.at(-1) });
-      steps.push(...this.#runs.replacing(stored, { ...stored.head, ...admission }));
+      if (storedRun?.head.queued === undefined) continue;
+      const admission = this.#admitRun(name, limiter, {
+        id: storedRun.id,
+        isLast: entry === frontEntries.at(-1),
+      });
+      steps.push(...this.#runs.replacing(storedRun, { ...storedRun.head, ...admission }));
     }
     return steps;
   }
 
   /** Returns the steps that move the run with a distant time slot to its slot under the current rate. */
-  async #rebook(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
+  async #rebookTimeSlot(name: string, limiter: RunLimiterState): Promise<KvStep[]> {
     const { id, at } = limiter.booked!;
-    const stored = await this.#runs.head(id);
+    const storedRun = await this.#runs.head(id);
     // Check that the run still waits for this slot, because a node of an earlier release may have canceled it.
     if (
-      stored === undefined || !isWaitingToBegin(stored.head) || stored.head.gate !== name ||
-      stored.head.due !== at
+      storedRun === undefined || !isWaitingToBegin(storedRun.head) || storedRun.head.gate !== name ||
+      storedRun.head.due !== at
     ) {
       limiter.booked = undefined;
       return [];
     }
     cancelBookedTimeSlot(limiter);
-    return this.#runs.replacing(stored, { ...stored.head, ...this.#assignTimeSlot(limiter, id) });
+    return this.#runs.replacing(storedRun, { ...storedRun.head, ...this.#assignTimeSlot(limiter, id) });
   }
 
   /** @param run `isLast`: whether this is the last run that the commit admits. */
-  #admit(
+  #admitRun(
     name: string,
     limiter: RunLimiterState,
     run: { readonly id: string; readonly isLast: boolean },
@@ -264,9 +269,9 @@ export class RunLimiters {
 
   #assignTimeSlot(limiter: RunLimiterState, id: string): Pick<RunRecord, "state" | "due" | "reason"> {
     const { pace, now } = this.#rateAndTime();
-    const at = bookTimeSlot(limiter, id, { pace, now });
-    return at > now
-      ? { state: "waiting", due: toDueTime(at), reason: WAIT_REASONS.rate }
+    const slotAt = bookTimeSlot(limiter, id, { pace, now });
+    return slotAt > now
+      ? { state: "waiting", due: toDueTime(slotAt), reason: WAIT_REASONS.rate }
       : { state: "running", due: now, reason: undefined };
   }
 
@@ -289,7 +294,9 @@ export class RunLimiters {
     return (this.#limit?.runs ?? Infinity) - running;
   }
 
-  async #read(name: string): Promise<{ readonly gate: RunLimiterState; readonly revision: number }> {
+  async #readLimiterState(
+    name: string,
+  ): Promise<{ readonly gate: RunLimiterState; readonly revision: number }> {
     const entry = await this.#runs.get(this.#runs.keys.of("gate", name));
     if (entry === undefined) {
       return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0, counted: 0 }, revision: 0 };

@@ -146,8 +146,8 @@ export class RunStore {
    * @throws {MuonError} `not_found`, if there is no such run.
    */
   async getExisting(id: string, call?: WorkflowStoreCall): Promise<StoredRunRecord> {
-    const stored = await this.head(id, call);
-    if (stored !== undefined && !stored.head.deleting) return stored;
+    const storedRun = await this.head(id, call);
+    if (storedRun !== undefined && !storedRun.head.deleting) return storedRun;
     const text = `There is no run "${publicId(id)}": it was not started, or has been deleted`;
     throw new MuonError("not_found", text, { id: WORKFLOW_ERROR_ID });
   }
@@ -224,21 +224,23 @@ export class RunStore {
       ...journal,
       damage: `Entry ${journal.entries} of the journal is missing or damaged`,
     });
-    let after = knownEnd.entries === 0 ? undefined : this.keys.log(id, knownEnd.entries - 1);
+    let afterKey = knownEnd.entries === 0 ? undefined : this.keys.log(id, knownEnd.entries - 1);
     for (;;) {
-      const page = await this.list(this.keys.under("log", id), { after, limit: JOURNAL_PAGE_SIZE });
+      const page = await this.list(this.keys.under("log", id), { after: afterKey, limit: JOURNAL_PAGE_SIZE });
       for (const { key, value, revision } of page) {
-        const facts = key === this.keys.log(id, journal.entries) ? decodeJournalBatch(value) : undefined;
-        if (facts === undefined) return damagedJournal();
-        journal.facts.push(...facts);
-        journal.lengths.push(facts.length);
+        const batchEntries = key === this.keys.log(id, journal.entries)
+          ? decodeJournalBatch(value)
+          : undefined;
+        if (batchEntries === undefined) return damagedJournal();
+        journal.facts.push(...batchEntries);
+        journal.lengths.push(batchEntries.length);
         journal.entries++;
         journal.bytes += value.length;
         journal.revision = revision;
         journal.last = value;
       }
       if (page.length < JOURNAL_PAGE_SIZE) return journal.bytes === 0 ? damagedJournal() : journal;
-      after = page.at(-1)!.key;
+      afterKey = page.at(-1)!.key;
     }
   }
 
@@ -265,8 +267,8 @@ export class RunStore {
 /** Decodes a journal batch into its entries. Returns `undefined` if the batch is damaged. */
 export function decodeJournalBatch(entry: Uint8Array): readonly JournalEntry[] | undefined {
   try {
-    const facts = decode(entry);
-    return Array.isArray(facts) ? facts : undefined;
+    const journalEntries = decode(entry);
+    return Array.isArray(journalEntries) ? journalEntries : undefined;
   } catch {
     return undefined;
   }

@@ -67,7 +67,7 @@ export class DenoKvConnection {
     const kv = await client.opening.catch((error) => {
       throw isRemote ? denoKvUnavailableError(error) : error;
     });
-    const timer = isRemote ? clock.after(REQUEST_TIMEOUT, () => this.#retire(client)) : undefined;
+    const timer = isRemote ? clock.after(REQUEST_TIMEOUT, () => this.#retireClient(client)) : undefined;
     client.requests++;
     try {
       return await this.#withTimeout(request(kv), timeout);
@@ -108,12 +108,12 @@ export class DenoKvConnection {
     );
   }
 
-  #retire(client: Client): void {
+  #retireClient(client: Client): void {
     if (this.#current === client) this.#current = undefined;
   }
 
   async #closeClient(client: Client): Promise<void> {
-    this.#retire(client);
+    this.#retireClient(client);
     if (this.#clients.delete(client)) await client.opening.then((kv) => kv.close(), () => {});
   }
 }

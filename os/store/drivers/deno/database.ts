@@ -139,13 +139,13 @@ export class DenoKvDatabase {
     }
     const responses = await Promise.all(requests);
     // Use the oldest head entry, so that the commit's check fails if another commit came between two of the requests.
-    const oldest = responses.map(([head]) => head!)
+    const oldestHead = responses.map(([head]) => head!)
       .reduce((head, other) => versionedOf(head).version < versionedOf(other).version ? head : other);
     const entries = responses.flatMap((response) => response.slice(1)).map(versionedOf);
     for (const list of lists) list.saveOriginals(entries);
     return {
-      head: decodeHead(versionedOf(oldest)),
-      versionstamp: oldest.versionstamp,
+      head: decodeHead(versionedOf(oldestHead)),
+      versionstamp: oldestHead.versionstamp,
       versions: new Map(keys.map((key, index) => [key, entries[index]!.version])),
     };
   }
@@ -224,22 +224,22 @@ export class DenoKvDatabase {
     );
   }
 
-  async *#listAll(selector: Selector, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
+  async *#listAll(selector: ListSelector, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
     let entries: AsyncIterator<DenoKvEntry> | undefined;
     for (;;) {
-      const next = await this.#connection.use(
+      const nextResult = await this.#connection.use(
         (kv) => (entries ??= (kv as FullDenoKv).list(selector)[Symbol.asyncIterator]()).next(),
         BULK_READ_TIMEOUT,
       );
-      if (next.done) return;
+      if (nextResult.done) return;
       progressed?.();
-      yield versionedOf(next.value);
+      yield versionedOf(nextResult.value);
     }
   }
 
   async *#listInPages(
     parent: DenoKvKey,
-    bounds: Bounds,
+    bounds: KeyBounds,
     { after = "", before = "", limit = Infinity, progressed }: KvListOptions,
   ): AsyncGenerator<Versioned, void> {
     let start = [bounds.start, rangeOf(after)?.start ?? ""].sort(byUtf8)[1]!;
@@ -271,8 +271,8 @@ export class DenoKvDatabase {
   }
 }
 
-type Selector = Parameters<FullDenoKv["list"]>[0];
-type Bounds = Readonly<Record<"start" | "end", string>>;
+type ListSelector = Parameters<FullDenoKv["list"]>[0];
+type KeyBounds = Readonly<Record<"start" | "end", string>>;
 
 /** Returns the Deno KV write options for an entry that expires in `ttl` ms. */
 function expiryOptionsOf(ttl: number): { readonly expireIn: number } | undefined {
@@ -280,7 +280,7 @@ function expiryOptionsOf(ttl: number): { readonly expireIn: number } | undefined
 }
 
 /** Returns a range that contains all strings with a prefix, or `undefined` if no bounds can be given. */
-function rangeOf(prefix: string): Bounds | undefined {
+function rangeOf(prefix: string): KeyBounds | undefined {
   // The bounds must be short enough for keys, and their last character must have a successor in UTF-8.
   const start = /^[^\ud7ff\p{Surrogate}\u{10ffff}]{1,400}/u.exec(prefix)?.[0];
   if (start === undefined) return undefined;
@@ -288,9 +288,9 @@ function rangeOf(prefix: string): Bounds | undefined {
 }
 
 function encodeVersioned(version: number, data: Uint8Array): Uint8Array {
-  const stamp = new Uint8Array(VERSION_BYTES);
-  new DataView(stamp.buffer).setFloat64(0, version);
-  return concat([stamp, data]);
+  const versionBytes = new Uint8Array(VERSION_BYTES);
+  new DataView(versionBytes.buffer).setFloat64(0, version);
+  return concat([versionBytes, data]);
 }
 
 function versionedOf({ key, value }: DenoKvEntry): Versioned {

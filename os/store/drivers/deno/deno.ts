@@ -73,19 +73,19 @@ function backendOf(
 ): RangedBackend {
   const database = new DenoKvDatabase(connection, namespace, system);
   const queue = new WriterQueue(connection, namespace, system);
-  const poll = new HeadPoll(database, system.clock, log);
-  const commits = new GroupCommit({
+  const headPoll = new HeadPoll(database, system.clock, log);
+  const groupCommit = new GroupCommit({
     database,
     queue,
     system,
     log,
-    committed: (head) => poll.committed(head),
+    committed: (head) => headPoll.committed(head),
   });
-  const keyReads = new EmptyReadCache(poll, async function* (key): AsyncGenerator<Versioned, void> {
+  const keyReads = new EmptyReadCache(headPoll, async function* (key): AsyncGenerator<Versioned, void> {
     yield await database.read(key);
   });
-  const prefixReads = new EmptyReadCache(poll, (prefix, options) => database.range(prefix, options));
-  const range: RangedBackend[typeof READ_RANGE] = (prefix, options) =>
+  const prefixReads = new EmptyReadCache(headPoll, (prefix, options) => database.range(prefix, options));
+  const readRange: RangedBackend[typeof READ_RANGE] = (prefix, options) =>
     options.routine && !options.after ? prefixReads.read(prefix, options) : database.range(prefix, options);
   return {
     name: "deno",
@@ -101,12 +101,12 @@ function backendOf(
       if (!options?.routine) return await database.read(key);
       return (await Array.fromAsync(keyReads.read(key, options)))[0] ?? { key, data: undefined, version: 0 };
     },
-    scan: (prefix, options = {}) => Array.fromAsync(range(prefix, options)),
-    [READ_RANGE]: range,
-    swap: (steps, options) => commits.write(steps, options?.signal),
-    changes: (prefix, signal) => poll.changes(prefix, signal),
+    scan: (prefix, options = {}) => Array.fromAsync(readRange(prefix, options)),
+    [READ_RANGE]: readRange,
+    swap: (steps, options) => groupCommit.write(steps, options?.signal),
+    changes: (prefix, signal) => headPoll.changes(prefix, signal),
     async [Symbol.asyncDispose]() {
-      await commits.close();
+      await groupCommit.close();
       await connection.close();
     },
   };

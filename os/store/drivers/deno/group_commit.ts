@@ -59,7 +59,7 @@ export class GroupCommit {
   readonly #options: GroupCommitOptions;
   /** The writes that have no result yet, oldest first. */
   readonly #pendingWrites = new Set<PendingWrite>();
-  #running: Promise<void> | undefined;
+  #runningCommitLoop: Promise<void> | undefined;
   #isClosing = false;
 
   constructor(options: GroupCommitOptions) {
@@ -78,35 +78,35 @@ export class GroupCommit {
       result,
     });
     // Start in the next microtask, so that writes that begin together share a commit.
-    this.#running ??= Promise.resolve().then(() => this.#run());
+    this.#runningCommitLoop ??= Promise.resolve().then(() => this.#run());
     return result.promise;
   }
 
   /** Waits for the writes that have begun. After this call, a conflict makes them fail instead of being retried. */
   async close(): Promise<void> {
     this.#isClosing = true;
-    await this.#running;
+    await this.#runningCommitLoop;
   }
 
   async #run(): Promise<void> {
     const { queue, log, system: { clock, random } } = this.#options;
-    let conflicts = 0;
+    let conflictCount = 0;
     while (this.#pendingWrites.size > 0) {
       await queue.waitForTurn();
-      conflicts = await this.#tryCommitGroup() === "conflict" ? conflicts + 1 : 0;
-      if (conflicts === 0) {
+      conflictCount = await this.#tryCommitGroup() === "conflict" ? conflictCount + 1 : 0;
+      if (conflictCount === 0) {
         await queue.leave();
         continue;
       }
-      const delay = Math.ceil(backoff(CONFLICT_BACKOFF, conflicts, random.next()));
-      const level = conflicts === CONFLICTS_TO_WARN ? "warn" : "debug";
+      const delay = Math.ceil(backoff(CONFLICT_BACKOFF, conflictCount, random.next()));
+      const level = conflictCount === CONFLICTS_TO_WARN ? "warn" : "debug";
       log[level]("another process has written to Deno KV first; the commit is tried again", {
-        conflicts,
+        conflicts: conflictCount,
         delay,
       });
       await sleep(clock, delay, { background: false });
     }
-    this.#running = undefined;
+    this.#runningCommitLoop = undefined;
   }
 
   /** Commits the first group of waiting writes and settles their promises, unless another process commits first. */
@@ -126,12 +126,12 @@ export class GroupCommit {
         this.#keysToRead(write).some((key) => !keys.has(key))
       );
       if (firstUnreadIndex >= 0) group.length = firstUnreadIndex;
-      const results = await this.#commit(group, snapshot);
-      if (results === undefined) {
+      const versionsByWrite = await this.#commitGroup(group, snapshot);
+      if (versionsByWrite === undefined) {
         if (this.#isClosing) throw new Error("the store is closed");
         return "conflict";
       }
-      for (const write of group) write.result.resolve(results.get(write));
+      for (const write of group) write.result.resolve(versionsByWrite.get(write));
     } catch (error) {
       for (const { result, size } of group) {
         result.reject(size.isOversized ? denoKvLimitError(error) : denoKvUnavailableError(error));
@@ -149,36 +149,36 @@ export class GroupCommit {
   }
 
   /** Returns the versions of the writes whose conditions hold, or `undefined` after a conflict. */
-  async #commit(
+  async #commitGroup(
     group: readonly PendingWrite[],
     snapshot: VersionSnapshot,
   ): Promise<ReadonlyMap<PendingWrite, number> | undefined> {
     const { database, committed, system: { clock } } = this.#options;
-    const results = new Map<PendingWrite, number>();
-    const changed = new Map<string, Versioned>();
+    const versionsByWrite = new Map<PendingWrite, number>();
+    const changedEntriesByKey = new Map<string, Versioned>();
     const conditionHolds = ({ key, version }: Swap): boolean =>
-      version === (changed.get(key)?.version ?? snapshot.versions.get(key));
+      version === (changedEntriesByKey.get(key)?.version ?? snapshot.versions.get(key));
     let { version } = snapshot.head;
     for (const write of group) {
       if (!write.conditions.every(conditionHolds)) continue;
       version = nextRevision(version, clock.wall());
-      results.set(write, version);
+      versionsByWrite.set(write, version);
       for (const { key, data } of write.steps) {
-        if (data === null) changed.set(key, { key, data: undefined, version: 0 });
-        else if (data !== undefined) changed.set(key, { key, data, version });
+        if (data === null) changedEntriesByKey.set(key, { key, data: undefined, version: 0 });
+        else if (data !== undefined) changedEntriesByKey.set(key, { key, data, version });
       }
     }
-    if (results.size === 0) return results;
+    if (versionsByWrite.size === 0) return versionsByWrite;
     const head: DenoKvHead = group.some(({ size }) => size.bytes > NEARLY_FULL_COMMIT_BYTES)
       ? { version, since: version, keys: [], buckets: [] }
-      : advanceHead(snapshot.head, changed.keys(), version);
+      : advanceHead(snapshot.head, changedEntriesByKey.keys(), version);
     const headWithLog = withChangeLogPage(snapshot.head, head, {
-      changed: changed.keys(),
+      changed: changedEntriesByKey.keys(),
       room: logPageCapacityOf(group),
     });
-    if (!await database.commit(snapshot, headWithLog, changed.values())) return undefined;
+    if (!await database.commit(snapshot, headWithLog, changedEntriesByKey.values())) return undefined;
     committed(head);
-    return results;
+    return versionsByWrite;
   }
 
   #dropAborted(): void {

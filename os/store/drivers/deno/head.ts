@@ -50,8 +50,8 @@ export function advanceHead(head: DenoKvHead, changed: Iterable<string>, version
     [...Array.from(changed, (key): RecentChange => [key, version]).reverse(), ...head.keys],
     HEAD_CAPACITY.keys,
   );
-  const displaced = keys.dropped.map(([key, version]): RecentChange => [bucketOf(key), version]);
-  const buckets = splitAtCapacity([...displaced, ...head.buckets], HEAD_CAPACITY.buckets);
+  const displacedChanges = keys.dropped.map(([key, version]): RecentChange => [bucketOf(key), version]);
+  const buckets = splitAtCapacity([...displacedChanges, ...head.buckets], HEAD_CAPACITY.buckets);
   return { version, since: buckets.dropped[0]?.[1] ?? head.since, keys: keys.kept, buckets: buckets.kept };
 }
 
@@ -65,8 +65,8 @@ export function changedKeysFromHead(head: DenoKvHead, prefix: string, seen: numb
   const unseenNamesIn = (changes: readonly RecentChange[]): string[] =>
     changes.filter(([, version]) => version > seen).map(([name]) => name);
   const watchedBucket = bucketOf(prefix);
-  const overlaps = (bucket: string): boolean => bucket === watchedBucket || bucket.startsWith(prefix);
-  if (unseenNamesIn(head.buckets).some(overlaps)) return undefined;
+  const overlapsWatch = (bucket: string): boolean => bucket === watchedBucket || bucket.startsWith(prefix);
+  if (unseenNamesIn(head.buckets).some(overlapsWatch)) return undefined;
   return unseenNamesIn(head.keys).filter((key) => key.startsWith(prefix)).reverse();
 }
 
@@ -78,12 +78,12 @@ function splitAtCapacity(
   changes: readonly RecentChange[],
   capacity: number,
 ): Record<"kept" | "dropped", RecentChange[]> {
-  const kept: RecentChange[] = [];
-  const dropped: RecentChange[] = [];
+  const keptChanges: RecentChange[] = [];
+  const droppedChanges: RecentChange[] = [];
   let size = 0;
   for (const [newest] of Map.groupBy(changes, ([name]) => name).values()) {
     size += utf8(`${JSON.stringify(newest)},`).length;
-    (size <= capacity ? kept : dropped).push(newest!);
+    (size <= capacity ? keptChanges : droppedChanges).push(newest!);
   }
-  return { kept, dropped };
+  return { kept: keptChanges, dropped: droppedChanges };
 }

@@ -38,7 +38,7 @@ export class HeadPoll {
   #head: DenoKvHead | undefined;
   /** When `#head` was received, on the monotonic clock. */
   #headAt = -Infinity;
-  #refreshing: Promise<void> | undefined;
+  #pendingRefresh: Promise<void> | undefined;
   /** When a watch last began or had a change, on the monotonic clock. */
   #activeAt = 0;
   #timer: Timer | undefined;
@@ -60,16 +60,16 @@ export class HeadPoll {
     this.#watches.set(session, watch);
     this.#activeAt = this.#clock.now();
     try {
-      await this.#read();
+      await this.#readHead();
       watch.seen = this.#head!.version;
       yield undefined;
       for (;;) {
         await session.wait(SESSION_WAIT_TIMEOUT);
-        const [head, seen] = [this.#head!, watch.seen];
-        const keys = changedKeysFromHead(head, prefix, seen);
+        const [head, seenVersion] = [this.#head!, watch.seen];
+        const keys = changedKeysFromHead(head, prefix, seenVersion);
         watch.seen = head.version;
-        const candidates = keys ?? await this.#loggedKeys(head, seen);
-        if (candidates?.every((key) => !key.startsWith(prefix))) continue;
+        const candidateKeys = keys ?? await this.#loggedKeys(head, seenVersion);
+        if (candidateKeys?.every((key) => !key.startsWith(prefix))) continue;
         this.#activeAt = this.#clock.now();
         this.#schedulePoll();
         yield* keys ?? [undefined];
@@ -88,7 +88,7 @@ export class HeadPoll {
   /** Returns a head entry that is no older than the longest poll interval. */
   async recent(): Promise<DenoKvHead> {
     if (this.#clock.now() - this.#headAt >= POLL_INTERVAL.longest) {
-      await (this.#refreshing ??= this.#read().finally(() => this.#refreshing = undefined));
+      await (this.#pendingRefresh ??= this.#readHead().finally(() => this.#pendingRefresh = undefined));
     }
     return this.#head!;
   }
@@ -105,13 +105,14 @@ export class HeadPoll {
   async #loggedKeys(head: DenoKvHead, seen: number): Promise<readonly string[] | undefined> {
     // `seen` may be ahead of the head entry, because the version goes back if the database is restored from a backup.
     if (this.#watches.size <= MAX_WATCHES_WITHOUT_LOG || seen > head.version) return undefined;
-    const range = `${seen} ${head.version}`;
-    const reading = this.#logReads.get(range) ?? this.#database.readLog(seen, head, this.#watches.size)
-      // Ignore a failure: the watches then reread their keys, and that read reports any error.
-      .then((pages) => changedKeysFromLog(pages, head, seen), (): undefined => undefined)
-      .finally(() => this.#logReads.delete(range));
-    this.#logReads.set(range, reading);
-    return await reading;
+    const versionRangeKey = `${seen} ${head.version}`;
+    const pendingLogRead = this.#logReads.get(versionRangeKey) ??
+      this.#database.readLog(seen, head, this.#watches.size)
+        // Ignore a failure: the watches then reread their keys, and that read reports any error.
+        .then((pages) => changedKeysFromLog(pages, head, seen), (): undefined => undefined)
+        .finally(() => this.#logReads.delete(versionRangeKey));
+    this.#logReads.set(versionRangeKey, pendingLogRead);
+    return await pendingLogRead;
   }
 
   #publishHead(head: DenoKvHead): void {
@@ -123,7 +124,7 @@ export class HeadPoll {
     }
   }
 
-  async #read(): Promise<void> {
+  async #readHead(): Promise<void> {
     const previousHead = this.#head;
     try {
       const head = await this.#database.readHead();
@@ -143,8 +144,8 @@ export class HeadPoll {
   #schedulePoll(): void {
     this.#timer?.cancel();
     if (this.#watches.size === 0) return;
-    // Ignore the error, because `#read` has logged it.
-    this.#timer = this.#clock.after(this.#pollInterval(), () => void this.#read().catch(() => {}));
+    // Ignore the error, because `#readHead` has logged it.
+    this.#timer = this.#clock.after(this.#pollInterval(), () => void this.#readHead().catch(() => {}));
   }
 
   #pollInterval(): number {

@@ -61,12 +61,15 @@ export function writeSizeOf(steps: readonly Swap[], database: { sizeOfKey(key: s
 /** Returns as many of the first writes as can share a commit. A write that Deno KV may refuse gets a commit of its own. */
 export function firstCommitGroup<T extends { readonly size: WriteSize }>(writes: Iterable<T>): T[] {
   const group: T[] = [];
-  const remaining = { ...MAX_GROUP_SIZE };
+  const remainingCapacity = { ...MAX_GROUP_SIZE };
   for (const write of writes) {
-    remaining.steps -= write.size.steps;
-    remaining.keyBytes -= write.size.keyBytes;
-    remaining.bytes -= write.size.bytes;
-    if (write.size.isOversized || Math.min(remaining.steps, remaining.keyBytes, remaining.bytes) < 0) {
+    remainingCapacity.steps -= write.size.steps;
+    remainingCapacity.keyBytes -= write.size.keyBytes;
+    remainingCapacity.bytes -= write.size.bytes;
+    if (
+      write.size.isOversized ||
+      Math.min(remainingCapacity.steps, remainingCapacity.keyBytes, remainingCapacity.bytes) < 0
+    ) {
       return group.length === 0 ? [write] : group;
     }
     group.push(write);
@@ -84,10 +87,10 @@ export function logPageCapacityOf(writes: readonly { readonly size: WriteSize }[
 
 /** Returns the error for a failed request that exceeded a limit. It is `invalid_argument`, because no retry can help. */
 export function denoKvLimitError(cause: unknown): MuonError {
-  const limits = "2 KiB for a key, 64 KiB for a value, 80 KiB for all keys and 800 KiB in all";
+  const limitsText = "2 KiB for a key, 64 KiB for a value, 80 KiB for all keys and 800 KiB in all";
   // Use only the first line, because the client for Node and Bun may append a native backtrace.
   const [reason] = (cause instanceof MuonError ? cause.detail : messageOf(cause)).split("\n");
-  const message = `The request is beyond the limits of Deno KV, which are ${limits} (${reason}). ` +
+  const message = `The request is beyond the limits of Deno KV, which are ${limitsText} (${reason}). ` +
     "The event of a write is stored as base64, so it must stay below 48 KiB";
   return new MuonError("invalid_argument", message, { id: "muon.kv", cause });
 }

@@ -14,25 +14,27 @@ import type { Versioned } from "../../versioned.ts";
  */
 export class OpenList {
   /** The last key that was read. */
-  #after: string;
-  readonly #end: string;
+  #lastReadKey: string;
+  readonly #endKey: string;
   /** The entry that each key had before this process first wrote it. */
-  readonly #originals = new Map<string, Versioned>();
+  readonly #originalEntriesByKey = new Map<string, Versioned>();
 
   constructor(after: string, end: string) {
-    this.#after = after;
-    this.#end = end;
+    this.#lastReadKey = after;
+    this.#endKey = end;
   }
 
   /** Whether a key must be read before it is written, because the list will still reach it and lacks its original value. */
   needsOriginalOf(key: string): boolean {
-    return bucketOf(key) === bucketOf(this.#after) && byUtf8(this.#after, key) < 0 &&
-      byUtf8(key, this.#end) < 0 && !this.#originals.has(key);
+    return bucketOf(key) === bucketOf(this.#lastReadKey) && byUtf8(this.#lastReadKey, key) < 0 &&
+      byUtf8(key, this.#endKey) < 0 && !this.#originalEntriesByKey.has(key);
   }
 
   /** Remembers the original values of entries that were read before a write. */
   saveOriginals(entries: readonly Versioned[]): void {
-    for (const entry of entries) if (this.needsOriginalOf(entry.key)) this.#originals.set(entry.key, entry);
+    for (const entry of entries) {
+      if (this.needsOriginalOf(entry.key)) this.#originalEntriesByKey.set(entry.key, entry);
+    }
   }
 
   /**
@@ -40,12 +42,14 @@ export class OpenList {
    *
    * @param last The last key that the page covers.
    */
-  restore(page: readonly Versioned[], last: string = this.#end): Versioned[] {
-    const entries = page.filter(({ key }) => key !== this.#after && !this.#originals.has(key));
-    this.#after = last;
-    for (const [key, original] of this.#originals) {
+  restore(page: readonly Versioned[], last: string = this.#endKey): Versioned[] {
+    const entries = page.filter(({ key }) =>
+      key !== this.#lastReadKey && !this.#originalEntriesByKey.has(key)
+    );
+    this.#lastReadKey = last;
+    for (const [key, original] of this.#originalEntriesByKey) {
       if (byUtf8(key, last) > 0) continue;
-      this.#originals.delete(key);
+      this.#originalEntriesByKey.delete(key);
       if (original.data !== undefined) entries.push(original);
     }
     return entries.sort((a, b) => byUtf8(a.key, b.key));

@@ -26,10 +26,10 @@ export function readPage<T extends KvEntry>(
   bytes: number = PAGE_BYTES,
 ): T[] {
   for (;;) {
-    const measured = select(VALUE_OR_SIZE, limit) as readonly { readonly value: Uint8Array | number }[];
-    if (measured.every(({ value }) => typeof value !== "number")) return measured as T[];
+    const measuredRows = select(VALUE_OR_SIZE, limit) as readonly { readonly value: Uint8Array | number }[];
+    if (measuredRows.every(({ value }) => typeof value !== "number")) return measuredRows as T[];
     let totalBytes = 0;
-    const lastIndex = measured.findIndex(({ value }) =>
+    const lastIndex = measuredRows.findIndex(({ value }) =>
       (totalBytes += typeof value === "number" ? value : value.length) >= bytes
     );
     const rows = select("value", lastIndex < 0 ? limit : lastIndex + 1) as T[];

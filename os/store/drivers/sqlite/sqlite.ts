@@ -116,18 +116,18 @@ export class SqliteKv implements Db, WithOrigin {
   };
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
-  readonly #unique: SqlUniqueFields;
+  readonly #uniqueFields: SqlUniqueFields;
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
   readonly #budget: TimeBudget;
-  readonly #watches: WatchRunner;
+  readonly #watchRunner: WatchRunner;
   readonly #sharedWatches: SharedWatches;
-  readonly #indexing = new Map<string, Promise<void>>();
-  #opening: Promise<OpenFile> | undefined;
-  #opened: OpenFile | undefined;
+  readonly #indexBuildsById = new Map<string, Promise<void>>();
+  #pendingOpen: Promise<OpenFile> | undefined;
+  #openedFile: OpenFile | undefined;
   /** The subscription to changes by other processes. It exists once there is a watch. */
-  #listening: Disposable | undefined;
+  #changeSubscription: Disposable | undefined;
   #isNotifyPending = false;
   /** The estimated number of pages that were added to the write-ahead log since the last checkpoint. */
   #walPageCount = 0;
@@ -139,7 +139,7 @@ export class SqliteKv implements Db, WithOrigin {
   constructor(path: string, system: Pick<System, "clock" | "random" | "platform">) {
     this.#path = path;
     this.#system = system;
-    this.#watches = new WatchRunner(system.clock);
+    this.#watchRunner = new WatchRunner(system.clock);
     this.#sharedWatches = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
     this.#loop = new FairLoop(system.platform);
     this.#budget = new TimeBudget(system);
@@ -155,7 +155,7 @@ export class SqliteKv implements Db, WithOrigin {
       index: (table, field) => this.index(table, field),
       now: () => system.clock.wall(),
     });
-    this.#unique = new SqlUniqueFields(constraints, {
+    this.#uniqueFields = new SqlUniqueFields(constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#commit(steps, options),
@@ -169,7 +169,7 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#unique.commit(steps, options);
+    return this.#uniqueFields.commit(steps, options);
   }
 
   async #commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
@@ -186,9 +186,9 @@ export class SqliteKv implements Db, WithOrigin {
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const { before, signal } = options;
-    let pages = 0;
+    let pageCount = 0;
     return readInPages(options, async (after, limit) => {
-      await (pages++ === 0 ? this.#loop.next() : this.#yieldToEventLoop());
+      await (pageCount++ === 0 ? this.#loop.next() : this.#yieldToEventLoop());
       signal?.throwIfAborted();
       const { table } = this.#currentFile() ?? await this.#open();
       return this.#read(() => table.list(prefix, { after, before, limit, now: this.#system.clock.wall() }));
@@ -202,7 +202,7 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
-    using snapshot = await this.#snapshot();
+    using snapshot = await this.#openSnapshot();
     const now = this.#system.clock.wall();
     const select = (value: string) =>
       snapshot.database.prepare(
@@ -258,32 +258,32 @@ export class SqliteKv implements Db, WithOrigin {
     await this.#loop.next();
     const { search } = this.#currentFile() ?? await this.#open();
     const now = this.#system.clock.wall();
-    const first = await this.#budget.run(() => this.#read(() => search.count(filter, now).next()));
-    if (first.done) return first.value;
+    const firstSlice = await this.#budget.run(() => this.#read(() => search.count(filter, now).next()));
+    if (firstSlice.done) return firstSlice.value;
     // Count in a snapshot, because a write between two slices could move a row, so that it is counted twice or not at
     // all.
-    using snapshot = await this.#snapshot();
+    using snapshot = await this.#openSnapshot();
     return await this.#inSlices(new SqliteSearch(snapshot.database).count(filter, now), options);
   }
 
   addUnique(unique: DbField): Promise<void> {
-    return this.#unique.add(unique);
+    return this.#uniqueFields.add(unique);
   }
 
   listUnique(): Promise<DbField[]> {
-    return this.#unique.list();
+    return this.#uniqueFields.list();
   }
 
   dropUnique(unique: DbField): Promise<boolean> {
-    return this.#unique.drop(unique);
+    return this.#uniqueFields.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {
     const id = `${table}/${field}`;
-    const indexing = this.#indexing.get(id) ??
-      this.#buildIndexInSlices(table, field).finally(() => this.#indexing.delete(id));
-    this.#indexing.set(id, indexing);
-    return indexing;
+    const indexBuild = this.#indexBuildsById.get(id) ??
+      this.#buildIndexInSlices(table, field).finally(() => this.#indexBuildsById.delete(id));
+    this.#indexBuildsById.set(id, indexBuild);
+    return indexBuild;
   }
 
   async #buildIndexInSlices(table: string, field: string): Promise<void> {
@@ -301,19 +301,19 @@ export class SqliteKv implements Db, WithOrigin {
 
   /** Runs a search, and lets timers and other calls run between its slices. */
   async #inSlices<T>(search: Iterator<void, T>, options: KvOptions = {}): Promise<T> {
-    const next = (): IteratorResult<void, T> => this.#read(() => search.next());
-    let slice = await this.#budget.run(next);
+    const readNextSlice = (): IteratorResult<void, T> => this.#read(() => search.next());
+    let slice = await this.#budget.run(readNextSlice);
     while (!slice.done) {
       slice = await this.#budget.afterTurn(() => {
         options.signal?.throwIfAborted();
-        return next();
+        return readNextSlice();
       });
     }
     return slice.value;
   }
 
   /** Opens a second connection, which sees a snapshot of the file from the time of its first read. */
-  async #snapshot(): Promise<Disposable & { readonly database: SqlDatabase }> {
+  async #openSnapshot(): Promise<Disposable & { readonly database: SqlDatabase }> {
     if (this.#currentFile() === undefined) await this.#open();
     const database = await this.#system.platform.openDatabase!(this.#path);
     database.exec("BEGIN");
@@ -325,7 +325,7 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
+    return this.#watchRunner.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
@@ -333,38 +333,40 @@ export class SqliteKv implements Db, WithOrigin {
     const file = this.#currentFile() ?? await this.#open();
     const { database, table, writer } = file;
     feed.signal.throwIfAborted();
-    this.#listening ??= database.watch(() => this.#sharedWatches.wake());
+    this.#changeSubscription ??= database.watch(() => this.#sharedWatches.wake());
     // Stop if the file is replaced, because the new file has unrelated revisions.
-    for (let since = this.#read(() => table.revision()); this.#currentFile() === file;) {
+    for (let sinceRevision = this.#read(() => table.revision()); this.#currentFile() === file;) {
       feed.beginRead();
-      const { changes, revision } = this.#read(() => table.changes(feed.wants, { since, now: clock.wall() }));
+      const { changes, revision } = this.#read(() =>
+        table.changes(feed.wants, { since: sinceRevision, now: clock.wall() })
+      );
       if (changes === undefined) return;
       feed.endRead(changes);
-      since = revision;
+      sinceRevision = revision;
       const expiry = this.#read(() => table.nextExpiry());
       await feed.wait(Math.min(WATCH_POLL_INTERVAL, expiry - clock.wall()));
-      if (expiry <= clock.wall() && this.#opened === file) {
+      if (expiry <= clock.wall() && this.#openedFile === file) {
         await writer.write(() => table.expire(clock.wall()), { notify: true });
       }
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#watches.close();
-    const opened = await this.#opening?.catch((): undefined => undefined);
+    this.#watchRunner.close();
+    const opened = await this.#pendingOpen?.catch((): undefined => undefined);
     if (opened === undefined) return;
-    this.#opened = this.#opening = undefined;
-    this.#listening?.[Symbol.dispose]();
+    this.#openedFile = this.#pendingOpen = undefined;
+    this.#changeSubscription?.[Symbol.dispose]();
     await this.#checkpoint;
     await closeFile(opened);
   }
 
   #open(): Promise<OpenFile> {
-    if (this.#watches.closed) {
+    if (this.#watchRunner.closed) {
       throw new MuonError("failed_precondition", `The store "${this.#path}" is closed`, { id: "muon.kv" });
     }
-    return this.#opening ??= this.#openFile().catch((error) => {
-      this.#opening = undefined;
+    return this.#pendingOpen ??= this.#openFile().catch((error) => {
+      this.#pendingOpen = undefined;
       throw fileError(error, this.#path, { kind: STORE_FILE_KIND });
     });
   }
@@ -388,19 +390,19 @@ export class SqliteKv implements Db, WithOrigin {
             kind: STORE_FILE_KIND,
             system: this.#system,
             began: () => {
-              if (!this.#watches.closed && this.#currentFile()?.database !== database) {
+              if (!this.#watchRunner.closed && this.#currentFile()?.database !== database) {
                 throw replacedError(path, STORE_FILE_KIND);
               }
             },
             committed: () => {
               this.#sharedWatches.wake();
-              this.#notify(database);
+              this.#scheduleNotification(database);
               if ((this.#walPageCount += WAL_PAGES.transaction) < WAL_PAGES.background) return;
               this.#walPageCount = 0;
               this.#checkpoint = database.checkpoint?.();
             },
           });
-          return this.#opened = { database, table, writer, search: new SqliteSearch(database) };
+          return this.#openedFile = { database, table, writer, search: new SqliteSearch(database) };
         } catch (error) {
           if (sqlFailure(error) !== "locked" || clock.now() >= deadline) throw error;
           await sleep(clock, 1 + 10 * random.next());
@@ -413,12 +415,12 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   /** Notifies other processes of changes after a short delay, so that many writes cause only one notification. */
-  #notify(database: SqlDatabase): void {
+  #scheduleNotification(database: SqlDatabase): void {
     if (this.#isNotifyPending) return;
     this.#isNotifyPending = true;
     this.#system.clock.after(NOTIFY_DELAY, () => {
       this.#isNotifyPending = false;
-      if (this.#opened?.database === database) notify(database);
+      if (this.#openedFile?.database === database) notifyOtherProcesses(database);
     }, { background: false });
   }
 
@@ -430,14 +432,16 @@ export class SqliteKv implements Db, WithOrigin {
     const now = this.#system.clock.now();
     if (now - this.#fileCheckedAt >= FILE_CHECK_INTERVAL) {
       this.#fileCheckedAt = now;
-      if (this.#opened !== undefined && isGone(this.#opened.database)) this.#discardFile(this.#opened);
+      if (this.#openedFile !== undefined && isGone(this.#openedFile.database)) {
+        this.#discardFile(this.#openedFile);
+      }
     }
-    return this.#opened;
+    return this.#openedFile;
   }
 
   #discardFile(opened: OpenFile): void {
-    this.#listening?.[Symbol.dispose]();
-    this.#opened = this.#opening = this.#listening = undefined;
+    this.#changeSubscription?.[Symbol.dispose]();
+    this.#openedFile = this.#pendingOpen = this.#changeSubscription = undefined;
     this.#sharedWatches.wake();
     // Close the file only at the end of this tick of the event loop, so that its writer can still report the error.
     this.#system.platform.endOfTurn(() => void closeFile(opened));
@@ -485,7 +489,7 @@ function isGone(database: SqlDatabase): boolean {
   }
 }
 
-function notify(database: SqlDatabase): void {
+function notifyOtherProcesses(database: SqlDatabase): void {
   try {
     database.notify();
   } catch {
@@ -496,7 +500,7 @@ function notify(database: SqlDatabase): void {
 async function closeFile({ writer, database }: OpenFile): Promise<void> {
   await writer.idle();
   // Notify now, because the notification of the last write may still be pending.
-  if (!database.replaced()) notify(database);
+  if (!database.replaced()) notifyOtherProcesses(database);
   database.close();
 }
 

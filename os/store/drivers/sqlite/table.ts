@@ -56,7 +56,7 @@ export class SqliteKvTable {
   readonly #database: SqlRunner;
   /** The prepared statements for lists, by the SQL expression that they select as the value. */
   readonly #listStatements = new Map<string, SqlStatement>();
-  readonly #put: SqlStatement;
+  readonly #putStatement: SqlStatement;
   readonly #delete: SqlStatement;
   readonly #extendExpiry: SqlStatement;
   readonly #logChange: SqlStatement;
@@ -86,7 +86,7 @@ export class SqliteKvTable {
     );
     this.#expiryOf = database.prepare(`SELECT expires FROM kv WHERE key=? AND ${NOT_EXPIRED_SQL}`);
     this.#database = database;
-    this.#put = database.prepare(
+    this.#putStatement = database.prepare(
       `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
        ON CONFLICT(key) DO UPDATE SET revision=excluded.revision, expires=excluded.expires, value=excluded.value`,
     );
@@ -124,9 +124,12 @@ export class SqliteKvTable {
     { after = "", before, limit = SQLITE_PAGE_SIZE, now }: KvListOptions & { readonly now: number },
   ): KvEntry[] {
     // Pass only the higher lower bound, because SQLite seeks by only one of several.
-    const from = byUtf8(after, prefix) > 0 ? after : prefix;
-    const end = endOfRange(prefix, before);
-    return readPage((value, size) => this.#listStatement(value).all(from, end, after, now, size), limit);
+    const startKey = byUtf8(after, prefix) > 0 ? after : prefix;
+    const endKey = endOfRange(prefix, before);
+    return readPage(
+      (value, size) => this.#listStatement(value).all(startKey, endKey, after, now, size),
+      limit,
+    );
   }
 
   #listStatement(value: string): SqlStatement {
@@ -147,14 +150,18 @@ export class SqliteKvTable {
     if (this.#cleansUp && this.#commitCount % COMMITS_PER_EXPIRY_SWEEP === 0) this.expire(now);
     const revision = this.#nextRevision(now);
     for (const { key, value, ttl, keepTtl } of steps) {
-      const old = keepTtl && value ? this.#expiryOf.get(key, now) : undefined;
-      const expires = old !== undefined ? old.expires as number | null : ttl === undefined ? null : now + ttl;
+      const previousRow = keepTtl && value ? this.#expiryOf.get(key, now) : undefined;
+      const expiresAt = previousRow !== undefined
+        ? previousRow.expires as number | null
+        : ttl === undefined
+        ? null
+        : now + ttl;
       if (value === undefined) {
-        if (ttl !== undefined) this.#extendExpiry.run(expires, key, now);
+        if (ttl !== undefined) this.#extendExpiry.run(expiresAt, key, now);
         continue;
       }
       if (value === null) this.#delete.run(key);
-      else this.#put.run(key, revision, expires, value);
+      else this.#putStatement.run(key, revision, expiresAt, value);
       this.#logChange.run(revision, key);
     }
     return revision;
@@ -219,12 +226,12 @@ export class SqliteKvTable {
   }
 
   #nextRevision(now: number): number {
-    const last = this.revision();
+    const lastRevision = this.revision();
     if (this.#cleansUp && this.#commitCount++ % COMMITS_PER_PRUNE === 0) {
-      const oldest = this.#revisionToPrune.get()?.revision;
-      if (oldest !== undefined) this.forget(Number(oldest));
+      const revisionToPrune = this.#revisionToPrune.get()?.revision;
+      if (revisionToPrune !== undefined) this.forget(Number(revisionToPrune));
     }
-    return nextRevision(last, now);
+    return nextRevision(lastRevision, now);
   }
 }
 

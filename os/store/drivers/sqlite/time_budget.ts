@@ -20,7 +20,7 @@ export class TimeBudget {
    * The waiting slices, oldest first. A long search rejoins at the end for each slice, so it does not delay a short
    * search for long.
    */
-  readonly #waiting: (() => void)[] = [];
+  readonly #waitingSlices: (() => void)[] = [];
   /** The time that slices have used since the last tick for which a slice waited, in ms. */
   #spentTime = 0;
 
@@ -43,7 +43,7 @@ export class TimeBudget {
           reject(error);
         }
       };
-      if (this.#waiting.push(start) === 1) this.#system.platform.endOfTurn(this.#runWaitingSlices);
+      if (this.#waitingSlices.push(start) === 1) this.#system.platform.endOfTurn(this.#runWaitingSlices);
     });
   }
 
@@ -59,7 +59,7 @@ export class TimeBudget {
 
   readonly #runWaitingSlices = (): void => {
     this.#spentTime = 0;
-    while (this.#waiting.length > 0 && this.#spentTime < TIME_PER_TICK) this.#waiting.shift()!();
-    if (this.#waiting.length > 0) this.#system.platform.endOfTurn(this.#runWaitingSlices);
+    while (this.#waitingSlices.length > 0 && this.#spentTime < TIME_PER_TICK) this.#waitingSlices.shift()!();
+    if (this.#waitingSlices.length > 0) this.#system.platform.endOfTurn(this.#runWaitingSlices);
   };
 }
