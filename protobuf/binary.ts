@@ -75,10 +75,14 @@ function messageType(desc: DescMessage): MessageType {
 }
 
 function fieldOf(field: DescField): Field {
-  const common = { number: field.number, key: field.localName, type: valueType(field) };
-  if (field.fieldKind === "list") return { ...common, repeated: field.packed || "expanded" };
-  if (field.fieldKind === "map") return { ...common, mapKey: SCALARS_BY_ID.get(field.mapKey) };
-  return { ...common, optional: field.presence !== Presence.IMPLICIT, oneof: field.oneof?.localName };
+  const commonProperties = { number: field.number, key: field.localName, type: valueType(field) };
+  if (field.fieldKind === "list") return { ...commonProperties, repeated: field.packed || "expanded" };
+  if (field.fieldKind === "map") return { ...commonProperties, mapKey: SCALARS_BY_ID.get(field.mapKey) };
+  return {
+    ...commonProperties,
+    optional: field.presence !== Presence.IMPLICIT,
+    oneof: field.oneof?.localName,
+  };
 }
 
 function valueType(field: DescField): FieldType {

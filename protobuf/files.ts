@@ -8,18 +8,18 @@ import { createRegistry, type DescFile, type Registry, toBinary } from "@bufbuil
 import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import type { ProtoFile } from "../runtime/model/proto_file.ts";
 
-const files = new WeakMap<DescFile, ProtoFile>();
+const protoFilesByDescriptor = new WeakMap<DescFile, ProtoFile>();
 
 /** Returns a file and its imports for gRPC reflection. */
 export function fileOf(desc: DescFile): ProtoFile {
-  let file = files.get(desc);
+  let file = protoFilesByDescriptor.get(desc);
   if (file === undefined) {
     file = {
       name: desc.proto.name,
       descriptor: toBinary(FileDescriptorProtoSchema, desc.proto),
       imports: desc.dependencies.map(fileOf),
     };
-    files.set(desc, file);
+    protoFilesByDescriptor.set(desc, file);
   }
   return file;
 }

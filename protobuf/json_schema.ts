@@ -28,16 +28,16 @@ const WELL_KNOWN_SCHEMAS: ReadonlyMap<string, Schema> = new Map([
 
 /** Returns the JSON Schema of a message. No field is required: JSON leaves out fields that have their default. */
 export function jsonSchemaOf(root: DescMessage, side: Side): Schema {
-  const nested = new Set<DescMessage>();
+  const nestedMessages = new Set<DescMessage>();
   const specialSchema = (desc: DescMessage) =>
     isWrapperDesc(desc) ? scalarSchema(desc.fields[0].scalar, side) : WELL_KNOWN_SCHEMAS.get(desc.typeName);
-  const reference = (desc: DescMessage): Schema => {
+  const referenceTo = (desc: DescMessage): Schema => {
     if (desc === root) return { $ref: "#" };
-    nested.add(desc);
+    nestedMessages.add(desc);
     return { $ref: `#/$defs/${desc.typeName}` };
   };
   const valueSchema = (field: DescField): Schema => {
-    if (field.message !== undefined) return specialSchema(field.message) ?? reference(field.message);
+    if (field.message !== undefined) return specialSchema(field.message) ?? referenceTo(field.message);
     if (field.enum === undefined) return scalarSchema(field.scalar, side);
     if (field.enum.typeName === "google.protobuf.NullValue") return { type: "null" };
     return { type: "string", enum: field.enum.values.map(({ name }) => name) };
@@ -54,9 +54,9 @@ export function jsonSchemaOf(root: DescMessage, side: Side): Schema {
 
   const schema = specialSchema(root) ?? objectSchema(root);
   const $defs: Record<string, Schema> = {};
-  // The loop also visits the types that `objectSchema` adds to `nested` along the way.
-  for (const desc of nested) $defs[desc.typeName] = objectSchema(desc);
-  return nested.size === 0 ? schema : { ...schema, $defs };
+  // The loop also visits the types that `objectSchema` adds to `nestedMessages` along the way.
+  for (const desc of nestedMessages) $defs[desc.typeName] = objectSchema(desc);
+  return nestedMessages.size === 0 ? schema : { ...schema, $defs };
 }
 
 function scalarSchema(type: ScalarType, side: Side): Schema {

@@ -56,7 +56,7 @@ export function objectFormOf(desc: DescMessage, value: unknown, types: () => Reg
 class Conversion {
   readonly issues: StandardIssue[] = [];
   readonly #path: (string | number)[] = [];
-  readonly #types: () => Registry;
+  readonly #getTypeRegistry: () => Registry;
   /**
    * Whether the part that is being converted is inside a message with `$typeName`. `create` does not look into such a
    * message.
@@ -64,7 +64,7 @@ class Conversion {
   #isInsideTypedMessage = false;
 
   constructor(types: () => Registry) {
-    this.#types = types;
+    this.#getTypeRegistry = types;
   }
 
   /** Converts one part of the message. If that throws, records the issue, and returns the part unchanged. */
@@ -83,7 +83,10 @@ class Conversion {
 
   message(desc: DescMessage, input: unknown): unknown {
     if (hasSpecialJsonForm(desc) && isSpecialJsonForm(desc, input)) {
-      return fromJson(desc, toProtoJsonValue(input), { registry: this.#types(), ignoreUnknownFields: true });
+      return fromJson(desc, toProtoJsonValue(input), {
+        registry: this.#getTypeRegistry(),
+        ignoreUnknownFields: true,
+      });
     }
     if (!hasFields(input)) throw new TypeError(`expected a ${desc.typeName}`);
     // `create` returns a message with `$typeName` unchanged, so the fields that a stored message lacks must be added
@@ -94,23 +97,23 @@ class Conversion {
     this.#isInsideTypedMessage ||= emptyMessage !== undefined;
     for (const member of desc.members) {
       const key = member.localName;
-      const original = valueIn(input, key);
-      let value = (original ?? null) === null
-        ? original
-        : this.at(key, original, () => this.#convertMember(member, original));
+      const originalValue = valueIn(input, key);
+      let value = (originalValue ?? null) === null
+        ? originalValue
+        : this.at(key, originalValue, () => this.#convertMember(member, originalValue));
       if (emptyMessage !== undefined && (value ?? null) === null) {
         value = Object.hasOwn(emptyMessage, key) ? (create(desc) as Fields)[key] : undefined;
       }
-      if (!Object.is(value, original)) changes.set(key, value);
+      if (!Object.is(value, originalValue)) changes.set(key, value);
     }
     if (emptyMessage === undefined) this.#moveAliasedFields(desc, input, changes);
     else if (input.$unknown !== undefined) {
-      const unknown = this.at(
+      const unknownFields = this.at(
         "$unknown",
         input.$unknown,
         () => this.#convertList(input.$unknown, unknownFieldOf),
       );
-      if (unknown !== input.$unknown) changes.set("$unknown", unknown);
+      if (unknownFields !== input.$unknown) changes.set("$unknown", unknownFields);
     }
     this.#isInsideTypedMessage = wasInsideTypedMessage;
     // Keep the prototype of the generated message, because a proto2 message has its defaults there.
@@ -136,18 +139,18 @@ class Conversion {
   #moveAliasedFields(desc: DescMessage, input: Fields, changes: Map<string, unknown>): void {
     const movedKeys = new Set<string>();
     for (const [name, field] of fieldsByAlias(desc)) {
-      const original = Object.hasOwn(input, name) ? input[name] : undefined;
-      if (original === undefined || original === null && !takesNull(field)) continue;
+      const originalValue = Object.hasOwn(input, name) ? input[name] : undefined;
+      if (originalValue === undefined || originalValue === null && !takesNull(field)) continue;
       const key = (field.oneof ?? field).localName;
       const generatedValue = valueIn(input, key);
       if (
         field.oneof === undefined ? generatedValue !== undefined : Object(generatedValue).case !== undefined
       ) continue;
-      this.at(name, original, () => {
+      this.at(name, originalValue, () => {
         if (movedKeys.has(key)) throw new TypeError(`${key} is set twice`);
         movedKeys.add(key);
         const issueCount = this.issues.length;
-        const value = this.#convertField(field, original);
+        const value = this.#convertField(field, originalValue);
         if (this.issues.length > issueCount) return;
         changes.set(key, field.oneof === undefined ? value : { case: field.localName, value }).set(
           name,
@@ -163,15 +166,17 @@ class Conversion {
 
   #convertMember(member: DescField | DescOneof, input: unknown): unknown {
     if (member.kind === "field") return this.#convertField(member, input);
-    const { case: name, value: original } = fieldsOf(input);
+    const { case: name, value: originalValue } = fieldsOf(input);
     // Restore `{ case: undefined }`, which JSON serialization turns into `{}`.
     if ((name ?? null) === null) {
       return name === undefined && "case" in Object(input) ? input : { case: undefined };
     }
     const field = member.fields.find((field) => field.localName === name || field.name === name);
     if (field === undefined) return input;
-    const value = this.at("value", original, () => this.#convertItem(field, original));
-    return Object.is(value, original) && name === field.localName ? input : { case: field.localName, value };
+    const value = this.at("value", originalValue, () => this.#convertItem(field, originalValue));
+    return Object.is(value, originalValue) && name === field.localName
+      ? input
+      : { case: field.localName, value };
   }
 
   #convertField(field: DescField, input: unknown): unknown {

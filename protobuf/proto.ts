@@ -129,7 +129,7 @@ export interface ProtoContractOptions<M, O, W> extends Omit<ProtoOptions<M>, "me
 
 const METHOD_OPTIONS: readonly (keyof ProtoMethodOptions)[] = ["interceptors", ...CALL_OPTIONS];
 
-const KINDS: Readonly<Record<DescMethod["methodKind"], Kind>> = {
+const KIND_BY_METHOD_KIND: Readonly<Record<DescMethod["methodKind"], Kind>> = {
   unary: "unary",
   server_streaming: "server",
   client_streaming: "client",
@@ -188,10 +188,10 @@ export function proto(
   const { name = service.file.proto.package || service.name, methods = {}, workflows } = options;
   checkServiceName(name);
   checkNames(methods, { names: service.methods.map(({ localName }) => localName), of: `"methods" of proto` });
-  const types = options.types ?? registryOf(service.file);
+  const typeRegistry = options.types ?? registryOf(service.file);
   const problems = new Problems();
   const endpoints = service.methods.map((method) =>
-    readProtoMethod(method, methods[method.localName] ?? {}, { types, problems })
+    readProtoMethod(method, methods[method.localName] ?? {}, { types: typeRegistry, problems })
   );
   const file = (): ProtoFile => fileOf(service.file);
   return contractOf(
@@ -216,7 +216,7 @@ function readProtoMethod(
   } = methodOptions;
   const [input, output] = [message(method.input, options), message(method.output, options)];
   const endpoint = endpointOf(
-    { ...callOptions, readOnly, idempotent, kind: KINDS[method.methodKind], input, output },
+    { ...callOptions, readOnly, idempotent, kind: KIND_BY_METHOD_KIND[method.methodKind], input, output },
     { name, member: method.localName, at: name, problems },
   );
   // Add the interceptors without validating them: a client does not use them, so only the server checks them.
