@@ -3,16 +3,16 @@
  *
  * ## The states of a delivery
  *
- * A delivery is in `#held` from `#accept` until its result has been reported to the broker. `HeldMessage.state` is its
+ * A delivery is in `#heldMessages` from `#acceptMessage` until its result has been reported to the broker. `HeldMessage.state` is its
  * state. The consumer has `concurrency` slots for deliveries.
  *
  * | state | means | leads to | when |
  * | --- | --- | --- | --- |
- * | `waiting` | `#accept` has the delivery. It waits in the `Pacer`, or among the `CrashSuspects` | `running` | The wait is over (`#deliver`). |
+ * | `waiting` | `#acceptMessage` has the delivery. It waits in the `Pacer`, or among the `CrashSuspects` | `running` | The wait is over (`#deliver`). |
  * | | | `succeeded` | At once, if it repeats a delivery that is `succeeded`, or whose position is in `#lateSuccesses`. |
- * | | | `returning` | The consumer takes no more, or the reservation may have expired (`#release`). It is unreadable, or past its last attempt (`#deadLetter`). |
- * | `running` | `begin` is reported, and then the handler runs | `succeeded` | The handler returns no verdict (`#succeed`). |
- * | | | `returning` | The handler throws, or asks for a retry or a dead letter (`#storeOutcome`). The consumer closes (`#release`), and ignores the handler's result. |
+ * | | | `returning` | The consumer takes no more, or the reservation may have expired (`#releaseMessage`). It is unreadable, or past its last attempt (`#deadLetter`). |
+ * | `running` | `begin` is reported, and then the handler runs | `succeeded` | The handler returns no verdict (`#completeMessage`). |
+ * | | | `returning` | The handler throws, or asks for a retry or a dead letter (`#storeOutcome`). The consumer closes (`#releaseMessage`), and ignores the handler's result. |
  * | `succeeded` | The acknowledgement is on its way. With `pipelined`, `#pendingAckCount` counts it, and its slot is free | not held | The broker has taken it, or a request fails after `#cancelHandlersController` (`#reportAndRemove`). |
  * | `returning` | A release, a retry or a dead letter is on its way. After a failed retry or dead letter, it is also in `#refusals` | not held | The broker has taken it, or a request fails after `#cancelHandlersController`. If the broker refuses a retry or a dead letter for another reason than an outage, the delivery is released as soon as `#stopTakingController` is aborted (`#storeOutcome`). |
  *
@@ -29,8 +29,8 @@
  * | --- | --- | --- | --- | --- |
  * | taking | none of those below | in the constructor | `#run` fills the free slots. After a failed `take`, it sets `#problem`, pauses and tries again. | at `drain` or disposal |
  * | retired | `#isRetired` | in `drain`, after the driver's `retire`, if there is no queue or `retiresFromQueue` is set | `#run` takes what is left. | when nothing is left or held, `take` fails, or the signal of `drain` aborts |
- * | draining | `#stopTakingController` is aborted | in `drain` | Waiting deliveries are released, and running ones go on. | when `#held` is empty, or the signal of `drain` aborts |
- * | closing | `#closing` is set; `#stopTakingController` and `#cancelHandlersController` are aborted | after draining, or at disposal | The handlers' signal is aborted, and waiting and running deliveries are released (`#releaseAllAndLeave`). | when `#held` is empty and `ended` has returned, or after `CLOSE_TIMEOUT` |
+ * | draining | `#stopTakingController` is aborted | in `drain` | Waiting deliveries are released, and running ones go on. | when `#heldMessages` is empty, or the signal of `drain` aborts |
+ * | closing | `#pendingClose` is set; `#stopTakingController` and `#cancelHandlersController` are aborted | after draining, or at disposal | The handlers' signal is aborted, and waiting and running deliveries are released (`#releaseAllAndLeave`). | when `#heldMessages` is empty and `ended` has returned, or after `CLOSE_TIMEOUT` |
  * | closed | `#closed` is resolved | after closing | Reservations are no longer renewed. | never |
  *
  * @module
@@ -159,14 +159,14 @@ interface HeldMessage {
 export class Consumer implements Subscription {
   readonly #options: ConsumerOptions;
   readonly #logFields: { readonly topic: string; readonly queue: string | undefined };
-  readonly #retry: RetryPolicy;
+  readonly #retryPolicy: RetryPolicy;
   readonly #pacer: Pacer;
   readonly #renewals: Renewals | undefined;
   /** Aborted when no more messages may be taken. */
   readonly #stopTakingController = new AbortController();
   /** Aborted when running handlers must be canceled. */
   readonly #cancelHandlersController = new AbortController();
-  readonly #held = new LinkedList<HeldMessage>();
+  readonly #heldMessages = new LinkedList<HeldMessage>();
   /**
    * Positions of messages whose handlers succeeded after their reservations may have expired. The broker may redeliver
    * these messages.
@@ -185,15 +185,15 @@ export class Consumer implements Subscription {
   #nextChange: PromiseWithResolvers<void> | undefined;
   #isRetired = false;
   #problem: Error | undefined;
-  #closing: Promise<void> | undefined;
+  #pendingClose: Promise<void> | undefined;
 
   constructor(options: ConsumerOptions) {
     const { topic, subscribe, renew, lease = DEFAULT_BROKER_LEASE, system: { clock, platform }, log } =
       options;
     const logFields = this.#logFields = { topic, queue: subscribe.queue };
-    const held = (): Reserved[] => this.#held.values().map(({ reserved }) => reserved);
+    const held = (): Reserved[] => this.#heldMessages.values().map(({ reserved }) => reserved);
     this.#options = options;
-    this.#retry = retryPolicyOf(subscribe.retry, options.retry ?? STORED_RETRY);
+    this.#retryPolicy = retryPolicyOf(subscribe.retry, options.retry ?? STORED_RETRY);
     this.#pacer = new Pacer({ clock, platform, budget: lease / 5 });
     this.#renewals = renew && new Renewals({ renew, held, lease, clock, log, about: logFields });
     this.#refusals = new Refusals(() => clock.now());
@@ -215,8 +215,10 @@ export class Consumer implements Subscription {
       await untilAborted(this.#retire(), signal).catch(ignore);
     }
     this.#stopTaking();
-    for (const held of this.#held.values()) if (held.state === "waiting") void this.#release(held);
-    while (this.#held.size > 0 && !signal?.aborted) {
+    for (const held of this.#heldMessages.values()) {
+      if (held.state === "waiting") void this.#releaseMessage(held);
+    }
+    while (this.#heldMessages.size > 0 && !signal?.aborted) {
       await untilAborted(this.#waitForChange(), signal).catch(ignore);
     }
     await this.#close();
@@ -239,7 +241,7 @@ export class Consumer implements Subscription {
   }
 
   #close(): Promise<void> {
-    return this.#closing ??= (async () => {
+    return this.#pendingClose ??= (async () => {
       const { topic, system: { clock }, log } = this.#options;
       const timedOut = Promise.withResolvers<boolean>();
       const timer = clock.after(CLOSE_TIMEOUT, () => timedOut.resolve(true));
@@ -266,10 +268,10 @@ export class Consumer implements Subscription {
     await this.#takeLoop;
     // Release the messages of running handlers too, because the handlers may never finish. If a handler does finish,
     // its event is delivered twice, which is better than losing the event.
-    for (const held of this.#held.values()) {
-      if (held.state === "waiting" || held.state === "running") void this.#release(held);
+    for (const held of this.#heldMessages.values()) {
+      if (held.state === "waiting" || held.state === "running") void this.#releaseMessage(held);
     }
-    while (this.#held.size > 0) await this.#waitForChange();
+    while (this.#heldMessages.size > 0) await this.#waitForChange();
     this.#renewals?.stop();
     await this.#options.ended?.();
   }
@@ -285,7 +287,7 @@ export class Consumer implements Subscription {
 
   /** Number of held messages that occupy a concurrency slot. */
   get #activeCount(): number {
-    return this.#held.size - this.#refusals.aside;
+    return this.#heldMessages.size - this.#refusals.aside;
   }
 
   async #run(): Promise<void> {
@@ -304,12 +306,12 @@ export class Consumer implements Subscription {
         continue;
       }
       try {
-        const taken = await take(freeSlots, signal);
+        const takenMessages = await take(freeSlots, signal);
         if (failureCount > 0 && !signal.aborted) log.info("events are received again", this.#logFields);
         failureCount = 0;
         this.#problem = undefined;
-        for (const reserved of taken) this.#accept(reserved);
-        if (!isRetired || taken.length > 0) continue;
+        for (const reserved of takenMessages) this.#acceptMessage(reserved);
+        if (!isRetired || takenMessages.length > 0) continue;
         // Stop only if no message is held, because a held message may block the next message with the same key.
         if (activeCount === 0) return;
         if (this.#activeCount === activeCount && !signal.aborted) await this.#waitForChange();
@@ -324,22 +326,24 @@ export class Consumer implements Subscription {
     }
   }
 
-  #accept(reserved: Reserved): void {
+  #acceptMessage(reserved: Reserved): void {
     const { attempt, position, begin } = reserved;
-    const lapses = this.#renewals?.lapses ?? 0;
+    const lapseCount = this.#renewals?.lapses ?? 0;
     const duplicate = attempt > 1 && position !== undefined
-      ? this.#held.values().find((held) => held.reserved.position === position && held.state !== "returning")
+      ? this.#heldMessages.values().find((held) =>
+        held.reserved.position === position && held.state !== "returning"
+      )
       : undefined;
     if (duplicate !== undefined && duplicate.state !== "succeeded") {
-      return void Object.assign(duplicate, { reserved, lapses });
+      return void Object.assign(duplicate, { reserved, lapses: lapseCount });
     }
-    const held: HeldMessage = { reserved, state: "waiting", lapses };
-    if (this.#held.size === 0) this.#renewals?.markHoldingStarted();
-    held.link = this.#held.add(held);
+    const held: HeldMessage = { reserved, state: "waiting", lapses: lapseCount };
+    if (this.#heldMessages.size === 0) this.#renewals?.markHoldingStarted();
+    held.link = this.#heldMessages.add(held);
     if (duplicate !== undefined || (attempt > 1 && this.#lateSuccesses.delete(position!))) {
-      return void this.#succeed(held);
+      return void this.#completeMessage(held);
     }
-    const { attempts } = this.#retry;
+    const { attempts } = this.#retryPolicy;
     if (begin === undefined || attempt < Math.min(FIRST_SUSPECT_ATTEMPT, attempts) || attempt > attempts) {
       return this.#pacer.add(() => void this.#deliver(held));
     }
@@ -355,16 +359,16 @@ export class Consumer implements Subscription {
     // Release the message if its reservation may have expired: another consumer may already have handled this message,
     // and later messages with the same key.
     if (this.#stopTakingController.signal.aborted || this.#mayHaveExpired(held)) {
-      return await this.#release(held);
+      return await this.#releaseMessage(held);
     }
     const { handle, system } = this.#options;
     const { topic, message, attempt, unreadable, begin } = held.reserved;
     if (unreadable !== undefined) return await this.#deadLetter(held, unreadable);
-    if (attempt > this.#retry.attempts) {
+    if (attempt > this.#retryPolicy.attempts) {
       return await this.#deadLetter(held, UNKNOWN_RESULT_REASON);
     }
     held.state = "running";
-    if (begin !== undefined) await this.#report(begin);
+    if (begin !== undefined) await this.#reportToBroker(begin);
     if (held.state !== "running") return;
     let verdict: ReturnType<typeof verdictOf> | { readonly failure: string };
     try {
@@ -377,13 +381,13 @@ export class Consumer implements Subscription {
     // Ignore the result if the subscription was closed meanwhile: closing has already released the message.
     if (held.state !== "running") return;
     this.#renewals?.catchUp();
-    if (verdict === undefined) return await this.#succeed(held);
+    if (verdict === undefined) return await this.#completeMessage(held);
     if ("deadLetter" in verdict) return await this.#deadLetter(held, verdict.deadLetter);
     if (isPostponement(verdict) && held.reserved.postpone !== undefined) {
       const delay = Math.min(MAX_DELAY, Math.max(1, Math.ceil(verdict.retry)));
       return await this.#storeOutcome(held, "retry", () => held.reserved.postpone!(delay));
     }
-    if (attempt >= this.#retry.attempts) {
+    if (attempt >= this.#retryPolicy.attempts) {
       return await this.#deadLetter(
         held,
         "failure" in verdict ? verdict.failure : "the handler asked for another delivery",
@@ -391,7 +395,7 @@ export class Consumer implements Subscription {
     }
     const delay = "retry" in verdict
       ? Math.min(MAX_DELAY, Math.max(0, verdict.retry))
-      : retryDelay(this.#retry, attempt, system.random.next());
+      : retryDelay(this.#retryPolicy, attempt, system.random.next());
     await this.#storeOutcome(held, "retry", () => held.reserved.retry(delay));
   }
 
@@ -399,7 +403,7 @@ export class Consumer implements Subscription {
     return lapses !== (this.#renewals?.lapses ?? 0);
   }
 
-  #succeed(held: HeldMessage): Promise<void> {
+  #completeMessage(held: HeldMessage): Promise<void> {
     const { position } = held.reserved;
     if (position !== undefined && this.#mayHaveExpired(held)) {
       this.#lateSuccesses.add(position);
@@ -415,31 +419,37 @@ export class Consumer implements Subscription {
   }
 
   async #sendPipelinedAck(held: HeldMessage): Promise<void> {
-    const done = held.reserved.done();
+    const pendingAck = held.reserved.done();
     this.#pendingAckCount++;
     this.#wake();
     try {
-      await done;
+      await pendingAck;
     } finally {
       this.#pendingAckCount--;
     }
   }
 
-  #release(held: HeldMessage): Promise<void> {
-    const begun = held.state === "running" && !MESSAGES_AWAITING_FORWARD.has(held.reserved.message);
-    return this.#reportAndRemove(held, "returning", () => held.reserved.release({ begun }));
+  #releaseMessage(held: HeldMessage): Promise<void> {
+    const hasBegun = held.state === "running" && !MESSAGES_AWAITING_FORWARD.has(held.reserved.message);
+    return this.#reportAndRemove(held, "returning", () => held.reserved.release({ begun: hasBegun }));
   }
 
   #deadLetter(held: HeldMessage, rawReason: string): Promise<void> {
     const { log, buried } = this.#options;
     const reserved: InternalReserved = held.reserved;
     const { message, attempt } = reserved;
-    const attempts = Math.min(attempt, this.#retry.attempts);
+    const attemptCount = Math.min(attempt, this.#retryPolicy.attempts);
     const reason = redactError(rawReason).slice(0, MAX_REASON_LENGTH).toWellFormed();
-    const logFields = { ...this.#logFields, id: message.id, attempts, reason, trace: traceOfEvent(message) };
+    const logFields = {
+      ...this.#logFields,
+      id: message.id,
+      attempts: attemptCount,
+      reason,
+      trace: traceOfEvent(message),
+    };
     return this.#storeOutcome(held, "dead letter", async () => {
       try {
-        await reserved.giveUp(reason, attempts);
+        await reserved.giveUp(reason, attemptCount);
       } catch (error) {
         const canWait = this.#refusals.hasRoomFor(held) && !(error instanceof ImpossibleLetter);
         if (isOutage(error) || canWait) throw error;
@@ -491,14 +501,14 @@ export class Consumer implements Subscription {
         if (signal.aborted) {
           // Release the message without counting the attempt. Otherwise the next consumer could store the dead letter
           // without the real reason.
-          if (!isOutage(error)) await this.#report(() => reserved.release({ begun: false }), signal);
+          if (!isOutage(error)) await this.#reportToBroker(() => reserved.release({ begun: false }), signal);
           break;
         }
         await this.#backOff(failureCount, signal, isOutage(error) ? OUTAGE_BACKOFF : REFUSAL_BACKOFF);
       }
     }
     this.#refusals.delete(held);
-    this.#held.delete(held.link!);
+    this.#heldMessages.delete(held.link!);
     this.#wake();
   }
 
@@ -508,8 +518,8 @@ export class Consumer implements Subscription {
     sendReport: () => Promise<void> | void,
   ): Promise<void> {
     held.state = state;
-    await this.#report(sendReport);
-    this.#held.delete(held.link!);
+    await this.#reportToBroker(sendReport);
+    this.#heldMessages.delete(held.link!);
     this.#wake();
   }
 
@@ -517,7 +527,7 @@ export class Consumer implements Subscription {
    * Repeats a report to the broker until the report succeeds, so that a temporary failure, such as a full disk, does
    * not cause a handled message to be redelivered.
    */
-  async #report(
+  async #reportToBroker(
     sendReport: () => Promise<void> | void,
     signal: AbortSignal = this.#cancelHandlersController.signal,
   ): Promise<void> {

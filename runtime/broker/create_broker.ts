@@ -108,11 +108,11 @@ class DriverBroker implements Broker {
   readonly #scheduler: Scheduler | undefined;
   readonly #subscriptions = new Set<Subscription>();
   readonly #sequences = new WeakMap<object, PublishSequence>();
-  readonly #closed = new AbortController();
+  readonly #closeController = new AbortController();
   #listenerCount = 0;
   #publishingCount = 0;
   #onAllPublished: (() => void) | undefined;
-  #flushed: Promise<void> | undefined;
+  #pendingFlush: Promise<void> | undefined;
 
   constructor(driver: BrokerDriver, context: BrokerContext) {
     const { system: { clock }, log = SILENT } = context;
@@ -135,7 +135,7 @@ class DriverBroker implements Broker {
       this.storedId = () => this.#runIfOpen("storedId", () => driver.storedId!());
     }
     if (schedule === undefined) return;
-    this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closed.signal });
+    this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closeController.signal });
     this.scheduled = () => this.#runIfOpen("scheduled", () => schedule.list());
     if (schedule.findScheduled !== undefined) {
       this.findScheduled = (query) => this.#runIfOpen("findScheduled", () => schedule.findScheduled!(query));
@@ -164,12 +164,12 @@ class DriverBroker implements Broker {
         `the message for "${topic}" has ${message.body.length} bytes: at most ${maxMessage} are taken (limits.maxMessage)`,
       );
     }
-    const accepted = at === undefined
+    const pendingPublish = at === undefined
       ? this.#publishNow(topic, message, options)
       : this.#publishAt(topic, message, { ...options, at });
     this.#publishingCount++;
     try {
-      return { id: message.id, accepted: await accepted };
+      return { id: message.id, accepted: await pendingPublish };
     } finally {
       if (--this.#publishingCount === 0) this.#onAllPublished?.();
     }
@@ -218,11 +218,13 @@ class DriverBroker implements Broker {
   async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     this.#checkTopicAndOpen("read", topic);
     if (options.follow && !isInspectOnly(options)) this.#scheduler?.start();
-    const closed = this.#closed.signal;
-    const signal = options.signal === undefined ? closed : AbortSignal.any([options.signal, closed]);
-    for await (const stored of this.#driver.read!(topic, { ...options, signal })) {
+    const closeSignal = this.#closeController.signal;
+    const signal = options.signal === undefined
+      ? closeSignal
+      : AbortSignal.any([options.signal, closeSignal]);
+    for await (const storedMessage of this.#driver.read!(topic, { ...options, signal })) {
       if (signal.aborted) return;
-      yield stored;
+      yield storedMessage;
     }
   }
 
@@ -251,34 +253,34 @@ class DriverBroker implements Broker {
     checkSubscribe(this, { ...options, topic });
     this.#checkTopicAndOpen("subscribe", topic);
     const { queue, from = "new", concurrency = DEFAULT_CONCURRENCY } = options;
-    const join: InternalJoinOptions = {
+    const joinOptions: InternalJoinOptions = {
       queue,
       from,
       concurrency,
       ...options.from === "new" && { asksForNew: true },
     };
-    const request = { topic, handle, subscribe: options, join };
+    const request = { topic, handle, subscribe: options, join: joinOptions };
     const driver = this.#driver;
     const subscription =
-      await ("listen" in driver ? this.#listen(driver, request) : this.#join(driver, request));
+      await ("listen" in driver ? this.#listen(driver, request) : this.#joinQueue(driver, request));
     this.#subscriptions.add(subscription);
     void subscription.closed.then(() => this.#subscriptions.delete(subscription));
-    if (this.#closed.signal.aborted) await subscription[Symbol.asyncDispose]();
+    if (this.#closeController.signal.aborted) await subscription[Symbol.asyncDispose]();
     this.#assertOpen("subscribe");
     this.#scheduler?.start();
     return subscription;
   }
 
-  async #join(
+  async #joinQueue(
     driver: QueueDriver,
     { topic, handle, subscribe, join }: SubscribeRequest,
   ): Promise<Subscription> {
     const { system, retry } = this.#context;
     const log = this.#log;
-    const member = await driver.join(topic, join);
-    const ended = async (): Promise<void> => {
+    const queueMember = await driver.join(topic, join);
+    const leaveQueue = async (): Promise<void> => {
       try {
-        const events = await member.leave();
+        const events = await queueMember.leave();
         if (!events) return;
         log.warn(
           "events were not handled before their subscription ended; it has no queue that could keep them",
@@ -298,15 +300,15 @@ class DriverBroker implements Broker {
       system,
       log,
       retry: { ...STORED_RETRY, ...retry },
-      lease: member.lease,
-      retiresFromQueue: member.retiresFromQueue,
-      pipelined: member.pipelined,
-      take: (count, signal) => member.take(count, signal),
-      warnings: () => member.warnings,
-      ...(member.renew && { renew: member.renew.bind(member) }),
-      ...(member.retire && { retire: member.retire.bind(member) }),
+      lease: queueMember.lease,
+      retiresFromQueue: queueMember.retiresFromQueue,
+      pipelined: queueMember.pipelined,
+      take: (count, signal) => queueMember.take(count, signal),
+      warnings: () => queueMember.warnings,
+      ...(queueMember.renew && { renew: queueMember.renew.bind(queueMember) }),
+      ...(queueMember.retire && { retire: queueMember.retire.bind(queueMember) }),
       buried: () => void (this.deadLetters instanceof StoredDeadLetters && this.deadLetters.total++),
-      ended,
+      ended: leaveQueue,
     });
   }
 
@@ -315,11 +317,11 @@ class DriverBroker implements Broker {
     { topic, handle, subscribe, join }: SubscribeRequest,
   ): Promise<Subscription> {
     // Remember the topic of each message: in a subscription to a pattern, the messages have different topics.
-    const topics = new WeakMap<Message, string>();
+    const topicsByMessage = new WeakMap<Message, string>();
     const inbox = new Inbox({
       id: `${++this.#listenerCount}`,
       topic,
-      handle: (delivery) => handle({ ...delivery, topic: topics.get(delivery.message)! }),
+      handle: (delivery) => handle({ ...delivery, topic: topicsByMessage.get(delivery.message)! }),
       subscribe,
       policy: this.#policy,
       system: this.#context.system,
@@ -329,11 +331,11 @@ class DriverBroker implements Broker {
     const listener = await driver.listen(topic, {
       ...join,
       deliver: (topic, message) => {
-        topics.set(message, topic);
+        topicsByMessage.set(message, topic);
         if (!inbox.offer(message)) inbox.missed();
       },
     });
-    let leaving: Promise<void> | undefined;
+    let pendingLeave: Promise<void> | undefined;
     return {
       closed: inbox.closed,
       get problem(): Error | undefined {
@@ -342,16 +344,16 @@ class DriverBroker implements Broker {
       get backlog(): Inbox["backlog"] {
         return inbox.backlog;
       },
-      drain: (signal) => (leaving ??= listener.leave()).finally(() => inbox.drain(signal)),
-      [Symbol.asyncDispose]: () => (leaving ??= listener.leave()).finally(() => inbox.close()),
+      drain: (signal) => (pendingLeave ??= listener.leave()).finally(() => inbox.drain(signal)),
+      [Symbol.asyncDispose]: () => (pendingLeave ??= listener.leave()).finally(() => inbox.close()),
     };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed.abort();
-    this.#flushed ??= this.#flush();
+    this.#closeController.abort();
+    this.#pendingFlush ??= this.#flush();
     await Promise.all([...this.#subscriptions].map((subscription) => subscription[Symbol.asyncDispose]()));
-    await this.#flushed;
+    await this.#pendingFlush;
     await this.#driver[Symbol.asyncDispose]();
   }
 
@@ -376,7 +378,7 @@ class DriverBroker implements Broker {
   }
 
   #assertOpen(operation: string): void {
-    if (!this.#closed.signal.aborted) return;
+    if (!this.#closeController.signal.aborted) return;
     throw new MuonError(
       "failed_precondition",
       `The ${this.name} broker is closed: ${operation} cannot be done`,

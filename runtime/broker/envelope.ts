@@ -36,16 +36,16 @@ export function encodeMessage(
   message: Message,
   { attempt, tried }: History = NEW,
 ): Uint8Array {
-  const header: Record<string, string> = {};
+  const headers: Record<string, string> = {};
   for (const [name, value] of Object.entries(message.header)) {
-    if (!RESERVED_HEADERS.has(name.toLowerCase())) header[name] = value;
+    if (!RESERVED_HEADERS.has(name.toLowerCase())) headers[name] = value;
   }
-  if (message.key !== undefined) header[MESSAGE_KEY_HEADER] = message.key;
-  header["Micro-Topic"] = topic;
-  header["Micro-Id"] = message.id;
-  if (attempt > 1) header[ATTEMPT_HEADER] = `${attempt}`;
-  if (tried.length > 0) header[TRIED_HEADER] = tried.join(" ");
-  return utf8(JSON.stringify({ Header: header, Body: toBase64(message.body) }));
+  if (message.key !== undefined) headers[MESSAGE_KEY_HEADER] = message.key;
+  headers["Micro-Topic"] = topic;
+  headers["Micro-Id"] = message.id;
+  if (attempt > 1) headers[ATTEMPT_HEADER] = `${attempt}`;
+  if (tried.length > 0) headers[TRIED_HEADER] = tried.join(" ");
+  return utf8(JSON.stringify({ Header: headers, Body: toBase64(message.body) }));
 }
 
 /** A decoded delivery. */
@@ -75,7 +75,7 @@ export function decodeMessage(body: Uint8Array): DecodedDelivery {
   if (typeof parsed !== "object" || parsed === null) throw unreadableError("it is not a JSON object");
   const { Header, Body } = parsed as { Header?: unknown; Body?: unknown };
   const receivedHeaders = headersOf(Header);
-  const header: Record<string, string> = {};
+  const headers: Record<string, string> = {};
   let id = "";
   let { attempt, tried } = NEW;
   for (const name of Object.keys(receivedHeaders)) {
@@ -86,13 +86,13 @@ export function decodeMessage(body: Uint8Array): DecodedDelivery {
     const key = name.toLowerCase();
     if (key === "muon-attempt") attempt = /^[1-9]\d{0,5}$/.test(value) ? Number(value) : 1;
     else if (key === "muon-tried") tried = value.split(" ").filter((subscriptionId) => subscriptionId !== "");
-    else if (name !== "__proto__" && name !== MESSAGE_KEY_HEADER) header[name] = value;
+    else if (name !== "__proto__" && name !== MESSAGE_KEY_HEADER) headers[name] = value;
     if (key === "micro-id") id = value;
   }
   const keyField = receivedHeaders[MESSAGE_KEY_HEADER] === undefined
     ? {}
     : { key: receivedHeaders[MESSAGE_KEY_HEADER] as string };
-  return { message: { id, header, body: bodyOf(Body), ...keyField }, history: { attempt, tried } };
+  return { message: { id, header: headers, body: bodyOf(Body), ...keyField }, history: { attempt, tried } };
 }
 
 function headersOf(value: unknown): Readonly<Record<string, unknown>> {

@@ -53,6 +53,6 @@ export const LETTER_KEYS: WeakMap<DeadLetter, string> = new WeakMap();
 
 /** Returns a time before which a message cannot have been handled, in ms since the epoch; `undefined` if unknown. */
 export function notBeforeOf({ header }: Pick<Message, "header">): number | undefined {
-  const time = /^\d{1,15}(?=\/)/.exec(header[OCCURRENCE_HEADER] ?? "");
-  return time === null ? undefined : Number(time[0]);
+  const timeMatch = /^\d{1,15}(?=\/)/.exec(header[OCCURRENCE_HEADER] ?? "");
+  return timeMatch === null ? undefined : Number(timeMatch[0]);
 }

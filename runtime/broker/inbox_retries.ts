@@ -28,7 +28,7 @@ export class CrowdedRetries<T> {
   readonly entries: T[] = [];
   readonly #clock: Clock;
   readonly #deliver: (entry: T) => void;
-  #running: T | undefined;
+  #runningEntry: T | undefined;
   #timer: Timer | undefined;
 
   constructor(clock: Clock, deliver: (entry: T) => void) {
@@ -38,7 +38,7 @@ export class CrowdedRetries<T> {
 
   /** Call this method when the delivery of an entry has ended. */
   ended(entry: T): void {
-    if (entry === this.#running) this.#running = undefined;
+    if (entry === this.#runningEntry) this.#runningEntry = undefined;
   }
 
   /**
@@ -46,7 +46,7 @@ export class CrowdedRetries<T> {
    * delivers the retry after the maximum wait.
    */
   next({ hasBacklog }: { readonly hasBacklog: boolean }): void {
-    if (!hasBacklog && this.#running === undefined) return this.#deliverNext();
+    if (!hasBacklog && this.#runningEntry === undefined) return this.#deliverNext();
     this.#timer ??= this.#clock.after(MAX_RETRY_WAIT, () => this.#deliverNext(), { background: false });
   }
 
@@ -60,7 +60,7 @@ export class CrowdedRetries<T> {
   #deliverNext(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#running = this.entries.shift();
-    if (this.#running !== undefined) this.#deliver(this.#running);
+    this.#runningEntry = this.entries.shift();
+    if (this.#runningEntry !== undefined) this.#deliver(this.#runningEntry);
   }
 }

@@ -38,7 +38,7 @@ export class InboxWarnings {
   readonly #options: InboxWarningsOptions;
   #checkTimer: Timer | undefined;
   /** Counts the events that were lost because the inbox was full: in total, and since the last warning. */
-  #missed = { total: 0, since: 0, nextWarning: -Infinity };
+  #lostEventStats = { total: 0, since: 0, nextWarning: -Infinity };
 
   constructor(options: InboxWarningsOptions) {
     this.#options = options;
@@ -46,14 +46,14 @@ export class InboxWarnings {
 
   /** Counts a lost event. */
   missed(): void {
-    this.#missed.total++;
-    this.#missed.since++;
-    if (this.#options.clock.now() >= this.#missed.nextWarning) this.#logMissed();
+    this.#lostEventStats.total++;
+    this.#lostEventStats.since++;
+    if (this.#options.clock.now() >= this.#lostEventStats.nextWarning) this.#logMissed();
   }
 
   /** Call this method while events are waiting. It starts the periodic check for busy handlers. */
   waiting(): void {
-    this.#checkTimer ??= this.#watch();
+    this.#checkTimer ??= this.#watchForStall();
   }
 
   /** Logs the lost events that are not logged yet. */
@@ -64,14 +64,14 @@ export class InboxWarnings {
 
   #logMissed(): void {
     const { topic, queue, log, clock } = this.#options;
-    const { since: events, total } = this.#missed;
+    const { since: events, total } = this.#lostEventStats;
     if (events === 0) return;
-    this.#missed = { total, since: 0, nextWarning: clock.now() + LOST_WARNING_INTERVAL };
+    this.#lostEventStats = { total, since: 0, nextWarning: clock.now() + LOST_WARNING_INTERVAL };
     log.warn("events lost: their subscriber is too slow and has no room", { topic, queue, events, total });
   }
 
   /** Logs a warning if events wait and no handler finishes, or if events have waited for long. */
-  #watch(waitingSince = this.#options.clock.now(), lastLoggedAt = -Infinity): Timer {
+  #watchForStall(waitingSince = this.#options.clock.now(), lastLoggedAt = -Infinity): Timer {
     const { topic, queue, log, clock, counts } = this.#options;
     const endedBefore = counts().ended;
     return clock.after(CHECK_INTERVAL, () => {
@@ -90,7 +90,7 @@ export class InboxWarnings {
           ms: Math.round(now - waitingSince),
         });
       }
-      this.#checkTimer = this.#watch(waitingSince, lastLoggedAt);
+      this.#checkTimer = this.#watchForStall(waitingSince, lastLoggedAt);
     });
   }
 }

@@ -19,7 +19,7 @@ interface DelayedEntry extends ScheduledMessage {
 export class MemorySchedule {
   readonly #publish: (topic: string, message: Message) => void;
   /** The delayed messages, by topic and then by message id. */
-  readonly #topics = new Map<string, Map<string, DelayedEntry>>();
+  readonly #entriesByTopic = new Map<string, Map<string, DelayedEntry>>();
   #brokerCount = 0;
 
   /** @param publish Publishes a message. Throws if all subscribers are full. */
@@ -41,23 +41,25 @@ export class MemorySchedule {
   /** Unregisters a broker that has closed. When the last broker closes, all timers are canceled. */
   detach(): void {
     if (--this.#brokerCount > 0) return;
-    for (const messages of this.#topics.values()) for (const { timer } of messages.values()) timer?.cancel();
+    for (const messages of this.#entriesByTopic.values()) {
+      for (const { timer } of messages.values()) timer?.cancel();
+    }
   }
 
   /** Stores a message until `at`. It replaces a message with the same topic and id. */
   add(topic: string, message: Message, { at, clock }: { readonly at: number; readonly clock: Clock }): void {
     this.cancel(topic, message.id);
     const entry: DelayedEntry = { topic, message, at };
-    this.#topics.set(topic, (this.#topics.get(topic) ?? new Map()).set(message.id, entry));
-    const wait = (ms: number): void =>
+    this.#entriesByTopic.set(topic, (this.#entriesByTopic.get(topic) ?? new Map()).set(message.id, entry));
+    const startTimer = (ms: number): void =>
       void (entry.timer = clock.after(Math.min(MAX_DELAY, ms), publishIfDue));
     const publishIfDue = (): void => {
-      if (clock.wall() < at) return wait(Math.ceil(at - clock.wall()));
+      if (clock.wall() < at) return startTimer(Math.ceil(at - clock.wall()));
       try {
         this.#publish(topic, message);
         this.cancel(topic, message.id);
       } catch {
-        wait(FULL_RETRY_DELAY);
+        startTimer(FULL_RETRY_DELAY);
       }
     };
     publishIfDue();
@@ -65,30 +67,30 @@ export class MemorySchedule {
 
   /** Deletes a message. Returns whether the message existed. */
   cancel(topic: string, id: string): boolean {
-    const messages = this.#topics.get(topic);
+    const messages = this.#entriesByTopic.get(topic);
     messages?.get(id)?.timer?.cancel();
-    const existed = messages?.delete(id) ?? false;
-    if (messages?.size === 0) this.#topics.delete(topic);
-    return existed;
+    const wasScheduled = messages?.delete(id) ?? false;
+    if (messages?.size === 0) this.#entriesByTopic.delete(topic);
+    return wasScheduled;
   }
 
   /** Makes a message due now. Returns whether the message existed. */
   deliverNow(topic: string, id: string, clock: Clock): boolean {
-    const entry = this.#topics.get(topic)?.get(id);
+    const entry = this.#entriesByTopic.get(topic)?.get(id);
     if (entry !== undefined) this.add(topic, entry.message, { at: clock.wall(), clock });
     return entry !== undefined;
   }
 
   /** Returns the messages of all topics. */
   *messages(): Generator<ScheduledMessage, void> {
-    for (const messages of this.#topics.values()) {
+    for (const messages of this.#entriesByTopic.values()) {
       for (const { topic, message, at } of messages.values()) yield { topic, message, at };
     }
   }
 
   /** For each topic with delayed messages, their number and the earliest due time. */
   get states(): readonly ScheduledState[] {
-    return Array.from(this.#topics, ([topic, messages]) => ({
+    return Array.from(this.#entriesByTopic, ([topic, messages]) => ({
       topic,
       count: messages.size,
       next: [...messages.values()].reduce((first, { at }) => Math.min(first, at), Infinity),

@@ -86,17 +86,17 @@ export interface WriteOptions {
 
 /** Returns the headers and the body to send. */
 export function writeNative(topic: string, message: Message, options: WriteOptions = {}): NativeMessage {
-  const header: Record<string, string> = {};
+  const headers: Record<string, string> = {};
   for (const name of Object.keys(message.header)) {
-    if (!RESERVED_HEADER_NAME.test(name)) header[name] = message.header[name]!;
+    if (!RESERVED_HEADER_NAME.test(name)) headers[name] = message.header[name]!;
   }
-  if (message.key !== undefined && !options.hasKeys) header[MESSAGE_KEY_HEADER] = message.key;
+  if (message.key !== undefined && !options.hasKeys) headers[MESSAGE_KEY_HEADER] = message.key;
   if (options.format === "micro") {
-    return { header: {}, body: encodeMessage(topic, { ...message, header, key: undefined }) };
+    return { header: {}, body: encodeMessage(topic, { ...message, header: headers, key: undefined }) };
   }
-  header["Micro-Topic"] = topic;
-  header["Micro-Id"] = message.id;
-  return { header, body: message.body };
+  headers["Micro-Topic"] = topic;
+  headers["Micro-Id"] = message.id;
+  return { header: headers, body: message.body };
 }
 
 /**
@@ -106,8 +106,8 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
 export function readNative(topic: string, received: ReceivedNativeMessage): Message {
   const { header: receivedHeaders, body, key: wrappedKey } = received.envelope === "external"
     ? readExternal(topic, received)
-    : unwrap(received);
-  const header: Record<string, string> = {};
+    : unwrapGoMicroEnvelope(received);
+  const headers: Record<string, string> = {};
   let key = received.key ?? wrappedKey;
   let id = "";
   let hasContentType = false;
@@ -115,29 +115,29 @@ export function readNative(topic: string, received: ReceivedNativeMessage): Mess
     const value = receivedHeaders[name]!;
     const lowerCaseName = name.toLowerCase();
     if (lowerCaseName === "muon-key") key ??= value;
-    else if (name !== "__proto__") header[name] = value;
+    else if (name !== "__proto__") headers[name] = value;
     if (lowerCaseName === "micro-id") id = value;
     else if (lowerCaseName === "content-type") hasContentType = true;
   }
-  if (!hasContentType) header["Content-Type"] = "application/json";
-  header["Micro-Topic"] ??= topic;
-  if (received.tombstone) header[TOMBSTONE_HEADER] = "true";
-  if (id === "" && received.occurrence !== undefined) header[OCCURRENCE_HEADER] = received.occurrence;
+  if (!hasContentType) headers["Content-Type"] = "application/json";
+  headers["Micro-Topic"] ??= topic;
+  if (received.tombstone) headers[TOMBSTONE_HEADER] = "true";
+  if (id === "" && received.occurrence !== undefined) headers[OCCURRENCE_HEADER] = received.occurrence;
   id ||= received.id || fnv1a64(utf8(JSON.stringify([topic, key, body.length]))) + fnv1a64(body);
-  return key === undefined ? { id, header, body } : { id, header, body, key };
+  return key === undefined ? { id, header: headers, body } : { id, header: headers, body, key };
 }
 
 function readExternal(topic: string, received: ReceivedNativeMessage): ReceivedNativeMessage {
-  const header = withoutCopiedHeaders(topic, received.header);
-  if (received.time !== undefined) header[TIME_HEADER] = String(received.time);
-  return { header, body: received.body };
+  const headers = withoutCopiedHeaders(topic, received.header);
+  if (received.time !== undefined) headers[TIME_HEADER] = String(received.time);
+  return { header: headers, body: received.body };
 }
 
 /**
  * Unwraps Go Micro's envelope, if the body is one. An ordinary event may look like an envelope, so a body is left
  * unchanged if the message has a native `Micro-Topic` header, or if the body has fields besides `Header` and `Body`.
  */
-function unwrap(received: ReceivedNativeMessage): ReceivedNativeMessage {
+function unwrapGoMicroEnvelope(received: ReceivedNativeMessage): ReceivedNativeMessage {
   const { header, body } = received;
   if (!hasAt(body, 0, ENVELOPE_PREFIX, ENVELOPE_PREFIX.length) || header["Micro-Topic"] !== undefined) {
     return received;
@@ -159,7 +159,7 @@ function unwrap(received: ReceivedNativeMessage): ReceivedNativeMessage {
  * @throws {RefusedMessage} If another header is larger.
  */
 export function fitHeaders(message: Message, maxBytes: number): Message {
-  let fitted = message;
+  let fittedMessage = message;
   for (const name of Object.keys(message.header)) {
     const value = message.header[name]!;
     // Skip encoding a short value: one UTF-16 code unit takes at most three bytes in UTF-8.
@@ -172,11 +172,11 @@ export function fitHeaders(message: Message, maxBytes: number): Message {
       );
     }
     const { [CBOR_EVENT_HEADER]: _cborEvent, ...header } = message.header;
-    fitted = {
+    fittedMessage = {
       ...message,
       header: { ...header, "Content-Type": "application/cbor" },
       body: fromBase64(value),
     };
   }
-  return fitted;
+  return fittedMessage;
 }

@@ -29,7 +29,7 @@ interface WaitingItem<T, R> extends PromiseWithResolvers<R> {
 /** Collects items, and sends them in order. */
 export class OrderedBatches<T, R> {
   readonly #options: OrderedBatchesOptions<T, R>;
-  readonly #waiting = new Set<WaitingItem<T, R>>();
+  readonly #waitingItems = new Set<WaitingItem<T, R>>();
   #isSending = false;
   #lastResult: Promise<R> | undefined;
 
@@ -40,7 +40,7 @@ export class OrderedBatches<T, R> {
   /** Adds an item. The item is not sent if its signal is aborted before its batch is formed. */
   add(item: T, signal?: AbortSignal): Promise<R> {
     const { promise, resolve, reject } = Promise.withResolvers<R>();
-    this.#waiting.add({ promise, resolve, reject, item, signal });
+    this.#waitingItems.add({ promise, resolve, reject, item, signal });
     if (!this.#isSending) this.#options.platform.endOfTurn(() => void this.#sendAll());
     this.#isSending = true;
     return this.#lastResult = promise;
@@ -52,7 +52,7 @@ export class OrderedBatches<T, R> {
   }
 
   async #sendAll(): Promise<void> {
-    while (this.#waiting.size > 0) {
+    while (this.#waitingItems.size > 0) {
       const batch = this.#takeNextBatch();
       if (batch.length === 0) break;
       try {
@@ -61,8 +61,8 @@ export class OrderedBatches<T, R> {
       } catch (error) {
         // Reject the waiting items too. The server is unreachable or refuses, so they would wait just as long for the
         // same error.
-        for (const { reject } of [...batch, ...this.#waiting]) reject(error);
-        this.#waiting.clear();
+        for (const { reject } of [...batch, ...this.#waitingItems]) reject(error);
+        this.#waitingItems.clear();
       }
     }
     this.#isSending = false;
@@ -73,12 +73,12 @@ export class OrderedBatches<T, R> {
     const batch: WaitingItem<T, R>[] = [];
     const { most: maxItems } = this.#options;
     let size = 0;
-    for (const waiting of this.#waiting) {
-      this.#waiting.delete(waiting);
-      if (waiting.signal?.aborted) waiting.reject(waiting.signal.reason);
+    for (const waitingItem of this.#waitingItems) {
+      this.#waitingItems.delete(waitingItem);
+      if (waitingItem.signal?.aborted) waitingItem.reject(waitingItem.signal.reason);
       else if (
-        batch.push(waiting) === maxItems ||
-        (size += this.#options.sizeOf?.(waiting.item) ?? 0) >= MAX_BATCH_BYTES
+        batch.push(waitingItem) === maxItems ||
+        (size += this.#options.sizeOf?.(waitingItem.item) ?? 0) >= MAX_BATCH_BYTES
       ) {
         break;
       }

@@ -27,7 +27,7 @@ export interface PacerOptions {
  */
 export class Pacer {
   readonly #options: PacerOptions;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waitingStarts: (() => void)[] = [];
   #maxStartsPerTick = 1;
   #startedInTick = 0;
   #tickBeganAt = -Infinity;
@@ -42,14 +42,14 @@ export class Pacer {
    */
   add(start: () => void): void {
     if (this.#options.platform === undefined) return start();
-    this.#waiting.push(start);
+    this.#waitingStarts.push(start);
     this.#startWaiting();
   }
 
   #startWaiting(): void {
-    while (this.#waiting.length > 0 && this.#startedInTick < this.#maxStartsPerTick) {
+    while (this.#waitingStarts.length > 0 && this.#startedInTick < this.#maxStartsPerTick) {
       if (this.#startedInTick++ === 0) this.#beginTick();
-      this.#waiting.shift()!();
+      this.#waitingStarts.shift()!();
     }
   }
 

@@ -15,7 +15,7 @@ export const PAGE_BYTES: number = 4 * 2 ** 20;
  * of all events if their total size is smaller.
  */
 export function countToReachBytes(sizes: readonly number[], bytes: number = Infinity): number {
-  let total = 0;
-  const last = sizes.findIndex((size) => (total += size) >= bytes);
-  return last < 0 ? sizes.length : last + 1;
+  let totalBytes = 0;
+  const lastIndex = sizes.findIndex((size) => (totalBytes += size) >= bytes);
+  return lastIndex < 0 ? sizes.length : lastIndex + 1;
 }

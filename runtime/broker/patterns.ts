@@ -6,26 +6,26 @@
 
 /** Whether a pattern matches a topic, or all topics of another pattern. */
 export function patternCovers(pattern: string, topic: string): boolean {
-  const [patternParts, parts] = [pattern.split("."), topic.split(".")];
+  const [patternParts, topicParts] = [pattern.split("."), topic.split(".")];
   const hasMatchingLength = patternParts.at(-1) === ">"
-    ? parts.length >= patternParts.length
-    : parts.length === patternParts.length;
+    ? topicParts.length >= patternParts.length
+    : topicParts.length === patternParts.length;
   return hasMatchingLength &&
     patternParts.every((part, at) =>
-      part === ">" || part === parts[at] || part === "*" && !isMultiPartWildcard(parts[at]!)
+      part === ">" || part === topicParts[at] || part === "*" && !isMultiPartWildcard(topicParts[at]!)
     );
 }
 
 /** Whether some topic could match both arguments. Each argument is a topic or a pattern. */
 export function patternsOverlap(first: string, second: string): boolean {
-  const [left, right] = [first.split("."), second.split(".")];
-  for (const [at, part] of left.entries()) {
-    const other = right[at];
-    if (other === undefined) return part === "#";
-    if (isMultiPartWildcard(part) || isMultiPartWildcard(other)) return true;
-    if (part !== other && part !== "*" && other !== "*") return false;
+  const [firstParts, secondParts] = [first.split("."), second.split(".")];
+  for (const [at, part] of firstParts.entries()) {
+    const secondPart = secondParts[at];
+    if (secondPart === undefined) return part === "#";
+    if (isMultiPartWildcard(part) || isMultiPartWildcard(secondPart)) return true;
+    if (part !== secondPart && part !== "*" && secondPart !== "*") return false;
   }
-  return right.length === left.length || right[left.length] === "#";
+  return secondParts.length === firstParts.length || secondParts[firstParts.length] === "#";
 }
 
 /** Whether a part of a pattern is a wildcard for several parts. RabbitMQ's `#` also matches zero parts. */

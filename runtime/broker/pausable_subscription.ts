@@ -20,8 +20,8 @@ export class PausableSubscription implements Subscription {
   /** Aborted when the handlers of earlier subscriptions must be canceled. */
   readonly #cancelHandlersController = new AbortController();
   /** The drains of earlier subscriptions whose handlers are still running. */
-  readonly #draining = new Set<Promise<void>>();
-  #current: Subscription | undefined;
+  readonly #pendingDrains = new Set<Promise<void>>();
+  #currentSubscription: Subscription | undefined;
   #failure: Error | undefined;
   #isClosing = false;
 
@@ -32,29 +32,29 @@ export class PausableSubscription implements Subscription {
 
   /** Whether the consumer is currently unsubscribed from its queue. */
   get paused(): boolean {
-    return this.#current === undefined;
+    return this.#currentSubscription === undefined;
   }
 
   get problem(): Error | undefined {
-    return this.#failure ?? this.#current?.problem;
+    return this.#failure ?? this.#currentSubscription?.problem;
   }
 
   get warnings(): readonly string[] | undefined {
-    return this.#current?.warnings;
+    return this.#currentSubscription?.warnings;
   }
 
   /** Takes no more messages. Running handlers finish, and the other messages go back to the queue. */
   pause(): void {
-    const current = this.#current;
-    this.#current = undefined;
+    const currentSubscription = this.#currentSubscription;
+    this.#currentSubscription = undefined;
     this.#failure = undefined;
-    if (current === undefined) return;
-    const draining: Promise<void> = current.drain(this.#cancelHandlersController.signal)
-      .finally(() => current[Symbol.asyncDispose]())
+    if (currentSubscription === undefined) return;
+    const pendingDrain: Promise<void> = currentSubscription.drain(this.#cancelHandlersController.signal)
+      .finally(() => currentSubscription[Symbol.asyncDispose]())
       // Ignore errors: the broker redelivers the messages that a consumer has not acknowledged.
       .catch(() => {})
-      .finally(() => this.#draining.delete(draining));
-    this.#draining.add(draining);
+      .finally(() => this.#pendingDrains.delete(pendingDrain));
+    this.#pendingDrains.add(pendingDrain);
   }
 
   /**
@@ -72,28 +72,28 @@ export class PausableSubscription implements Subscription {
       throw error;
     }
     if (this.#isClosing) return await subscription[Symbol.asyncDispose]();
-    this.#current = subscription;
+    this.#currentSubscription = subscription;
     this.#failure = undefined;
     void Promise.resolve(subscription.closed).catch((error: Error) => error).then((reason) => {
-      if (this.#current === subscription && reason !== undefined) this.#closed.resolve(reason);
+      if (this.#currentSubscription === subscription && reason !== undefined) this.#closed.resolve(reason);
     });
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
     this.#isClosing = true;
-    await this.#current?.drain(signal);
-    await untilAborted(Promise.all(this.#draining), signal).catch(() => {});
+    await this.#currentSubscription?.drain(signal);
+    await untilAborted(Promise.all(this.#pendingDrains), signal).catch(() => {});
     await this.#close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosing = true;
-    await Promise.all([this.#current?.[Symbol.asyncDispose](), this.#close()]);
+    await Promise.all([this.#currentSubscription?.[Symbol.asyncDispose](), this.#close()]);
   }
 
   async #close(): Promise<void> {
     this.#cancelHandlersController.abort();
-    await Promise.all(this.#draining);
+    await Promise.all(this.#pendingDrains);
     this.#closed.resolve(undefined);
   }
 }

@@ -33,15 +33,20 @@ export function createPipelinedPublishers(
 
     async publishAll(messages, { signal }) {
       const sends = messages.map(({ topic, message }) => prepare(topic, message));
-      const failed = new AbortController();
-      const batchSignal = signal === undefined ? failed.signal : AbortSignal.any([signal, failed.signal]);
+      const failureController = new AbortController();
+      const batchSignal = signal === undefined
+        ? failureController.signal
+        : AbortSignal.any([signal, failureController.signal]);
       const receiverCounts = new Array<number | undefined>(sends.length).fill(undefined);
-      const settled = sends.map((send, at) =>
-        send(batchSignal).then((receivers) => receiverCounts[at] = receivers, (error) => failed.abort(error))
+      const pendingSends = sends.map((send, at) =>
+        send(batchSignal).then(
+          (receivers) => receiverCounts[at] = receivers,
+          (error) => failureController.abort(error),
+        )
       );
       // Return the partial results when the signal is aborted. If one message hangs, the publisher must still learn
       // which earlier messages are stored.
-      await untilAborted(Promise.all(settled), signal).catch(() => {});
+      await untilAborted(Promise.all(pendingSends), signal).catch(() => {});
       return [...receiverCounts];
     },
   };

@@ -46,9 +46,9 @@ export class Refusals<E> {
   readonly #now: () => number;
   readonly #refusals = new Map<E, Refusal>();
   /** The body sizes of the refused events that have freed their concurrency slots. */
-  readonly #sizes = new Map<E, number>();
+  readonly #bodySizesByEvent = new Map<E, number>();
   #bytes = 0;
-  #parked: Refusal & { readonly until: number } | undefined;
+  #parkedRefusal: Refusal & { readonly until: number } | undefined;
 
   /** @param now Returns the time in ms. */
   constructor(now: () => number) {
@@ -57,7 +57,7 @@ export class Refusals<E> {
 
   /** Number of refused events that occupy no concurrency slot. */
   get aside(): number {
-    return this.#sizes.size;
+    return this.#bodySizesByEvent.size;
   }
 
   /** Whether no event is currently refused. */
@@ -67,32 +67,35 @@ export class Refusals<E> {
 
   /** One warning for each kind of request (retry or dead letter) that the server refuses. */
   get warnings(): readonly string[] {
-    const parked = this.#parked !== undefined && this.#parked.until > this.#now() ? [this.#parked] : [];
-    const byOutcome = Map.groupBy([...this.#refusals.values(), ...parked], ({ outcome }) => outcome);
+    const parkedRefusals = this.#parkedRefusal !== undefined && this.#parkedRefusal.until > this.#now()
+      ? [this.#parkedRefusal]
+      : [];
+    const byOutcome = Map.groupBy([...this.#refusals.values(), ...parkedRefusals], ({ outcome }) => outcome);
     const warnings = Array.from(byOutcome, ([outcome, [first]]) => {
       const { detail } = MuonError.from(first!.error);
       return `a ${outcome} cannot be stored, so its event stays in the queue: ${detail}`;
     });
-    const isFull = this.#refusals.size > this.#sizes.size;
+    const isFull = this.#refusals.size > this.#bodySizesByEvent.size;
     return isFull ? [...warnings, "so many events are refused that other events have to wait"] : warnings;
   }
 
   /** Whether an event can be held without a concurrency slot, within the limits of {@link MAX_REFUSED}. */
   hasRoomFor(event: E): boolean {
-    return this.#sizes.has(event) || (this.aside < MAX_REFUSED.events && this.#bytes < MAX_REFUSED.bytes);
+    return this.#bodySizesByEvent.has(event) ||
+      (this.aside < MAX_REFUSED.events && this.#bytes < MAX_REFUSED.bytes);
   }
 
   /** Records a refusal. The event frees its concurrency slot if {@link MAX_REFUSED} allows that. */
   add(event: E, { bytes, ...refusal }: Refusal & { readonly bytes: number }): void {
     this.#refusals.set(event, refusal);
-    if (this.#sizes.has(event) || !this.hasRoomFor(event)) return;
-    this.#sizes.set(event, bytes);
+    if (this.#bodySizesByEvent.has(event) || !this.hasRoomFor(event)) return;
+    this.#bodySizesByEvent.set(event, bytes);
     this.#bytes += bytes;
   }
 
   /** Records that an event whose dead letter was refused has gone back to its queue for `delay` ms. */
   parked(error: unknown, delay: number): void {
-    this.#parked = { outcome: "dead letter", error, until: this.#now() + delay };
+    this.#parkedRefusal = { outcome: "dead letter", error, until: this.#now() + delay };
   }
 
   /**
@@ -101,15 +104,15 @@ export class Refusals<E> {
    * proves that a size limit was raised.
    */
   recordDeadLetter(event: E): void {
-    if (this.#refusals.has(event) || !(this.#parked?.error instanceof RefusedMessage)) {
-      this.#parked = undefined;
+    if (this.#refusals.has(event) || !(this.#parkedRefusal?.error instanceof RefusedMessage)) {
+      this.#parkedRefusal = undefined;
     }
   }
 
   /** Forgets an event that the subscription no longer holds. */
   delete(event: E): void {
     this.#refusals.delete(event);
-    this.#bytes -= this.#sizes.get(event) ?? 0;
-    this.#sizes.delete(event);
+    this.#bytes -= this.#bodySizesByEvent.get(event) ?? 0;
+    this.#bodySizesByEvent.delete(event);
   }
 }

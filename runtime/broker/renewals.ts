@@ -73,20 +73,20 @@ export class Renewals {
 
   async #renew(): Promise<void> {
     const { renew, clock, lease, log, about: logFields } = this.#options;
-    const held = this.#options.held();
+    const heldMessages = this.#options.held();
     const now = clock.now();
-    const ms = Math.round(now - Math.max(this.#renewedAt, this.#heldSince));
+    const msSinceRenewal = Math.round(now - Math.max(this.#renewedAt, this.#heldSince));
     this.#renewedAt = now;
-    if (held.length > 0 && ms > lease) {
+    if (heldMessages.length > 0 && msSinceRenewal > lease) {
       this.lapses++;
       log.warn(
         "the process stood still for longer than events stay reserved, so another member may handle them, too: " +
           "compute in a worker, or raise --broker_lease",
-        { ...logFields, events: held.length, ms, lease },
+        { ...logFields, events: heldMessages.length, ms: msSinceRenewal, lease },
       );
     }
     try {
-      await renew(held);
+      await renew(heldMessages);
       this.problem = undefined;
     } catch (error) {
       this.lapses++;

@@ -36,8 +36,8 @@ export function checkRetention(retention: number): number {
  * subscriber has started.
  */
 export function startQueueDeletionGrace(clock: Clock): () => boolean {
-  const end = clock.now() + 3_600_000;
-  return () => clock.now() >= end;
+  const graceEndsAt = clock.now() + 3_600_000;
+  return () => clock.now() >= graceEndsAt;
 }
 
 /** How a process uses a topic. */

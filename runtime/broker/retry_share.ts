@@ -42,7 +42,7 @@ interface QueuedRetry<T> {
 export class DeliveryQueue<T> {
   readonly #newItems: T[] = [];
   readonly #retries: QueuedRetry<T>[] = [];
-  readonly #share = new RetryShare();
+  readonly #retryShare = new RetryShare();
   #removedNewCount = 0;
 
   /** Number of items. */
@@ -70,8 +70,8 @@ export class DeliveryQueue<T> {
     if (this.length === 0) return undefined;
     const [retry] = this.#retries;
     const isRetryNext = this.#newItems.length === 0 ||
-      retry !== undefined && retry.after <= this.#removedNewCount && !this.#share.prefersNew;
-    this.#share.record(isRetryNext ? 1 : 0, 1);
+      retry !== undefined && retry.after <= this.#removedNewCount && !this.#retryShare.prefersNew;
+    this.#retryShare.record(isRetryNext ? 1 : 0, 1);
     if (isRetryNext) return this.#retries.shift()!.item;
     this.#removedNewCount++;
     return this.#newItems.shift();

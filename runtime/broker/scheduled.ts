@@ -27,14 +27,14 @@ export async function soonestOf(
   messages: AsyncIterable<ScheduledMessage> | Iterable<ScheduledMessage>,
   query: ScheduledQuery,
 ): Promise<ScheduledMessage[]> {
-  const soonest: ScheduledMessage[] = [];
+  const soonestMessages: ScheduledMessage[] = [];
   for await (const candidate of messages) {
     if (!matchesScheduledQuery(candidate, query)) continue;
-    const insertAt = soonest.findLastIndex(({ at }) => at <= candidate.at) + 1;
+    const insertAt = soonestMessages.findLastIndex(({ at }) => at <= candidate.at) + 1;
     if (insertAt >= query.limit) continue;
-    soonest.splice(insertAt, 0, candidate);
-    const sizes = soonest.map(({ message }) => message.body.length);
-    soonest.length = Math.min(query.limit, countToReachBytes(sizes, query.bytes));
+    soonestMessages.splice(insertAt, 0, candidate);
+    const sizes = soonestMessages.map(({ message }) => message.body.length);
+    soonestMessages.length = Math.min(query.limit, countToReachBytes(sizes, query.bytes));
   }
-  return soonest;
+  return soonestMessages;
 }

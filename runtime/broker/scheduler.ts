@@ -53,7 +53,7 @@ export interface ScheduleStore extends Partial<ScheduledMessages> {
 export class Scheduler {
   readonly #store: ScheduleStore;
   readonly #options: { readonly clock: Clock; readonly log: Logger; readonly signal: AbortSignal };
-  readonly #changes: ChangeNotifier;
+  readonly #changeNotifier: ChangeNotifier;
   /** When the last warning about each topic was logged. */
   readonly #lastWarnedAt = new Map<string, number>();
   #loop: Promise<void> | undefined;
@@ -64,7 +64,7 @@ export class Scheduler {
   ) {
     this.#store = store;
     this.#options = options;
-    this.#changes = new ChangeNotifier(options.clock, MAX_POLL_INTERVAL);
+    this.#changeNotifier = new ChangeNotifier(options.clock, MAX_POLL_INTERVAL);
   }
 
   /** Starts the loop, unless it is already running. */
@@ -74,7 +74,7 @@ export class Scheduler {
 
   /** Checks for due messages again now. Call this method when this process has added a message. */
   wake(): void {
-    this.#changes.wake();
+    this.#changeNotifier.wake();
     this.start();
   }
 
@@ -88,11 +88,11 @@ export class Scheduler {
   async #run(): Promise<void> {
     const { clock, log, signal } = this.#options;
     for (let isFailing = false; !signal.aborted;) {
-      const seenChangeCount = this.#changes.count;
+      const seenChangeCount = this.#changeNotifier.count;
       try {
         const nextPollDelay = await this.#store.release(signal, (topic, error) => this.#warn(topic, error));
         isFailing = false;
-        await this.#changes.after(seenChangeCount, { within: nextPollDelay, signal });
+        await this.#changeNotifier.after(seenChangeCount, { within: nextPollDelay, signal });
       } catch (error) {
         if (signal.aborted) return;
         if (!isFailing) {

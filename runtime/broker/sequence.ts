@@ -46,9 +46,9 @@ export class PublishSequence {
 
   /** Adds a message to the end of the sequence. Resolves with the number of receivers when the message is stored. */
   add(item: SequenceItem): Promise<number> {
-    const waiting = { ...item, ...Promise.withResolvers<number>() };
-    this.#batches.add(waiting).catch(waiting.reject);
-    return waiting.promise;
+    const pendingItem = { ...item, ...Promise.withResolvers<number>() };
+    this.#batches.add(pendingItem).catch(pendingItem.reject);
+    return pendingItem.promise;
   }
 
   /**

@@ -13,8 +13,8 @@ import type { Message } from "./broker.ts";
  */
 export function parseStoredHeader(json: string): Message["header"] {
   try {
-    const header: unknown = JSON.parse(json);
-    if (typeof header === "object" && header !== null) return header as Message["header"];
+    const headers: unknown = JSON.parse(json);
+    if (typeof headers === "object" && headers !== null) return headers as Message["header"];
   } catch {
     // Treat invalid JSON like any other value that is not an object.
   }

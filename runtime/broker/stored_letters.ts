@@ -69,7 +69,7 @@ export class StoredDeadLetters implements DeadLetters {
     if (store.refreshSize !== undefined) this.refreshSize = () => store.refreshSize!();
     if (store.listNow === undefined) return;
     const iterate = (): Iterator<DeadLetter> =>
-      Iterator.from(store.listNow!()).map((stored) => this.#rememberId(stored));
+      Iterator.from(store.listNow!()).map((storedLetter) => this.#rememberId(storedLetter));
     Object.assign(this, { [Symbol.iterator]: iterate });
   }
 
@@ -100,7 +100,7 @@ export class StoredDeadLetters implements DeadLetters {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
-    for await (const stored of this.#store.list()) yield this.#rememberId(stored);
+    for await (const storedLetter of this.#store.list()) yield this.#rememberId(storedLetter);
   }
 
   #rememberId({ id, letter }: StoredLetter): DeadLetter {

@@ -21,29 +21,33 @@ export interface CrashSuspect {
  * causes the crashes soon has the most attempts.
  */
 export class CrashSuspects {
-  readonly #waiting: CrashSuspect[] = [];
+  readonly #waitingSuspects: CrashSuspect[] = [];
   #runningCount = 0;
   #concurrency = 1;
   #isLastAttemptRunning = false;
 
   /** Queues a suspect, which runs as soon as the concurrency allows. */
   add(suspect: CrashSuspect): void {
-    const at = this.#waiting.findLastIndex(({ attempt }) => attempt <= suspect.attempt);
-    this.#waiting.splice(at + 1, 0, suspect);
+    const precedingIndex = this.#waitingSuspects.findLastIndex(({ attempt }) => attempt <= suspect.attempt);
+    this.#waitingSuspects.splice(precedingIndex + 1, 0, suspect);
     // Start in a microtask, so that all suspects of the same batch are added and sorted first.
     void Promise.resolve().then(() => this.#startWaiting());
   }
 
   #startWaiting(): void {
-    for (let next; (next = this.#waiting[0]) !== undefined;) {
-      if (this.#isLastAttemptRunning || this.#runningCount >= (next.last ? 1 : this.#concurrency)) return;
-      this.#waiting.shift();
+    for (let nextSuspect; (nextSuspect = this.#waitingSuspects[0]) !== undefined;) {
+      if (this.#isLastAttemptRunning || this.#runningCount >= (nextSuspect.last ? 1 : this.#concurrency)) {
+        return;
+      }
+      this.#waitingSuspects.shift();
       this.#runningCount++;
-      this.#isLastAttemptRunning = next.last;
-      void next.run().then(() => {
+      this.#isLastAttemptRunning = nextSuspect.last;
+      void nextSuspect.run().then(() => {
         this.#runningCount--;
         this.#isLastAttemptRunning = false;
-        this.#concurrency = this.#runningCount + this.#waiting.length === 0 ? 1 : this.#concurrency + 1;
+        this.#concurrency = this.#runningCount + this.#waitingSuspects.length === 0
+          ? 1
+          : this.#concurrency + 1;
         this.#startWaiting();
       });
     }

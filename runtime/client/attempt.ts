@@ -111,14 +111,14 @@ export class Attempt implements ReplySink, CalledMethod {
   readonly #call: AttemptedCall;
   readonly #startedAt: number;
   /** The selector's choice of the node. It receives the outcome of the attempt once, and is then cleared. */
-  #pick: Pick | undefined;
+  #nodePick: Pick | undefined;
   #encoding: CallEncoding | undefined = undefined;
   /**
    * The credentials for this node. They are stored apart from the call's metadata, so that a retry does not send them
    * to another node.
    */
   #credentials: Metadata | undefined = undefined;
-  #handle: CallHandle | undefined = undefined;
+  #callHandle: CallHandle | undefined = undefined;
   /** Removes this attempt from the count of calls that wait for a response on a crowded connection. */
   #removeFromPendingCount: ((error?: MuonError) => void) | undefined = undefined;
   /**
@@ -132,7 +132,7 @@ export class Attempt implements ReplySink, CalledMethod {
     const { pick, began } = options;
     this.#plan = plan;
     this.#call = call;
-    this.#pick = pick;
+    this.#nodePick = pick;
     this.#startedAt = began;
     this.node = pick.candidate.node;
     this.record = pick.candidate.service;
@@ -165,8 +165,8 @@ export class Attempt implements ReplySink, CalledMethod {
 
   /** An open connection for the call, or `undefined` if a connection has to be opened first. */
   get connection(): Connection | undefined {
-    if (isNear(this.#pick)) return undefined;
-    return this.#plan.client.connections.open(this.#peer, this.#transport, this);
+    if (isNear(this.#nodePick)) return undefined;
+    return this.#plan.client.connections.open(this.#peer, this.#transportName, this);
   }
 
   /**
@@ -216,7 +216,7 @@ export class Attempt implements ReplySink, CalledMethod {
     }
     // Choose the connection again, because other calls may have filled it while this call waited. There is no `await`
     // between the final choice and sending the call.
-    while (call.ended === undefined && isCrowded(connection) && !isNear(this.#pick)) {
+    while (call.ended === undefined && isCrowded(connection) && !isNear(this.#nodePick)) {
       const openConnection = this.connection;
       connection = openConnection ?? await this.#connect();
       if (openConnection !== undefined) break;
@@ -241,13 +241,13 @@ export class Attempt implements ReplySink, CalledMethod {
    * @param timeout Time until the call's deadline, in ms.
    */
   send(connection: Connection, timeout: number): void {
-    const head = this.#createRequestHeader(connection, timeout);
+    const requestHeader = this.#createRequestHeader(connection, timeout);
     const input = this.#call.passed.bytesFor(this.#encoding!);
     this.#removeFromPendingCount?.();
     this.#removeFromPendingCount = isCrowded(connection)
       ? countUnanswered(connection, this, this.#plan.client.system.clock)
       : undefined;
-    this.#handle = connection.unary(head, input, this);
+    this.#callHandle = connection.unary(requestHeader, input, this);
   }
 
   reply(
@@ -257,7 +257,7 @@ export class Attempt implements ReplySink, CalledMethod {
     at?: number,
   ): void {
     const { ended } = this.#call;
-    this.#handle = undefined;
+    this.#callHandle = undefined;
     if (ended !== undefined) return stream?.cancel(ended);
     this.answered = at;
     this.trailer = trailer;
@@ -274,8 +274,8 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   fail(error: MuonError): void {
-    this.#storeTraceparent(this.#handle);
-    this.#handle = undefined;
+    this.#storeTraceparent(this.#callHandle);
+    this.#callHandle = undefined;
     this.#reportFailure(error);
   }
 
@@ -288,7 +288,7 @@ export class Attempt implements ReplySink, CalledMethod {
    * node.
    */
   stranded(finding: Finding, mayHaveRun: boolean): void {
-    const isNodeLost = finding === "gone" || (this.#pick?.isRemoved === true && !this.#isNodeStopping);
+    const isNodeLost = finding === "gone" || (this.#nodePick?.isRemoved === true && !this.#isNodeStopping);
     if (finding !== "cut_off" && !(isNodeLost && this.#mayAbandonNode())) return;
     const mayStillRespond = mayHaveRun && !this.#plan.client.endsWhenGone;
     const staysOpen = mayStillRespond && finding === "unknown";
@@ -297,7 +297,7 @@ export class Attempt implements ReplySink, CalledMethod {
     this.isStranded = true;
     const detail = `the connection to ${this.#peer.address} is silent, and ${SILENCE_REASONS[finding]}`;
     const error = new MuonError("unavailable", detail, { id: "muon.client", notProcessed: !mayHaveRun });
-    if (!staysOpen) return this.#handle?.cancel(error);
+    if (!staysOpen) return this.#callHandle?.cancel(error);
     const lateResponse = Promise.withResolvers<unknown>();
     this.#call.keepOpen(lateResponse.promise);
     this.#reportFailure(error);
@@ -306,21 +306,23 @@ export class Attempt implements ReplySink, CalledMethod {
 
   /** Cancels the attempt, in this client and on the server. */
   cancel(error: MuonError): void {
-    this.#handle?.cancel(error);
+    this.#callHandle?.cancel(error);
     this.answers?.cancel(error);
     this.end(error);
   }
 
   /** Reports the outcome and duration of the attempt to the selector. */
   end(error?: MuonError): void {
-    const pick = this.#pick;
-    this.#pick = undefined;
+    const pick = this.#nodePick;
+    this.#nodePick = undefined;
     this.#removeFromPendingCount?.(error);
     this.#removeFromPendingCount = undefined;
-    const at = this.answered ??= this.#now();
-    const duration = at - this.#startedAt;
-    if (error !== undefined) return pick?.done({ error, duration, at, stops: this.#isNodeStopping });
-    if (this.answers === undefined) return pick?.done({ error, duration, at });
+    const respondedAt = this.answered ??= this.#now();
+    const duration = respondedAt - this.#startedAt;
+    if (error !== undefined) {
+      return pick?.done({ error, duration, at: respondedAt, stops: this.#isNodeStopping });
+    }
+    if (this.answers === undefined) return pick?.done({ error, duration, at: respondedAt });
     // Report the outcome only when the response stream ends, because the node is busy with the call until then.
     this.answers.trailer.then(
       () => pick?.done({ duration }),
@@ -344,7 +346,7 @@ export class Attempt implements ReplySink, CalledMethod {
       : node;
   }
 
-  get #transport(): string | undefined {
+  get #transportName(): string | undefined {
     const { options } = this.#plan;
     return options?.transport ?? transportOfAddress(options?.address);
   }
@@ -352,9 +354,9 @@ export class Attempt implements ReplySink, CalledMethod {
   #connect(): Promise<Connection> {
     const { connections } = this.#plan.client;
     const { signal } = this.#call;
-    if (isNear(this.#pick)) return this.#pick.connection();
-    const connecting = connections.connect(this.#peer, {
-      name: this.#transport,
+    if (isNear(this.#nodePick)) return this.#nodePick.connection();
+    const pendingConnection = connections.connect(this.#peer, {
+      name: this.#transportName,
       method: this,
       signal,
       elsewhere: () => {
@@ -363,10 +365,10 @@ export class Attempt implements ReplySink, CalledMethod {
       },
     });
     const { options, target } = this.#plan;
-    if (!target.takesMessages || options?.address === undefined || this.#transport !== undefined) {
-      return connecting;
+    if (!target.takesMessages || options?.address === undefined || this.#transportName !== undefined) {
+      return pendingConnection;
     }
-    return connecting.catch((error) => Promise.reject(withGrpcAdvice(error, this.node.address)));
+    return pendingConnection.catch((error) => Promise.reject(withGrpcAdvice(error, this.node.address)));
   }
 
   /**
@@ -387,8 +389,8 @@ export class Attempt implements ReplySink, CalledMethod {
     const { client: { connections }, options } = this.#plan;
     const isSilent = options?.ejection === false
       ? undefined
-      : connections.silenceOf(this.#peer, this.#transport);
-    return isSilent !== undefined && this.#pick?.avoid?.(isSilent) === true;
+      : connections.silenceOf(this.#peer, this.#transportName);
+    return isSilent !== undefined && this.#nodePick?.avoid?.(isSilent) === true;
   }
 
   #throwIfSilent(connection: Connection): void {
@@ -428,8 +430,8 @@ export class Attempt implements ReplySink, CalledMethod {
     connection: Connection,
     { input, timeout }: { readonly input: AsyncIterable<unknown>; readonly timeout: number },
   ): Promise<unknown> {
-    const head = this.#createRequestHeader(connection, timeout);
-    const exchange = connection.open(head, this.#call.signal);
+    const requestHeader = this.#createRequestHeader(connection, timeout);
+    const exchange = connection.open(requestHeader, this.#call.signal);
     if (exchange.started !== undefined) await exchange.started;
     this.inputUsed = this.isSendingInput = true;
     let inputError: MuonError | undefined;
@@ -445,11 +447,11 @@ export class Attempt implements ReplySink, CalledMethod {
     });
     try {
       const streaming = await exchange.streaming;
-      const answers = this.#decodeResponseStream(exchange);
-      if (streaming) return answers;
+      const responseStream = this.#decodeResponseStream(exchange);
+      if (streaming) return responseStream;
       let value: unknown;
-      for await (const item of answers) value = item;
-      this.trailer = await answers.trailer;
+      for await (const item of responseStream) value = item;
+      this.trailer = await responseStream.trailer;
       this.header = await exchange.header;
       this.answers = undefined;
       return value;
@@ -462,10 +464,10 @@ export class Attempt implements ReplySink, CalledMethod {
   #decodeResponseStream(exchange: ClientStream): Answers {
     const { client: { callers, calls }, target, site } = this.#plan;
     if (calls.verbose) this.#storeTraceparent(exchange);
-    const where = whereOf(target, this.node);
+    const callLocation = whereOf(target, this.node);
     const decodeOptions = { marshal: this.#encoding!.marshal, signal: this.#plan.options?.signal };
     return this.answers = decodeAnswers(exchange, decodeOptions, (thrown, job) => {
-      const error = errorForCaller(thrown, { where, callers, site });
+      const error = errorForCaller(thrown, { where: callLocation, callers, site });
       if (callers === "await") addAwaiting(error, job);
       return ofCall(error);
     });

@@ -58,12 +58,12 @@ export class BalancedAddresses implements AsyncDisposable {
    */
   async pickLater(options: CallOptions, call: PickContext, signal: AbortSignal): Promise<Pick> {
     const { node } = pickOfAddress(options.address!, options.transport, options.authority).candidate;
-    const create = await untilAborted(this.#loadFactory(), signal);
-    if (this.#isClosed) throw unavailable("The client is closed");
-    const selector = this.selector(options) ?? this.#add(keyOf(options), create(node));
+    const createSelectorFor = await untilAborted(this.#loadFactory(), signal);
+    if (this.#isClosed) throw unavailableError("The client is closed");
+    const selector = this.selector(options) ?? this.#add(keyOf(options), createSelectorFor(node));
     await selector.ready(call.service, { signal });
     if (selector.candidates(call.service).length > 0) return selector.pick(call);
-    throw unavailable(
+    throw unavailableError(
       `The name in ${options.address} has no IP address: check it, and that a server is ready`,
     );
   }
@@ -88,6 +88,6 @@ function keyOf({ address, transport = "", authority = "" }: CallOptions): string
   return `${address} ${transport} ${authority}`;
 }
 
-function unavailable(detail: string): MuonError {
+function unavailableError(detail: string): MuonError {
   return new MuonError("unavailable", detail, { id: "muon.client", notProcessed: true });
 }

@@ -173,7 +173,7 @@ export class CallAttempts implements AttemptedCall {
     }
     if (this.current === undefined) this.limit(this.#plan.target.endpoint);
     this.#lifetime.watch();
-    this.#settle(this.#runAttempt().catch((error) => this.#retry(error)));
+    this.#settleCall(this.#runAttempt().catch((error) => this.#retry(error)));
     this.passed.keep();
   }
 
@@ -210,40 +210,40 @@ export class CallAttempts implements AttemptedCall {
       : this.#raceWithOpenAttempt(this.#openAttempt);
   }
 
-  async #raceWithOpenAttempt(open: OpenAttempt): Promise<unknown> {
+  async #raceWithOpenAttempt(openAttempt: OpenAttempt): Promise<unknown> {
     const attempt = this.current!;
-    if (attempt !== open.attempt) {
+    if (attempt !== openAttempt.attempt) {
       try {
-        open.signal.throwIfAborted();
-        return await untilAborted(attempt.run(), open.signal);
+        openAttempt.signal.throwIfAborted();
+        return await untilAborted(attempt.run(), openAttempt.signal);
       } catch (error) {
-        if (!open.signal.aborted) throw error;
+        if (!openAttempt.signal.aborted) throw error;
         attempt.cancel(canceled());
       }
     }
-    this.#resume(open);
+    this.#resumeOpenAttempt(openAttempt);
     this.#openAttempt = undefined;
-    return await open.response;
+    return await openAttempt.response;
   }
 
   keepOpen(response: Promise<unknown>): void {
-    const responded = new AbortController();
-    const signal = AbortSignal.any([this.#lifetime.signal, responded.signal]);
+    const responseController = new AbortController();
+    const signal = AbortSignal.any([this.#lifetime.signal, responseController.signal]);
     const attempt = this.movedFrom = this.current!;
-    const open = this.#openAttempt = { attempt, response, signal, isResumed: false };
-    response.then(() => responded.abort(canceled()), (error: MuonError) => {
+    const openAttempt = this.#openAttempt = { attempt, response, signal, isResumed: false };
+    response.then(() => responseController.abort(canceled()), (error: MuonError) => {
       // Accept the late error only if the handler blames the caller, and otherwise drop the open attempt. A handler
       // that was frozen often fails only because of the freeze, for example because its own calls have timed out.
       if (error.answered && !error.notProcessed && CALLER_ERRORS.has(error.status)) {
-        responded.abort(canceled());
-      } else if (this.#openAttempt === open) this.#openAttempt = undefined;
+        responseController.abort(canceled());
+      } else if (this.#openAttempt === openAttempt) this.#openAttempt = undefined;
     });
   }
 
-  #resume(open: OpenAttempt): void {
-    open.isResumed = true;
-    this.current = open.attempt;
-    this.route = open.attempt.route;
+  #resumeOpenAttempt(openAttempt: OpenAttempt): void {
+    openAttempt.isResumed = true;
+    this.current = openAttempt.attempt;
+    this.route = openAttempt.attempt.route;
   }
 
   /** Cancels all attempts that are still running, in this client and on their servers. */
@@ -335,7 +335,7 @@ export class CallAttempts implements AttemptedCall {
   /** Called when an attempt on the fast path has failed. Retries the call if that is allowed. */
   failed(error: unknown): void {
     if (this.ended === undefined) this.#lifetime.watch();
-    this.#settle(this.#retry(error));
+    this.#settleCall(this.#retry(error));
   }
 
   /** Retries after a failed attempt, as long as a retry is allowed and may help. Throws the error of the last attempt. */
@@ -352,10 +352,11 @@ export class CallAttempts implements AttemptedCall {
       } catch (finalError) {
         // No retry follows. Go back to the attempt that stayed open, if it has responded in the meantime or is the
         // call's last chance.
-        const open = this.#openAttempt;
-        const mayResume = open?.isResumed === false && (open.signal.aborted || mayRetry(error, true));
+        const openAttempt = this.#openAttempt;
+        const mayResume = openAttempt?.isResumed === false &&
+          (openAttempt.signal.aborted || mayRetry(error, true));
         if (!mayResume || this.ended !== undefined) throw finalError;
-        this.#resume(open);
+        this.#resumeOpenAttempt(openAttempt);
       }
       this.#call.attempt++;
       try {
@@ -397,26 +398,26 @@ export class CallAttempts implements AttemptedCall {
     // A move to a new connection does not count as a retry. Each connection has served other calls before it was
     // renewed, and the deadline limits the number of moves.
     if (movesToNewConnection) return;
-    const failed = this.#failedAttempts ??= new FailedAttempts();
-    if (verdict === "with its key") failed.doubt = error;
-    if (isReroutedAfter404) failed.notFound = error;
+    const failedAttempts = this.#failedAttempts ??= new FailedAttempts();
+    if (verdict === "with its key") failedAttempts.doubt = error;
+    if (isReroutedAfter404) failedAttempts.notFound = error;
     const { retries, ...backoffPolicy } = policy.call(
       target.service,
       this.route?.endpoint ?? target.endpoint,
     );
     const wasRefused = isRefused(error) || isReroutedAfter404;
     // Each node may refuse a call once without using up the call's retries.
-    const isFreeRetry = attempt !== undefined && failed.add(attempt.node, error) && wasRefused &&
+    const isFreeRetry = attempt !== undefined && failedAttempts.add(attempt.node, error) && wasRefused &&
       !hasFixedNode &&
-      hasUntriedNode(this.#plan, failed.nodes);
-    const isAllowed = isFreeRetry || failed.retries < (options?.retries ?? retries);
+      hasUntriedNode(this.#plan, failedAttempts.nodes);
+    const isAllowed = isFreeRetry || failedAttempts.retries < (options?.retries ?? retries);
     if (!isAllowed || !calls.retry(this.made, error, attempt?.isStranded || isReroutedAfter404)) {
-      if (attempt !== undefined) failed.attempts.pop();
+      if (attempt !== undefined) failedAttempts.attempts.pop();
       throw this.#finalError(error);
     }
     if (isFreeRetry) return;
     const pause = Promise.withResolvers<void>();
-    const delay = backoff(backoffPolicy, ++failed.retries, system.random.next());
+    const delay = backoff(backoffPolicy, ++failedAttempts.retries, system.random.next());
     // The timer must keep the process alive, because the caller still waits for the response.
     system.clock.after(delay, pause.resolve, { background: false });
     await untilAborted(pause.promise, this.signal);
@@ -463,7 +464,7 @@ export class CallAttempts implements AttemptedCall {
       );
   }
 
-  #settle(attempts: Promise<unknown>): void {
+  #settleCall(attempts: Promise<unknown>): void {
     attempts.then((output) => {
       this.#closeOpenAttempt();
       this.#call.resolve(output);

@@ -47,8 +47,8 @@ export class CallSpan {
   readonly options: CallOptions;
   readonly #span: OpenSpan;
   readonly #call: StartedCall;
-  #decision: Decision | undefined;
-  #grpc: OverGrpc["grpc"];
+  #selectorDecision: Decision | undefined;
+  #grpcTarget: OverGrpc["grpc"];
 
   constructor(recorder: SpanRecorder, call: StartedCall, ownTraceparent: string | undefined) {
     const { target, options, parent } = this.#call = call;
@@ -73,13 +73,13 @@ export class CallSpan {
 
   /** Receives the selector's explanation of how it picked the node of an attempt. */
   readonly explain = (decision: Decision): void => {
-    this.#decision = decision;
+    this.#selectorDecision = decision;
     this.options.explain?.(decision);
   };
 
   /** Records whether an attempt uses gRPC, and the endpoint's name on the wire. */
   sending(isGrpc: boolean, endpoint: string): void {
-    this.#grpc = isGrpc ? this.#grpcNames(endpoint) : undefined;
+    this.#grpcTarget = isGrpc ? this.#grpcNames(endpoint) : undefined;
   }
 
   #grpcNames(endpoint: string): OverGrpc["grpc"] {
@@ -91,8 +91,8 @@ export class CallSpan {
 
   /** Ends the span, with the error of a failed call. */
   end(error?: MuonError): void {
-    const decision = this.#decision;
-    const grpc = this.#grpc;
+    const decision = this.#selectorDecision;
+    const grpc = this.#grpcTarget;
     if (error === undefined && decision?.picked !== undefined && grpc === undefined) {
       return this.#span.end({ node: decision.picked, decision });
     }

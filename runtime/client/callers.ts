@@ -69,9 +69,9 @@ export function addAwaiting(error: MuonError, job: unknown): void {
 
 /** Returns the location in the code from which a function was called. */
 export function siteOf(calledFunction: unknown): Site {
-  const site: Site = {};
-  captureStackTrace?.(site, calledFunction);
-  return site;
+  const callSite: Site = {};
+  captureStackTrace?.(callSite, calledFunction);
+  return callSite;
 }
 
 /** Adds the frames of another stack to the stack of an error. */

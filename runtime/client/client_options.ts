@@ -49,19 +49,19 @@ export function callDefaults(options: ClientOptions | undefined): CallOptions | 
  */
 export function withDefaults(defaults: CallOptions, callOptions: CallOptions | undefined): CallOptions {
   if (!isGiven(callOptions)) return defaults;
-  const merged: Record<string, unknown> = { ...defaults };
+  const mergedOptions: Record<string, unknown> = { ...defaults };
   for (const [name, value] of Object.entries(callOptions)) {
-    if (isGiven(value)) merged[name] = value;
+    if (isGiven(value)) mergedOptions[name] = value;
   }
   if (defaults.metadata !== undefined && isGiven(callOptions.metadata)) {
-    merged.metadata = Metadata.from(defaults.metadata).with(callOptions.metadata);
+    mergedOptions.metadata = Metadata.from(defaults.metadata).with(callOptions.metadata);
   }
   for (const name of ["filters", "weights"] as const) {
     if (defaults[name] !== undefined && isGiven(callOptions[name])) {
-      merged[name] = [...defaults[name], ...callOptions[name]];
+      mergedOptions[name] = [...defaults[name], ...callOptions[name]];
     }
   }
-  return merged;
+  return mergedOptions;
 }
 
 /** Whether an option is set. `null`, for example from JSON, counts as not set. */

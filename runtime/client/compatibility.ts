@@ -58,10 +58,10 @@ export class Compatibility {
   endpoint(name: string): EndpointCompatibility | undefined {
     let endpoint = this.#endpoints.get(name);
     if (endpoint !== undefined) return endpoint;
-    const defined = this.#options.definition.endpoints.find((entry) => entry.name === name);
-    if (defined === undefined) return undefined;
-    const schema = schemaHash(describeEndpoint(defined));
-    endpoint = new EndpointCompatibility(this, { name, schema, kind: defined.kind });
+    const definedEndpoint = this.#options.definition.endpoints.find((entry) => entry.name === name);
+    if (definedEndpoint === undefined) return undefined;
+    const schema = schemaHash(describeEndpoint(definedEndpoint));
+    endpoint = new EndpointCompatibility(this, { name, schema, kind: definedEndpoint.kind });
     this.#endpoints.set(name, endpoint);
     return endpoint;
   }
@@ -76,27 +76,27 @@ export class Compatibility {
    * Never rejects.
    */
   ask(record: ServiceRecord): Promise<void> {
-    const schemas = schemasOf(record);
-    let comparison = this.#pendingComparisons.get(schemas);
+    const schemasKey = schemasOf(record);
+    let comparison = this.#pendingComparisons.get(schemasKey);
     if (comparison === undefined) {
-      comparison = this.#compare(schemas).then((result) => {
+      comparison = this.#compareSchemas(schemasKey).then((result) => {
         if (this.#breakingChanges.size >= MAX_VERSIONS) this.#breakingChanges.clear();
-        this.#breakingChanges.set(schemas, result);
-        this.#pendingComparisons.delete(schemas);
+        this.#breakingChanges.set(schemasKey, result);
+        this.#pendingComparisons.delete(schemasKey);
       });
-      this.#pendingComparisons.set(schemas, comparison);
+      this.#pendingComparisons.set(schemasKey, comparison);
     }
     return comparison;
   }
 
   /** Logs that a call goes to a version that is incompatible with the caller, once for each version. */
   warn(record: ServiceRecord): void {
-    const schemas = schemasOf(record);
-    if (this.#warnedVersions.has(schemas)) return;
+    const schemasKey = schemasOf(record);
+    if (this.#warnedVersions.has(schemasKey)) return;
     if (this.#warnedVersions.size >= MAX_VERSIONS) this.#warnedVersions.clear();
-    this.#warnedVersions.add(schemas);
+    this.#warnedVersions.add(schemasKey);
     const { definition: { name, version }, log } = this.#options;
-    const result = this.#breakingChanges.get(schemas);
+    const result = this.#breakingChanges.get(schemasKey);
     log.warn(
       `version ${record.version} of "${name}" breaks this caller, and no version that fits it is there`,
       {
@@ -108,13 +108,13 @@ export class Compatibility {
     );
   }
 
-  async #compare(schemas: string): Promise<BreakingChangesResult> {
+  async #compareSchemas(schemasKey: string): Promise<BreakingChangesResult> {
     const { definition, describe, log, clock } = this.#options;
     try {
       const filter: Filter = {
         name: "schemas",
         keep: (candidate) =>
-          schemasOf(candidate.service) === schemas &&
+          schemasOf(candidate.service) === schemasKey &&
           definition.endpoints.some(({ name }) => hasEndpoint(candidate, name)),
       };
       const description = await describe(filter) as DescribedService;
@@ -129,7 +129,7 @@ export class Compatibility {
     } catch (error) {
       log.debug("a version cannot be asked for its schemas", { service: definition.name, error });
       clock.after(DESCRIBE_RETRY_DELAY, () => {
-        this.#breakingChanges.delete(schemas);
+        this.#breakingChanges.delete(schemasKey);
         for (const endpoint of this.#endpoints.values()) endpoint.forget();
       });
       return "unknown";
@@ -175,13 +175,13 @@ export class EndpointCompatibility {
     const comparisons: Promise<void>[] = [];
     let allFit = true;
     for (const record of records) {
-      const fits = this.#fits(record);
-      if (fits !== true) allFit = false;
-      if (fits === undefined && this.#service.known(record) === undefined) {
+      const isCompatible = this.#isCompatible(record);
+      if (isCompatible !== true) allFit = false;
+      if (isCompatible === undefined && this.#service.known(record) === undefined) {
         comparisons.push(this.#service.ask(record));
       }
     }
-    this.fits = allFit ? undefined : this.#fits;
+    this.fits = allFit ? undefined : this.#isCompatible;
     if (comparisons.length === 0) {
       this.#checkedCandidates = candidates;
       return undefined;
@@ -189,14 +189,15 @@ export class EndpointCompatibility {
     const tried: string[] = [];
     const call = { service: "", endpoint: this.#callerEndpoint.name, filters, tried };
     const hasCompatibleNode = candidates.some((candidate) =>
-      this.#fits(candidate.service) === true && filters.every((filter) => filter.keep(candidate, call))
+      this.#isCompatible(candidate.service) === true &&
+      filters.every((filter) => filter.keep(candidate, call))
     );
     return hasCompatibleNode ? undefined : Promise.all(comparisons);
   }
 
   /** Logs a warning if the version of the picked node is incompatible with the caller. */
   picked(record: ServiceRecord): void {
-    if (this.#fits(record) === false) this.#service.warn(record);
+    if (this.#isCompatible(record) === false) this.#service.warn(record);
   }
 
   /** Makes the next call check the nodes again. */
@@ -204,23 +205,23 @@ export class EndpointCompatibility {
     this.#checkedCandidates = undefined;
   }
 
-  readonly #fits = (record: ServiceRecord): boolean | undefined => {
-    let fits = this.#isCompatibleByRecord.get(record);
-    if (fits !== undefined) return fits;
+  readonly #isCompatible = (record: ServiceRecord): boolean | undefined => {
+    let isCompatible = this.#isCompatibleByRecord.get(record);
+    if (isCompatible !== undefined) return isCompatible;
     const { name, schema, kind } = this.#callerEndpoint;
     const metadata = record.endpoints.find((endpoint) => endpoint.name === name)?.metadata;
     if (metadata === undefined) {
       // Records of other frameworks, such as Go Micro, have no schemas and may not list all endpoints.
-      fits = !record.endpoints.some((endpoint) => endpoint.metadata.schema !== undefined);
+      isCompatible = !record.endpoints.some((endpoint) => endpoint.metadata.schema !== undefined);
     } else if (metadata.schema === undefined || metadata.schema === schema && metadata.kind === kind) {
-      fits = true;
+      isCompatible = true;
     } else {
       const result = this.#service.known(record);
       if (typeof result !== "object") return undefined;
-      fits = !result.has(name);
+      isCompatible = !result.has(name);
     }
-    this.#isCompatibleByRecord.set(record, fits);
-    return fits;
+    this.#isCompatibleByRecord.set(record, isCompatible);
+    return isCompatible;
   };
 }
 
@@ -228,12 +229,12 @@ const SCHEMA_KEY_CACHE = new WeakMap<ServiceRecord, string>();
 
 /** Returns the endpoints of a version and the hashes of their schemas, as one string. */
 function schemasOf(record: ServiceRecord): string {
-  let schemas = SCHEMA_KEY_CACHE.get(record);
-  if (schemas === undefined) {
-    schemas = JSON.stringify(
+  let schemasKey = SCHEMA_KEY_CACHE.get(record);
+  if (schemasKey === undefined) {
+    schemasKey = JSON.stringify(
       record.endpoints.map(({ name, metadata }) => [name, metadata.schema, metadata.kind]),
     );
-    SCHEMA_KEY_CACHE.set(record, schemas);
+    SCHEMA_KEY_CACHE.set(record, schemasKey);
   }
-  return schemas;
+  return schemasKey;
 }

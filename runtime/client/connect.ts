@@ -58,14 +58,14 @@ export class Connect {
   readonly #dial: (signal: AbortSignal) => Promise<Connection>;
   readonly #options: ConnectOptions;
   readonly #result = Promise.withResolvers<Connection>();
-  readonly #attempts = new Set<AbortController>();
+  readonly #attemptControllers = new Set<AbortController>();
   #latestAttempt: AbortController | undefined;
   #timer: Timer;
   /**
    * Number of checks so far. Time is measured in checks, so that time during which this process was blocked does not
    * count.
    */
-  #ticks = 0;
+  #tickCount = 0;
   #lastWantedTick = 0;
   #isOver = false;
   /**
@@ -92,7 +92,7 @@ export class Connect {
 
   /** Records that a call still waits for the connection. */
   want(): void {
-    this.#lastWantedTick = this.#ticks;
+    this.#lastWantedTick = this.#tickCount;
   }
 
   /**
@@ -105,7 +105,7 @@ export class Connect {
     if (this.#aliveUntil === undefined) {
       this.#aliveUntil = clock.now() + HOST_PROBE_TIMEOUT;
       const controller = new AbortController();
-      this.#attempts.add(controller);
+      this.#attemptControllers.add(controller);
       knock(controller.signal).then(() => this.#aliveUntil = Infinity, () => {});
     }
     return clock.now() < this.#aliveUntil;
@@ -119,10 +119,10 @@ export class Connect {
 
   #startAttempt(onFailure: (error: unknown) => void): AbortController {
     const controller = new AbortController();
-    this.#attempts.add(controller);
+    this.#attemptControllers.add(controller);
     this.#dial(controller.signal).then(async (connection) => {
       if (this.#isOver) return await connection[Symbol.asyncDispose]();
-      this.#attempts.delete(controller);
+      this.#attemptControllers.delete(controller);
       this.#result.resolve(connection);
       this.#end();
     }).catch(onFailure);
@@ -131,15 +131,16 @@ export class Connect {
 
   #tick(): void {
     const { clock, lingers, repeats } = this.#options;
-    const elapsed = ++this.#ticks * CONNECT_TICK;
+    const elapsedMs = ++this.#tickCount * CONNECT_TICK;
     if (
-      elapsed >= CONNECT_TIME_LIMIT || (!lingers && this.#ticks - this.#lastWantedTick >= MAX_UNWANTED_TICKS)
+      elapsedMs >= CONNECT_TIME_LIMIT ||
+      (!lingers && this.#tickCount - this.#lastWantedTick >= MAX_UNWANTED_TICKS)
     ) {
-      return this.abort(noConnectionWithin(elapsed));
+      return this.abort(noConnectionWithin(elapsedMs));
     }
     this.#timer = clock.after(CONNECT_TICK, () => this.#tick());
-    if (elapsed % CONNECT_RETRY_INTERVAL !== 0 || !repeats()) return;
-    if (this.#latestAttempt !== undefined) this.#attempts.delete(this.#latestAttempt);
+    if (elapsedMs % CONNECT_RETRY_INTERVAL !== 0 || !repeats()) return;
+    if (this.#latestAttempt !== undefined) this.#attemptControllers.delete(this.#latestAttempt);
     this.#latestAttempt?.abort();
     this.#latestAttempt = this.#startAttempt(() => {});
   }
@@ -147,8 +148,8 @@ export class Connect {
   #end(): void {
     this.#isOver = true;
     this.#timer.cancel();
-    for (const attempt of this.#attempts) attempt.abort();
-    this.#attempts.clear();
+    for (const attempt of this.#attemptControllers) attempt.abort();
+    this.#attemptControllers.clear();
   }
 }
 

@@ -122,9 +122,9 @@ export class DeclaredMethods {
       state.awaited = this.#queryNode(state, { connection, node, service }).then(() => {
         state.awaited = undefined;
       });
-      const waiting = this.#waitingCalls.get(connection) ?? { answered: state.awaited, calls: 0 };
-      waiting.answered = Promise.all([waiting.answered, state.awaited]).then(() => {});
-      this.#waitingCalls.set(connection, waiting);
+      const waitingCalls = this.#waitingCalls.get(connection) ?? { answered: state.awaited, calls: 0 };
+      waitingCalls.answered = Promise.all([waitingCalls.answered, state.awaited]).then(() => {});
+      this.#waitingCalls.set(connection, waitingCalls);
     }
     return state;
   }
@@ -146,14 +146,17 @@ export class DeclaredMethods {
       : record === undefined
       ? REQUERY_DELAYS.refused
       : REQUERY_DELAYS.declared;
-    const declared = { record: isSilent ? previousRecord : record, next: this.#clock.now() + requeryDelay };
+    const describeResult = {
+      record: isSilent ? previousRecord : record,
+      next: this.#clock.now() + requeryDelay,
+    };
     state.declared = !isSilent && connection.reachesOneProcess === true
       ? { record, next: Infinity }
-      : declared;
+      : describeResult;
     // Do not cache the result of a broken connection, because it says nothing about the next process at that address.
     if (error?.status === "unavailable") return;
     if (this.#results.size >= MAX_RESULTS) this.#results.clear();
-    this.#results.set(keyOf(node, service), declared);
+    this.#results.set(keyOf(node, service), describeResult);
   }
 }
 
@@ -167,7 +170,7 @@ function describe(
   service: string,
   namespaces: string | undefined,
 ): Promise<{ readonly record?: ServiceRecord | undefined; readonly error?: MuonError }> {
-  const head: RequestHeader = {
+  const requestHeader: RequestHeader = {
     service,
     namespaces,
     endpoint: `${RESERVED_HANDLER}.Describe`,
@@ -178,7 +181,7 @@ function describe(
     kind: "unary",
   };
   return new Promise((resolve) => {
-    const handle = connection.unary(head, utf8("{}"), {
+    const handle = connection.unary(requestHeader, utf8("{}"), {
       reply(body, _trailer, stream) {
         stream?.cancel();
         resolve({ record: body && parseRecord(body, service) });

@@ -56,9 +56,9 @@ export class Detachment extends SignalCalls {
         }`,
       );
     }
-    const expiry = new AbortController();
-    super(expiry.signal);
-    this.signal = expiry.signal;
+    const expiryController = new AbortController();
+    super(expiryController.signal);
+    this.signal = expiryController.signal;
     this.deadline = clock.now() + timeout;
     this.#platform = platform;
     this.#waitUntil = waitUntil;
@@ -66,7 +66,7 @@ export class Detachment extends SignalCalls {
     const expire = (): void => {
       leftovers?.delete(replaceTimerIfOrphaned);
       const detail = `The detached context has lasted its ${timeout} ms`;
-      expiry.abort(new MuonError("deadline_exceeded", detail, { id: "muon.server" }));
+      expiryController.abort(new MuonError("deadline_exceeded", detail, { id: "muon.server" }));
       this.#unblockShutdown();
     };
     const replaceTimerIfOrphaned = (): void => {

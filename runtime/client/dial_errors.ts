@@ -20,11 +20,11 @@ export async function explainDialError(
     readonly signal: AbortSignal;
   },
 ): Promise<never> {
-  const where = { node: node.id, address: node.address };
+  const nodeLocation = { node: node.id, address: node.address };
   if (!(error instanceof MuonError)) {
     throw new MuonError("unavailable", `Cannot connect: ${messageOf(error)}`, {
       id: "muon.client",
-      where,
+      where: nodeLocation,
       notProcessed: true,
       cause: error,
     });
@@ -34,13 +34,13 @@ export async function explainDialError(
   if (
     node.metadata.secure !== undefined || !mayWantTls(error) || !await wantsTls(transport, { node, signal })
   ) {
-    throw error.at(where);
+    throw error.at(nodeLocation);
   }
   const scheme = transport.name === "http" ? "https" : "wss";
   throw new MuonError(
     error.status,
     `${error.detail}; it wants TLS: call ${scheme}://${node.address}`,
-    { id: error.id, where, notProcessed: error.notProcessed, cause: error },
+    { id: error.id, where: nodeLocation, notProcessed: error.notProcessed, cause: error },
   );
 }
 

@@ -33,7 +33,7 @@ export interface ExaminationOptions extends Omit<ConnectOptions, "repeats"> {
   /** Opens another connection to the same address. */
   readonly dial: (signal: AbortSignal) => Promise<Connection>;
   /** Retires the silent connection, and uses the second connection in its place. */
-  readonly replace: (second: Connection) => void;
+  readonly replace: (secondConnection: Connection) => void;
 }
 
 /**
@@ -85,20 +85,20 @@ export class Examination {
    */
   async #diagnose(): Promise<void> {
     const silence = this.#silence;
-    const greeted = new AbortController();
-    this.#checkHost(AbortSignal.any([silence.ended, greeted.signal])).catch(() => {});
+    const greetingController = new AbortController();
+    this.#checkHost(AbortSignal.any([silence.ended, greetingController.signal])).catch(() => {});
     for (;; await this.#waitSteps(PAUSE_STEPS)) {
-      const second = await this.#openSecondConnection();
-      if (second === undefined) continue;
-      greeted.abort();
+      const secondConnection = await this.#openSecondConnection();
+      if (secondConnection === undefined) continue;
+      greetingController.abort();
       this.#finding = "unknown";
-      const finding = await silence.compareWith(second).catch((): undefined => undefined);
+      const finding = await silence.compareWith(secondConnection).catch((): undefined => undefined);
       if (finding !== undefined) {
         silence.moveUnsent();
-        this.#options.replace(second);
+        this.#options.replace(secondConnection);
         return this.#setFinding(finding);
       }
-      await second[Symbol.asyncDispose]();
+      await secondConnection[Symbol.asyncDispose]();
     }
   }
 
@@ -107,8 +107,12 @@ export class Examination {
     if (!this.#isWanted && connection.inflight === 0) return undefined;
     // Stop making new attempts once the host has accepted a connection. Each attempt takes a slot in the accept queue
     // of a blocked node, and when that queue is full, the host seems to be gone.
-    const repeats = (): boolean => !this.#hasHostAccepted;
-    this.#connect = new Connect((signal) => this.#dialAndAwaitGreeting(signal), { clock, lingers, repeats });
+    const shouldRepeat = (): boolean => !this.#hasHostAccepted;
+    this.#connect = new Connect((signal) => this.#dialAndAwaitGreeting(signal), {
+      clock,
+      lingers,
+      repeats: shouldRepeat,
+    });
     return await this.#connect.connection.catch((): undefined => undefined);
   }
 
@@ -117,10 +121,10 @@ export class Examination {
    * down or has too many connections, because calls must then stay on the first connection.
    */
   async #dialAndAwaitGreeting(signal: AbortSignal): Promise<Connection> {
-    const second = await this.#options.dial(signal);
-    await untilAborted(Promise.resolve(second.greeting), signal).catch(() => {});
-    if (second.accepting && !signal.aborted) return second;
-    void second[Symbol.asyncDispose]();
+    const secondConnection = await this.#options.dial(signal);
+    await untilAborted(Promise.resolve(secondConnection.greeting), signal).catch(() => {});
+    if (secondConnection.accepting && !signal.aborted) return secondConnection;
+    void secondConnection[Symbol.asyncDispose]();
     throw new MuonError("unavailable", "The node takes no further connection", { id: "muon.client" });
   }
 

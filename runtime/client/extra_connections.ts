@@ -55,8 +55,8 @@ export function chooseConnection<T extends OwnedConnection>(
   { first, extras, mayOpen }: { readonly first: T; readonly extras: readonly T[]; readonly mayOpen: boolean },
 ): T | undefined {
   if (loadOf(first) < (method.streams ? MAX_LOAD_FOR_STREAMS : 1)) return first;
-  const usable = extras.filter(({ connection }) => connection.accepting);
-  const methodConnections = usable.filter(({ owner }) =>
+  const usableExtras = extras.filter(({ connection }) => connection.accepting);
+  const methodConnections = usableExtras.filter(({ owner }) =>
     owner?.endpoint === method.endpoint && owner.service === method.service
   );
   const connectionToWaitOn = method.streams
@@ -72,7 +72,7 @@ export function chooseConnection<T extends OwnedConnection>(
   ) {
     return undefined;
   }
-  return (methodConnections.length > 0 ? methodConnections : [first, ...usable]).reduce((a, b) =>
+  return (methodConnections.length > 0 ? methodConnections : [first, ...usableExtras]).reduce((a, b) =>
     loadOf(b) < loadOf(a) ? b : a
   );
 }

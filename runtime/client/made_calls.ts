@@ -125,12 +125,12 @@ export class MadeCalls {
   fail(call: MadeCall, error: MuonError): void {
     const { service, endpoint, traceparent } = call;
     const { status, detail, where: { node, attempts } = {} } = error;
-    const ms = this.#clock.now() - call.began;
+    const durationMs = this.#clock.now() - call.began;
     const isDeclared = declaredOf(error) !== undefined;
     const stats = this.of(isDeclared ? { ...call, listed: true } : call);
     stats.senders.count(call.from, isDeclared ? undefined : status);
-    if (isDeclared) return stats.succeed(ms);
-    stats.fail(status, ms);
+    if (isDeclared) return stats.succeed(durationMs);
+    stats.fail(status, durationMs);
     this.#logDebug("outgoing call failed", call, error);
     // Record the failure only if the trace is not sampled. A call of a sampled trace has a span, which already records
     // the error.
@@ -142,7 +142,7 @@ export class MadeCalls {
       ...(attempts === undefined ? {} : { attempts }),
     };
     this.#recorder.keep(
-      { kind: "client", service, endpoint, status, detail, ms, ...optionalFields },
+      { kind: "client", service, endpoint, status, detail, ms: durationMs, ...optionalFields },
       traceparent,
     );
   }

@@ -52,12 +52,12 @@ export class PassedInput extends PassedValue<EncodedInput> {
       this.value = this.current();
       this.forget();
     }
-    const encoded = this.snapshot ??= this.#encode(encoding);
+    const encodedInput = this.snapshot ??= this.#encode(encoding);
     // Never recycle bytes that are sent a second time, because the transport of an earlier attempt may still be sending
     // them.
-    if (encoded.isSent) holdBufferForever(encoded.body);
-    encoded.isSent = true;
-    return encoded.body;
+    if (encodedInput.isSent) holdBufferForever(encodedInput.body);
+    encodedInput.isSent = true;
+    return encodedInput.body;
   }
 
   /**
@@ -67,8 +67,8 @@ export class PassedInput extends PassedValue<EncodedInput> {
   copy(): () => unknown {
     this.keep();
     const { body, encoding } = this.snapshot!;
-    const encoded = { body: new Uint8Array(body), encoding, isSent: false };
-    return this.value === undefined ? () => undefined : () => this.decode(encoded);
+    const encodedInput = { body: new Uint8Array(body), encoding, isSent: false };
+    return this.value === undefined ? () => undefined : () => this.decode(encodedInput);
   }
 
   override forget(): void {

@@ -32,8 +32,8 @@ export function tryPickNode(plan: CallPlan, tried: TriedNodeIds): Pick | undefin
       ? pickOfAddress(options.address, options.transport, options.authority)
       : plan.client.balanced!.pickNow(options, contextAtAddress(plan, tried));
   }
-  const nearby = near?.(contextOf(plan, tried)) ?? pickLocalNode(plan);
-  if (nearby !== undefined) return nearby;
+  const nearbyPick = near?.(contextOf(plan, tried)) ?? pickLocalNode(plan);
+  if (nearbyPick !== undefined) return nearbyPick;
   if (selector.ready(target.service) !== undefined || pendingVersionCheck(plan) !== undefined) {
     return undefined;
   }
@@ -50,13 +50,13 @@ export async function waitAndPickNode(
     return await plan.client.balanced!.pickLater(plan.options, contextAtAddress(plan, tried), signal);
   }
   const { client: { own: ownNodes }, target: { service } } = plan;
-  const ready = readyInTime(plan, deadline);
-  if (ready !== undefined && ownNodes?.serves(service)) {
-    await untilAborted(ownNodes.awaitLookup(service, ready), signal);
+  const readiness = readyInTime(plan, deadline);
+  if (readiness !== undefined && ownNodes?.serves(service)) {
+    await untilAborted(ownNodes.awaitLookup(service, readiness), signal);
     const pick = pickLocalNode(plan);
     if (pick !== undefined) return pick;
   }
-  if (ready !== undefined) await untilAborted(ready, signal);
+  if (readiness !== undefined) await untilAborted(readiness, signal);
   for (
     let versionCheck = pendingVersionCheck(plan);
     versionCheck !== undefined;
@@ -73,13 +73,15 @@ export async function waitAndPickNode(
  */
 function readyInTime({ client, target }: CallPlan, deadline: number | undefined): Promise<void> | undefined {
   const { selector, system: { clock } } = client;
-  const ready = selector.ready(target.service);
-  if (ready === undefined || deadline === undefined || !awaitsMissing(selector, target.service)) return ready;
+  const readiness = selector.ready(target.service);
+  if (readiness === undefined || deadline === undefined || !awaitsMissing(selector, target.service)) {
+    return readiness;
+  }
   const timeLeft = Math.max(0, deadline - clock.now());
   return waitAtMost(
     clock,
     Math.floor(timeLeft - Math.min(timeLeft * DEADLINE_MARGIN.share, DEADLINE_MARGIN.most)),
-    ready,
+    readiness,
   );
 }
 
@@ -124,8 +126,8 @@ function pickLocalNode(plan: CallPlan): Pick | undefined {
 function pickFromKnownNodes(plan: CallPlan, tried: TriedNodeIds): Pick {
   // Exclude the failed nodes only if another node is known. If the process began to shut down during the call, its own
   // node may have failed only because its port is closed.
-  const nearby = plan.client.near?.(contextOf(plan, hasUntriedNode(plan, tried) ? tried : undefined));
-  if (nearby !== undefined) return nearby;
+  const nearbyPick = plan.client.near?.(contextOf(plan, hasUntriedNode(plan, tried) ? tried : undefined));
+  if (nearbyPick !== undefined) return nearbyPick;
   const { service, versions } = plan.target;
   if (service.startsWith(DATABASE_RECORD_PREFIX)) throwIfDatabase(plan);
   const pick = plan.client.selector.pick(contextOf(plan, tried));

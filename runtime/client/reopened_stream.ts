@@ -69,10 +69,10 @@ export function furtherCalls(
   return (lastId) => {
     const sentMetadata = lastId === undefined ? metadata : metadata.with({ [LAST_EVENT_ID]: lastId });
     const options = { ...plan.options, metadata: sentMetadata, [NO_STREAM_RECONNECT]: true };
-    const pending = new PendingCall(() => {});
+    const pendingCall = new PendingCall(() => {});
     const client: ClientCore = { ...plan.client, aroundCall: undefined };
-    start({ ...plan, client, span: undefined, input: input(), options, pending });
-    return pending;
+    start({ ...plan, client, span: undefined, input: input(), options, pending: pendingCall });
+    return pendingCall;
   };
 }
 
@@ -93,11 +93,11 @@ export class ReopenedStream implements Answers {
   readonly #client: ClientCore;
   readonly #callAgain: ReopenOptions["call"];
   readonly #resumeBy: string | undefined;
-  readonly #canceled = new AbortController();
+  readonly #cancelController = new AbortController();
   readonly #trailer = Promise.withResolvers<Metadata>();
-  readonly #first: Promise<OpenedStream>;
+  readonly #firstStream: Promise<OpenedStream>;
   readonly #items: AsyncGenerator<unknown, void>;
-  #current: Pick<OpenedStream, "cancel"> | undefined;
+  #currentStream: Pick<OpenedStream, "cancel"> | undefined;
   #lastId: string | undefined;
 
   /** @param first The stream of the original call, or `undefined` if the shutdown came before the first item. */
@@ -108,22 +108,22 @@ export class ReopenedStream implements Answers {
     this.#client = client;
     this.#callAgain = call;
     this.#resumeBy = resumeBy;
-    this.#first = first === undefined ? this.#reopen() : Promise.resolve(this.#switchToStream(first));
-    this.#first.catch(this.#trailer.reject);
+    this.#firstStream = first === undefined ? this.#reopen() : Promise.resolve(this.#switchToStream(first));
+    this.#firstStream.catch(this.#trailer.reject);
     // Prevent an unhandled rejection: the reader gets the error from its loop, and may never read the trailer.
     this.#trailer.promise.catch(() => {});
-    this.#items = this.#read();
+    this.#items = this.#readItems();
   }
 
-  readonly header = async (): Promise<Metadata> => await (await this.#first).header();
+  readonly header = async (): Promise<Metadata> => await (await this.#firstStream).header();
 
   get trailer(): Promise<Metadata> {
     return this.#trailer.promise;
   }
 
   cancel(error: MuonError): void {
-    this.#canceled.abort(error);
-    this.#current?.cancel(error);
+    this.#cancelController.abort(error);
+    this.#currentStream?.cancel(error);
     this.#trailer.reject(error);
   }
 
@@ -138,11 +138,11 @@ export class ReopenedStream implements Answers {
     };
   }
 
-  async *#read(): AsyncGenerator<unknown, void> {
+  async *#readItems(): AsyncGenerator<unknown, void> {
     try {
-      for (let opened = await this.#first;; opened = await this.#reopen()) {
+      for (let openedStream = await this.#firstStream;; openedStream = await this.#reopen()) {
         try {
-          for await (const item of opened.items) {
+          for await (const item of openedStream.items) {
             const id: unknown = this.#resumeBy && Object(item)[this.#resumeBy];
             if (isEventId(id)) this.#lastId = encodeEventId(id);
             yield item;
@@ -160,7 +160,7 @@ export class ReopenedStream implements Answers {
 
   async #reopen(): Promise<OpenedStream> {
     const { system: { clock, random }, connections } = this.#client;
-    const { signal } = this.#canceled;
+    const { signal } = this.#cancelController;
     const deadline = clock.now() + REOPEN_TIMEOUT;
     for (;;) {
       const pause = Promise.withResolvers<void>();
@@ -172,7 +172,7 @@ export class ReopenedStream implements Answers {
       // Do not call again while the reader's own service is shutting down. The service cancels this stream when it
       // closes its connections.
       if (connections.isDraining) continue;
-      const call = this.#current = this.#callAgain(this.#lastId);
+      const call = this.#currentStream = this.#callAgain(this.#lastId);
       try {
         await call;
         return this.#switchToStream({
@@ -191,7 +191,7 @@ export class ReopenedStream implements Answers {
   }
 
   #switchToStream(opened: OpenedStream): OpenedStream {
-    this.#current = opened;
+    this.#currentStream = opened;
     opened.trailer.then(this.#trailer.resolve, (error) => {
       if (!isEndlessStreamStop(error)) this.#trailer.reject(error);
     });

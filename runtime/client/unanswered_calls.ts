@@ -22,7 +22,7 @@ const FILLING_FRACTION = 1 / 8;
 export const PROGRESS_CHECK_INTERVAL = 100;
 
 /** A method that is called. */
-interface Method {
+interface CalledMethodName {
   readonly service: string;
   readonly endpoint: string;
 }
@@ -55,7 +55,7 @@ const pendingByConnection = new WeakMap<Connection, UnansweredCalls>();
  */
 export function countUnanswered(
   connection: Connection,
-  method: Method,
+  method: CalledMethodName,
   clock: Clock,
 ): (error?: MuonError) => void {
   const calls = pendingByConnection.get(connection) ?? new UnansweredCalls(connection, clock);
@@ -65,8 +65,8 @@ export function countUnanswered(
   counts.set(name, (counts.get(name) ?? 0) + 1);
   return (error) => {
     const hasFilled = fillsConnection(connection, counts.get(name));
-    const remaining = counts.get(name)! - 1;
-    if (remaining > 0) counts.set(name, remaining);
+    const remainingCount = counts.get(name)! - 1;
+    if (remainingCount > 0) counts.set(name, remainingCount);
     else counts.delete(name);
     // Only calls of a method that fills the connection count as progress or failure. The responses of a healthy method
     // must not hide that other methods hang.
@@ -80,7 +80,7 @@ export function countUnanswered(
  * Whether a unary call should wait on a connection even if the connection is full. It should if its own method fills
  * the connection, or if another method does and makes progress.
  */
-export function shouldWaitOnConnection(connection: Connection, method: Method): boolean {
+export function shouldWaitOnConnection(connection: Connection, method: CalledMethodName): boolean {
   const calls = pendingByConnection.get(connection);
   if (calls === undefined) return false;
   const { counts, isFlowing } = calls;
@@ -92,6 +92,6 @@ function fillsConnection(connection: Connection, calls = 0): boolean {
   return calls > 0 && calls >= FILLING_FRACTION * connection.inflight;
 }
 
-function nameOf({ service, endpoint }: Method): string {
+function nameOf({ service, endpoint }: CalledMethodName): string {
   return `${service} ${endpoint}`;
 }

@@ -37,7 +37,7 @@ export interface BsonOptions {
  */
 export async function createBsonCodec(options: BsonOptions = {}): Promise<Codec> {
   const maxDepth = checkMaxDepth(options.maxDepth ?? LIMITS.maxDepth);
-  const library = await loadPackage<{ serialize: typeof serialize; deserialize: typeof deserialize }>(
+  const bsonPackage = await loadPackage<{ serialize: typeof serialize; deserialize: typeof deserialize }>(
     "bson",
     { neededBy: 'The codec "bson"', load: options.load ?? importBson },
   );
@@ -49,7 +49,7 @@ export async function createBsonCodec(options: BsonOptions = {}): Promise<Codec>
         throw new TypeError("BSON cannot write the value: it must be an object. Put the value into a field");
       }
       try {
-        return plainBytes(library.serialize(data, { ignoreUndefined: true }));
+        return plainBytes(bsonPackage.serialize(data, { ignoreUndefined: true }));
       } catch (cause) {
         throw new TypeError(`BSON cannot write the value: ${messageOf(cause)}`, { cause });
       }
@@ -57,7 +57,7 @@ export async function createBsonCodec(options: BsonOptions = {}): Promise<Codec>
     decode(bytes) {
       if (bytes.length === 0) return undefined;
       try {
-        const document = library.deserialize(bytes, { useBigInt64: true, promoteBuffers: true });
+        const document = bsonPackage.deserialize(bytes, { useBigInt64: true, promoteBuffers: true });
         return toPlainValue(document, maxDepth);
       } catch (cause) {
         throw new MuonError("invalid_argument", `cannot read BSON: ${messageOf(cause)}`, {

@@ -44,7 +44,7 @@ export interface MsgpackOptions {
  */
 export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<Codec> {
   const maxDepth = checkMaxDepth(options.maxDepth ?? LIMITS.maxDepth);
-  const library = await loadPackage<
+  const msgpackPackage = await loadPackage<
     { Encoder: typeof Encoder; Decoder: typeof Decoder; ExtensionCodec: typeof ExtensionCodec }
   >(
     "@msgpack/msgpack",
@@ -53,10 +53,14 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
       load: options.load ?? importMsgpack,
     },
   );
-  const encoder = new library.Encoder({ useBigInt64: true, ignoreUndefined: true, maxDepth: maxDepth + 1 });
+  const encoder = new msgpackPackage.Encoder({
+    useBigInt64: true,
+    ignoreUndefined: true,
+    maxDepth: maxDepth + 1,
+  });
   // Pass other extension types to the package's default codec, where a program may have registered its own extensions.
-  const { defaultCodec } = library.ExtensionCodec;
-  const decoder = new library.Decoder({
+  const { defaultCodec } = msgpackPackage.ExtensionCodec;
+  const decoder = new msgpackPackage.Decoder({
     useBigInt64: true,
     extensionCodec: {
       tryToEncode: () => null,
@@ -90,7 +94,7 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
  */
 function wrapBomTexts(bytes: Uint8Array, texts: readonly TextStart[]): Uint8Array {
   if (texts.length === 0) return bytes;
-  const parts: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let from = 0;
   for (const { head, start } of texts) {
     // The headers `ext 8`, `ext 16` and `ext 32` equal the headers of texts, except for a different first byte and an
@@ -100,11 +104,11 @@ function wrapBomTexts(bytes: Uint8Array, texts: readonly TextStart[]): Uint8Arra
       ...bytes.subarray(head + 1, start),
       BOM_TEXT_EXTENSION,
     );
-    parts.push(bytes.subarray(from, head), extension);
+    chunks.push(bytes.subarray(from, head), extension);
     from = start;
   }
-  parts.push(bytes.subarray(from));
-  return concat(parts);
+  chunks.push(bytes.subarray(from));
+  return concat(chunks);
 }
 
 async function importMsgpack(): Promise<unknown> {

@@ -56,7 +56,8 @@ export interface TextStart {
 /**
  * Checks that a message is complete, and that nothing follows its value.
  *
- * @returns The texts that begin with U+FEFF, except for short texts whose header is a single byte.
+ * @returns Where each text that begins with a byte order mark (U+FEFF) starts, so that the caller can keep the mark.
+ *   Short texts, whose header is a single byte, are left out.
  * @throws {RangeError} If the message is incomplete, has bytes after the value, or is nested deeper than `maxDepth`.
  */
 export function checkMsgpack(bytes: Uint8Array, maxDepth: number): readonly TextStart[] {
@@ -71,27 +72,27 @@ export function checkMsgpack(bytes: Uint8Array, maxDepth: number): readonly Text
   const bomTexts: TextStart[] = [];
   while (totalPending > 0) {
     if (totalPending > bytes.length - offset) throw new RangeError("it is cut short");
-    const head = bytes[offset++]!;
+    const typeByte = bytes[offset++]!;
     totalPending--;
     pendingItems[pendingItems.length - 1]!--;
     let itemCount = -1;
-    if (head >= 0x80 && head < 0x90) itemCount = 2 * (head & 15);
-    else if (head >= 0x90 && head < 0xa0) itemCount = head & 15;
-    else if (head >= 0xa0 && head < 0xc0) offset += head & 31;
-    else if (head >= 0xdc && head < 0xe0) {
-      const size = head & 1 ? 4 : 2;
-      itemCount = readUint(offset, size) * (head >= 0xde ? 2 : 1);
+    if (typeByte >= 0x80 && typeByte < 0x90) itemCount = 2 * (typeByte & 15);
+    else if (typeByte >= 0x90 && typeByte < 0xa0) itemCount = typeByte & 15;
+    else if (typeByte >= 0xa0 && typeByte < 0xc0) offset += typeByte & 31;
+    else if (typeByte >= 0xdc && typeByte < 0xe0) {
+      const size = typeByte & 1 ? 4 : 2;
+      itemCount = readUint(offset, size) * (typeByte >= 0xde ? 2 : 1);
       offset += size;
-    } else if (head >= 0xd9 && head < 0xdc) {
-      const start = offset - PAYLOAD_SIZES[head - 0xc0]!;
+    } else if (typeByte >= 0xd9 && typeByte < 0xdc) {
+      const start = offset - PAYLOAD_SIZES[typeByte - 0xc0]!;
       const end = start + readUint(offset, start - offset);
       if (end - start >= 3 && hasAt(bytes, start, BOM, 3)) bomTexts.push({ head: offset - 1, start });
       offset = end;
-    } else if (head >= 0xc0 && head < 0xd9) {
-      const size = PAYLOAD_SIZES[head - 0xc0]!;
+    } else if (typeByte >= 0xc0 && typeByte < 0xd9) {
+      const size = PAYLOAD_SIZES[typeByte - 0xc0]!;
       if (size >= 0) offset += size;
       // An extension also has a byte for its type.
-      else offset += -size + readUint(offset, -size) + (head >= 0xc7 && head <= 0xc9 ? 1 : 0);
+      else offset += -size + readUint(offset, -size) + (typeByte >= 0xc7 && typeByte <= 0xc9 ? 1 : 0);
     }
     if (itemCount >= 0) {
       if (pendingItems.length > maxDepth) throw new RangeError(`it is nested deeper than ${maxDepth}`);

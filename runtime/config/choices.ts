@@ -70,26 +70,26 @@ export async function chooseParts(
   catalog: PluginCatalog,
 ): Promise<ChosenImplementations> {
   const options: Record<string, unknown> = {};
-  const from = new Map<Setting, string>();
+  const sourcesBySetting = new Map<Setting, string>();
   const messages: string[] = [];
   for (const kind of CHOICE_KINDS) {
     const layers = layersOf(kind, sources, { notes: messages, catalog });
-    const winner = layers.find(({ choice }) => choice !== undefined);
-    let chosen = winner?.choice;
+    const winningLayer = layers.find(({ choice }) => choice !== undefined);
+    let chosen = winningLayer?.choice;
     // Do not load a default broker or transport yet. The default broker depends on the registry, and a tool that only
     // reads the registry needs no transport.
     const isDefaultDeferred = kind === "broker" || kind === "transport";
     if (typeof chosen === "string" || (chosen === undefined && !isDefaultDeferred)) {
       const found = chosen === undefined
         ? await catalog.findDefault(kind as "registry" | "selector")
-        : await catalog.find(kind, chosen as string, winner!.from.choice);
+        : await catalog.find(kind, chosen as string, winningLayer!.from.choice);
       chosen = typeof found === "string" ? found : { plugin: found, settings: {} };
     }
     // Ignore an address if its source names an implementation that was not chosen: the address belongs to that other
     // implementation.
     const addressLayers = layers.filter(({ address, choice }) =>
       address !== undefined &&
-      (choice === undefined || winner === undefined || nameOf(choice) === nameOf(winner.choice))
+      (choice === undefined || winningLayer === undefined || nameOf(choice) === nameOf(winningLayer.choice))
     );
     let addressLayer = addressLayers.at(0);
     if (addressLayer?.place === "other" && typeof chosen === "object" && !isConfigured(chosen)) {
@@ -98,25 +98,27 @@ export async function chooseParts(
       );
       addressLayer = undefined;
     }
-    messages.push(...overrideMessages(layers, winner, addressLayer === undefined ? [] : addressLayers));
+    messages.push(...overrideMessages(layers, winningLayer, addressLayer === undefined ? [] : addressLayers));
     if (isConfigured(chosen)) {
       chosen = { ...chosen, settings: { ...chosen.settings, address: addressLayer?.address } };
     }
     if (chosen !== undefined) options[kind] = chosen;
-    if (winner !== undefined && winner.place !== "code") from.set(kind, winner.from.choice);
+    if (winningLayer !== undefined && winningLayer.place !== "code") {
+      sourcesBySetting.set(kind, winningLayer.from.choice);
+    }
     if (kind !== "selector") {
       // An address from code is removed if it belongs to another implementation.
       if (addressLayer !== undefined || sources.code[`${kind}Address`] !== undefined) {
         options[`${kind}Address`] = addressLayer?.address;
       }
       if (addressLayer !== undefined && addressLayer.place !== "code") {
-        from.set(`${kind}Address`, addressLayer.from.address);
+        sourcesBySetting.set(`${kind}Address`, addressLayer.from.address);
       }
     } else if (addressLayer !== undefined && !isConfigured(chosen)) {
       throw new UsageError(`The selector "${nameOf(chosen)}" has no address (${addressLayer.from.address})`);
     }
   }
-  return { options, from, notes: messages };
+  return { options, from: sourcesBySetting, notes: messages };
 }
 
 /** Returns one layer for each source of settings, in order of precedence. */
@@ -172,16 +174,16 @@ function layerOf(
     readonly address: Written | undefined;
   },
 ): SourceLayer {
-  const from = { choice: choice?.from ?? "", address: address?.from ?? choice?.from ?? "" };
+  const sources = { choice: choice?.from ?? "", address: address?.from ?? choice?.from ?? "" };
   if (typeof choice?.value !== "string" || HOST_AND_PORT.test(choice.value)) {
-    return { place, choice: choice?.value, address: address?.value, from };
+    return { place, choice: choice?.value, address: address?.value, from: sources };
   }
   const url = splitUrl(choice.value, isPlugin);
   if (url.address !== undefined && address !== undefined) {
     const message = `${choice.from} and ${address.from} both have an address: leave one out`;
     throw place === "code" ? new TypeError(message) : new UsageError(message);
   }
-  return { place, choice: url.name, address: url.address ?? address?.value, from };
+  return { place, choice: url.name, address: url.address ?? address?.value, from: sources };
 }
 
 /** Returns log messages about the choices and addresses that were overridden by a source with a higher precedence. */
@@ -192,16 +194,20 @@ function overrideMessages(
 ): readonly string[] {
   const messages: string[] = [];
   const describeChoice = ({ choice, from }: SourceLayer) => `${from.choice} ("${nameOf(choice)}")`;
-  const losers = layers.filter(({ choice }) =>
+  const overriddenLayers = layers.filter(({ choice }) =>
     winner !== undefined && choice !== undefined && nameOf(choice) !== nameOf(winner.choice)
   );
-  if (losers.length > 0) {
-    messages.push(`${describeChoice(winner!)} overrides ${losers.map(describeChoice).join(" and ")}`);
-  }
-  const ignored = others.filter(({ address }) => address !== addressLayer!.address);
-  if (ignored.length > 0) {
+  if (overriddenLayers.length > 0) {
     messages.push(
-      `${addressLayer!.from.address} overrides ${ignored.map(({ from }) => from.address).join(" and ")}`,
+      `${describeChoice(winner!)} overrides ${overriddenLayers.map(describeChoice).join(" and ")}`,
+    );
+  }
+  const ignoredLayers = others.filter(({ address }) => address !== addressLayer!.address);
+  if (ignoredLayers.length > 0) {
+    messages.push(
+      `${addressLayer!.from.address} overrides ${
+        ignoredLayers.map(({ from }) => from.address).join(" and ")
+      }`,
     );
   }
   return messages;

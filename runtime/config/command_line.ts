@@ -44,8 +44,8 @@ export function asksForProto(args: readonly string[]): boolean {
 }
 
 function argsBeforeDoubleDash(args: readonly string[]): readonly string[] {
-  const end = args.indexOf("--");
-  return end < 0 ? args : args.slice(0, end);
+  const doubleDashIndex = args.indexOf("--");
+  return doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex);
 }
 
 /**
@@ -60,8 +60,8 @@ export function takesValue(flag: string): boolean | undefined {
 
 /** Finds the first value of a flag, on a command line that has not been validated yet. */
 export function findFlag(args: readonly string[], name: string): Written | undefined {
-  const found = findFlags(args, name);
-  return found && { value: found.values[0]!, from: found.from };
+  const foundFlags = findFlags(args, name);
+  return foundFlags && { value: foundFlags.values[0]!, from: foundFlags.from };
 }
 
 /** Like {@link findFlag}, for a flag that may be repeated. */
@@ -69,10 +69,10 @@ export function findFlags(args: readonly string[], name: string): Given | undefi
   const words = argsBeforeDoubleDash(args);
   const values: string[] = [];
   for (const [index, word] of words.entries()) {
-    const [flag, ...rest] = word.split("=");
+    const [flag, ...valueParts] = word.split("=");
     if (flag!.slice(0, 2) !== "--" || flag!.slice(2).replaceAll("-", "_") !== name) continue;
-    const value = rest.length > 0 ? rest.join("=") : words[index + 1];
-    if (value === undefined || (rest.length === 0 && value.startsWith("-"))) break;
+    const value = valueParts.length > 0 ? valueParts.join("=") : words[index + 1];
+    if (value === undefined || (valueParts.length === 0 && value.startsWith("-"))) break;
     values.push(value);
   }
   return values.length === 0 ? undefined : { values, from: `--${name}` };
@@ -81,14 +81,14 @@ export function findFlags(args: readonly string[], name: string): Given | undefi
 /** Converts muon's flags on a validated command line into the equivalent `MUON_*` environment variables. */
 export function flagsAsVariables(args: readonly string[]): Readonly<Record<string, string>> {
   const variables: Record<string, string> = {};
-  const end = args.indexOf("--");
-  const words = end < 0 ? args : args.slice(0, end);
+  const doubleDashIndex = args.indexOf("--");
+  const words = doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex);
   for (const [index, word] of words.entries()) {
-    const [flag, ...rest] = word.split("=");
+    const [flag, ...valueParts] = word.split("=");
     const name = flag!.slice(2).replaceAll("-", "_");
     if (!flag!.startsWith("--") || !Object.hasOwn(FLAGS, name)) continue;
-    const value = rest.length > 0
-      ? rest.join("=")
+    const value = valueParts.length > 0
+      ? valueParts.join("=")
       : FLAGS[name]!.kind === "boolean"
       ? "true"
       : words[index + 1] ?? "";
@@ -110,10 +110,10 @@ export function parseLine(
     readonly known: readonly string[];
   },
 ): Line {
-  const kinds = new Map<string, FlagKind>([["help", "boolean"]]);
-  for (const name of builtInFlags) kinds.set(name, FLAGS[name]!.kind);
-  for (const [name, flag] of Object.entries(options.own ?? {})) kinds.set(name, kindOf(flag));
-  for (const [name, { flag }] of options.catalog.flags) kinds.set(name, kindOf(flag));
+  const kindsByFlag = new Map<string, FlagKind>([["help", "boolean"]]);
+  for (const name of builtInFlags) kindsByFlag.set(name, FLAGS[name]!.kind);
+  for (const [name, flag] of Object.entries(options.own ?? {})) kindsByFlag.set(name, kindOf(flag));
+  for (const [name, { flag }] of options.catalog.flags) kindsByFlag.set(name, kindOf(flag));
 
   const flags = argsBeforeDoubleDash(args);
   const valuesByFlag = new Map<string, string[]>();
@@ -124,36 +124,37 @@ export function parseLine(
       words.push(word);
       continue;
     }
-    const equals = word.indexOf("=");
-    const flagAsTyped = equals < 0 ? word : word.slice(0, equals);
+    const equalsIndex = word.indexOf("=");
+    const flagAsTyped = equalsIndex < 0 ? word : word.slice(0, equalsIndex);
     const name = flagAsTyped.slice(2).replaceAll("-", "_");
-    const kind = kinds.get(name);
+    const kind = kindsByFlag.get(name);
     if (!word.startsWith("--") || kind === undefined) {
-      if (name.startsWith("no_") && kinds.get(name.slice(3)) === "boolean") {
+      if (name.startsWith("no_") && kindsByFlag.get(name.slice(3)) === "boolean") {
         throw unknownFlagError(`${flagAsTyped}: write --${name.slice(3)}=false`);
       }
-      const suggestion = didYouMean(`--${name}`, [...kinds.keys()].map((one) => `--${one}`));
+      const suggestion = didYouMean(`--${name}`, [...kindsByFlag.keys()].map((one) => `--${one}`));
       const [kind] = name.split("_");
-      const pluginHint = suggestion === "" && kinds.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
-        ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${flagAsTyped}.`
-        : "";
+      const pluginHint =
+        suggestion === "" && kindsByFlag.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
+          ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${flagAsTyped}.`
+          : "";
       throw unknownFlagError(`${flagAsTyped}${suggestion || "."}${pluginHint} See --help`);
     }
     const values = valuesByFlag.get(name) ?? [];
     valuesByFlag.set(name, values);
-    const next = flags[index + 1];
-    if (equals >= 0) values.push(word.slice(equals + 1));
+    const nextWord = flags[index + 1];
+    if (equalsIndex >= 0) values.push(word.slice(equalsIndex + 1));
     else if (kind !== "boolean") {
-      if (next === undefined || (next.startsWith("-") && next !== "-")) {
+      if (nextWord === undefined || (nextWord.startsWith("-") && nextWord !== "-")) {
         const { names } = FLAGS[name] ?? {};
         const choices = names === undefined ? kind : options.catalog.names[names];
-        throw new UsageError(missingValueMessage(flagAsTyped, { choices, next }));
+        throw new UsageError(missingValueMessage(flagAsTyped, { choices, next: nextWord }));
       }
-      values.push(next);
+      values.push(nextWord);
       index++;
-    } else if (next === "true" || next === "false") {
+    } else if (nextWord === "true" || nextWord === "false") {
       // Reject `--flag false`: the flag would be set to true, and `false` would be a separate argument.
-      throw new UsageError(`The value of ${flagAsTyped} comes after "=": write --${name}=${next}`);
+      throw new UsageError(`The value of ${flagAsTyped} comes after "=": write --${name}=${nextWord}`);
     } else values.push("true");
   }
   words.push(...args.slice(flags.length + 1));
@@ -164,7 +165,7 @@ export function parseLine(
     );
   }
   const flagValues = new Map<string, Given>();
-  for (const [name, kind] of kinds) {
+  for (const [name, kind] of kindsByFlag) {
     const values = valuesByFlag.get(name);
     if (values === undefined) continue;
     if (values.length > 1 && !isList(kind)) {

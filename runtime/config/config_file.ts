@@ -53,12 +53,12 @@ function entriesOf({ values, texts }: ConfigContent, path: string): Config {
   const entries = new Map<string, ConfigEntry>();
   for (const [key, value] of Object.entries(values)) {
     const name = key.replaceAll("-", "_");
-    const from = `"${key}" in ${path}`;
-    if (entries.has(name)) throw new UsageError(`${from} is there twice`);
+    const sourceText = `"${key}" in ${path}`;
+    if (entries.has(name)) throw new UsageError(`${sourceText} is there twice`);
     if (name === "config_file") {
-      throw new UsageError(`${from} cannot be: a file names no other; leave it out`);
+      throw new UsageError(`${sourceText} cannot be: a file names no other; leave it out`);
     }
-    if (value !== null) entries.set(name, { value, typed: texts[key], from });
+    if (value !== null) entries.set(name, { value, typed: texts[key], from: sourceText });
   }
   return entries;
 }
@@ -134,12 +134,12 @@ function configValues(
   }
   const acceptsArray = isList(flag.kind) && flag.kind !== "pairs";
   if (acceptsArray && Array.isArray(value) && value.every((each) => typeof each === "string")) return value;
-  const expected = flag.kind === "pairs"
+  const expectedText = flag.kind === "pairs"
     ? "an object of strings"
     : acceptsArray
     ? "a string or an array of strings"
     : "a string, a number, true or false";
-  throw new UsageError(`${from} must be ${expected}: current value is ${shown(value)}`);
+  throw new UsageError(`${from} must be ${expectedText}: current value is ${shown(value)}`);
 }
 
 function unknownEntryMessage(entryDescription: string, word: string, words: readonly string[]): string {

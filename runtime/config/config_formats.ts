@@ -33,8 +33,8 @@ export function configFiles(list: string, environment: string | undefined): read
     (path): ConfigFile[] => {
       if (/^https?:\/\//i.test(path)) return [{ path, kind: "url" }];
       if (!environment) return [{ path, kind: "file" }];
-      const overlay = path.replace(/(?:\.\w+)?$/, (extension) => `.${environment}${extension}`);
-      return [{ path, kind: "file" }, { path: overlay, kind: "overlay" }];
+      const overlayPath = path.replace(/(?:\.\w+)?$/, (extension) => `.${environment}${extension}`);
+      return [{ path, kind: "file" }, { path: overlayPath, kind: "overlay" }];
     },
   );
 }
@@ -87,7 +87,7 @@ async function parserOf(
 ): Promise<(text: string) => ValuesAndTexts> {
   if (format === "JSON") return parseJsonValuesAndTexts;
   if (format === "YAML") {
-    const yaml: typeof import("yaml") = await loadPackage("yaml", {
+    const yamlPackage: typeof import("yaml") = await loadPackage("yaml", {
       neededBy,
       load: async () => {
         try {
@@ -97,9 +97,9 @@ async function parserOf(
         }
       },
     });
-    return (text) => parseYamlValuesAndTexts(text, yaml);
+    return (text) => parseYamlValuesAndTexts(text, yamlPackage);
   }
-  const toml: typeof import("smol-toml") = await loadPackage("smol-toml", {
+  const tomlPackage: typeof import("smol-toml") = await loadPackage("smol-toml", {
     neededBy,
     load: async () => {
       try {
@@ -109,7 +109,7 @@ async function parserOf(
       }
     },
   });
-  return (text) => parseTomlValuesAndTexts(text, toml);
+  return (text) => parseTomlValuesAndTexts(text, tomlPackage);
 }
 
 /**
@@ -183,11 +183,14 @@ function parseTomlValuesAndTexts(text: string, { parse }: typeof import("smol-to
   try {
     // Parse the text a second time with numbers and booleans in quotes, because `smol-toml` does not keep their
     // original text.
-    const quoted = text.replace(
+    const textWithQuotedLiterals = text.replace(
       TOML_TOKEN,
       (token, literal) => literal === undefined ? token : `"${literal}"`,
     );
-    return [parse(text, { integersAsBigInt: "asNeeded" }), parse(quoted, { integersAsBigInt: "asNeeded" })];
+    return [
+      parse(text, { integersAsBigInt: "asNeeded" }),
+      parse(textWithQuotedLiterals, { integersAsBigInt: "asNeeded" }),
+    ];
   } catch (error) {
     // Use only the first line of the error message: the other lines quote the file, which may contain secrets.
     const [reason] = messageOf(error).replace("Invalid TOML document: ", "").split("\n");

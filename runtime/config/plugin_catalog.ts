@@ -298,15 +298,17 @@ export class PluginCatalog {
       throw new TypeError(`The ${kind} plugin "${name}": ${messageOf(error)}`);
     }
     for (const [flag, spec] of Object.entries(flags)) {
-      const existing = this.#flags.get(flag);
+      const existingFlag = this.#flags.get(flag);
       // Plugins may share a flag by declaring the same flag object. For example, brokers share the flag for retention.
-      if (existing?.flag === spec) continue;
-      const otherPlugin = existing?.plugin;
+      if (existingFlag?.flag === spec) continue;
+      const otherPlugin = existingFlag?.plugin;
       if (otherPlugin !== undefined || Object.hasOwn(this.#programFlags, flag)) {
-        const owner = otherPlugin === undefined
+        const ownerText = otherPlugin === undefined
           ? "this program"
           : `the ${otherPlugin.kind} plugin "${otherPlugin.name}"`;
-        throw new TypeError(`The flag --${flag} of the ${kind} plugin "${name}" is also a flag of ${owner}`);
+        throw new TypeError(
+          `The flag --${flag} of the ${kind} plugin "${name}" is also a flag of ${ownerText}`,
+        );
       }
       this.#flags.set(flag, { flag: spec, plugin });
     }
@@ -321,11 +323,11 @@ function unknownPluginError(
   const suggestion = didYouMean(name, names);
   // Suggest an install command only for a scoped name or a name with "muon": a plain word, such as "consul", is most
   // likely an unrelated package on npm.
-  const install = /^@|muon/.test(name) ? `: ${installCommand([name])}` : "";
+  const installHint = /^@|muon/.test(name) ? `: ${installCommand([name])}` : "";
   const hint = name === "https"
     ? `. "https:" is reserved: muon loads no code from the network`
     : PACKAGE_PATTERN.test(name)
-    ? `. If it is the package of a plugin, install it${install}. Otherwise pass the plugin to the option ` +
+    ? `. If it is the package of a plugin, install it${installHint}. Otherwise pass the plugin to the option ` +
       "plugins, or write the path of its file instead of its name"
     : "";
   const message = `Unknown ${kind} ${JSON.stringify(redactAddress(name))} (${from}); there is ${

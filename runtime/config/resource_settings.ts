@@ -83,8 +83,8 @@ export function resourceSettings(dependencies: {
   const setting = (name: string) => {
     dependencies.asked?.(name);
     for (const lookup of dependencies.lookups) {
-      const found = lookup(name);
-      if (found !== undefined) return found;
+      const foundSetting = lookup(name);
+      if (foundSetting !== undefined) return foundSetting;
     }
     return undefined;
   };

@@ -44,7 +44,7 @@ const KUBERNETES_SERVICE_VARIABLE = /^(\w+?)_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+
 /** The length from which a name with two wrong letters still counts as a misspelling of a known name. */
 const MIN_LENGTH_FOR_TWO_TYPOS = 10;
 
-const trackers = new WeakMap<Variables, TrackedVariables>();
+const trackedVariablesBySource = new WeakMap<Variables, TrackedVariables>();
 
 /** Wraps the environment variables and records which of them were read. Each unknown variable is reported once. */
 export class TrackedVariables implements Variables {
@@ -58,9 +58,9 @@ export class TrackedVariables implements Variables {
 
   /** Returns the tracker of an environment. All services and meshes of a process share it. */
   static of(source: Variables): TrackedVariables {
-    const tracked = trackers.get(source) ?? new TrackedVariables(source);
-    trackers.set(source, tracked);
-    return tracked;
+    const trackedVariables = trackedVariablesBySource.get(source) ?? new TrackedVariables(source);
+    trackedVariablesBySource.set(source, trackedVariables);
+    return trackedVariables;
   }
 
   env(name: string): string | undefined {
@@ -97,9 +97,11 @@ export class TrackedVariables implements Variables {
    * are left out.
    */
   takeUnread(): readonly string[] {
-    const unread = this.#unreportedUnknownNames().filter((name) => !COMMAND_VARIABLES.test(settingOf(name)));
-    for (const name of unread) this.#reportedNames.add(name);
-    return unread;
+    const unreadNames = this.#unreportedUnknownNames().filter((name) =>
+      !COMMAND_VARIABLES.test(settingOf(name))
+    );
+    for (const name of unreadNames) this.#reportedNames.add(name);
+    return unreadNames;
   }
 
   #unreportedUnknownNames(): readonly string[] {

@@ -14,8 +14,8 @@ export interface EdgeAddress {
 
 /** Returns the address of a URL. If the URL has no port, the default port of its scheme is used. */
 export function edgeAddressOf({ hostname, port, protocol }: URL): EdgeAddress {
-  const secure = protocol === "https:";
-  return { address: `${hostname}:${port || (secure ? 443 : 80)}`, secure };
+  const isSecure = protocol === "https:";
+  return { address: `${hostname}:${port || (isSecure ? 443 : 80)}`, secure: isSecure };
 }
 
 /**

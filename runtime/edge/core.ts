@@ -91,7 +91,7 @@ export class EdgeCore {
   readonly #hasRoutesOnlyService: boolean;
   readonly #server: Server;
   readonly #resources: readonly AnyResource[];
-  readonly #invocations = new WeakMap<Peer, EdgeInvocation>();
+  readonly #invocationsByPeer = new WeakMap<Peer, EdgeInvocation>();
   #systemClient: EdgeSystemClient | undefined;
   #longLivedMesh: MeshCore | undefined;
 
@@ -123,16 +123,16 @@ export class EdgeCore {
     const isRoutesOnly = (service: HasEdition): boolean => publicAccessOf(service, options) === "routes";
     const partlyClosed = this.#hasRoutesOnlyService = options.public === "routes" ||
       coreOptions.services.some(({ definition }) => isRoutesOnly(definition));
-    const closed = partlyClosed && coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
+    const isClosed = partlyClosed && coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
     this.#dispatcher = new EdgeDispatcher({
-      closed,
+      closed: isClosed,
       partlyClosed,
       key,
       address: this.#advertisedAddress?.address,
       log,
     });
     const invocationOf = ({ peer }: Context): EdgeInvocation =>
-      this.#invocations.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
+      this.#invocationsByPeer.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
     const debug = {
       node: options.id ?? this.#advertisedAddress?.address ?? uuid(entropy),
       started: clock.wall(),
@@ -188,7 +188,7 @@ export class EdgeCore {
     // result.
     const isProbe = registration?.subscribes && edgeRequest.head.path === "/healthz";
     if (registration?.isDue && !isProbe) edgeRequest.waitUntil(this.register());
-    this.#invocations.set(edgeRequest.peer, this.visit(edgeRequest.waitUntil, edgeRequest.environment));
+    this.#invocationsByPeer.set(edgeRequest.peer, this.visit(edgeRequest.waitUntil, edgeRequest.environment));
     setDestination(edgeRequest.peer, { url: edgeRequest.request.url, host: edgeRequest.head.header("host") });
     return this.#dispatcher.answer(edgeRequest);
   }
@@ -218,12 +218,12 @@ export class EdgeCore {
    * of each request. Never rejects.
    */
   async relayOutboxes(waitUntil: WaitUntil): Promise<void> {
-    const relay = (resource: AnyResource): Promise<void> =>
+    const relayOutbox = (resource: AnyResource): Promise<void> =>
       this.#runInInvocation(waitUntil, async (invocation) => {
         const { resources } = invocation.mesh;
         await Reflect.get(resources.actual(resource), RELAY_DUE)?.(resources.use(resource));
       }).catch((error) => this.parts.log.error("a cron trigger cannot open an outbox", { error }));
-    await Promise.all(this.#resources.filter((resource) => RELAY_DUE in resource).map(relay));
+    await Promise.all(this.#resources.filter((resource) => RELAY_DUE in resource).map(relayOutbox));
   }
 
   /** Creates the state for one invocation by the platform, such as a request or a timer. */
@@ -232,7 +232,7 @@ export class EdgeCore {
     environment: EdgeEnvironment = this.#coreOptions.environment.latest,
   ): EdgeInvocation {
     const isMeshLongLived = this.settings.host?.lasting === true;
-    const open = (invocation: EdgeInvocation): MeshCore => this.#requiredSystemClient.mesh(invocation);
+    const openMesh = (invocation: EdgeInvocation): MeshCore => this.#requiredSystemClient.mesh(invocation);
     // Open a mesh that outlives requests in the async context captured here. Otherwise the mesh would retain the
     // context values of the first handler that needs it.
     const runInCapturedContext = isMeshLongLived && this.#longLivedMesh === undefined
@@ -242,12 +242,12 @@ export class EdgeCore {
       environment,
       waitUntil,
       open: isMeshLongLived
-        ? (invocation) => this.#longLivedMesh ??= runInCapturedContext!(open, invocation)
-        : open,
+        ? (invocation) => this.#longLivedMesh ??= runInCapturedContext!(openMesh, invocation)
+        : openMesh,
       close: (mesh, invocation) => {
-        const closing = this.#systemClient?.close(isMeshLongLived ? undefined : mesh, invocation);
-        if (this.parts.options.onError === undefined) return closing;
-        return Promise.resolve(closing).then(() => waitForErrorReports(this.parts.system.clock));
+        const pendingClose = this.#systemClient?.close(isMeshLongLived ? undefined : mesh, invocation);
+        if (this.parts.options.onError === undefined) return pendingClose;
+        return Promise.resolve(pendingClose).then(() => waitForErrorReports(this.parts.system.clock));
       },
     });
   }
@@ -280,7 +280,7 @@ export class EdgeCore {
       }
       const { subscriptionsOf, pushProtocol, pushProblem } = await importApart(loaders.events);
       const subscriptions = this.subscriptions = subscriptionsOf(services, parts);
-      const invocationOf = (peer: Peer): EdgeInvocation => this.#invocations.get(peer)!;
+      const invocationOf = (peer: Peer): EdgeInvocation => this.#invocationsByPeer.get(peer)!;
       const register = (): Promise<void> => this.register();
       if (needsPush) {
         this.#dispatcher.mount(
@@ -332,19 +332,23 @@ export class EdgeCore {
     const { settings, parts: { system, log, options } } = this;
     const { codecs = [], cors = options.origins ?? [], advertise } = options;
     const { accept } = this.#server;
-    const advertised = (): string | undefined => advertise && new URL(advertise).host;
+    const advertisedHost = (): string | undefined => advertise && new URL(advertise).host;
     const protocolOptions = {
       clock: system.clock,
       limits: limitsOf(options.limits),
       accept,
       origins: cors,
-      advertised,
+      advertised: advertisedHost,
       routesByHost: system.platform.routesByHost,
       setting: "MUON_SERVER_CORS (or the option cors)",
       reconnectStreams: options.reconnectStreams,
     };
     const contentTypes = [...CONTENT_TYPES, ...codecs.map(({ contentType }) => contentType)];
-    const advertisedInfo = { address: advertised, secure: this.#advertisedAddress?.secure ?? false, cors };
+    const advertisedInfo = {
+      address: advertisedHost,
+      secure: this.#advertisedAddress?.secure ?? false,
+      cors,
+    };
     const protocols: Protocol[] = [new HttpServer({ ...protocolOptions, contentTypes })];
     for (
       const protocol of await SystemClientClass?.protocols({ settings, system, log }, {
@@ -390,7 +394,7 @@ export class EdgeCore {
       matches: ({ method, path }) =>
         (method === "GET" || method === "HEAD") && path.split("?", 1)[0] === probePath,
       fetch: async (request, peer) => {
-        const invocation = this.#invocations.get(peer)!;
+        const invocation = this.#invocationsByPeer.get(peer)!;
         // Leave the reason out of the response, because anybody may request this path. The log has the reason.
         if (
           probePath === "/healthz" &&
@@ -408,8 +412,10 @@ export class EdgeCore {
    * would report its own counts at the same address.
    */
   #opsOptions(invocation: EdgeInvocation): OpsOptions {
-    const resources = this.#resources.length === 0 ? {} : invocation.mesh.resources.checks(this.#resources);
-    const checks = { ...resources, ...this.settings.options.checks };
+    const resourceChecks = this.#resources.length === 0
+      ? {}
+      : invocation.mesh.resources.checks(this.#resources);
+    const checks = { ...resourceChecks, ...this.settings.options.checks };
     return { clock: this.parts.system.clock, debug: this.#server.debug, checks, metrics: () => "" };
   }
 

@@ -28,13 +28,13 @@ interface StartedCore {
 /** The cores of an isolate, one for each distinct environment. Nearly always, there is only one. */
 export class Cores {
   readonly #start: StartCore;
-  readonly #secrets: SecretReader;
+  readonly #secretReader: SecretReader;
   /** The cores that were started, newest first. */
-  #started: readonly StartedCore[] = [];
+  #startedCores: readonly StartedCore[] = [];
 
   constructor(start: StartCore, clock: Clock) {
     this.#start = start;
-    this.#secrets = new SecretReader(clock);
+    this.#secretReader = new SecretReader(clock);
   }
 
   /**
@@ -42,25 +42,32 @@ export class Cores {
    * again.
    */
   async of(environment: EdgeEnvironment, waitUntil: WaitUntil): Promise<EdgeCore> {
-    const secrets = await this.#secrets.read(environment);
+    const secrets = await this.#secretReader.read(environment);
     let changedName: string | undefined;
-    for (const { watched, core } of this.#started) {
-      const difference = watched.differenceTo(environment, secrets);
+    for (const { watched: watchedEnvironment, core: pendingCore } of this.#startedCores) {
+      const difference = watchedEnvironment.differenceTo(environment, secrets);
       if (difference === undefined) {
-        watched.latest = environment;
-        return await core;
+        watchedEnvironment.latest = environment;
+        return await pendingCore;
       }
       changedName ??= difference;
     }
-    const watched = new WatchedEnvironment(environment, secrets);
-    const core = this.#start(watched, waitUntil);
-    this.#started = [{ watched, core }, ...this.#started].slice(0, MAX_CORES);
+    const watchedEnvironment = new WatchedEnvironment(environment, secrets);
+    const pendingCore = this.#start(watchedEnvironment, waitUntil);
+    this.#startedCores = [{ watched: watchedEnvironment, core: pendingCore }, ...this.#startedCores].slice(
+      0,
+      MAX_CORES,
+    );
     // Keep the start running after this request ends, because other requests may be waiting for it.
-    waitUntil(core.catch(() => this.#started = this.#started.filter((entry) => entry.core !== core)));
-    const started = await core;
+    waitUntil(
+      pendingCore.catch(() =>
+        this.#startedCores = this.#startedCores.filter((entry) => entry.core !== pendingCore)
+      ),
+    );
+    const startedCore = await pendingCore;
     if (changedName !== undefined) {
-      started.parts.log.info("started again, because env has changed", { changed: changedName });
+      startedCore.parts.log.info("started again, because env has changed", { changed: changedName });
     }
-    return started;
+    return startedCore;
   }
 }

@@ -66,7 +66,7 @@ export class EdgeDispatcher {
   web: LocalDoor | undefined;
   readonly #options: EdgeDispatcherOptions;
   readonly #router: ProtocolRouter;
-  readonly #access = new Map<Protocol, ProtocolAccess>();
+  readonly #accessByProtocol = new Map<Protocol, ProtocolAccess>();
   /**
    * For each peer that reached an `inner` protocol without a valid proof, why its proof is missing or invalid. This is
    * used if only some of the services require a proof.
@@ -92,7 +92,7 @@ export class EdgeDispatcher {
       );
     }
     this.#router.mount(protocol);
-    this.#access.set(protocol, access);
+    this.#accessByProtocol.set(protocol, access);
   }
 
   /** Returns the response to a request. */
@@ -109,7 +109,7 @@ export class EdgeDispatcher {
     if (protocol === undefined) {
       return web?.respond(request, edgeRequest) ?? toResponse(this.#router.notFound(head));
     }
-    const access = this.#access.get(protocol);
+    const access = this.#accessByProtocol.get(protocol);
     const needsProof = access !== "inner" || this.#options.closed;
     if (!edgeRequest.trusted && access !== "open" && (needsProof || this.#options.partlyClosed)) {
       const problem = await this.#proofProblemOf(edgeRequest);

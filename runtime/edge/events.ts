@@ -62,8 +62,8 @@ export function subscriptionsOf(
     dependencies;
   return Array.from(groupMethodsByQueue(services), (methods): EdgeSubscription => {
     const methodSubscriptions = methods.map(({ subscription }) => subscription);
-    const shared = mergeSubscriptionOptions(methodSubscriptions);
-    const { topic, queue = "" } = shared;
+    const mergedOptions = mergeSubscriptionOptions(methodSubscriptions);
+    const { topic, queue = "" } = mergedOptions;
     const service = methods[0]!.definition.name;
     if (dependencies.system.platform.routesByHost && methodSubscriptions[0]!.everyNode) {
       log.warn("everyNode cannot work on this platform: each event reaches only one isolate", {
@@ -95,7 +95,7 @@ export function subscriptionsOf(
       member: methodSubscriptions[0]!.member,
       topic,
       options: {
-        ...deliveryOptionsOf(shared, eventRetry),
+        ...deliveryOptionsOf(mergedOptions, eventRetry),
         ...[dependencies.options, ...methodSubscriptions].some(postponesEvents) && { postpones: true },
       },
       timeout: methodSubscriptions.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),

@@ -49,17 +49,17 @@ export class EdgeInvocation {
     this.#mesh = this.#options.open(this);
     // Schedule the closing of the mesh if no handler is running: code may still use a handler's context after the
     // handler has ended.
-    if (this.#holdCount === 0) void Promise.resolve().then(this.#hold());
+    if (this.#holdCount === 0) void Promise.resolve().then(this.#holdOpen());
     return this.#mesh;
   }
 
   /** Runs `work`, and keeps the mesh open until the promise or stream that it returns has ended. */
   keepOpenDuring<T>(work: () => T): T {
-    const release = this.#hold();
+    const releaseHold = this.#holdOpen();
     const releaseAfterOutput = (output: unknown): unknown =>
-      isStream(output) ? untilEnded(output, release) : (release(), output);
+      isStream(output) ? untilEnded(output, releaseHold) : (releaseHold(), output);
     const releaseAndThrow = (error: unknown): never => {
-      release();
+      releaseHold();
       throw error;
     };
     try {
@@ -74,11 +74,11 @@ export class EdgeInvocation {
 
   /** Keeps the mesh open until a promise is settled. */
   keepOpenUntil(promise: PromiseLike<unknown>): void {
-    const release = this.#hold();
-    promise.then(release, release);
+    const releaseHold = this.#holdOpen();
+    promise.then(releaseHold, releaseHold);
   }
 
-  #hold(): () => void {
+  #holdOpen(): () => void {
     // Call `waitUntil` at the first hold. Otherwise workerd stops a handler whose caller has disconnected, without
     // running its `finally` blocks.
     if (this.#holdCount++ === 0) this.waitUntil((this.#idle = Promise.withResolvers()).promise);

@@ -35,8 +35,8 @@ const ASSUMED_ABILITIES: BrokerAbilities = {
 export class LazyBroker implements Broker {
   readonly name: string;
   can: BrokerAbilities;
-  readonly #create: () => Promise<CreatedPlugin<"broker">>;
-  #created: Promise<CreatedPlugin<"broker">> | undefined;
+  readonly #createBroker: () => Promise<CreatedPlugin<"broker">>;
+  #createdBroker: Promise<CreatedPlugin<"broker">> | undefined;
 
   /** @param can The abilities of the real broker, if an earlier request has connected to it. */
   constructor(
@@ -46,7 +46,7 @@ export class LazyBroker implements Broker {
   ) {
     this.name = name;
     this.can = can;
-    this.#create = create;
+    this.#createBroker = create;
   }
 
   async publish(topic: string, message: Message, options?: PublishMessageOptions): Promise<Receipt> {
@@ -75,17 +75,17 @@ export class LazyBroker implements Broker {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const created = await this.#created?.catch((): undefined => undefined);
+    const created = await this.#createdBroker?.catch((): undefined => undefined);
     await created?.closing[Symbol.asyncDispose]();
   }
 
   async #open(): Promise<Broker> {
     try {
-      const { part } = await (this.#created ??= this.#create());
+      const { part } = await (this.#createdBroker ??= this.#createBroker());
       this.can = part.can;
       return part;
     } catch (error) {
-      this.#created = undefined;
+      this.#createdBroker = undefined;
       const { cause } = error as Error;
       if (cause instanceof MuonError) throw cause;
       throw new MuonError("failed_precondition", messageOf(error), {

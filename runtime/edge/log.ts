@@ -41,10 +41,10 @@ export function edgeLogger(
     // Report warnings that carry an error, too: a failed event handler is logged only as a warning, because the event
     // is retried.
     if (line.level !== "error" && !(line.level === "warn" && isError(namedError(line.fields)))) return;
-    const reporting: Promise<void> = reportLine(line, { onError: onError!, log }).finally(() =>
-      PENDING_REPORTS.delete(reporting)
+    const pendingReport: Promise<void> = reportLine(line, { onError: onError!, log }).finally(() =>
+      PENDING_REPORTS.delete(pendingReport)
     );
-    PENDING_REPORTS.add(reporting);
+    PENDING_REPORTS.add(pendingReport);
   };
   const format = logFormat ?? (system.platform.writeLog === undefined ? "text" : "json");
   const log = loggerFor(system, { log: customLogger, level: logLevel, format, record: onError && record });

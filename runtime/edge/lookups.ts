@@ -86,7 +86,7 @@ export class LookupCache {
       register: async (record, options) => await this.#requireRegistry(record.name).register(record, options),
       deregister: async (record) => await this.#requireRegistry(record.name).deregister(record),
       getService: async (name, { signal } = {}) =>
-        this.#localRecordsOf(name) ?? await untilAborted(this.#read(name, waitUntil), signal),
+        this.#localRecordsOf(name) ?? await untilAborted(this.#readRecords(name, waitUntil), signal),
       listServices: async (options) => await realRegistry?.listServices(options) ?? [],
       watch: (options = {}) =>
         options.service === undefined
@@ -102,14 +102,14 @@ export class LookupCache {
     if (localRecords !== undefined) return localRecords;
     const { clock, log } = this.#options;
     const cached = this.#cache.get(name);
-    if (cached === undefined || cached.records.length === 0) return await this.#read(name, waitUntil);
+    if (cached === undefined || cached.records.length === 0) return await this.#readRecords(name, waitUntil);
     const now = clock.now();
     const isUsable = now - cached.at < MAX_LOOKUP_AGE;
     const refreshInterval = cached.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : LOOKUP_REFRESH_INTERVAL;
     if (now - cached.asked < refreshInterval) return isUsable ? cached.records : await this.#joinRead(cached);
     cached.asked = now;
     cached.hasFailed = false;
-    cached.reading = this.#read(name, waitUntil).catch((error) => {
+    cached.reading = this.#readRecords(name, waitUntil).catch((error) => {
       log.warn("registry is unreachable; known nodes are kept", { service: name, error });
       return cached.records;
     });
@@ -128,10 +128,10 @@ export class LookupCache {
    */
   async #joinRead({ records, asked, reading }: CacheEntry): Promise<ServiceRecord[]> {
     const { clock } = this.#options;
-    const remaining = asked + SHARED_READ_TIMEOUT - clock.now();
-    if (remaining <= 0) return records;
+    const remainingMs = asked + SHARED_READ_TIMEOUT - clock.now();
+    if (remainingMs <= 0) return records;
     const fallback = Promise.withResolvers<ServiceRecord[]>();
-    const timer = clock.after(remaining, () => fallback.resolve(records));
+    const timer = clock.after(remainingMs, () => fallback.resolve(records));
     return await Promise.race([reading!, fallback.promise]).finally(() => timer.cancel());
   }
 
@@ -150,17 +150,17 @@ export class LookupCache {
    * Reads the records of a service and caches them. The request is kept alive until the read has ended, because the
    * registry client may share the read with other requests.
    */
-  #read(name: string, waitUntil: WaitUntil): Promise<ServiceRecord[]> {
+  #readRecords(name: string, waitUntil: WaitUntil): Promise<ServiceRecord[]> {
     const registry = this.#requireRegistry(name);
     const lookup = this.#options.os.find(name).then((found) => found ?? registry.getService(name));
-    const reading = lookup.then((records) => {
-      const at = this.#options.clock.now();
+    const pendingRead = lookup.then((records) => {
+      const readAt = this.#options.clock.now();
       if (this.#cache.size >= MAX_CACHED_SERVICES) this.#cache.clear();
-      this.#cache.set(name, { records, at, asked: at });
+      this.#cache.set(name, { records, at: readAt, asked: readAt });
       return records;
     });
-    waitUntil(reading.catch(() => {}));
-    return reading;
+    waitUntil(pendingRead.catch(() => {}));
+    return pendingRead;
   }
 
   #localRecordsOf(name: string): ServiceRecord[] | undefined {

@@ -75,8 +75,11 @@ export class EdgeMeshFactory {
   readonly os: EdgeOsClient;
   readonly #options: EdgeMeshFactoryOptions;
   readonly #fetch: typeof fetch;
-  readonly #lookups: LookupCache;
-  readonly #handshakes = new Map<string, { readonly headers: [string, string][]; readonly until: number }>();
+  readonly #lookupCache: LookupCache;
+  readonly #handshakesByAddress = new Map<
+    string,
+    { readonly headers: [string, string][]; readonly until: number }
+  >();
   readonly #memory = new Map<unknown, unknown>();
   readonly #probeResults: ProbeResults = new Map();
   readonly #declaredResults: DeclaredResults = new Map();
@@ -99,7 +102,7 @@ export class EdgeMeshFactory {
       token: settings.setting("auth_token")?.value,
       publishes: options.broker?.name === "muon" && registry !== undefined,
     });
-    this.#lookups = new LookupCache({ ...options, own: localRecordsOf, os, clock });
+    this.#lookupCache = new LookupCache({ ...options, own: localRecordsOf, os, clock });
     // Take the abilities of the platform's broker from its plugin, because an outbox must know them before anything has
     // been published.
     const isChosen = ({ kind, name }: PluginDefinition): boolean =>
@@ -121,7 +124,7 @@ export class EdgeMeshFactory {
     const { options } = settings;
     const { namespace, filters = [], selector: strategy = "random", callInterceptors = [] } = options;
     const limits = limitsOf(options.limits);
-    const registry = this.#lookups.view(invocation.waitUntil);
+    const registry = this.#lookupCache.view(invocation.waitUntil);
     const selector = createSelector({ system, registry, log, strategy, filters });
     const lazyBroker = chosen && new LazyBroker(chosen.name, async () => {
       const context = {
@@ -134,9 +137,9 @@ export class EdgeMeshFactory {
         caller,
         [MESH_INTERNALS]: { os: this.os },
       };
-      const created = await instantiatePlugin(await chosen.load(), context);
-      this.#brokerAbilities = created.part.can;
-      return created;
+      const createdPlugin = await instantiatePlugin(await chosen.load(), context);
+      this.#brokerAbilities = createdPlugin.part.can;
+      return createdPlugin;
     }, this.#brokerAbilities);
     const broker: Broker = lazyBroker ?? options.broker as Broker;
     // Keep the invocation alive until each call has ended, so that a call that nobody awaits still finishes, as it does
@@ -145,14 +148,14 @@ export class EdgeMeshFactory {
       const output = next(call);
       if (!isPromise(output)) return output;
       invocation.keepOpenUntil(output);
-      output.then(undefined, () => this.#lookups.callFailed(call.service));
+      output.then(undefined, () => this.#lookupCache.callFailed(call.service));
       return output;
     };
     const fetch = (url: unknown, init?: RequestInit): Promise<Response> =>
       this.#send(url as string, init!, invocation);
     const { os } = this;
     const discoverBroker = (): Promise<void> => this.learnBroker(invocation);
-    const resources: ResourceSettings = {
+    const resourceSettings: ResourceSettings = {
       setting: (name) => settings.setting(name),
       variables: (prefix) => settings.variables(prefix),
       async plugin(choice) {
@@ -185,7 +188,7 @@ export class EdgeMeshFactory {
         },
         os,
         transports: [createHttpTransport({ system, limits, fetch: fetch as typeof globalThis.fetch })],
-        resources,
+        resources: resourceSettings,
         isolate: settings.host?.lasting
           ? undefined
           : { memory: this.#memory, waitUntil: invocation.waitUntil },
@@ -219,20 +222,24 @@ export class EdgeMeshFactory {
     const { address } = edgeAddressOf(new URL(url));
     if (address === SELF_ADDRESS) return await answer(new Request(url, init), invocation);
     const isHandshake = init.method === "OPTIONS";
-    const cached = isHandshake ? this.#handshakes.get(address) : undefined;
-    if (cached !== undefined && clock.now() < cached.until) {
-      return new Response(null, { status: 204, headers: cached.headers });
+    const cachedHandshake = isHandshake ? this.#handshakesByAddress.get(address) : undefined;
+    if (cachedHandshake !== undefined && clock.now() < cachedHandshake.until) {
+      return new Response(null, { status: 204, headers: cachedHandshake.headers });
     }
     const channel = address === OS_ADDRESS ? this.os.channel : undefined;
-    const sent = channel?.send(url.slice(url.indexOf("/", "http://".length)), init) ?? this.#fetch(url, init);
-    const response = await sent.catch((error) => {
-      this.#handshakes.delete(address);
+    const pendingResponse = channel?.send(url.slice(url.indexOf("/", "http://".length)), init) ??
+      this.#fetch(url, init);
+    const response = await pendingResponse.catch((error) => {
+      this.#handshakesByAddress.delete(address);
       throw error;
     });
-    if (response.status === 503) this.#handshakes.delete(address);
+    if (response.status === 503) this.#handshakesByAddress.delete(address);
     else if (isHandshake && response.ok) {
-      if (this.#handshakes.size >= MAX_CACHED_HANDSHAKES) this.#handshakes.clear();
-      this.#handshakes.set(address, { headers: [...response.headers], until: clock.now() + HANDSHAKE_TTL });
+      if (this.#handshakesByAddress.size >= MAX_CACHED_HANDSHAKES) this.#handshakesByAddress.clear();
+      this.#handshakesByAddress.set(address, {
+        headers: [...response.headers],
+        until: clock.now() + HANDSHAKE_TTL,
+      });
     }
     return response;
   }

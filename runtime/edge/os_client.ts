@@ -160,8 +160,8 @@ export class EdgeOsClient {
    * @throws {MuonError} If `muon.event` does not respond, and no usable broker is cached.
    */
   async broker(caller: Caller, registry: Registry): Promise<OsBroker | MuonError> {
-    const cached = this.#cachedBroker;
-    if (cached !== undefined && this.#clock.now() < cached.until) return cached.found;
+    const cachedBroker = this.#cachedBroker;
+    if (cachedBroker !== undefined && this.#clock.now() < cachedBroker.until) return cachedBroker.found;
     const queryBroker = async (): Promise<OsBroker | MuonError> => {
       if ((await registry.getService(EVENT_SERVICE)).length === 0) {
         return unusableBrokerError(`is not registered: run muon os${this.#advice}`);
@@ -170,7 +170,7 @@ export class EdgeOsClient {
         timeout: PROBE_TIMEOUT,
       });
     };
-    const found = await queryBroker().catch((thrown) => {
+    const foundBroker = await queryBroker().catch((thrown) => {
       const { status, detail } = MuonError.from(thrown);
       if (status === "not_found" || status === "unimplemented") {
         return unusableBrokerError("is too old: upgrade muon os");
@@ -178,15 +178,15 @@ export class EdgeOsClient {
       if (status === "permission_denied" || status === "unauthenticated") {
         return unusableBrokerError(`refuses the edge: ${detail}`);
       }
-      if (cached === undefined || cached.found instanceof MuonError) throw thrown;
-      return cached.found;
+      if (cachedBroker === undefined || cachedBroker.found instanceof MuonError) throw thrown;
+      return cachedBroker.found;
     });
     this.#cachedBroker = {
-      found,
+      found: foundBroker,
       until: this.#clock.now() +
-        (found instanceof MuonError ? BROKER_CACHE_TTL.missing : BROKER_CACHE_TTL.found),
+        (foundBroker instanceof MuonError ? BROKER_CACHE_TTL.missing : BROKER_CACHE_TTL.found),
     };
-    return found;
+    return foundBroker;
   }
 }
 

@@ -111,14 +111,14 @@ export function pushProblem(
     readonly key: boolean;
   },
 ): string | undefined {
-  const missing = [
+  const missingSetupHints = [
     has.calls ? [] : "add withCalls to the parts of leanEdge",
     has.registry ? [] : "set MUON_REGISTRY to the address of muon os",
     has.place ? [] : "set MUON_SERVER_ADVERTISE to the URL of this service",
     has.key ? [] : "set MUON_EDGE_SECRET here and for muon os",
   ].flat();
-  if (first === undefined || missing.length === 0) return undefined;
+  if (first === undefined || missingSetupHints.length === 0) return undefined;
   return `The service "${first.service}" gets no events of "${first.topic}" from muon os: ${
-    missing.join(", and ")
+    missingSetupHints.join(", and ")
   }`;
 }

@@ -81,10 +81,10 @@ export class EdgeSettings implements ResourceSettings {
     this.#plugins = [...options.plugins ?? [], ...this.host?.plugins ?? []];
     for (const [option, [flag, kind]] of Object.entries(FLAGS_BY_OPTION)) {
       // Ignore `MICRO_NAMESPACE`, because Go Micro's tools set it for another purpose.
-      const found = flag === "namespace"
-        ? this.#variable("MUON_NAMESPACE")
+      const foundSetting = flag === "namespace"
+        ? this.#readVariable("MUON_NAMESPACE")
         : this.#variableForFlag(flag, kind === "pairs" ? asPairs : asList);
-      const value = found && parseSetting(kind, found);
+      const value = foundSetting && parseSetting(kind, foundSetting);
       if (value) options[option] = value;
     }
     const { registerTtl = 1 } = options;
@@ -116,14 +116,14 @@ export class EdgeSettings implements ResourceSettings {
   variables(prefix: string): Readonly<Record<string, string>> {
     return Object.fromEntries(
       Object.keys(this.#variables).flatMap((name) => {
-        const found = name.startsWith(prefix) ? this.#variable(name, JSON.stringify) : undefined;
-        return found === undefined ? [] : [[name, found.value]];
+        const foundSetting = name.startsWith(prefix) ? this.#readVariable(name, JSON.stringify) : undefined;
+        return foundSetting === undefined ? [] : [[name, foundSetting.value]];
       }),
     );
   }
 
   plugin({ kind, url, builtIn }: PluginByUrl): Promise<ConfiguredPlugin> {
-    return this.#load(kind, this.#split(kind, url), builtIn);
+    return this.#loadPlugin(kind, this.#splitPluginUrl(kind, url), builtIn);
   }
 
   /** Returns the chosen registry or broker, or `undefined` if none is chosen or the options contain a ready-made object. */
@@ -146,16 +146,20 @@ export class EdgeSettings implements ResourceSettings {
     const url = this.#variableForFlag(kind)?.value ?? codeOption as string | undefined ??
       this.host?.defaults?.[kind] ?? fallback;
     if (url === undefined) return undefined;
-    const { name, address = this.#variableForFlag(`${kind}_address`)?.value } = this.#split(kind, url);
-    return { name, address, load: () => this.#load(kind, { name, address }, builtIn[kind]) };
+    const { name, address = this.#variableForFlag(`${kind}_address`)?.value } = this.#splitPluginUrl(
+      kind,
+      url,
+    );
+    return { name, address, load: () => this.#loadPlugin(kind, { name, address }, builtIn[kind]) };
   }
 
   /** Returns a plugin with the values of its flags added to its settings. */
   configure<K extends PluginKind>({ plugin, settings }: ConfiguredPlugin<K>): ConfiguredPlugin<K> {
     const values = Object.entries(plugin.flags ?? {}).map(([name, flag]) => {
-      const found = this.#variableForFlag(name) ??
-        (flag.env === undefined ? undefined : this.#variable(flag.env));
-      const variableValue = found && parseSetting(flag.type === "string" ? "text" : flag.type, found);
+      const foundSetting = this.#variableForFlag(name) ??
+        (flag.env === undefined ? undefined : this.#readVariable(flag.env));
+      const variableValue = foundSetting &&
+        parseSetting(flag.type === "string" ? "text" : flag.type, foundSetting);
       return [
         name,
         settings[name] ?? variableValue ?? flag.default ?? (flag.type === "boolean" ? false : undefined),
@@ -164,14 +168,14 @@ export class EdgeSettings implements ResourceSettings {
     return { plugin, settings: { ...settings, ...Object.fromEntries(values) } };
   }
 
-  #split(kind: PluginKind, url: string): ReturnType<typeof splitUrl> {
+  #splitPluginUrl(kind: PluginKind, url: string): ReturnType<typeof splitUrl> {
     return splitUrl(
       url,
       (name) => this.#plugins.some((plugin) => plugin.kind === kind && plugin.name === name),
     );
   }
 
-  async #load<K extends PluginKind>(
+  async #loadPlugin<K extends PluginKind>(
     kind: K,
     { name, address }: Pick<ChosenPlugin<K>, "name" | "address">,
     builtIn: Readonly<Record<string, PluginLoader>>,
@@ -182,10 +186,10 @@ export class EdgeSettings implements ResourceSettings {
     if (plugin !== undefined) {
       return this.configure({ plugin: plugin as unknown as PluginDefinition<K>, settings: { address } });
     }
-    const usable = Object.keys(builtIn).filter((candidate) =>
+    const usableNames = Object.keys(builtIn).filter((candidate) =>
       (kind !== "kv" && kind !== "db") || EDGE_STORES.includes(candidate)
     );
-    const availableNames = new Set([...pluginsOfKind.map((candidate) => candidate.name), ...usable]);
+    const availableNames = new Set([...pluginsOfKind.map((candidate) => candidate.name), ...usableNames]);
     throw new TypeError(
       `The edge has no ${kind} "${name}": set MUON_${kind.toUpperCase()} to ${
         [...availableNames].join(" or ")
@@ -196,7 +200,7 @@ export class EdgeSettings implements ResourceSettings {
 
   #variableForFlag(flag: string, formatJson?: (json: object) => string): Written | undefined {
     const name = flag.toUpperCase().replaceAll("-", "_");
-    return this.#variable(`MUON_${name}`, formatJson) ?? this.#variable(`MICRO_${name}`, formatJson);
+    return this.#readVariable(`MUON_${name}`, formatJson) ?? this.#readVariable(`MICRO_${name}`, formatJson);
   }
 
   /**
@@ -206,7 +210,7 @@ export class EdgeSettings implements ResourceSettings {
    * @throws {Error} If the variable is a secret that cannot be read. Continuing without the secret might expose what it
    *   protects.
    */
-  #variable(from: string, formatJson: (json: object) => string = asList): Written | undefined {
+  #readVariable(from: string, formatJson: (json: object) => string = asList): Written | undefined {
     const { [STORED_SECRETS]: secrets } = this.#variables as { readonly [STORED_SECRETS]?: StoredSecrets };
     const value = secrets?.get(from) ?? this.#variables[from] ?? "";
     if (isError(value)) throw value;

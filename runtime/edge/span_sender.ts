@@ -40,7 +40,7 @@ export interface SpanSenderOptions {
 export class SpanSender {
   readonly #options: SpanSenderOptions;
   #pausedUntil = -Infinity;
-  #warned = false;
+  #hasWarned = false;
 
   constructor(options: SpanSenderOptions) {
     this.#options = options;
@@ -71,8 +71,8 @@ export class SpanSender {
       this.#pausedUntil = clock.now() + PAUSE_AFTER_FAILURE;
       // Warn only once, and only if permission is denied. Other failures are normal, because a system does not have to
       // run `muon.trace`.
-      const shouldWarn = !this.#warned && Object(error).status === "permission_denied";
-      this.#warned ||= shouldWarn;
+      const shouldWarn = !this.#hasWarned && Object(error).status === "permission_denied";
+      this.#hasWarned ||= shouldWarn;
       log[shouldWarn ? "warn" : "debug"](`spans are not sent to ${TRACE_SERVICE}`, { error });
     }
   }

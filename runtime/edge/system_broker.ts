@@ -62,8 +62,8 @@ class SystemBroker implements Broker {
   }
 
   async publish(topic: string, message: Message, options: PublishMessageOptions = {}): Promise<Receipt> {
-    const os = this.#osBroker;
-    if (os instanceof MuonError) {
+    const osBroker = this.#osBroker;
+    if (osBroker instanceof MuonError) {
       // Drop muon's own events, such as the event of a logout, if the system has no broker. Otherwise they would stay
       // in the outbox forever.
       if (topic.startsWith("muon.") && await this.#isSystemWithoutBroker()) {
@@ -71,11 +71,11 @@ class SystemBroker implements Broker {
       }
       const receipt = await this.#publishOverHttp(topic, message, options);
       if (receipt.accepted > 0 || await this.#allUseHttp()) return receipt;
-      throw os;
+      throw osBroker;
     }
     // Also publish over `http` if that broker has subscribers: processes that use the registry `muon` have the `http`
     // broker by default, whichever broker `muon os` itself uses.
-    const mayNeedHttp = os.name !== "http" && options.at === undefined;
+    const mayNeedHttp = osBroker.name !== "http" && options.at === undefined;
     const [{ id, accepted }, needsHttp] = await Promise.all([
       this.#publishThroughOs(topic, message, options),
       mayNeedHttp && this.#hasHttpSubscribers(),

@@ -65,24 +65,28 @@ export class EdgeSystemClient {
     const { plugins = [], codecs = [] } = options.settings.options;
     return await Promise.all(
       plugins.filter(({ kind }) => kind === "transport").map(async (plugin): Promise<Protocol> => {
-        const configured = options.settings.configure(
+        const configuredPlugin = options.settings.configure(
           { plugin, settings: {} } as ConfiguredPlugin<"transport">,
         );
-        const create = async (): Promise<Protocol> => {
-          const { part } = await instantiatePlugin(configured, { ...contextOf(options), codecs, advertised });
+        const createProtocol = async (): Promise<Protocol> => {
+          const { part } = await instantiatePlugin(configuredPlugin, {
+            ...contextOf(options),
+            codecs,
+            advertised,
+          });
           if (part.protocol !== undefined) return part.protocol(accept);
           throw new TypeError(
             `The edge cannot serve the transport "${plugin.name}", which listens by itself`,
           );
         };
-        const protocol = await create();
+        const protocol = await createProtocol();
         if (protocol.socket === undefined) return protocol;
         // Create a new transport for each WebSocket: the connections of one transport share timers, and on workerd a
         // timer can write only to the socket of its own request.
         return {
           ...protocol,
           socket: (socket, peer) =>
-            void create().then(
+            void createProtocol().then(
               (socketProtocol) => socketProtocol.socket!(socket, peer),
               () => socket.terminate(),
             ),
@@ -98,13 +102,13 @@ export class EdgeSystemClient {
    */
   static async open(options: EdgeSystemClientOptions): Promise<EdgeSystemClient> {
     await options.recorder?.useTelemetry(options.log, { startsInRequest: true });
-    const chosen = options.settings.choice("registry", options.builtIn);
-    if (chosen === undefined) {
+    const chosenRegistry = options.settings.choice("registry", options.builtIn);
+    if (chosenRegistry === undefined) {
       const registry = options.settings.options.registry as Registry | undefined;
       if (registry !== undefined) checkNamespaceOf(registry, options.settings.options.namespace);
       return new EdgeSystemClient(options, registry);
     }
-    return await chosen.load().then((plugin) => instantiatePlugin(plugin, contextOf(options))).then(
+    return await chosenRegistry.load().then((plugin) => instantiatePlugin(plugin, contextOf(options))).then(
       ({ part }) => new EdgeSystemClient(options, part),
       (error) => new EdgeSystemClient(options, undefined, messageOf(error)),
     );
@@ -231,7 +235,7 @@ export class EdgeSystemClient {
     return await Promise.all(records.map(async (record) => {
       const subscriptions = allSubscriptions.filter(({ service }) => service === record.name)
         .map(({ topic, member, options, timeout }) => ({ topic, member, options, timeout }));
-      const signed = await signAnnouncement({
+      const signedAnnouncement = await signAnnouncement({
         service: record.name,
         namespace,
         ...address,
@@ -241,7 +245,10 @@ export class EdgeSystemClient {
       }, key);
       return {
         ...record,
-        nodes: record.nodes.map((node) => ({ ...node, metadata: { ...node.metadata, ...signed } })),
+        nodes: record.nodes.map((node) => ({
+          ...node,
+          metadata: { ...node.metadata, ...signedAnnouncement },
+        })),
       };
     }));
   }

@@ -129,22 +129,22 @@ function parse(address: string, format: AddressFormat): Address {
   // An "@" in the path means that an unescaped "/" has ended the login early. What looks like the host is then really a
   // part of the login.
   if (urls.some(({ path }) => path.includes("@"))) throw new Problem('Write "/" in a password as %2F');
-  const secure = urls.some(({ scheme }) => scheme?.secure);
+  const isSecure = urls.some(({ scheme }) => scheme?.secure);
   const servers = urls.flatMap(({ scheme, hosts }) =>
     hosts.split(",").map((host) => (
-      { ...parseServer(host.trim(), scheme?.port ?? format.port), secure: scheme?.secure ?? secure }
+      { ...parseServer(host.trim(), scheme?.port ?? format.port), secure: scheme?.secure ?? isSecure }
     ))
   );
-  const [user = "", ...password] = sharedPartOf("logins", urls.map(({ login }) => login)).split(":");
-  const path = decode(sharedPartOf("paths", urls.map(({ path }) => path)));
+  const [user = "", ...passwordParts] = sharedPartOf("logins", urls.map(({ login }) => login)).split(":");
+  const path = decodeEscapes(sharedPartOf("paths", urls.map(({ path }) => path)));
   if (path !== "" && !format.path?.test(path)) {
     throw new Problem(format.path ? "" : "A path would not keep data apart: leave it out");
   }
   return {
     servers,
-    secure,
-    user: decode(user),
-    password: decode(password.join(":")),
+    secure: isSecure,
+    user: decodeEscapes(user),
+    password: decodeEscapes(passwordParts.join(":")),
     path,
     options: parseOptions(urls.at(-1)!.query, format),
     text: servers.map(hostAndPort).join(", "),
@@ -158,14 +158,14 @@ function parseSocket(address: string, format: AddressFormat): Address {
   }
   // Use a host name that never resolves, so that a client that ignores the socket cannot reach another server.
   const parsed = parse(`${login}socket.invalid${query}`, { ...format, urls: false });
-  const server = { ...parsed.servers[0]!, socket: decode(path) };
+  const server = { ...parsed.servers[0]!, socket: decodeEscapes(path) };
   return { ...parsed, servers: [server], text: hostAndPort(server) };
 }
 
 function parseServer(server: string, defaultPort: number): Pick<Server, "host" | "port"> {
-  const [, name = "", digits] = SERVER_PARTS.exec(server) ?? [];
+  const [, name = "", portDigits] = SERVER_PARTS.exec(server) ?? [];
   const host = URL.parse(`http://${name}`)?.hostname;
-  const port = digits ? Number(digits) : defaultPort;
+  const port = portDigits ? Number(portDigits) : defaultPort;
   if (host === undefined || port < 1 || port > 65_535) throw new Problem();
   return { host: host.replace(/^\[|\]$/g, ""), port };
 }
@@ -173,15 +173,17 @@ function parseServer(server: string, defaultPort: number): Pick<Server, "host" |
 function parseOptions(query: string, { options: allowedOptions = {} }: AddressFormat): Map<string, string> {
   const options = new Map<string, string>();
   for (const pair of query.split("&").filter((pair) => pair !== "")) {
-    const [escapedName = "", ...rest] = pair.split("=");
-    const [name, value] = [decode(escapedName), decode(rest.join("="))];
+    const [escapedName = "", ...valueParts] = pair.split("=");
+    const [name, value] = [decodeEscapes(escapedName), decodeEscapes(valueParts.join("="))];
     if (allowedOptions !== "any" && !Object.hasOwn(allowedOptions, name)) {
-      const names = Object.keys(allowedOptions).join(", ");
+      const allowedNamesText = Object.keys(allowedOptions).join(", ");
       // Quote the unknown name only if it is clearly an option name: an unescaped "?" or "&" makes a part of a password
       // look like an option.
-      const isSafeToQuote = /^[\w.-]{1,40}$/.test(name) && rest.length > 0 && !query.includes("@") &&
+      const isSafeToQuote = /^[\w.-]{1,40}$/.test(name) && valueParts.length > 0 && !query.includes("@") &&
         ![...options.keys()].some((before) => /pass|secret|token|key/i.test(before));
-      const advice = names === "" ? 'It takes no options after "?"' : `Its options are ${names}`;
+      const advice = allowedNamesText === ""
+        ? 'It takes no options after "?"'
+        : `Its options are ${allowedNamesText}`;
       throw new Problem(isSafeToQuote ? `It has no option "${name}". ${advice}` : advice);
     }
     if (options.has(name)) throw new Problem("It has an option twice");
@@ -204,12 +206,12 @@ function describeValues({ source }: RegExp): string | undefined {
 
 /** Returns the value of an address part that all servers of a list must share. Some servers may leave the part out. */
 function sharedPartOf(partName: string, parts: readonly string[]): string {
-  const [first = "", other] = new Set(parts.filter((part) => part !== ""));
-  if (other !== undefined) throw new Problem(`Its servers have different ${partName}`);
-  return first;
+  const [firstPart = "", conflictingPart] = new Set(parts.filter((part) => part !== ""));
+  if (conflictingPart !== undefined) throw new Problem(`Its servers have different ${partName}`);
+  return firstPart;
 }
 
-function decode(escaped: string): string {
+function decodeEscapes(escaped: string): string {
   try {
     return decodeURIComponent(escaped);
   } catch {
@@ -222,6 +224,9 @@ function describeRedacted(address: string): string {
   // Show nothing if an "@" follows a "?" or "#": the "@" may end the login's password, or be a part of a password in an
   // option.
   if (/[?#].*@/s.test(address)) return "current value is not shown, as it may have a password";
-  const shown = address.trim().replace(/^([a-z][a-z\d+.-]*:\/\/)?.*@/is, "$1").replace(/([?#]).*/s, "$1…");
-  return `current value is ${JSON.stringify(shown)}`;
+  const redactedAddress = address.trim().replace(/^([a-z][a-z\d+.-]*:\/\/)?.*@/is, "$1").replace(
+    /([?#]).*/s,
+    "$1…",
+  );
+  return `current value is ${JSON.stringify(redactedAddress)}`;
 }

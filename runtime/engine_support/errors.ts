@@ -54,10 +54,10 @@ export class EngineError extends MuonError {
     const explanation = PLAIN_TEXT_RESPONSE_ERROR.test(reason)
       ? "it does not seem to speak TLS on this port, and the address asks for TLS"
       : reason;
-    const outcome = failure === "unknown"
+    const outcomeText = failure === "unknown"
       ? `${/[.?!]$/.test(explanation) ? "" : "."} It is unknown whether the write has happened`
       : "";
-    super(STATUS_BY_FAILURE[failure], `${engine} at ${servers}: ${explanation}${outcome}`, {
+    super(STATUS_BY_FAILURE[failure], `${engine} at ${servers}: ${explanation}${outcomeText}`, {
       id: `muon.${engine.toLowerCase()}`,
       cause,
     });
@@ -108,6 +108,6 @@ export function reasonOf(error: unknown): string {
  * @param schema The quoted name of the PostgreSQL schema that contains the tables.
  */
 export function tableCreationAdvice(part: string, dialect: "postgres" | "mysql", schema = "public"): string {
-  const flag = schema === "public" ? "" : ` --schema ${schema}`;
-  return `Let the owner of the database run the output of: muon sql ${part} --dialect ${dialect}${flag}`;
+  const schemaFlag = schema === "public" ? "" : ` --schema ${schema}`;
+  return `Let the owner of the database run the output of: muon sql ${part} --dialect ${dialect}${schemaFlag}`;
 }

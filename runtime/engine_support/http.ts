@@ -101,7 +101,7 @@ export interface HttpClusterOptions {
 }
 
 /** Sends a request to one cluster member. The function calls `onChunk` for each part of a large response. */
-type Attempt<T> = (member: number, signal: AbortSignal, onChunk: () => void) => Promise<T>;
+type Attempt<T> = (memberIndex: number, signal: AbortSignal, onChunk: () => void) => Promise<T>;
 
 /**
  * An HTTP client for a cluster. It sends each request to the member that responded last, and to other members if that
@@ -113,7 +113,7 @@ export class HttpCluster {
   readonly #options: HttpClusterOptions;
   readonly #origins: readonly string[];
   /** Requests that wait for a free concurrency slot, oldest first. */
-  readonly #waiting = new Set<() => void>();
+  readonly #waitingRequests = new Set<() => void>();
   #runningCount = 0;
   #currentMember = 0;
   /** When the current member responded last. */
@@ -138,7 +138,8 @@ export class HttpCluster {
       request.signal,
       () =>
         this.#tryMembers(
-          (member, signal, arriving) => this.#exchange(member, { ...request, signal }, { arriving }),
+          (memberIndex, signal, arriving) =>
+            this.#exchange(memberIndex, { ...request, signal }, { arriving }),
           request.signal,
         ),
     );
@@ -152,15 +153,18 @@ export class HttpCluster {
     return this.#withConcurrencySlot(request.signal, async () => {
       for (let membersLeft = this.#origins.length;; membersLeft--) {
         await this.#selectRunningMember(request.signal);
-        const member = this.#currentMember;
-        const slowTimer = this.#options.clock.after(SLOW_MEMBER_DELAY, () => this.#switchAwayFrom(member));
+        const memberIndex = this.#currentMember;
+        const slowTimer = this.#options.clock.after(
+          SLOW_MEMBER_DELAY,
+          () => this.#switchAwayFrom(memberIndex),
+        );
         try {
-          const response = await this.#exchange(member, request, { once: true });
-          if (member === this.#currentMember) this.#lastResponseAt = this.#options.clock.now();
+          const response = await this.#exchange(memberIndex, request, { once: true });
+          if (memberIndex === this.#currentMember) this.#lastResponseAt = this.#options.clock.now();
           return response;
         } catch (error) {
           if (isSameOnAllMembers(error)) throw error;
-          this.#switchAwayFrom(member);
+          this.#switchAwayFrom(memberIndex);
           if (failureOf(error) !== "unreachable" || membersLeft === 1) throw error;
         } finally {
           slowTimer.cancel();
@@ -180,12 +184,12 @@ export class HttpCluster {
    * the response.
    */
   async *lines<T>(request: HttpRequest & { readonly signal: AbortSignal }): AsyncGenerator<T, void> {
-    const end = new AbortController();
+    const endController = new AbortController();
     try {
-      const body = await this.#tryMembers(async (member, attempt) => {
-        const signal = AbortSignal.any([request.signal, end.signal, attempt]);
+      const body = await this.#tryMembers(async (memberIndex, attempt) => {
+        const signal = AbortSignal.any([request.signal, endController.signal, attempt]);
         return await this.#send(
-          member,
+          memberIndex,
           { request: { ...request, signal }, timeout: SILENCE_TIMEOUT },
           async (response, received) => {
             if (!response.ok) this.#throwIfFailure(await readWholeResponse(response, received), false);
@@ -195,8 +199,8 @@ export class HttpCluster {
       }, request.signal);
       const decoder = new TextDecoder();
       let partialLine = "";
-      for await (const part of body) {
-        const lines = decoder.decode(part, { stream: true }).split("\n");
+      for await (const chunk of body) {
+        const lines = decoder.decode(chunk, { stream: true }).split("\n");
         lines[0] = partialLine + lines[0];
         partialLine = lines.pop()!;
         for (const line of lines) if (line !== "") yield JSON.parse(line) as T;
@@ -205,7 +209,7 @@ export class HttpCluster {
       request.signal.throwIfAborted();
       throw failureOf(error) === undefined ? this.error("unreachable", reasonOf(error), error) : error;
     } finally {
-      end.abort();
+      endController.abort();
     }
   }
 
@@ -228,19 +232,19 @@ export class HttpCluster {
     if (this.#runningCount < (this.#options.concurrency ?? DEFAULT_CONCURRENCY)) this.#runningCount++;
     else {
       const { promise, resolve } = Promise.withResolvers<void>();
-      this.#waiting.add(resolve);
+      this.#waitingRequests.add(resolve);
       await untilAborted(promise, signal).catch((error) => {
-        if (this.#waiting.delete(resolve)) throw error;
+        if (this.#waitingRequests.delete(resolve)) throw error;
       });
     }
     try {
       return await work();
     } finally {
-      const [next] = this.#waiting;
-      if (next === undefined) this.#runningCount--;
+      const [resumeNextRequest] = this.#waitingRequests;
+      if (resumeNextRequest === undefined) this.#runningCount--;
       else {
-        this.#waiting.delete(next);
-        next();
+        this.#waitingRequests.delete(resumeNextRequest);
+        resumeNextRequest();
       }
     }
   }
@@ -253,9 +257,9 @@ export class HttpCluster {
     if (
       this.#origins.length === 1 || this.#options.clock.now() - this.#lastResponseAt < RECENT_RESPONSE_WINDOW
     ) return;
-    const ping: Attempt<string> = (member, signal) =>
+    const ping: Attempt<string> = (memberIndex, signal) =>
       this.#send(
-        member,
+        memberIndex,
         { request: { path: this.#options.ping, signal }, timeout: SILENCE_TIMEOUT },
         (response) => response.text(),
       );
@@ -265,9 +269,9 @@ export class HttpCluster {
     );
   }
 
-  #switchAwayFrom(member: number): void {
-    if (member !== this.#currentMember) return;
-    this.#currentMember = (member + 1) % this.#origins.length;
+  #switchAwayFrom(memberIndex: number): void {
+    if (memberIndex !== this.#currentMember) return;
+    this.#currentMember = (memberIndex + 1) % this.#origins.length;
     this.#lastResponseAt = -Infinity;
   }
 
@@ -278,43 +282,45 @@ export class HttpCluster {
   async #tryMembers<T>(attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
     signal?.throwIfAborted();
     const { clock } = this.#options;
-    const count = this.#origins.length;
-    const first = this.#currentMember;
-    const running = new Set<AbortController>();
+    const memberCount = this.#origins.length;
+    const firstMemberIndex = this.#currentMember;
+    const runningAttempts = new Set<AbortController>();
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    let started = 0;
+    let startedCount = 0;
     let timer: Timer | undefined;
     const postponeNext = (): void => {
       timer?.cancel();
-      if (started < count && running.size > 0) timer = clock.after(SLOW_MEMBER_DELAY, tryNextMember);
+      if (startedCount < memberCount && runningAttempts.size > 0) {
+        timer = clock.after(SLOW_MEMBER_DELAY, tryNextMember);
+      }
     };
     const tryNextMember = (): void => {
       timer?.cancel();
-      if (started === count) return;
-      const member = (first + started++) % count;
+      if (startedCount === memberCount) return;
+      const memberIndex = (firstMemberIndex + startedCount++) % memberCount;
       const controller = new AbortController();
-      running.add(controller);
+      runningAttempts.add(controller);
       postponeNext();
-      attempt(member, controller.signal, postponeNext).then((result) => {
+      attempt(memberIndex, controller.signal, postponeNext).then((result) => {
         // If another member has already responded, cancel this attempt. Otherwise this member wins, and the other
         // attempts are canceled.
-        if (!running.delete(controller)) return controller.abort();
+        if (!runningAttempts.delete(controller)) return controller.abort();
         cancelAttempts();
-        this.#currentMember = member;
+        this.#currentMember = memberIndex;
         this.#lastResponseAt = clock.now();
         resolve(result);
       }, (error) => {
-        if (!running.delete(controller)) return;
+        if (!runningAttempts.delete(controller)) return;
         if (isSameOnAllMembers(error)) return reject(error);
-        this.#switchAwayFrom(member);
+        this.#switchAwayFrom(memberIndex);
         tryNextMember();
-        if (running.size === 0) reject(error);
+        if (runningAttempts.size === 0) reject(error);
       });
     };
     const cancelAttempts = (): void => {
       timer?.cancel();
-      for (const controller of running) controller.abort();
-      running.clear();
+      for (const controller of runningAttempts) controller.abort();
+      runningAttempts.clear();
     };
     tryNextMember();
     try {
@@ -323,7 +329,7 @@ export class HttpCluster {
       // Switch to the next member if the caller has aborted while the member was silent. Otherwise callers with short
       // deadlines would keep using the silent member.
       if (signal?.aborted && clock.now() - this.#lastResponseAt > SLOW_MEMBER_DELAY) {
-        this.#switchAwayFrom(first);
+        this.#switchAwayFrom(firstMemberIndex);
       }
       throw error;
     } finally {
@@ -332,7 +338,7 @@ export class HttpCluster {
   }
 
   #exchange(
-    member: number,
+    memberIndex: number,
     request: HttpRequest,
     { once = false, timeout = SILENCE_TIMEOUT, arriving }: {
       readonly once?: boolean;
@@ -340,7 +346,7 @@ export class HttpCluster {
       readonly arriving?: () => void;
     },
   ): Promise<HttpResponse> {
-    return this.#send(member, { request, once, timeout }, async (response, received) => {
+    return this.#send(memberIndex, { request, once, timeout }, async (response, received) => {
       const wholeResponse = await readWholeResponse(response, () => {
         received();
         arriving?.();
@@ -357,7 +363,7 @@ export class HttpCluster {
 
   /** Sends a request to one member. The timeout also covers `receive`, and restarts whenever `receive` calls `received`. */
   async #send<T>(
-    member: number,
+    memberIndex: number,
     { request, timeout, once }: {
       readonly request: HttpRequest;
       readonly timeout: number;
@@ -371,7 +377,7 @@ export class HttpCluster {
     const type = lines === undefined ? "application/json" : "application/x-ndjson";
     const { clock, adviceIfClosed = "" } = this.#options;
     const fetch = request.fetch ?? this.#options.fetch;
-    const { socket, secure } = this.#options.servers[member]!;
+    const { socket, secure } = this.#options.servers[memberIndex]!;
     const timeoutController = new AbortController();
     let hasNewBytes = false;
     const hasReceived = (): boolean => {
@@ -385,7 +391,7 @@ export class HttpCluster {
       () => timeoutController.abort(),
     );
     try {
-      const response = await fetch(this.#origins[member] + path, {
+      const response = await fetch(this.#origins[memberIndex] + path, {
         method,
         headers: body === undefined ? { ...headers } : { "content-type": type, ...headers },
         ...(body === undefined ? {} : once ? asStreamBody(body) : { body }),
@@ -418,8 +424,8 @@ async function readWholeResponse(response: Response, received: () => void): Prom
   }
   const decoder = new TextDecoder();
   let text = "";
-  for await (const part of response.body) {
-    text += decoder.decode(part, { stream: true });
+  for await (const chunk of response.body) {
+    text += decoder.decode(chunk, { stream: true });
     received();
   }
   return { status, headers, text: text + decoder.decode() };

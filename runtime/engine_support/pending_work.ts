@@ -22,8 +22,8 @@ export class PendingWork {
   readonly #timers: Pick<Clock, "after">;
   readonly #hasReceived: () => boolean;
   /** The pending requests, oldest first. */
-  readonly #pending = new Set<PendingRequest>();
-  #oldest: { readonly work: PendingRequest; readonly timer: Timer } | undefined;
+  readonly #pendingRequests = new Set<PendingRequest>();
+  #oldestRequest: { readonly work: PendingRequest; readonly timer: Timer } | undefined;
   /** The timeout error. It is set once the server has failed to respond in time. */
   #timeoutError: Error | undefined;
 
@@ -36,36 +36,36 @@ export class PendingWork {
   /** Adds a request that was just sent. The request fails at once if the server has already been silent for too long. */
   add(work: PendingRequest): void {
     if (this.#timeoutError !== undefined) return work.fail(this.#timeoutError);
-    this.#pending.add(work);
-    if (this.#oldest === undefined) this.#startTimeout(work);
+    this.#pendingRequests.add(work);
+    if (this.#oldestRequest === undefined) this.#startTimeout(work);
   }
 
   /** Removes a request that has ended. */
   delete(work: PendingRequest): void {
-    this.#pending.delete(work);
-    if (this.#oldest?.work !== work) return;
-    this.#oldest.timer.cancel();
-    this.#oldest = undefined;
-    const [next] = this.#pending;
-    if (next !== undefined) this.#startTimeout(next);
+    this.#pendingRequests.delete(work);
+    if (this.#oldestRequest?.work !== work) return;
+    this.#oldestRequest.timer.cancel();
+    this.#oldestRequest = undefined;
+    const [nextRequest] = this.#pendingRequests;
+    if (nextRequest !== undefined) this.#startTimeout(nextRequest);
   }
 
   #startTimeout(work: PendingRequest): void {
     const { timeout, sends } = work;
     const options = { timeout, sends, hasReceived: this.#hasReceived, progressed: this.#reportProgress };
-    this.#oldest = { work, timer: afterSilence(this.#timers, options, () => this.#failAll(timeout)) };
+    this.#oldestRequest = { work, timer: afterSilence(this.#timers, options, () => this.#failAll(timeout)) };
   }
 
   /**
    * Reports progress to all pending requests, because all of them may be queued behind the transfer that has
    * progressed.
    */
-  readonly #reportProgress = (): void => this.#pending.forEach((work) => work.progressed?.());
+  readonly #reportProgress = (): void => this.#pendingRequests.forEach((work) => work.progressed?.());
 
   #failAll(timeout: number): void {
     this.#timeoutError = new Error(`no response within ${timeout} ms`);
-    const failed = [...this.#pending];
-    this.#pending.clear();
-    for (const work of failed) work.fail(this.#timeoutError);
+    const failedRequests = [...this.#pendingRequests];
+    this.#pendingRequests.clear();
+    for (const work of failedRequests) work.fail(this.#timeoutError);
   }
 }

@@ -30,19 +30,20 @@ export interface RotatingValue<T> {
  */
 export async function loadRotating<T>(
   read: () => Promise<T>,
-  isUsable: (next: T, last: T) => boolean = Boolean,
+  isUsable: (nextValue: T, last: T) => boolean = Boolean,
 ): Promise<RotatingValue<T>> {
-  let current = await read();
-  let reading: Promise<T> | undefined;
+  let currentValue = await read();
+  let pendingRead: Promise<T> | undefined;
   const readAgain = async (): Promise<T> => {
-    const next = await read();
-    return current = isUsable(next, current) ? next : current;
+    const nextValue = await read();
+    return currentValue = isUsable(nextValue, currentValue) ? nextValue : currentValue;
   };
   return {
     get current() {
-      return current;
+      return currentValue;
     },
-    reload: () => reading ??= readAgain().catch(() => current).finally(() => reading = undefined),
+    reload: () =>
+      pendingRead ??= readAgain().catch(() => currentValue).finally(() => pendingRead = undefined),
   };
 }
 
@@ -103,13 +104,13 @@ export function throttleReload(
   clock: Clock,
 ): () => Promise<unknown> | undefined {
   let readAt = clock.now();
-  let reading: Promise<unknown> | undefined;
+  let pendingRead: Promise<unknown> | undefined;
   return () => {
-    if (reading === undefined && clock.now() - readAt >= RELOAD_INTERVAL) {
+    if (pendingRead === undefined && clock.now() - readAt >= RELOAD_INTERVAL) {
       readAt = clock.now();
-      reading = reload().finally(() => reading = undefined);
+      pendingRead = reload().finally(() => pendingRead = undefined);
     }
-    return reading;
+    return pendingRead;
   };
 }
 
@@ -126,15 +127,17 @@ function canReplace(
   next: DialTlsOptions,
   { last, platform }: { readonly last: DialTlsOptions; readonly platform: Environment | undefined },
 ): boolean {
-  const changed = TLS_FILE_KEYS.filter((part) => next[part] !== last[part]);
-  if (changed.length === 0 || !changed.every((part) => isCompletePem(next[part]))) return false;
+  const changedFileKeys = TLS_FILE_KEYS.filter((part) => next[part] !== last[part]);
+  if (changedFileKeys.length === 0 || !changedFileKeys.every((part) => isCompletePem(next[part]))) {
+    return false;
+  }
   // Pass 0 as the current time: a certificate's dates never cause a fatal fault, so the time does not matter.
   const faultsOf = (tls: DialTlsOptions): string[] =>
     platform?.tlsFaults?.(tls, 0).filter(({ fatal }) => fatal).map(({ why }) => why) ?? [];
   // Tolerate the faults that the previous files also had: a library may accept what muon's own check refuses, such as a
   // key with a passphrase.
-  const tolerated = faultsOf(last);
-  return faultsOf(next).every((fault) => tolerated.includes(fault));
+  const toleratedFaults = faultsOf(last);
+  return faultsOf(next).every((fault) => toleratedFaults.includes(fault));
 }
 
 function isCompletePem(pem = ""): boolean {

@@ -22,16 +22,16 @@ interface ActiveWatch<T> {
 
 /** Runs a watch while it has at least one reader. After a failure, the next reader restarts the watch. */
 export class SharedWatch<T> {
-  readonly #watch: RunWatch<T>;
-  #active: ActiveWatch<T> | undefined;
+  readonly #runWatch: RunWatch<T>;
+  #activeWatch: ActiveWatch<T> | undefined;
 
   constructor(watch: RunWatch<T>) {
-    this.#watch = watch;
+    this.#runWatch = watch;
   }
 
   /** The number of readers. */
   get readers(): number {
-    return this.#active?.readers ?? 0;
+    return this.#activeWatch?.readers ?? 0;
   }
 
   /**
@@ -40,38 +40,38 @@ export class SharedWatch<T> {
    */
   async *values(signal: AbortSignal): AsyncGenerator<T, never> {
     signal.throwIfAborted();
-    if (this.#active === undefined || this.#active.abortController.signal.aborted) {
-      this.#active = this.#start();
+    if (this.#activeWatch === undefined || this.#activeWatch.abortController.signal.aborted) {
+      this.#activeWatch = this.#start();
     }
-    const active = this.#active;
-    active.readers++;
+    const activeWatch = this.#activeWatch;
+    activeWatch.readers++;
     try {
       for (;;) {
-        active.abortController.signal.throwIfAborted();
-        const { changed, latest } = active;
+        activeWatch.abortController.signal.throwIfAborted();
+        const { changed, latest } = activeWatch;
         if (latest !== undefined) yield latest.value;
         await untilAborted(changed.promise, signal);
       }
     } finally {
-      if (--active.readers === 0) active.abortController.abort();
+      if (--activeWatch.readers === 0) activeWatch.abortController.abort();
     }
   }
 
   #start(): ActiveWatch<T> {
-    const active: ActiveWatch<T> = {
+    const activeWatch: ActiveWatch<T> = {
       abortController: new AbortController(),
       readers: 0,
       changed: Promise.withResolvers(),
     };
     const report = (value: T): void => {
-      active.latest = { value };
-      active.changed.resolve();
-      active.changed = Promise.withResolvers();
+      activeWatch.latest = { value };
+      activeWatch.changed.resolve();
+      activeWatch.changed = Promise.withResolvers();
     };
-    this.#watch(report, active.abortController.signal).catch((error) => {
-      active.abortController.abort(error);
-      active.changed.resolve();
+    this.#runWatch(report, activeWatch.abortController.signal).catch((error) => {
+      activeWatch.abortController.abort(error);
+      activeWatch.changed.resolve();
     });
-    return active;
+    return activeWatch;
   }
 }

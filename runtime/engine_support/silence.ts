@@ -46,21 +46,21 @@ export function afterSilence(
   onSilence: () => void,
 ): Timer {
   const { timeout, sends = 0 } = options;
-  let waited = 0;
+  let waitedMs = 0;
   let deadline = timeout;
   let timer: Timer;
   const scheduleCheck = (): void => {
-    const pause = Math.min(TRANSFER_CHECK_INTERVAL, deadline - waited);
-    waited += pause;
-    timer = clock.after(pause, checkProgress);
+    const pauseMs = Math.min(TRANSFER_CHECK_INTERVAL, deadline - waitedMs);
+    waitedMs += pauseMs;
+    timer = clock.after(pauseMs, checkProgress);
   };
   const checkProgress = (): void => {
-    const isReceiving = options.hasReceived() && waited > TRANSFER_CHECK_INTERVAL;
-    if (isReceiving || waited <= timeToSend(sends)) {
-      deadline = waited + timeout;
+    const isReceiving = options.hasReceived() && waitedMs > TRANSFER_CHECK_INTERVAL;
+    if (isReceiving || waitedMs <= timeToSend(sends)) {
+      deadline = waitedMs + timeout;
       options.progressed?.();
     }
-    if (waited < deadline) scheduleCheck();
+    if (waitedMs < deadline) scheduleCheck();
     else onSilence();
   };
   scheduleCheck();

@@ -22,7 +22,7 @@ export interface Transfer {
  */
 export class Transfers {
   readonly #clock: Clock;
-  readonly #waiting = new LinkedList<Transfer>();
+  readonly #waitingTransfers = new LinkedList<Transfer>();
   #pendingBytes = 0;
   #checkCount = 0;
   #isCheckScheduled = false;
@@ -44,30 +44,30 @@ export class Transfers {
 
   /** Records that a request is being sent. Keep the result for {@link Transfers.delete}. */
   add(request: TransferOptions): ListNode<Transfer> {
-    const link = this.#waiting.add({ request, began: this.#checkCount });
+    const listNode = this.#waitingTransfers.add({ request, began: this.#checkCount });
     this.#pendingBytes += request.sends ?? 0;
     if (!this.#isCheckScheduled) this.#scheduleCheck();
-    return link;
+    return listNode;
   }
 
   /** Records that a request has ended. */
   delete(link: ListNode<Transfer>): void {
-    this.#waiting.delete(link);
+    this.#waitingTransfers.delete(link);
     this.#pendingBytes -= link.value.request.sends ?? 0;
   }
 
   #scheduleCheck(): void {
-    this.#isCheckScheduled = this.#waiting.size > 0;
+    this.#isCheckScheduled = this.#waitingTransfers.size > 0;
     if (this.#isCheckScheduled) {
       this.#clock.after(TRANSFER_CHECK_INTERVAL, () => this.#checkProgress(), { background: true });
     }
   }
 
   #checkProgress(): void {
-    for (const { request, began } of this.#waiting.values()) {
-      const waited = (this.#checkCount - began) * TRANSFER_CHECK_INTERVAL;
+    for (const { request, began } of this.#waitingTransfers.values()) {
+      const waitedMs = (this.#checkCount - began) * TRANSFER_CHECK_INTERVAL;
       // Skip a request's first check, which may see bytes that arrived before the request began.
-      if (waited > 0 && (this.#hasReceived || waited <= this.timeToSend)) request.progressed?.();
+      if (waitedMs > 0 && (this.#hasReceived || waitedMs <= this.timeToSend)) request.progressed?.();
     }
     this.#checkCount++;
     this.#hasReceived = false;

@@ -45,10 +45,10 @@ export function brokerNameOf(
   topic: string,
   { broker, brokerName }: { readonly broker: Broker; readonly brokerName?: (() => string) | undefined },
 ): string {
-  const external = externalBrokerOf(broker, topic);
-  return external === undefined
+  const externalBroker = externalBrokerOf(broker, topic);
+  return externalBroker === undefined
     ? brokerName?.() ?? broker.name
-    : normalizedServerName(external.name, external.address);
+    : normalizedServerName(externalBroker.name, externalBroker.address);
 }
 
 function normalizeServers(address: string, port: number | undefined): string {

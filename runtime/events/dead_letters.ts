@@ -42,14 +42,14 @@ export async function listDeadLetters(
   limit = 100,
   filter: DeadLetterFilter = {},
 ): Promise<LetterList> {
-  const latest: ListedDeadLetter[] = [];
+  const latestDeadLetters: ListedDeadLetter[] = [];
   const counts = new Map<string, number>();
   for await (const deadLetter of deadLetters ?? []) {
     if (!matchesFilter(deadLetter, filter)) continue;
     const { message, topic, queue = "", reason, attempts, time } = deadLetter;
     counts.set(topic, (counts.get(topic) ?? 0) + 1);
     const { id, body } = message;
-    latest.push({
+    latestDeadLetters.push({
       id,
       uniqueId: uniqueIdOf(topic, message),
       letterId: deadLetterIdOf(deadLetter, filter),
@@ -60,9 +60,9 @@ export async function listDeadLetters(
       time,
       event: excerptOf(body),
     });
-    if (latest.length > limit) latest.shift();
+    if (latestDeadLetters.length > limit) latestDeadLetters.shift();
   }
-  return { latest, topics: [...counts].map(([topic, count]) => ({ topic, count })) };
+  return { latest: latestDeadLetters, topics: [...counts].map(([topic, count]) => ({ topic, count })) };
 }
 
 /**
@@ -75,7 +75,7 @@ export async function redriveDeadLetters(
   deadLetters: DeadLetters | undefined,
   filter: DeadLetterFilter,
 ): Promise<Redriven> {
-  let [redeliveredCount, skipped] = [0, 0];
+  let [redeliveredCount, skippedCount] = [0, 0];
   const skippedLetters: NonNullable<Redriven["letters"]>[number][] = [];
   const notRemoved: NonNullable<Redriven["notRemoved"]>[number][] = [];
   for (const deadLetter of await collectMatching(deadLetters, filter)) {
@@ -94,12 +94,12 @@ export async function redriveDeadLetters(
       if (thrown instanceof LetterNotRemoved) {
         redeliveredCount++;
         notRemoved.push(summary);
-      } else if (skipped++ < MAX_LISTED_SKIPPED) skippedLetters.push({ ...summary, topic, queue });
+      } else if (skippedCount++ < MAX_LISTED_SKIPPED) skippedLetters.push({ ...summary, topic, queue });
     }
   }
   return {
     again: redeliveredCount,
-    ...skipped > 0 && { skipped, letters: skippedLetters },
+    ...skippedCount > 0 && { skipped: skippedCount, letters: skippedLetters },
     ...notRemoved.length > 0 && { notRemoved },
   };
 }
@@ -109,11 +109,11 @@ export async function removeDeadLetters(
   deadLetters: DeadLetters | undefined,
   filter: DeadLetterFilter,
 ): Promise<number> {
-  let removed = 0;
+  let removedCount = 0;
   for (const deadLetter of await collectMatching(deadLetters, filter)) {
-    if (await deadLetters!.remove(deadLetter)) removed++;
+    if (await deadLetters!.remove(deadLetter)) removedCount++;
   }
-  return removed;
+  return removedCount;
 }
 
 /**
@@ -124,11 +124,11 @@ async function collectMatching(
   deadLetters: DeadLetters | undefined,
   filter: DeadLetterFilter,
 ): Promise<readonly DeadLetter[]> {
-  const matching: DeadLetter[] = [];
+  const matchingDeadLetters: DeadLetter[] = [];
   for await (const deadLetter of deadLetters ?? []) {
-    if (matchesFilter(deadLetter, filter)) matching.push(deadLetter);
+    if (matchesFilter(deadLetter, filter)) matchingDeadLetters.push(deadLetter);
   }
-  return matching;
+  return matchingDeadLetters;
 }
 
 function matchesFilter(deadLetter: DeadLetter, filter: DeadLetterFilter): boolean {

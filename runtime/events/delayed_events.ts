@@ -60,11 +60,11 @@ export async function listDelayedEvents(
  */
 export function mergeDelayedEventLists(lists: readonly LaterList[], limit: number): LaterList {
   const allEvents = lists.flatMap(({ events }) => events);
-  const distinct = new Map(
+  const distinctEventsByKey = new Map(
     allEvents.map((item) => [JSON.stringify([item.topic, item.id, item.at, item.event]), item]),
   );
   return {
-    events: [...distinct.values()].sort((a, b) => a.at - b.at).slice(0, limit),
+    events: [...distinctEventsByKey.values()].sort((a, b) => a.at - b.at).slice(0, limit),
     problems: [...new Set(lists.flatMap(({ problems }) => problems))],
   };
 }
@@ -94,20 +94,20 @@ async function listFromSource(
     return { events: [], problems: [`The ${name} cannot list its events for later`] };
   }
   try {
-    const found = await messages.findScheduled({ ...query, bytes: MAX_LISTED_BYTES });
-    const events = found.map(({ topic, at, message }) => ({
+    const scheduledMessages = await messages.findScheduled({ ...query, bytes: MAX_LISTED_BYTES });
+    const events = scheduledMessages.map(({ topic, at, message }) => ({
       id: message.id,
       topic,
       at,
       keptIn: name,
       event: excerptOf(message.body),
     }));
-    const bytes = found.reduce((sum, { message }) => sum + message.body.length, 0);
-    if (bytes < MAX_LISTED_BYTES || found.length >= query.limit) return { events, problems: [] };
+    const bytes = scheduledMessages.reduce((sum, { message }) => sum + message.body.length, 0);
+    if (bytes < MAX_LISTED_BYTES || scheduledMessages.length >= query.limit) return { events, problems: [] };
     return {
       events,
       problems: [
-        `The ${name} has large events, and lists only the first ${found.length}. Name a topic or an id to see others`,
+        `The ${name} has large events, and lists only the first ${scheduledMessages.length}. Name a topic or an id to see others`,
       ],
     };
   } catch (error) {

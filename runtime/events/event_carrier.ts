@@ -55,7 +55,7 @@ export class RunningEvents {
     // Add a listener whenever the signal differs from the last signal, because a custom broker may use a new signal for
     // each delivery.
     if (closeSignal !== this.#closeSignal) {
-      closeSignal.addEventListener("abort", () => this.#abort(closeSignal), { once: true });
+      closeSignal.addEventListener("abort", () => this.#abortCarriers(closeSignal), { once: true });
       this.#closeSignal = closeSignal;
     }
     this.#listeningCarriers.add(carrier);
@@ -66,7 +66,7 @@ export class RunningEvents {
     this.#listeningCarriers.delete(carrier);
   }
 
-  #abort(closeSignal: AbortSignal): void {
+  #abortCarriers(closeSignal: AbortSignal): void {
     for (const carrier of [...this.#listeningCarriers]) {
       if (carrier.delivery.signal === closeSignal) carrier.abort(closeSignal.reason);
     }
@@ -83,8 +83,8 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
   readonly delivery: Delivery;
   readonly #runningEvents: RunningEvents;
   #controller: AbortController | undefined = undefined;
-  #aborted: { readonly reason: unknown } | undefined = undefined;
-  #ended = false;
+  #abortState: { readonly reason: unknown } | undefined = undefined;
+  #hasEnded = false;
   #uniqueId: string | undefined = undefined;
   /** The error with which the delivery fails. It is set when the timeout expires. */
   #failure: MuonError | undefined = undefined;
@@ -123,8 +123,8 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
   }
 
   get time(): number | undefined {
-    const time = this.delivery.message.header[TIME_HEADER];
-    return time === undefined ? undefined : Number(time);
+    const timeHeader = this.delivery.message.header[TIME_HEADER];
+    return timeHeader === undefined ? undefined : Number(timeHeader);
   }
 
   get notBefore(): number | undefined {
@@ -138,20 +138,20 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
   get signal(): AbortSignal {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
-      if (this.#aborted !== undefined) this.#controller.abort(this.#aborted.reason);
-      else if (!this.#ended) this.#runningEvents.listen(this);
+      if (this.#abortState !== undefined) this.#controller.abort(this.#abortState.reason);
+      else if (!this.#hasEnded) this.#runningEvents.listen(this);
     }
     return this.#controller.signal;
   }
 
   abort(reason: unknown): void {
-    this.#aborted ??= { reason };
+    this.#abortState ??= { reason };
     this.#controller?.abort(reason);
   }
 
   /** Marks the delivery as finished. After that, closing the subscription no longer aborts the signal. */
   end(): void {
-    this.#ended = true;
+    this.#hasEnded = true;
     this.#runningEvents.forget(this);
   }
 

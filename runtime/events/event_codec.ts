@@ -177,9 +177,9 @@ function unreadableEventError(detail: string): MuonError {
 export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
   checkFormat("the event", message.header[FORMAT_HEADER]);
   const exactBase64 = message.header[EXACT_EVENT_HEADER];
-  const cbor = exactBase64 === undefined ? undefined : codecs.find("application/cbor");
-  if (cbor === undefined) return decodeBody(message, codecs, schema);
-  const event = cbor.decode(fromBase64(exactBase64!));
+  const cborMarshal = exactBase64 === undefined ? undefined : codecs.find("application/cbor");
+  if (cborMarshal === undefined) return decodeBody(message, codecs, schema);
+  const event = cborMarshal.decode(fromBase64(exactBase64!));
   // If the schema expects a date or a bigint as a string, do not trust the hash: the schema should get what the
   // publisher's own `toJSON` wrote to the body.
   const isExactWanted = message.header[BODY_HASH_HEADER] === fnv1a64(message.body) &&
@@ -190,7 +190,7 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
     return decodeBody(message, codecs, schema);
   }
   const schemaCodec = codecs.find("application/cbor", schema)!;
-  return schemaCodec === cbor ? event : schemaCodec.decode(fromBase64(exactBase64!));
+  return schemaCodec === cborMarshal ? event : schemaCodec.decode(fromBase64(exactBase64!));
 }
 
 function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unknown {

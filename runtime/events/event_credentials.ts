@@ -123,8 +123,8 @@ export function decodeAccount(header: string): VerifiedAccount | undefined {
  * if it inherits none.
  */
 export function inheritedAccount(parent: Invocation | undefined): string | undefined {
-  const carried = parent?.kind === "event" ? parent.values.get(CARRIED_ACCOUNT) : undefined;
-  return carried?.forwards ? carried.account : undefined;
+  const carriedAccount = parent?.kind === "event" ? parent.values.get(CARRIED_ACCOUNT) : undefined;
+  return carriedAccount?.forwards ? carriedAccount.account : undefined;
 }
 
 /** Replaces the credentials in the events that a process publishes with the verified account. */
@@ -200,11 +200,13 @@ export class EventCredentials {
     // guard does not check the token of the owner.
     const isCallersToken = authorization === parent?.metadata.get("authorization") &&
       !parent.metadata.has(OWNER_PROOF);
-    const inherited = isCallersToken ? inheritedAccount(parent) : undefined;
-    if (inherited !== undefined) return inherited;
-    const verified = isCallersToken ? parent.values.get(ACCOUNT) : undefined;
-    if (verified === undefined && isCallersToken && parent.values.get(IS_TOKEN_IGNORED)) return undefined;
-    const account = verified ?? this.verify?.(authorization);
+    const parentAccount = isCallersToken ? inheritedAccount(parent) : undefined;
+    if (parentAccount !== undefined) return parentAccount;
+    const verifiedAccount = isCallersToken ? parent.values.get(ACCOUNT) : undefined;
+    if (verifiedAccount === undefined && isCallersToken && parent.values.get(IS_TOKEN_IGNORED)) {
+      return undefined;
+    }
+    const account = verifiedAccount ?? this.verify?.(authorization);
     return isPromise(account) ? account.then(encodeAccount) : account && encodeAccount(account);
   }
 

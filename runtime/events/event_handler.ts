@@ -86,7 +86,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     ...options.interceptors,
     ...subscription.interceptors ?? [],
   ];
-  const intercepted: Handler = interceptOnServer(
+  const interceptedHandler: Handler = interceptOnServer(
     interceptors,
     input === undefined
       ? (invocation) => method(invocation.input, invocation.context!)
@@ -95,7 +95,9 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
   for (const interceptor of interceptors) interceptor.joinSubscription?.(subscription, definition.name);
   const handle: Handler = (call) => {
     const preInterceptor = BEFORE_INTERCEPTORS.get(subscription);
-    return preInterceptor === undefined ? intercepted(call) : preInterceptor.handle(call, intercepted);
+    return preInterceptor === undefined
+      ? interceptedHandler(call)
+      : preInterceptor.handle(call, interceptedHandler);
   };
   const log = host.log.with({ service: definition.name, topic: subscription.topic });
   const runningEvents = new RunningEvents({
@@ -122,16 +124,18 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     const spanStart = { kind: "consumer", service: definition.name, endpoint: delivery.topic } as const;
     let span: OpenSpan | undefined;
     const recordOutcome = (result: EventResult, spanEnd?: SpanEnd, thrown?: unknown): number => {
-      const ms = host.clock.now() - startedAt;
-      stats.count(result, { attempt, ms });
-      if (result !== "postponed") stats.recent.add(startedAt + ms, result === "ok" ? "ok" : "internal");
-      if (span !== undefined) span.end(spanEnd, thrown);
-      else if (recorder !== undefined && (spanEnd !== undefined || ms > recorder.slow)) {
-        recorder.keep({ ...spanStart, ...spanEnd, ms }, traceparent);
+      const durationMs = host.clock.now() - startedAt;
+      stats.count(result, { attempt, ms: durationMs });
+      if (result !== "postponed") {
+        stats.recent.add(startedAt + durationMs, result === "ok" ? "ok" : "internal");
       }
-      return roundMs(ms);
+      if (span !== undefined) span.end(spanEnd, thrown);
+      else if (recorder !== undefined && (spanEnd !== undefined || durationMs > recorder.slow)) {
+        recorder.keep({ ...spanStart, ...spanEnd, ms: durationMs }, traceparent);
+      }
+      return roundMs(durationMs);
     };
-    const refuse = async (error: unknown): Promise<DeliveryResult> => {
+    const refuseEvent = async (error: unknown): Promise<DeliveryResult> => {
       const end = failureOf(error);
       const fields = { id, reason: end.detail, trace: traceOfEvent(delivery.message) };
       if (await options.othersMayRead?.()) {
@@ -155,7 +159,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
         carrier,
       });
     } catch (error) {
-      return await refuse(error);
+      return await refuseEvent(error);
     }
     const account = delivery.message.header[ACCOUNT_HEADER];
     if (account !== undefined) call.values.set(CARRIED_ACCOUNT, { account, forwards: forwardsAccount });
@@ -170,7 +174,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     try {
       const output = span?.within === undefined ? handle(call) : span.within(() => handle(call));
       const verdict = verdictOf(isPromise(output) ? await carrier.withTimeout(output) : output);
-      const ms = verdict === undefined
+      const durationMs = verdict === undefined
         ? recordOutcome("ok")
         : isPostponement(verdict)
         ? recordOutcome("postponed")
@@ -178,16 +182,16 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
         ? recordOutcome("retry", { status: "aborted", detail: "The handler asked for another delivery" })
         : recordOutcome("dead_letter", { status: "aborted", detail: verdict.deadLetter });
       if (mayLogDebug && writes(log, "debug")) {
-        log.debug("event handled", { id, attempt, ms, trace: call.traceId, ...verdict });
+        log.debug("event handled", { id, attempt, ms: durationMs, trace: call.traceId, ...verdict });
       }
       return verdict;
     } catch (error) {
       if (typeof error === "object" && error !== null && validationErrors.has(error)) {
-        return await refuse(error);
+        return await refuseEvent(error);
       }
       const { status, detail } = failureOf(error);
-      const ms = recordOutcome("error", { status, detail: withCauses(detail, error) }, error);
-      log.warn("event handler failed", { id, attempt, ms, trace: call.traceId, error });
+      const durationMs = recordOutcome("error", { status, detail: withCauses(detail, error) }, error);
+      log.warn("event handler failed", { id, attempt, ms: durationMs, trace: call.traceId, error });
       throw withCausesInMessage(error);
     } finally {
       carrier.end();

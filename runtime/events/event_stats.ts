@@ -38,8 +38,8 @@ export class SubscriptionStats {
   /** The counts as one row of the response of `Debug.Stats`. */
   get row(): Traffic["handled"][number] {
     const { ok, ...failed } = this.results;
-    const errors = failed.error + failed.retry + failed.dead_letter;
-    return { ...this.labels, requests: ok + errors, errors };
+    const errorCount = failed.error + failed.retry + failed.dead_letter;
+    return { ...this.labels, requests: ok + errorCount, errors: errorCount };
   }
 
   /** Counts a finished delivery. */

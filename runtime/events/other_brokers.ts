@@ -40,7 +40,7 @@ export function createOtherBrokerFinder(
 ): FindElsewhere {
   let subscribers: Promise<readonly (DurableSubscriber & { readonly topic: string })[]> = Promise.resolve([]);
   let readAt = -Infinity;
-  const read = async (previous: typeof subscribers): typeof subscribers => {
+  const readSubscribers = async (previous: typeof subscribers): typeof subscribers => {
     using timeout = abortAfter(clock, REGISTRY_TIMEOUT);
     try {
       const records = await untilAborted(readRegisteredServices(registry, timeout.signal), timeout.signal);
@@ -60,7 +60,7 @@ export function createOtherBrokerFinder(
     }
   };
   return async (topic, maxAge) => {
-    if (clock.now() - readAt > maxAge) [readAt, subscribers] = [clock.now(), read(subscribers)];
+    if (clock.now() - readAt > maxAge) [readAt, subscribers] = [clock.now(), readSubscribers(subscribers)];
     const topicSubscribers = (await subscribers).filter((subscriber) =>
       patternCovers(subscriber.topic, topic)
     );

@@ -61,9 +61,11 @@ export class Outboxes implements Disposable {
    * stalled.
    */
   get relays(): ReadonlyMap<string, string | undefined> {
-    const reasons = new Map<string, string | undefined>();
-    for (const { name, stalled } of this.#openOutboxes) reasons.set(name, reasons.get(name) ?? stalled());
-    return reasons;
+    const stallReasonsByOutbox = new Map<string, string | undefined>();
+    for (const { name, stalled } of this.#openOutboxes) {
+      stallReasonsByOutbox.set(name, stallReasonsByOutbox.get(name) ?? stalled());
+    }
+    return stallReasonsByOutbox;
   }
 
   /** Counts the events of each outbox. The state of an outbox that cannot be read has a `problem`. */
@@ -86,9 +88,9 @@ export class Outboxes implements Disposable {
     ) {
       throw ownError("invalid_argument", "Name two different brokers, as muon events lists them");
     }
-    let moved = 0;
-    for (const outbox of this.#openOutboxes) moved += await outbox.reassign(from, to);
-    return moved;
+    let movedCount = 0;
+    for (const outbox of this.#openOutboxes) movedCount += await outbox.reassign(from, to);
+    return movedCount;
   }
 
   [Symbol.dispose](): void {

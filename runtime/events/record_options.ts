@@ -26,16 +26,16 @@ export function recordFormOf(
 ): RecordForm | undefined {
   if (options.headers == null && options.raw == null && options.tombstone == null) return undefined;
   const headers = readOption(options, "headers", isStringRecord);
-  const raw = readOption(options, "raw", isBoolean);
-  const tombstone = readOption(options, "tombstone", isBoolean);
-  for (const [name, value] of Object.entries({ raw, tombstone })) {
+  const isRaw = readOption(options, "raw", isBoolean);
+  const isTombstone = readOption(options, "tombstone", isBoolean);
+  for (const [name, value] of Object.entries({ raw: isRaw, tombstone: isTombstone })) {
     if (value == null || typeof value === "boolean") continue;
     throw new TypeError(`Option "${name}" must be a boolean: current value is ${valueText(value)}`);
   }
-  if (tombstone && (event != null || options.key == null)) {
+  if (isTombstone && (event != null || options.key == null)) {
     throw new TypeError('A tombstone deletes a key: publish null, with the option "key"');
   }
-  if (raw && !tombstone && !isBytes(event)) {
+  if (isRaw && !isTombstone && !isBytes(event)) {
     throw new TypeError("With raw: true, the event must be a Uint8Array");
   }
   if (contentType != null && headers != null && (contentTypeOf(headers) ?? contentType) !== contentType) {
@@ -43,7 +43,7 @@ export function recordFormOf(
   }
   const recordFormat = {
     ...headers != null && { headers: checkedHeaders(headers) },
-    ...tombstone ? { tombstone } : raw && { raw },
+    ...isTombstone ? { tombstone: isTombstone } : isRaw && { raw: isRaw },
   };
   return Object.keys(recordFormat).length === 0 ? undefined : recordFormat;
 }

@@ -17,9 +17,10 @@ const MAX_TOPICS = 1_000;
 const MAX_KEYS = 20;
 
 /** Stands for the value of a getter. The comparison must run none of the program's functions. */
-const UNREAD = {};
+const UNREAD_GETTER_VALUE = {};
 
-const MESSAGE = "an event has keys that the schema of its topic lacks, and they are sent to the broker; " +
+const UNDECLARED_KEYS_WARNING =
+  "an event has keys that the schema of its topic lacks, and they are sent to the broker; " +
   "remove them from the event, or add them to the schema";
 
 /** Compares an event with what its topic's schema has returned for it, and warns once for each topic. */
@@ -28,13 +29,17 @@ export function warnOfUndeclaredKeys(
   log: Logger,
 ): void {
   // The counts belong to the log, because on the edge each request has a new mesh, and all requests share one log.
-  const counts = sharedBy(log, "compared events", () => new Map<string, number>());
-  const count = counts.get(topic) ?? (counts.size < MAX_TOPICS ? 0 : COMPARED_EVENTS);
-  if (count >= COMPARED_EVENTS) return;
-  const dropped = new Set<string>();
-  const hasUndeclaredKeys = isOnlyStripped(event, parsed, { depth: 0, dropped }) && dropped.size > 0;
-  counts.set(topic, hasUndeclaredKeys ? COMPARED_EVENTS : count + 1);
-  if (hasUndeclaredKeys) log.warn(MESSAGE, { topic, keys: [...dropped].slice(0, MAX_KEYS).join(", ") });
+  const comparedCountsByTopic = sharedBy(log, "compared events", () => new Map<string, number>());
+  const comparedCount = comparedCountsByTopic.get(topic) ??
+    (comparedCountsByTopic.size < MAX_TOPICS ? 0 : COMPARED_EVENTS);
+  if (comparedCount >= COMPARED_EVENTS) return;
+  const droppedKeys = new Set<string>();
+  const hasUndeclaredKeys = isOnlyStripped(event, parsed, { depth: 0, dropped: droppedKeys }) &&
+    droppedKeys.size > 0;
+  comparedCountsByTopic.set(topic, hasUndeclaredKeys ? COMPARED_EVENTS : comparedCount + 1);
+  if (hasUndeclaredKeys) {
+    log.warn(UNDECLARED_KEYS_WARNING, { topic, keys: [...droppedKeys].slice(0, MAX_KEYS).join(", ") });
+  }
 }
 
 /**
@@ -46,15 +51,15 @@ function isOnlyStripped(
   parsed: unknown,
   { depth, dropped }: { readonly depth: number; readonly dropped: Set<string> },
 ): boolean {
-  if (Object.is(given, parsed) || given === UNREAD) return true;
+  if (Object.is(given, parsed) || given === UNREAD_GETTER_VALUE) return true;
   if (given instanceof Date && parsed instanceof Date) return given.getTime() === parsed.getTime();
-  const [before, after] = [fieldsOf(given), fieldsOf(parsed)];
-  if (before === undefined || after === undefined || depth > LIMITS.maxDepth) return false;
+  const [givenFields, parsedFields] = [fieldsOf(given), fieldsOf(parsed)];
+  if (givenFields === undefined || parsedFields === undefined || depth > LIMITS.maxDepth) return false;
   const isList = Array.isArray(given);
-  if (isList !== Array.isArray(parsed) || (isList && before.size !== after.size)) return false;
-  for (const [key, value] of before) if (value !== undefined && !after.has(key)) dropped.add(key);
-  return [...after].every(([key, value]) =>
-    isOnlyStripped(before.get(key), value, { depth: depth + 1, dropped })
+  if (isList !== Array.isArray(parsed) || (isList && givenFields.size !== parsedFields.size)) return false;
+  for (const [key, value] of givenFields) if (value !== undefined && !parsedFields.has(key)) dropped.add(key);
+  return [...parsedFields].every(([key, value]) =>
+    isOnlyStripped(givenFields.get(key), value, { depth: depth + 1, dropped })
   );
 }
 
@@ -65,5 +70,7 @@ function fieldsOf(value: unknown): Map<string, unknown> | undefined {
   const properties = Object.entries(Object.getOwnPropertyDescriptors(value)).filter(([, { enumerable }]) =>
     enumerable
   );
-  return new Map(properties.map(([key, { get, value }]) => [key, get === undefined ? value : UNREAD]));
+  return new Map(
+    properties.map(([key, { get, value }]) => [key, get === undefined ? value : UNREAD_GETTER_VALUE]),
+  );
 }

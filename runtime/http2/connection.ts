@@ -192,9 +192,9 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     if (length + padding > stream.receiveWindow) {
       return this.reject(id, ErrorCode.FLOW_CONTROL_ERROR, "DATA exceeds the window");
     }
-    const fits = this.flow.inbound.makeRoom(length, this.flow.now);
+    const hasCapacity = this.flow.inbound.makeRoom(length, this.flow.now);
     if (stream.closed) return;
-    if (!fits) {
+    if (!hasCapacity) {
       const reason = `more than ${this.limits.maxHeld} bytes on the connection are not read`;
       return this.reject(id, ErrorCode.ENHANCE_YOUR_CALM, reason);
     }

@@ -109,16 +109,16 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
   get body(): ReadableStream<Uint8Array<ArrayBuffer>> | null {
     if (this.#body !== undefined) return this.#body;
     const stream = this.#stream;
-    let canceled = false;
+    let isCanceled = false;
     return this.#body = new ReadableStream({
       pull: async (controller) => {
         while (stream.available === 0 && !stream.ended) await this.#waitForData();
-        if (canceled) return;
+        if (isCanceled) return;
         const bytes = this.#wholeBody ?? stream.read(stream.available);
         if (bytes.length > 0) controller.enqueue(bytes as Uint8Array<ArrayBuffer>);
-        if (stream.ended && !canceled) controller.close();
+        if (stream.ended && !isCanceled) controller.close();
       },
-      cancel: () => void (canceled = true),
+      cancel: () => void (isCanceled = true),
     }, { highWaterMark: 0 });
   }
 
@@ -173,11 +173,11 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
     const hasNoBody = stream.closed || !isStream && body.length === 0;
     this.#isResponding = true;
     stream.writeHeaders(fields, hasNoBody);
-    if (isStream) await (hasNoBody ? body.cancel() : this.#pipe(body));
+    if (isStream) await (hasNoBody ? body.cancel() : this.#pipeBody(body));
     else if (!hasNoBody) stream.write(body, true);
   }
 
-  async #pipe(body: BodyReader): Promise<void> {
+  async #pipeBody(body: BodyReader): Promise<void> {
     const stream = this.#stream;
     this.signal.addEventListener("abort", () => body.cancel());
     for (

@@ -19,15 +19,15 @@ export interface DecodedField extends HeaderField {
 /** The role of a header list in a stream. */
 export type HeaderListKind = "request" | "response" | "trailers";
 
-const METHOD = 1,
-  SCHEME = 2,
-  PATH = 4,
-  AUTHORITY = 8,
-  STATUS = 16,
+const METHOD_BIT = 1,
+  SCHEME_BIT = 2,
+  PATH_BIT = 4,
+  AUTHORITY_BIT = 8,
+  STATUS_BIT = 16,
   REGULAR_FIELD = 32,
   CONTENT_LENGTH = 64,
-  INVALID = 128;
-const PSEUDO_HEADERS = METHOD | SCHEME | PATH | AUTHORITY | STATUS;
+  INVALID_BIT = 128;
+const PSEUDO_HEADERS = METHOD_BIT | SCHEME_BIT | PATH_BIT | AUTHORITY_BIT | STATUS_BIT;
 
 const VALID_NAME = /^[!#$%&'*+\-.^_`|~\da-z]+$/;
 const FORBIDDEN_IN_VALUE = /[\0\r\n\u0100-\uffff]/;
@@ -43,11 +43,11 @@ export const CONNECTION_HEADERS: ReadonlySet<string> = new Set([
 
 /** The fields whose values must match a pattern, by name, each with its kind and its pattern. */
 const FIELD_RULES: ReadonlyMap<string, readonly [kind: number, value: RegExp]> = new Map([
-  [":method", [METHOD, /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/]],
-  [":scheme", [SCHEME, /^[A-Za-z][A-Za-z\d+.-]*$/]],
-  [":path", [PATH, /^(?:\/[\x21-\x7e\x80-\xff]*|\*)$/]],
-  [":authority", [AUTHORITY, /^[\x21-\x7e]*$/]],
-  [":status", [STATUS, /^\d{3}$/]],
+  [":method", [METHOD_BIT, /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/]],
+  [":scheme", [SCHEME_BIT, /^[A-Za-z][A-Za-z\d+.-]*$/]],
+  [":path", [PATH_BIT, /^(?:\/[\x21-\x7e\x80-\xff]*|\*)$/]],
+  [":authority", [AUTHORITY_BIT, /^[\x21-\x7e]*$/]],
+  [":status", [STATUS_BIT, /^\d{3}$/]],
   ["content-length", [CONTENT_LENGTH, /^\d{1,15}$/]],
   ["te", [REGULAR_FIELD, /^trailers$/i]],
 ]);
@@ -60,8 +60,8 @@ export function isValidField(name: string, value: string): boolean {
 /** Classifies a received field. */
 export function decodedField(name: string, value: string): DecodedField {
   const rule = FIELD_RULES.get(name);
-  const valid = rule === undefined ? isValidField(name, value) : rule[1].test(value);
-  return { name, value, kind: valid ? rule?.[0] ?? REGULAR_FIELD : INVALID };
+  const isValid = rule === undefined ? isValidField(name, value) : rule[1].test(value);
+  return { name, value, kind: isValid ? rule?.[0] ?? REGULAR_FIELD : INVALID_BIT };
 }
 
 /** Returns whether a header list is a request, a response or trailers, or `undefined` if it is malformed. */
@@ -70,13 +70,13 @@ export function kindOfList(fields: readonly DecodedField[]): HeaderListKind | un
   for (const { kind } of fields) {
     const isRepeated = (seenKinds & kind & ~REGULAR_FIELD) !== 0;
     const isLatePseudoHeader = (kind & PSEUDO_HEADERS) !== 0 && seenKinds > PSEUDO_HEADERS;
-    if (kind === INVALID || isRepeated || isLatePseudoHeader) return undefined;
+    if (kind === INVALID_BIT || isRepeated || isLatePseudoHeader) return undefined;
     seenKinds |= kind;
   }
-  const pseudo = seenKinds & PSEUDO_HEADERS;
-  if (pseudo === 0) return "trailers";
-  if (pseudo === STATUS) return "response";
-  return (pseudo & ~AUTHORITY) === (METHOD | SCHEME | PATH) ? "request" : undefined;
+  const pseudoHeaderBits = seenKinds & PSEUDO_HEADERS;
+  if (pseudoHeaderBits === 0) return "trailers";
+  if (pseudoHeaderBits === STATUS_BIT) return "response";
+  return (pseudoHeaderBits & ~AUTHORITY_BIT) === (METHOD_BIT | SCHEME_BIT | PATH_BIT) ? "request" : undefined;
 }
 
 /** Returns the value of `content-length`, or `undefined` if it is missing. */
@@ -99,11 +99,13 @@ export function sizeOfList(fields: readonly HeaderField[]): number {
 
 /** Returns the value of a header, or `null` if it is missing. Repeated fields are joined. */
 export function headerOf(fields: readonly HeaderField[], name: string): string | null {
-  let found: string | null = null;
+  let headerValue: string | null = null;
   for (const field of fields) {
-    if (field.name === name) found = found === null ? field.value : joinValues(found, field);
+    if (field.name === name) {
+      headerValue = headerValue === null ? field.value : joinValues(headerValue, field);
+    }
   }
-  return found;
+  return headerValue;
 }
 
 /**
@@ -112,7 +114,7 @@ export function headerOf(fields: readonly HeaderField[], name: string): string |
  */
 export function sameFields(first: readonly HeaderField[], second: readonly HeaderField[]): boolean {
   if (first.length !== second.length) return false;
-  for (let at = 0; at < first.length; at++) if (first[at] !== second[at]) return false;
+  for (let index = 0; index < first.length; index++) if (first[index] !== second[index]) return false;
   return true;
 }
 

@@ -87,25 +87,25 @@ export class FrameReader {
    * @throws {ConnectionError} If the peer breaks the protocol.
    */
   read(chunk: Uint8Array): void {
-    let at = 0;
-    while (this.#prefaceBytesRead < PREFACE.length && at < chunk.length) {
-      if (chunk[at++] !== PREFACE[this.#prefaceBytesRead++]) {
+    let offset = 0;
+    while (this.#prefaceBytesRead < PREFACE.length && offset < chunk.length) {
+      if (chunk[offset++] !== PREFACE[this.#prefaceBytesRead++]) {
         throw protocolError("the connection preface is invalid");
       }
     }
-    while (at < chunk.length) {
+    while (offset < chunk.length) {
       if (this.#partialFrame === undefined) {
-        const size = chunk.length - at < FRAME_HEADER ? FRAME_HEADER : this.#frameSizeAt(chunk, at);
-        if (at + size <= chunk.length) {
-          this.#readFrame(chunk, at, at += size);
+        const size = chunk.length - offset < FRAME_HEADER ? FRAME_HEADER : this.#frameSizeAt(chunk, offset);
+        if (offset + size <= chunk.length) {
+          this.#readFrame(chunk, offset, offset += size);
           continue;
         }
         this.#partialFrame = new Uint8Array(size);
         this.#partialFrameLength = 0;
       }
-      at += this.#appendToPartialFrame(
+      offset += this.#appendToPartialFrame(
         this.#partialFrame,
-        chunk.subarray(at, at + this.#partialFrame.length - this.#partialFrameLength),
+        chunk.subarray(offset, offset + this.#partialFrame.length - this.#partialFrameLength),
       );
     }
   }
@@ -140,25 +140,25 @@ export class FrameReader {
     const type = bytes[start + 3]!;
     this.#flags = bytes[start + 4]!;
     const id = this.#streamId = readUint32(bytes, start + 5) & MAX_STREAM_ID;
-    const from = start + FRAME_HEADER;
+    const payloadStart = start + FRAME_HEADER;
     if (this.#partialBlock !== undefined) {
       if (type !== Frame.CONTINUATION || id !== this.#partialBlock.id) {
         throw protocolError("a header block is interrupted");
       }
-      return this.#addFragment(this.#partialBlock, bytes.subarray(from, to));
+      return this.#addFragment(this.#partialBlock, bytes.subarray(payloadStart, to));
     }
     if (type <= Frame.GOAWAY && (type <= Frame.RST_STREAM) === (id === 0)) {
       throw protocolError(`a frame of type ${type} is not allowed on stream ${id}`);
     }
-    if (type > Frame.HEADERS) return this.#readControlFrame(type, bytes.subarray(from, to));
+    if (type > Frame.HEADERS) return this.#readControlFrame(type, bytes.subarray(payloadStart, to));
     const padLengthSize = this.#hasFlag(Flag.PADDED) ? 1 : 0;
-    checkSize(to - from >= padLengthSize);
-    const end = padLengthSize === 0 ? to : to - bytes[from]!;
-    if (end < from + padLengthSize) throw protocolError("the padding is longer than its frame");
-    if (type === Frame.HEADERS) return this.#readHeaders(bytes, from + padLengthSize, end);
+    checkSize(to - payloadStart >= padLengthSize);
+    const end = padLengthSize === 0 ? to : to - bytes[payloadStart]!;
+    if (end < payloadStart + padLengthSize) throw protocolError("the padding is longer than its frame");
+    if (type === Frame.HEADERS) return this.#readHeaders(bytes, payloadStart + padLengthSize, end);
     this.#handler.onData(
       id,
-      bytes.subarray(from + padLengthSize, end),
+      bytes.subarray(payloadStart + padLengthSize, end),
       this.#hasFlag(Flag.END_STREAM),
       padLengthSize + to - end,
     );
@@ -170,11 +170,11 @@ export class FrameReader {
 
   #readHeaders(bytes: Uint8Array, from: number, to: number): void {
     if (this.#hasFlag(Flag.PRIORITY)) this.#checkPriority(bytes.subarray(from, Math.min(to, from += 5)));
-    const end = this.#hasFlag(Flag.END_STREAM);
+    const endsStream = this.#hasFlag(Flag.END_STREAM);
     if (this.#hasFlag(Flag.END_HEADERS)) {
-      return this.#handler.onHeaders(this.#streamId, this.#decoder.decode(bytes, from, to), end);
+      return this.#handler.onHeaders(this.#streamId, this.#decoder.decode(bytes, from, to), endsStream);
     }
-    this.#partialBlock = { id: this.#streamId, end, fragments: [], size: 0 };
+    this.#partialBlock = { id: this.#streamId, end: endsStream, fragments: [], size: 0 };
     this.#addFragment(this.#partialBlock, bytes.subarray(from, to));
   }
 
@@ -219,8 +219,8 @@ export class FrameReader {
         return this.#hasFlag(Flag.ACK) ? handler.onIgnored() : handler.onSettings(settingsOf(payload));
       case Frame.GOAWAY: {
         checkSize(length >= 8);
-        const debug = looseText(payload.subarray(8, 8 + MAX_GOAWAY_DEBUG_BYTES));
-        return handler.onGoAway(readUint32(payload, 0) & MAX_STREAM_ID, readUint32(payload, 4), debug);
+        const debugText = looseText(payload.subarray(8, 8 + MAX_GOAWAY_DEBUG_BYTES));
+        return handler.onGoAway(readUint32(payload, 0) & MAX_STREAM_ID, readUint32(payload, 4), debugText);
       }
       case Frame.PRIORITY:
         this.#checkPriority(payload);
@@ -240,9 +240,9 @@ function checkSize(valid: boolean): void {
 
 function settingsOf(payload: Uint8Array): ReadonlyMap<number, number> {
   const settings = new Map<number, number>();
-  for (let at = 0; at < payload.length; at += 6) {
-    const id = readUint32(payload, at) >>> 16;
-    const value = readUint32(payload, at + 2);
+  for (let offset = 0; offset < payload.length; offset += 6) {
+    const id = readUint32(payload, offset) >>> 16;
+    const value = readUint32(payload, offset + 2);
     if (id === Setting.INITIAL_WINDOW_SIZE && value > MAX_WINDOW) {
       throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "the initial window is too large");
     }

@@ -58,7 +58,7 @@ export class FrameWriter {
 
   /** Writes the client's connection preface. */
   preface(): void {
-    this.#reserve(PREFACE.length);
+    this.#reserveBytes(PREFACE.length);
     this.#putBytes(PREFACE);
   }
 
@@ -87,17 +87,21 @@ export class FrameWriter {
 
   /** Copies a short prefix and data into as many frames as they need. */
   data(id: number, prefix: Uint8Array, bytes: Uint8Array, end: boolean): void {
-    let remaining = prefix.length + bytes.length;
-    if (remaining > MAX_PAYLOAD) this.#reserve(remaining + Math.ceil(remaining / MAX_PAYLOAD) * FRAME_HEADER);
+    let remainingBytes = prefix.length + bytes.length;
+    if (remainingBytes > MAX_PAYLOAD) {
+      this.#reserveBytes(remainingBytes + Math.ceil(remainingBytes / MAX_PAYLOAD) * FRAME_HEADER);
+    }
     let at = 0;
     do {
-      const length = Math.min(remaining, MAX_PAYLOAD);
-      remaining -= length;
-      this.#beginFrame(Frame.DATA, end && remaining === 0 ? Flag.END_STREAM : 0, id, length);
+      const length = Math.min(remainingBytes, MAX_PAYLOAD);
+      remainingBytes -= length;
+      this.#beginFrame(Frame.DATA, end && remainingBytes === 0 ? Flag.END_STREAM : 0, id, length);
       for (let i = 0; i < prefix.length; i++) this.#buffer[this.#writeOffset++] = prefix[i]!;
-      this.#putBytes(at === 0 && remaining === 0 ? bytes : bytes.subarray(at, at += length - prefix.length));
+      this.#putBytes(
+        at === 0 && remainingBytes === 0 ? bytes : bytes.subarray(at, at += length - prefix.length),
+      );
       prefix = EMPTY;
-    } while (remaining > 0);
+    } while (remainingBytes > 0);
   }
 
   /** Writes a SETTINGS frame. If `settings` is empty, the frame acknowledges the peer's settings. */
@@ -134,7 +138,7 @@ export class FrameWriter {
 
   /** Sends the frames that were written. */
   flush(): void {
-    if (!this.corked) this.#send();
+    if (!this.corked) this.#sendBuffered();
   }
 
   /** Call this when the socket has sent what it had buffered. */
@@ -149,7 +153,7 @@ export class FrameWriter {
     return this.#bytesSentThisTick >= HIGH_WATER_MARK || this.#socket.buffered >= HIGH_WATER_MARK;
   }
 
-  #send(): void {
+  #sendBuffered(): void {
     if (this.#writeOffset === this.#sentOffset) return;
     const bytes = this.#buffer.subarray(this.#sentOffset, this.#writeOffset);
     this.#sentOffset = this.#writeOffset;
@@ -166,9 +170,9 @@ export class FrameWriter {
     this.drained();
   };
 
-  #reserve(size: number): void {
+  #reserveBytes(size: number): void {
     if (this.#buffer.length - this.#writeOffset >= size) return;
-    this.#send();
+    this.#sendBuffered();
     // The first buffer is small: many connections never need more.
     this.#buffer = new Uint8Array(size + (this.#buffer === EMPTY ? 512 : BUFFER_SIZE));
     this.#sentOffset = this.#writeOffset = 0;
@@ -180,7 +184,7 @@ export class FrameWriter {
       this.#isFlushScheduled = true;
       this.#options.platform.endOfTurn(this.#flushAtEndOfTick);
     }
-    this.#reserve(FRAME_HEADER + length);
+    this.#reserveBytes(FRAME_HEADER + length);
     this.#putUint32(length << 8 | type);
     this.#buffer[this.#writeOffset++] = flags;
     this.#putUint32(id);

@@ -49,7 +49,7 @@ export class HpackDecoder {
     while (this.#offset < to && (bytes[this.#offset]! & 0xe0) === 0x20) {
       this.#capacity = this.#readInteger(0x1f);
       if (this.#capacity > TABLE_SIZE) throw compressionError("the header table is too large");
-      this.#evict();
+      this.#evictOldestEntries();
     }
     let fields: DecodedField[] | undefined = [];
     let size = 0;
@@ -67,14 +67,14 @@ export class HpackDecoder {
   }
 
   #readField(): DecodedField {
-    const first = this.#bytes[this.#offset]!;
-    if (first >= 0x80) return this.#lookUp(this.#readInteger(0x7f));
-    if (first < 0x20) return this.#readLiteral(0x0f);
-    if (first < 0x40) throw compressionError("a table size update follows a field");
+    const firstByte = this.#bytes[this.#offset]!;
+    if (firstByte >= 0x80) return this.#lookUp(this.#readInteger(0x7f));
+    if (firstByte < 0x20) return this.#readLiteral(0x0f);
+    if (firstByte < 0x40) throw compressionError("a table size update follows a field");
     const field = this.#readLiteral(0x3f);
     this.#table.push(field);
     this.#size += sizeOfField(field);
-    this.#evict();
+    this.#evictOldestEntries();
     return field;
   }
 
@@ -92,7 +92,7 @@ export class HpackDecoder {
     return dynamicIndex <= 0 ? STATIC_FIELDS[index - 1]! : this.#table[this.#table.length - dynamicIndex]!;
   }
 
-  #evict(): void {
+  #evictOldestEntries(): void {
     while (this.#size > this.#capacity) this.#size -= sizeOfField(this.#table.shift()!);
   }
 
@@ -114,16 +114,16 @@ export class HpackDecoder {
 
   #readString(): string {
     const bytes = this.#bytes;
-    const first = this.#offset;
+    const firstByteOffset = this.#offset;
     const length = this.#readInteger(0x7f);
     const from = this.#offset;
     if ((this.#offset += length) > this.#end) {
       throw compressionError("a string is longer than its header block");
     }
-    if (bytes[first]! >= 0x80) return stringOf(decodeHuffman(bytes, from, this.#offset));
-    const codes = new Array<number>(length);
-    for (let i = 0; i < length; i++) codes[i] = bytes[from + i]!;
-    return stringOf(codes);
+    if (bytes[firstByteOffset]! >= 0x80) return stringOf(decodeHuffman(bytes, from, this.#offset));
+    const charCodes = new Array<number>(length);
+    for (let i = 0; i < length; i++) charCodes[i] = bytes[from + i]!;
+    return stringOf(charCodes);
   }
 }
 
@@ -146,7 +146,7 @@ function stringOf(codes: number[]): string {
 export class HpackEncoder {
   /** The dynamic table, oldest first. It maps each field to the number of insertions before that field. */
   readonly #table = new Map<HeaderField, number>();
-  #insertions = 0;
+  #insertionCount = 0;
   #size = 0;
   #capacity = TABLE_SIZE;
   #needsSizeUpdate = false;
@@ -156,7 +156,7 @@ export class HpackEncoder {
     if (size >= this.#capacity) return;
     this.#capacity = size;
     this.#needsSizeUpdate = true;
-    this.#evict();
+    this.#evictOldestEntries();
   }
 
   /**
@@ -176,7 +176,7 @@ export class HpackEncoder {
       if (insertionIndex === undefined) at = this.#writeLiteral(field, into, at);
       else {
         into[at] = 0x80;
-        at = writeInteger(into, at, 0x7f, STATIC_FIELDS.length + this.#insertions - insertionIndex);
+        at = writeInteger(into, at, 0x7f, STATIC_FIELDS.length + this.#insertionCount - insertionIndex);
       }
     }
     return at;
@@ -185,9 +185,9 @@ export class HpackEncoder {
   #writeLiteral(field: HeaderField, into: Uint8Array, at: number): number {
     const { name, value, indexed = false } = field;
     if (indexed) {
-      this.#table.set(field, this.#insertions++);
+      this.#table.set(field, this.#insertionCount++);
       this.#size += sizeOfField(field);
-      this.#evict();
+      this.#evictOldestEntries();
     }
     const nameIndex = STATIC_INDEX_BY_NAME.get(name) ?? 0;
     into[at] = indexed ? 0x40 : 0;
@@ -196,7 +196,7 @@ export class HpackEncoder {
     return writeString(into, at, value);
   }
 
-  #evict(): void {
+  #evictOldestEntries(): void {
     for (const oldest of this.#table.keys()) {
       if (this.#size <= this.#capacity) return;
       this.#table.delete(oldest);

@@ -47,7 +47,7 @@ for (const length of CODE_LENGTHS) CODE_COUNTS_BY_LENGTH[length]!++;
  * @throws {ConnectionError} If it contains the end-of-string symbol, or its padding is wrong.
  */
 export function decodeHuffman(bytes: Uint8Array, from: number, to: number): number[] {
-  const decoded: number[] = [];
+  const decodedBytes: number[] = [];
   // The state of the code that is being read: its number of bits so far, its rank among the codes of that length, and
   // the number of shorter codes.
   let length = 0;
@@ -57,14 +57,14 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): numb
     const byte = bytes[at]!;
     for (let bit = 7; bit >= 0; bit--) {
       rank = rank << 1 | byte >> bit & 1;
-      const count = CODE_COUNTS_BY_LENGTH[++length]!;
-      if (rank < count) {
-        decoded.push(SYMBOLS[shorterCodes + rank]!);
+      const codeCount = CODE_COUNTS_BY_LENGTH[++length]!;
+      if (rank < codeCount) {
+        decodedBytes.push(SYMBOLS[shorterCodes + rank]!);
         length = rank = shorterCodes = 0;
       } else {
         if (length === MAX_CODE_LENGTH) throw compressionError("a string contains the end-of-string symbol");
-        rank -= count;
-        shorterCodes += count;
+        rank -= codeCount;
+        shorterCodes += codeCount;
       }
     }
   }
@@ -72,5 +72,5 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): numb
   if (length > 7 || (bytes[to - 1]! & padding) !== padding) {
     throw compressionError("a string has invalid padding");
   }
-  return decoded;
+  return decodedBytes;
 }

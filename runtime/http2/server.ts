@@ -56,18 +56,20 @@ export class Http2Server {
   /** Serves a connection. `first`: bytes that the host has already read from it. */
   accept(socket: ByteSocket, peer: Peer, first?: Uint8Array): void {
     const { clock, platform, limits, connectionTimes, random, report } = this.#options;
-    const age = connectionTimes?.maxConnectionAge;
+    const maxConnectionAge = connectionTimes?.maxConnectionAge;
     const connection: ServerConnection = new ServerConnection(socket, {
       clock,
       platform,
       limits: http2Limits(limits),
       connectionTimes,
-      age: age === undefined || random === undefined ? age : renewalAge(age, random),
+      age: maxConnectionAge === undefined || random === undefined
+        ? maxConnectionAge
+        : renewalAge(maxConnectionAge, random),
       report: (error) => report(`the HTTP/2 connection of ${peer.address} failed`, error),
       serve: (stream) => {
         connection.writer.corked = false;
         if (this.#isShuttingDown) void connection.goAway();
-        this.#serve(stream, peer);
+        this.#serveStream(stream, peer);
       },
       closed: () => this.#connections.delete(connection),
     });
@@ -88,7 +90,7 @@ export class Http2Server {
     await Promise.all([...this.#connections].map((connection) => connection.goAway()));
   }
 
-  #serve(stream: Http2Stream, peer: Peer): void {
+  #serveStream(stream: Http2Stream, peer: Peer): void {
     const { mounts, report } = this.#options;
     const head = new Http2Head(stream.headers);
     const protocol = mounts.http(head);

@@ -157,18 +157,18 @@ export class Http2Stream implements HttpStream, WaitingStream {
   }
 
   #stopWanting(): void {
-    const wanted = this.#wantedBytes;
+    const wantedBytes = this.#wantedBytes;
     this.#wantedBytes = 0;
     this.#hasReservedMemory = false;
-    if (wanted > this.#owner.limits.window) this.#owner.flow.release(this, wanted);
+    if (wantedBytes > this.#owner.limits.window) this.#owner.flow.release(this, wantedBytes);
   }
 
   #openWindow(): void {
     if (this.ended || this.closed) return;
     const { limits: { window }, writer } = this.#owner;
-    const granted = this.available + this.receiveWindow;
-    const increment = (this.#hasReservedMemory ? this.#wantedBytes : window) - granted;
-    if (increment <= 0 || (increment < window / 2 && granted >= this.#wantedBytes)) return;
+    const grantedBytes = this.available + this.receiveWindow;
+    const increment = (this.#hasReservedMemory ? this.#wantedBytes : window) - grantedBytes;
+    if (increment <= 0 || (increment < window / 2 && grantedBytes >= this.#wantedBytes)) return;
     this.receiveWindow += increment;
     writer.windowUpdate(this.id, increment);
   }
@@ -182,7 +182,9 @@ export class Http2Stream implements HttpStream, WaitingStream {
     // each view would keep a whole received chunk in memory.
     if (this.#writeOffset === 0) this.#buffer = bytes;
     else {
-      if (this.#writeOffset + bytes.length > this.#buffer.length) this.#grow(this.available + bytes.length);
+      if (this.#writeOffset + bytes.length > this.#buffer.length) {
+        this.#growBuffer(this.available + bytes.length);
+      }
       this.#buffer.set(bytes, this.#writeOffset);
     }
     this.#writeOffset += bytes.length;
@@ -190,7 +192,7 @@ export class Http2Stream implements HttpStream, WaitingStream {
     if (padding > 0) this.#openWindow();
   }
 
-  #grow(needed: number): void {
+  #growBuffer(needed: number): void {
     const buffer = new Uint8Array(this.#hasReservedMemory ? Math.max(needed, this.#wantedBytes) : 2 * needed);
     buffer.set(this.#buffer.subarray(this.#readOffset, this.#writeOffset));
     this.#buffer = buffer;
@@ -216,7 +218,7 @@ export class Http2Stream implements HttpStream, WaitingStream {
       writer.headers(this.id, fields, end);
       if (end) this.#onEndSent();
     } else {
-      this.#enqueue({ fields, bytes: EMPTY, end, next: undefined });
+      this.#enqueueWrite({ fields, bytes: EMPTY, end, next: undefined });
       this.schedule();
     }
   }
@@ -233,9 +235,9 @@ export class Http2Stream implements HttpStream, WaitingStream {
       if (end) this.#onEndSent();
       return true;
     }
-    const fits = !isServer || flow.outbound.makeRoom(0, flow.now);
+    const hasCapacity = !isServer || flow.outbound.makeRoom(0, flow.now);
     if (this.closed) return true;
-    if (!fits) {
+    if (!hasCapacity) {
       this.fail(
         ErrorCode.ENHANCE_YOUR_CALM,
         `more than ${limits.maxHeld} bytes of responses wait for the client`,
@@ -243,9 +245,9 @@ export class Http2Stream implements HttpStream, WaitingStream {
       return true;
     }
     if (prefix.length > 0) {
-      this.#enqueue({ fields: undefined, bytes: prefix.slice(), end: false, next: undefined });
+      this.#enqueueWrite({ fields: undefined, bytes: prefix.slice(), end: false, next: undefined });
     }
-    this.#enqueue({ fields: undefined, bytes, end, next: undefined });
+    this.#enqueueWrite({ fields: undefined, bytes, end, next: undefined });
     this.schedule();
     flow.resume();
     return this.#queueHead === undefined;
@@ -265,7 +267,7 @@ export class Http2Stream implements HttpStream, WaitingStream {
     writer.data(this.id, prefix, bytes, end);
   }
 
-  #enqueue(item: QueuedWrite): void {
+  #enqueueWrite(item: QueuedWrite): void {
     this.#owner.flow.outbound.bytes += item.bytes.length;
     if (this.#queueTail === undefined) {
       this.#queueHead = item;

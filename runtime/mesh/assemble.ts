@@ -67,7 +67,7 @@ export async function assembleComponents(
         await factory.create("codec", typeof codec === "string" ? await loadCodec(codec, limits) : codec),
       );
     }
-    const balancing = {
+    const balancingOptions = {
       system,
       strategy: typeof options.selector === "string"
         ? createStrategy(options.selector, system.random)
@@ -77,7 +77,7 @@ export async function assembleComponents(
       ...(options.subset === undefined ? {} : { subset: options.subset }),
     };
     const selector = factory.addOwned(createSelector({
-      ...balancing,
+      ...balancingOptions,
       registry,
       filters: options.filters ?? [],
       weights: registry.weighted
@@ -85,15 +85,16 @@ export async function assembleComponents(
         : options.weights ?? [],
     }));
     const runInMeshContext = captureContext(system.platform);
-    const balanced = system.platform.lookUpHost && factory.addOwned(
+    const balancedAddresses = system.platform.lookUpHost && factory.addOwned(
       new BalancedAddresses(async () => {
         const { createNameSelector } = await importApart(loadResolvedName, system.clock);
         // Pass the strategy's name, so that each address gets its own instance. A strategy keeps its state by service,
         // and several addresses may have the same service.
-        const strategy = typeof options.selector === "string" ? options.selector : balancing.strategy;
+        const strategy = typeof options.selector === "string" ? options.selector : balancingOptions.strategy;
         // Create the selector in the mesh's async context. It outlives the call that first needs it, and must not
         // inherit that call's context.
-        return (namedNode) => runInMeshContext(createNameSelector, namedNode, { ...balancing, strategy });
+        return (namedNode) =>
+          runInMeshContext(createNameSelector, namedNode, { ...balancingOptions, strategy });
       }),
     );
     const broker = options.broker ?? {
@@ -141,7 +142,7 @@ export async function assembleComponents(
       inScope: withScope && createScopeRunner(withScope, { platform: system.platform, log }),
       registry,
       selector,
-      balanced,
+      balanced: balancedAddresses,
       transports,
       broker: routedBroker,
       brokerName,
@@ -181,13 +182,13 @@ async function withExternalTopics(
   if (Object.keys(urls).length === 0) return ownBroker;
   const { system: { clock, platform }, builtIn, origins = new Origins() } = context;
   const { routeTopics } = await importApart(() => import("../events/external/routed_broker.ts"), clock);
-  const external: ExternalMarker = {};
+  const externalMarker: ExternalMarker = {};
   // Connect in the mesh's async context, because a connection outlives the call that first needs it.
   const runInMeshContext = captureContext(platform);
   const connect: TopicRouteOptions["connect"] = ({ name, address }, signal) =>
     runInMeshContext(async () => {
       const plugin = await loadPlugin(builtIn.plugins.broker[name]!);
-      const settings = { address, [EXTERNAL_MARKER_KEY]: external };
+      const settings = { address, [EXTERNAL_MARKER_KEY]: externalMarker };
       return await factory.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
     });
   const loadClient: TopicRouteOptions["loadClient"] = ({ name, address }) =>
@@ -217,12 +218,12 @@ async function createTransports(
     readonly builtIn: BuiltIn;
   },
 ): Promise<readonly Transport[]> {
-  const selected = factory.create("transport", choice);
+  const selectedTransport = factory.create("transport", choice);
   const name = isConfigured(choice) ? choice.plugin.name : "";
-  if (!sharedPort.includes(name)) return [await selected];
+  if (!sharedPort.includes(name)) return [await selectedTransport];
   const otherTransports = sharedPort.filter((other) => other !== name).map(async (other) => {
     const plugin = await loadPlugin(plugins.transport[other]!);
     return await factory.create("transport", { plugin, settings: {} }, { chosen: false });
   });
-  return await Promise.all([selected, ...otherTransports]);
+  return await Promise.all([selectedTransport, ...otherTransports]);
 }

@@ -123,10 +123,10 @@ export async function instantiatePlugin<K extends PluginKind>(
   let implementation: PluginKinds[K];
   try {
     signal?.throwIfAborted();
-    const creating = plugin.create(context as never);
+    const creationResult = plugin.create(context as never);
     // Start no timers if the plugin is created synchronously, as most plugins are. That matters on the edge, where each
     // request creates its components.
-    if (!isPromise(creating)) implementation = creating as PluginKinds[K];
+    if (!isPromise(creationResult)) implementation = creationResult as PluginKinds[K];
     else {
       deadline = deadlineAfterLoads(clock, CREATE_TIMEOUT);
       warningTimer = clock.after(
@@ -134,7 +134,7 @@ export async function instantiatePlugin<K extends PluginKind>(
         () => log.warn(`still waiting for ${pluginLabel.replace("The", "the")} to start`),
       );
       const abortSignal = signal === undefined ? deadline.signal : AbortSignal.any([signal, deadline.signal]);
-      implementation = await until(abortSignal, Promise.resolve(creating), close) as PluginKinds[K];
+      implementation = await until(abortSignal, Promise.resolve(creationResult), close) as PluginKinds[K];
     }
   } catch (cause) {
     if (signal?.aborted) throw signal.reason;
@@ -151,10 +151,10 @@ export async function instantiatePlugin<K extends PluginKind>(
     deadline?.[Symbol.dispose]();
     warningTimer?.cancel();
   }
-  const missing = missingMembersOf(plugin.kind, implementation, methods);
-  if (missing.length > 0) {
+  const missingMembers = missingMembersOf(plugin.kind, implementation, methods);
+  if (missingMembers.length > 0) {
     await close(implementation);
-    throw new TypeError(`${pluginLabel} created an object without ${missing.join(", ")}`);
+    throw new TypeError(`${pluginLabel} created an object without ${missingMembers.join(", ")}`);
   }
   if (dependencies.namespace !== undefined && (plugin.kind === "registry" || plugin.kind === "broker")) {
     // Record the namespace on the object. Error messages use it, and it allows the object to be passed to another
@@ -190,15 +190,15 @@ function missingMembersOf(
   methods: readonly string[],
 ): readonly string[] {
   const members = Object(implementation) as Readonly<Record<string | symbol, unknown>>;
-  const missing = [
+  const missingMembers = [
     ...REQUIRED_PROPERTIES[kind].filter((name) => members[name] === undefined),
     ...methods.filter((name) => typeof members[name] !== "function"),
   ];
   const mustBeDisposable = kind === "registry" || kind === "broker";
   if (mustBeDisposable && typeof members[Symbol.asyncDispose] !== "function") {
-    missing.push("[Symbol.asyncDispose]");
+    missingMembers.push("[Symbol.asyncDispose]");
   }
-  return missing;
+  return missingMembers;
 }
 
 function closerOf(
@@ -211,11 +211,11 @@ function closerOf(
   return {
     async [Symbol.asyncDispose]() {
       using deadline = deadlineIn(partContext.system.clock, CLOSE_TIMEOUT);
-      const closing = Promise.resolve().then(() =>
+      const pendingClose = Promise.resolve().then(() =>
         (implementation as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
       );
       try {
-        await until(deadline.signal, closing);
+        await until(deadline.signal, pendingClose);
       } catch (error) {
         const closeError = deadline.signal.aborted
           ? new MuonError("deadline_exceeded", `it took longer than ${CLOSE_TIMEOUT / 1_000} seconds`)

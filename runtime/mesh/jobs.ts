@@ -175,12 +175,12 @@ function createRunner(
     });
     const spanStart = { kind: "server", service: definition.name, endpoint: member } as const;
     const span = call.span = recorder?.samples() ? recorder.open(spanStart, undefined) : undefined;
-    const began = clock.now();
-    const work = async () => await method(input, call);
+    const beganAt = clock.now();
+    const runMethod = async () => await method(input, call);
     let spanEnd: SpanEnd = {};
     let thrown: unknown;
     try {
-      await untilAborted(span?.within?.(work) ?? work(), signal);
+      await untilAborted(span?.within?.(runMethod) ?? runMethod(), signal);
       stats.runs.ok++;
       stats.lastSuccess = clock.wall();
       call.log.debug("job done");
@@ -191,7 +191,7 @@ function createRunner(
       thrown = error;
       call.log.error("job failed", { error });
       if (span === undefined) {
-        recorder?.keep({ ...spanStart, ...spanEnd, ms: clock.now() - began }, call.traceparent);
+        recorder?.keep({ ...spanStart, ...spanEnd, ms: clock.now() - beganAt }, call.traceparent);
       }
     }
     stats.last = { time: clock.wall(), status: spanEnd.status ?? "ok" };

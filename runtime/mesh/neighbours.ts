@@ -29,22 +29,22 @@ const MAX_EVENT_CHAIN = 3;
 export class Neighbours {
   /** The services that are listening or about to listen, and have not begun to stop. */
   readonly started: Set<Neighbour> = new Set();
-  readonly #stopping = new Set<Neighbour>();
+  readonly #stoppingNeighbours = new Set<Neighbour>();
 
   /** The stopping services, in the order in which they began to stop. */
   get stopping(): ReadonlySet<Neighbour> {
-    return this.#stopping;
+    return this.#stoppingNeighbours;
   }
 
   /** Records that a service has begun to stop. */
   add(neighbour: Neighbour): void {
     this.started.delete(neighbour);
-    this.#stopping.add(neighbour);
+    this.#stoppingNeighbours.add(neighbour);
   }
 
   delete(neighbour: Neighbour): void {
     this.started.delete(neighbour);
-    this.#stopping.delete(neighbour);
+    this.#stoppingNeighbours.delete(neighbour);
   }
 }
 
@@ -135,10 +135,10 @@ export class Neighbour implements AsyncDisposable {
    */
   async finished(work: ShutdownWork, signal: AbortSignal): Promise<void> {
     this.progress[work].resolve();
-    const pending = [...this.#options.neighbours.stopping].map((neighbour) =>
+    const pendingWork = [...this.#options.neighbours.stopping].map((neighbour) =>
       neighbour.progress[work].promise
     );
-    await until(signal, Promise.all(pending)).catch(() => {});
+    await until(signal, Promise.all(pendingWork)).catch(() => {});
   }
 
   /**
@@ -148,11 +148,11 @@ export class Neighbour implements AsyncDisposable {
    */
   async handled(signal: AbortSignal): Promise<void> {
     for (let i = 0; i < MAX_EVENT_CHAIN && !signal.aborted; i++) {
-      const pending = [...this.#options.neighbours.stopping].flatMap((
+      const pendingHandlers = [...this.#options.neighbours.stopping].flatMap((
         neighbour,
       ) => [...neighbour.handling]);
-      if (pending.length === 0) return;
-      await until(signal, Promise.allSettled(pending)).catch(() => {});
+      if (pendingHandlers.length === 0) return;
+      await until(signal, Promise.allSettled(pendingHandlers)).catch(() => {});
     }
   }
 
@@ -174,11 +174,11 @@ export class Neighbour implements AsyncDisposable {
    * need it, and is opened again if it has ended.
    */
   async #connect(): Promise<Connection> {
-    const opening = this.#connection ??= this.#dial();
-    const connection = await opening;
+    const pendingConnection = this.#connection ??= this.#dial();
+    const connection = await pendingConnection;
     const { started, stopping } = this.#options.neighbours;
     if (connection.accepting || !(started.has(this) || stopping.has(this))) return connection;
-    if (this.#connection === opening) this.#connection = this.#dial();
+    if (this.#connection === pendingConnection) this.#connection = this.#dial();
     return await this.#connection!;
   }
 

@@ -93,12 +93,12 @@ export class ComponentFactory {
     if (kind === "registry" && this.#context.openedRegistry !== undefined) {
       implementation = this.#context.openedRegistry as PluginKinds[K];
     } else if (isConfigured(choice)) {
-      const created = await this.open(choice as ConfiguredPlugin<K>, {
+      const createdPlugin = await this.open(choice as ConfiguredPlugin<K>, {
         chosen,
         signal: this.#context.signal,
       });
-      this.addOwned(created.closing);
-      implementation = created.part;
+      this.addOwned(createdPlugin.closing);
+      implementation = createdPlugin.part;
     } else {
       implementation = choice as PluginKinds[K];
       if (kind === "registry" || kind === "broker") {
@@ -134,15 +134,15 @@ export class ComponentFactory {
   /** Throws if an address is configured for an implementation that takes no address. */
   #refuseAddress(kind: PluginKind, choice: unknown): void {
     if (kind !== "registry" && kind !== "broker" && kind !== "transport") return;
-    const setting = `${kind}Address` as const;
+    const settingName = `${kind}Address` as const;
     const plugin = isConfigured(choice) ? choice : undefined;
-    const address = plugin === undefined ? this.#options[setting] : plugin.settings.address;
+    const address = plugin === undefined ? this.#options[settingName] : plugin.settings.address;
     if (address === undefined || (plugin !== undefined && plugin.plugin.takesAddress !== false)) return;
     const name = plugin?.plugin.name ?? (choice as { readonly name: string }).name;
     const { origins = new Origins() } = this.#context;
     throw origins.wrong(
-      [setting],
-      `The ${kind} "${name}" takes no address: current value of ${origins.nameOf(setting)} is ${
+      [settingName],
+      `The ${kind} "${name}" takes no address: current value of ${origins.nameOf(settingName)} is ${
         JSON.stringify(redactAddress(String(address)))
       }${name === "ws" ? ". For NATS over WebSocket, write nats:ws://host" : ""}`,
     );

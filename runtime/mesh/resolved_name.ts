@@ -29,12 +29,12 @@ export type NameSelectorOptions =
  */
 export function createNameSelector(namedNode: Node, options: NameSelectorOptions): NameSelector {
   const { system: { clock, platform }, log } = options;
-  const colon = namedNode.address.lastIndexOf(":");
-  const name = namedNode.address.slice(0, colon).replace(/^\[|\]$/g, "");
-  const port = Number(namedNode.address.slice(colon + 1));
+  const colonIndex = namedNode.address.lastIndexOf(":");
+  const name = namedNode.address.slice(0, colonIndex).replace(/^\[|\]$/g, "");
+  const port = Number(namedNode.address.slice(colonIndex + 1));
   const metadata = { [AUTHORITY]: namedNode.address, ...namedNode.metadata };
 
-  async function read(service: string | undefined): Promise<readonly ServiceRecord[]> {
+  async function resolveRecords(service: string | undefined): Promise<readonly ServiceRecord[]> {
     if (service === undefined) return [];
     const ips = await platform.lookUpHost!(name).catch((cause) => {
       const detail = `no answer for ${name}: ${Object(cause).code ?? messageOf(cause)}`;
@@ -48,7 +48,12 @@ export function createNameSelector(namedNode: Node, options: NameSelectorOptions
   }
 
   const registry = createFollowedRegistry(
-    { name: "dns", address: namedNode.address, writer: "add and remove addresses at the DNS server", read },
+    {
+      name: "dns",
+      address: namedNode.address,
+      writer: "add and remove addresses at the DNS server",
+      read: resolveRecords,
+    },
     { clock, log, poll: LOOKUP_INTERVAL },
   );
   const selector = createSelector({ ...options, registry });

@@ -62,10 +62,10 @@ export interface ResourcesOptions {
 export class Resources implements AsyncDisposable {
   readonly #options: ResourcesOptions;
   readonly #context: ResourceContext;
-  readonly #opened = new Map<AnyResource, unknown>();
+  readonly #instancesByResource = new Map<AnyResource, unknown>();
   readonly #replacements = new Map<unknown, AnyResource>();
   /** Resources whose `open` has not returned yet, the outermost first. */
-  readonly #opening: AnyResource[] = [];
+  readonly #openingResources: AnyResource[] = [];
   /** The readiness checks that are still running. A slow resource is not checked again while its check runs. */
   readonly #runningChecks: RunningChecks<AnyResource, void>;
   /**
@@ -75,7 +75,7 @@ export class Resources implements AsyncDisposable {
   readonly #runInMeshContext: RunInContext;
   /** For each resource without `ready` that was opened during the start, the other resources that it has used. */
   readonly #dependencies = new Map<AnyResource, Set<AnyResource>>();
-  #closed = false;
+  #isClosed = false;
   #isStarting = false;
 
   constructor(options: ResourcesOptions) {
@@ -122,9 +122,9 @@ export class Resources implements AsyncDisposable {
    */
   use<T>(requested: Resource<T>, context?: Context): T {
     const resource = this.actual(requested);
-    const isOpen = this.#opened.has(resource) || context !== undefined && isOnlyBound(resource);
-    const opened = isOpen ? this.#opened.get(resource) as T : this.#open(resource);
-    return context === undefined || resource.bind === undefined ? opened : resource.bind(opened, context);
+    const isOpen = this.#instancesByResource.has(resource) || context !== undefined && isOnlyBound(resource);
+    const instance = isOpen ? this.#instancesByResource.get(resource) as T : this.#open(resource);
+    return context === undefined || resource.bind === undefined ? instance : resource.bind(instance, context);
   }
 
   /** Returns the replacement of a resource, or else the resource itself. */
@@ -186,12 +186,12 @@ export class Resources implements AsyncDisposable {
 
   /** The resources that are open. */
   get opened(): readonly AnyResource[] {
-    return [...this.#opened.keys()];
+    return [...this.#instancesByResource.keys()];
   }
 
   /** The open configurations, each with the number of its sources whose last change was ignored. */
   get ignoredChanges(): readonly { readonly config: string; readonly count: number }[] {
-    return [...this.#opened].flatMap(([resource, opened]) =>
+    return [...this.#instancesByResource].flatMap(([resource, opened]) =>
       Object(resource)[IGNORED_CHANGES]?.(opened) ?? []
     );
   }
@@ -203,9 +203,9 @@ export class Resources implements AsyncDisposable {
 
   /** Closes all resources in the reverse order of opening. Waits for 5 seconds at most, and logs failures. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    const opened = [...this.#opened].reverse();
-    this.#opened.clear();
+    this.#isClosed = true;
+    const opened = [...this.#instancesByResource].reverse();
+    this.#instancesByResource.clear();
     if (opened.length === 0) return;
     const { system: { clock }, log } = this.#options.plugins;
     // Use a plain promise for the timeout instead of an abort signal, whose listeners would slow down each request on
@@ -227,33 +227,34 @@ export class Resources implements AsyncDisposable {
     const problem = resourceProblem(resource);
     if (problem !== undefined) throw new TypeError(`use: ${problem}`);
     const { name } = resource;
-    if (this.#closed) {
+    if (this.#isClosed) {
       throw new MuonError("failed_precondition", `Cannot use the resource "${name}": it is closed`, {
         id: "muon.resource",
       });
     }
-    if (this.#opening.includes(resource)) {
-      const names = [...this.#opening, resource].map((openingResource) => openingResource.name).join(" → ");
-      throw new TypeError(`Resources cannot use each other: ${names}`);
+    if (this.#openingResources.includes(resource)) {
+      const chainText = [...this.#openingResources, resource].map((openingResource) => openingResource.name)
+        .join(" → ");
+      throw new TypeError(`Resources cannot use each other: ${chainText}`);
     }
     const isolateMemory = resource.lasting ? this.#options.isolate?.memory : undefined;
     if (isolateMemory?.has(resource)) return isolateMemory.get(resource) as T;
-    this.#opening.push(resource);
-    let opened: T;
+    this.#openingResources.push(resource);
+    let instance: T;
     try {
-      opened = this.#runInMeshContext(() => resource.open(this.#contextFor(resource)));
+      instance = this.#runInMeshContext(() => resource.open(this.#contextFor(resource)));
     } catch (error) {
       throw new OpenError(name, error);
     } finally {
-      this.#opening.pop();
+      this.#openingResources.pop();
     }
-    const cache = isolateMemory ?? this.#opened;
-    cache.set(resource, opened);
-    if (isPromise(opened)) {
+    const cache = isolateMemory ?? this.#instancesByResource;
+    cache.set(resource, instance);
+    if (isPromise(instance)) {
       // Forget a resource that failed to open, so that its next use tries again.
-      opened.then(undefined, () => cache.get(resource) === opened && cache.delete(resource));
+      instance.then(undefined, () => cache.get(resource) === instance && cache.delete(resource));
     }
-    return opened;
+    return instance;
   }
 
   /**
@@ -265,9 +266,9 @@ export class Resources implements AsyncDisposable {
     const dependencies = new Set<AnyResource>();
     this.#dependencies.set(resource, dependencies);
     const use: ResourceContext["use"] = (dependency) => {
-      const opened = this.use(dependency);
+      const instance = this.use(dependency);
       if (this.#isStarting) dependencies.add(this.actual(dependency));
-      return opened;
+      return instance;
     };
     return { ...this.#context, use };
   }
@@ -277,12 +278,12 @@ export class Resources implements AsyncDisposable {
    * without `ready` hides the `ready` of the pool that it uses.
    */
   #warnOfUncheckedReady(resources: readonly AnyResource[]): void {
-    const listed = resources.map((resource) => this.actual(resource));
-    const seen = new Set(listed);
+    const listedResources = resources.map((resource) => this.actual(resource));
+    const seenResources = new Set(listedResources);
     const visit = (resource: AnyResource, root: AnyResource): void => {
       for (const dependency of this.#dependencies.get(resource) ?? []) {
-        if (seen.has(dependency)) continue;
-        seen.add(dependency);
+        if (seenResources.has(dependency)) continue;
+        seenResources.add(dependency);
         if (dependency.ready === undefined) visit(dependency, root);
         else if (!("isBuiltIn" in dependency)) {
           this.#options.plugins.log.warn(UNCHECKED_READY_WARNING, {
@@ -292,13 +293,13 @@ export class Resources implements AsyncDisposable {
         }
       }
     };
-    for (const resource of listed) visit(resource, resource);
+    for (const resource of listedResources) visit(resource, resource);
   }
 
   async #checkReady(resource: AnyResource): Promise<void> {
     if (isOnlyBound(resource)) return;
-    const opened = await this.use(resource);
-    await resource.ready?.(opened);
+    const instance = await this.use(resource);
+    await resource.ready?.(instance);
   }
 
   async #createPlugin<T>(
@@ -317,7 +318,7 @@ export class Resources implements AsyncDisposable {
         methods,
       },
     );
-    if (this.#closed) {
+    if (this.#isClosed) {
       await closing[Symbol.asyncDispose]();
       throw new MuonError("canceled", `The ${kind} is not needed any more`, { id: "muon.resource" });
     }

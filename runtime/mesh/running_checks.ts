@@ -15,7 +15,7 @@ const ABANDON_AFTER = 30_000;
 /** Tracks the unfinished checks by key, so that concurrent callers share one check. */
 export class RunningChecks<Key, Result> {
   readonly #clock: Clock;
-  readonly #running = new Map<Key, { readonly began: number; readonly result: Promise<Result> }>();
+  readonly #runningChecksByKey = new Map<Key, { readonly began: number; readonly result: Promise<Result> }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -24,12 +24,12 @@ export class RunningChecks<Key, Result> {
   /** Returns the result of the check that is running under this key, or starts the check. */
   run(key: Key, check: () => Promise<Result>): Promise<Result> {
     const now = this.#clock.now();
-    const running = this.#running.get(key);
-    if (running !== undefined && now - running.began < ABANDON_AFTER) return running.result;
+    const runningCheck = this.#runningChecksByKey.get(key);
+    if (runningCheck !== undefined && now - runningCheck.began < ABANDON_AFTER) return runningCheck.result;
     const result: Promise<Result> = check().finally(() => {
-      if (this.#running.get(key)?.result === result) this.#running.delete(key);
+      if (this.#runningChecksByKey.get(key)?.result === result) this.#runningChecksByKey.delete(key);
     });
-    this.#running.set(key, { began: now, result });
+    this.#runningChecksByKey.set(key, { began: now, result });
     return result;
   }
 }

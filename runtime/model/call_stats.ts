@@ -21,9 +21,9 @@ export class CallStats {
 
   /** Number of failed calls. */
   get errors(): number {
-    let errors = 0;
-    for (const count of this.failed.values()) errors += count;
-    return errors;
+    let errorCount = 0;
+    for (const count of this.failed.values()) errorCount += count;
+    return errorCount;
   }
 
   /** Counts a successful call. */
@@ -69,6 +69,6 @@ export function isCallersMistake(status: string): boolean {
 
 /** Counts the errors that callers have caused. */
 export function mistakesOf({ failed }: CallStats): Mistakes {
-  const mistakes = CALLER_MISTAKE_STATUSES.reduce((sum, status) => sum + (failed.get(status) ?? 0), 0);
-  return mistakes === 0 ? {} : { mistakes };
+  const mistakeCount = CALLER_MISTAKE_STATUSES.reduce((sum, status) => sum + (failed.get(status) ?? 0), 0);
+  return mistakeCount === 0 ? {} : { mistakes: mistakeCount };
 }

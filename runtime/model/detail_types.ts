@@ -10,14 +10,14 @@ import type { ErrorDetail } from "./errors.ts";
 /** Encodes a value as a protobuf message. Throws if the value does not fit. */
 export type DetailEncoder = (value: unknown) => Uint8Array;
 
-const encoders = new WeakMap<ErrorDetail, DetailEncoder>();
+const encodersByDetail = new WeakMap<ErrorDetail, DetailEncoder>();
 
 /** Records the function that encodes a detail as the protobuf message that the detail's type names. */
 export function setDetailEncoder(detail: ErrorDetail, encoder: DetailEncoder): void {
-  encoders.set(detail, encoder);
+  encodersByDetail.set(detail, encoder);
 }
 
 /** Returns the encoder of a detail, if the method's `.proto` files define the detail's type. */
 export function detailEncoderOf(detail: ErrorDetail): DetailEncoder | undefined {
-  return encoders.get(detail);
+  return encodersByDetail.get(detail);
 }

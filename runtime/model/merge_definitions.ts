@@ -15,8 +15,10 @@ import { qualifiedMember } from "./names.ts";
  * @throws {TypeError} If a served definition has the same name, and the two cannot be merged into one service.
  */
 export function checkMergeable(definition: ServiceDefinition, served: readonly ServiceDefinition[]): void {
-  for (const other of served) {
-    const problem = other.name === definition.name ? conflictOf(definition, other) : undefined;
+  for (const otherDefinition of served) {
+    const problem = otherDefinition.name === definition.name
+      ? conflictOf(definition, otherDefinition)
+      : undefined;
     if (problem !== undefined) {
       throw new TypeError(`Cannot serve "${definition.name}" twice in one process${problem}`);
     }
@@ -49,10 +51,10 @@ function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): st
   // Compare method names (`member`) unless both definitions come from a `.proto` file. A client that has only the type
   // of a class finds endpoints by method name, while a `.proto` client has the definition.
   const key = definition.type === undefined || other.type === undefined ? "member" : "name";
-  const clash = definition.endpoints.find((a) =>
+  const clashingEndpoint = definition.endpoints.find((a) =>
     other.endpoints.some((b) => a[key] === b[key] || a.name === b.name)
   );
-  return clash && `${bothHandlers} both have "${clash.member}". Rename one of them`;
+  return clashingEndpoint && `${bothHandlers} both have "${clashingEndpoint.member}". Rename one of them`;
 }
 
 /**

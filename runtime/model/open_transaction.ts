@@ -57,7 +57,7 @@ const MAX_STACKS = 1_000;
  * run every promise more slowly once it exists.
  */
 let transactionVariable: AsyncVariable | undefined;
-let support: TransactionSupport | undefined;
+let transactionSupport: TransactionSupport | undefined;
 const loggedStacks = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
 
 /**
@@ -65,7 +65,7 @@ const loggedStacks = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
  * finds out its platform only when its function uses a bucket.
  */
 export function supportTransactions(runtimeSupport: TransactionSupport): void {
-  support = { ...support, ...runtimeSupport };
+  transactionSupport = { ...transactionSupport, ...runtimeSupport };
 }
 
 /**
@@ -76,7 +76,7 @@ export function supportTransactions(runtimeSupport: TransactionSupport): void {
  * @returns A function that restores the usual handling of the error.
  */
 export function ignoreAfterFailure(error: unknown): (() => void) | undefined {
-  return support?.ignoreRejection?.(error);
+  return transactionSupport?.ignoreRejection?.(error);
 }
 
 /**
@@ -84,7 +84,7 @@ export function ignoreAfterFailure(error: unknown): (() => void) | undefined {
  * has no async contexts, so it cannot detect effects outside the transaction.
  */
 export function withinTransaction<R>(transaction: OpenTransaction, work: () => R): R {
-  transactionVariable ??= support?.createVariable();
+  transactionVariable ??= transactionSupport?.createVariable();
   return transactionVariable === undefined ? work() : transactionVariable.run(transaction, work);
 }
 

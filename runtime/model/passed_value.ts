@@ -139,11 +139,11 @@ export function interceptPassed(
   },
 ): Handler {
   const trackerAt = (position: number): Interceptor => (next) => (invocation) => {
-    const passed = passedOf(invocation);
-    if (position === first) passed.enter(first);
-    else passed.handOn(position - 1);
+    const passedValue = passedOf(invocation);
+    if (position === first) passedValue.enter(first);
+    else passedValue.handOn(position - 1);
     const result = next(invocation);
-    if (isPromise(result)) passed.keep();
+    if (isPromise(result)) passedValue.keep();
     return result;
   };
   return intercept(

@@ -19,19 +19,21 @@ export interface Share {
 
 /** Counts the calls of an endpoint, or the events of a topic, by the service whose handler has sent them. */
 export class Senders {
-  readonly #shares = new Map<string, { from: string; requests: number; errors: number }>();
+  readonly #countsBySender = new Map<string, { from: string; requests: number; errors: number }>();
 
   /** The counts for each sending service. Calls and events that were sent outside of a handler are not counted. */
   get shares(): readonly Share[] {
-    return Array.from(this.#shares.values(), (share) => ({ ...share }));
+    return Array.from(this.#countsBySender.values(), (share) => ({ ...share }));
   }
 
   /** @param from The service whose handler has sent the call or event, or `undefined` outside of a handler. */
   count(from: string | undefined, failure?: Status): void {
     if (!from) return;
-    let share = this.#shares.get(from);
-    if (share === undefined) this.#shares.set(from, share = { from, requests: 0, errors: 0 });
-    share.requests++;
-    if (failure !== undefined && !isCallersMistake(failure)) share.errors++;
+    let senderCounts = this.#countsBySender.get(from);
+    if (senderCounts === undefined) {
+      this.#countsBySender.set(from, senderCounts = { from, requests: 0, errors: 0 });
+    }
+    senderCounts.requests++;
+    if (failure !== undefined && !isCallersMistake(failure)) senderCounts.errors++;
   }
 }

@@ -53,7 +53,7 @@ export const STATUSES: readonly Status[] = [
   "unauthenticated",
 ];
 
-const CODES: Partial<Record<Status, number>> = {
+const HTTP_CODE_BY_STATUS: Partial<Record<Status, number>> = {
   invalid_argument: 400,
   failed_precondition: 400,
   out_of_range: 400,
@@ -94,7 +94,7 @@ const STATUS_OF_CODE: Readonly<Record<number, Status>> = {
  * ```
  */
 export function codeOf(status: Status): number {
-  return CODES[status] ?? 500;
+  return HTTP_CODE_BY_STATUS[status] ?? 500;
 }
 
 /**

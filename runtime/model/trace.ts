@@ -25,7 +25,7 @@ export const TRACEPARENT = "traceparent";
 /** Matches a `traceparent`: version, trace id, parent id and flags. Versions after 00 may have more fields at the end. */
 const TRACEPARENT_PATTERN =
   /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(|-.*)$/;
-const UUID = /^[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-[\da-f]{4}-[\da-f]{12}$/i;
+const UUID_PATTERN = /^[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-[\da-f]{4}-[\da-f]{12}$/i;
 
 const ZERO_TRACE_ID = "0".repeat(32);
 const ZERO_PARENT_ID = "0".repeat(16);
@@ -92,10 +92,10 @@ export function copyTrace(from: Uint8Array, at: number, into: Uint8Array): boole
 /** Reads a binary trace context as a `traceparent`. Returns `undefined` if one of its ids is all zeros. */
 export function readTrace(bytes: Uint8Array, at: number): string | undefined {
   const hex = toHex(bytes.subarray(at, at + TRACE_BYTES));
-  const trace = hex.slice(0, 32);
-  const parent = hex.slice(32, 48);
-  if (trace === ZERO_TRACE_ID || parent === ZERO_PARENT_ID) return undefined;
-  return lastValid = `00-${trace}-${parent}-${hex.slice(48)}`;
+  const traceId = hex.slice(0, 32);
+  const parentId = hex.slice(32, 48);
+  if (traceId === ZERO_TRACE_ID || parentId === ZERO_PARENT_ID) return undefined;
+  return lastValid = `00-${traceId}-${parentId}-${hex.slice(48)}`;
 }
 
 /**
@@ -127,9 +127,9 @@ const SYNTHETIC_PARENT_WORD = 0x6d756f6e;
  * passes that value on.
  */
 export function isSyntheticTrace(traceparent: string): boolean {
-  const parent = traceparent.slice(36, 52);
-  const isFromStreamId = parent.startsWith("00000000") && parent === traceparent.slice(19, 35);
-  return (parent.startsWith(SYNTHETIC_PARENT_PREFIX) || isFromStreamId) && !isSampled(traceparent);
+  const parentId = traceparent.slice(36, 52);
+  const isFromStreamId = parentId.startsWith("00000000") && parentId === traceparent.slice(19, 35);
+  return (parentId.startsWith(SYNTHETIC_PARENT_PREFIX) || isFromStreamId) && !isSampled(traceparent);
 }
 
 function syntheticTraceparent(trace: string): string {
@@ -186,17 +186,17 @@ export function traceOfEvent(
 
 /** Writes the value of {@link callTraceparent} in binary. */
 export function writeCallTrace(seed: string, stream: number, into: Uint8Array): void {
-  const first = wordOf(seed, 0);
-  const second = wordOf(seed, 8);
-  const mixed = seed.endsWith(MIXED);
-  const low = mixed ? mix(stream ^ second) : stream;
-  const high = mixed ? mix(stream / 2 ** 32 ^ first ^ low) : stream / 2 ** 32;
-  writeWord(first, into, 0);
-  writeWord(second, into, 4);
-  writeWord(high, into, 8);
-  writeWord(low, into, 12);
-  writeWord(mixed ? SYNTHETIC_PARENT_WORD : high, into, 16);
-  writeWord(low, into, 20);
+  const firstSeedWord = wordOf(seed, 0);
+  const secondSeedWord = wordOf(seed, 8);
+  const isMixed = seed.endsWith(MIXED);
+  const lowWord = isMixed ? mix(stream ^ secondSeedWord) : stream;
+  const highWord = isMixed ? mix(stream / 2 ** 32 ^ firstSeedWord ^ lowWord) : stream / 2 ** 32;
+  writeWord(firstSeedWord, into, 0);
+  writeWord(secondSeedWord, into, 4);
+  writeWord(highWord, into, 8);
+  writeWord(lowWord, into, 12);
+  writeWord(isMixed ? SYNTHETIC_PARENT_WORD : highWord, into, 16);
+  writeWord(lowWord, into, 20);
   into[24] = 0;
 }
 
@@ -223,7 +223,7 @@ function writeWord(word: number, into: Uint8Array, at: number): void {
  * is the same for each delivery. Returns `undefined` if the id is not a UUID.
  */
 export function eventTraceparent(id: string): string | undefined {
-  if (!UUID.test(id)) return undefined;
+  if (!UUID_PATTERN.test(id)) return undefined;
   const traceparent = syntheticTraceparent(id.replaceAll("-", "").toLowerCase());
   return traceIdOf(traceparent) === undefined ? undefined : traceparent;
 }

@@ -205,7 +205,7 @@ export function definePlugin<const K extends PluginKind, const F extends OwnFlag
   }) as unknown as Plugin<K, F>;
 }
 
-const KINDS: Readonly<Record<PluginKind, true>> = {
+const PLUGIN_KIND_SET: Readonly<Record<PluginKind, true>> = {
   registry: true,
   broker: true,
   transport: true,
@@ -225,14 +225,16 @@ export function pluginProblem(value: unknown): string | undefined {
     return `expected { kind, name, create }, got ${textOf(value)}`;
   }
   const { kind, name, create, flags } = value as Readonly<Record<string, unknown>>;
-  const missing = [
+  const missingFields = [
     ...(typeof kind === "string" ? [] : ["kind"]),
     ...(typeof name === "string" && name !== "" ? [] : ["name"]),
     ...(typeof create === "function" ? [] : ["create"]),
   ];
-  if (missing.length > 0) return `it has no ${missing.join(", no ")}`;
-  if (!Object.hasOwn(KINDS, kind as string)) {
-    return `kind must be one of ${Object.keys(KINDS).join(", ")}: current value is ${JSON.stringify(kind)}`;
+  if (missingFields.length > 0) return `it has no ${missingFields.join(", no ")}`;
+  if (!Object.hasOwn(PLUGIN_KIND_SET, kind as string)) {
+    return `kind must be one of ${Object.keys(PLUGIN_KIND_SET).join(", ")}: current value is ${
+      JSON.stringify(kind)
+    }`;
   }
   if (!/^[a-z][a-z0-9+._-]*$/.test(name as string) || name === "https") {
     return `name must be lower-case letters, digits, "-", "_" or ".", and not https: current value is ${

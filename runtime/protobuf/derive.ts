@@ -46,13 +46,16 @@ export function derivablePackages(
  * @throws {TypeError} If a field number is invalid, or two fields of a message have the same number.
  */
 export function derivePackage(name: string, definitions: readonly ServiceDefinition[]): DerivedPackage {
-  const handlers = Map.groupBy(definitions.flatMap(({ endpoints }) => endpoints), protoServiceOf);
-  const types = new SchemaTypes(name, [...handlers.keys()]);
-  const marshals = new Map<Endpoint, EndpointMarshals>();
+  const endpointsByProtoService = Map.groupBy(
+    definitions.flatMap(({ endpoints }) => endpoints),
+    protoServiceOf,
+  );
+  const types = new SchemaTypes(name, [...endpointsByProtoService.keys()]);
+  const marshalsByEndpoint = new Map<Endpoint, EndpointMarshals>();
   const methodOf = (endpoint: Endpoint): MethodDeclaration => {
     const input = deriveSide(endpoint, "input", types);
     const output = deriveSide(endpoint, "output", types);
-    marshals.set(endpoint, { input: input.marshal, output: output.marshal });
+    marshalsByEndpoint.set(endpoint, { input: input.marshal, output: output.marshal });
     return {
       name: shortName(endpoint.name),
       kind: endpoint.kind ?? "unary",
@@ -62,13 +65,16 @@ export function derivePackage(name: string, definitions: readonly ServiceDefinit
       comment: endpoint.description,
     };
   };
-  const services = [...handlers].map(([name, endpoints]) => ({ name, methods: endpoints.map(methodOf) }));
+  const services = [...endpointsByProtoService].map(([name, endpoints]) => ({
+    name,
+    methods: endpoints.map(methodOf),
+  }));
   const byName = new Map([...types.imports].map((file) => [file.name, file]));
   const imports = [...byName.keys()].sort().map((name) => byName.get(name)!);
   // Put the file into the folder `muon/`, to avoid a name conflict with a file of the user.
   return {
     file: { name: `muon/${name}.proto`, package: name, imports, messages: types.messages, services },
-    marshals,
+    marshals: marshalsByEndpoint,
   };
 }
 
@@ -92,10 +98,10 @@ function deriveSide(
   types: SchemaTypes,
 ): { readonly name: string; readonly marshal?: Marshal } {
   const schema = endpoint[side];
-  const generated = typeOf(schema);
-  if (generated !== undefined) {
-    types.imports.add(generated.file());
-    return { name: generated.name };
+  const generatedType = typeOf(schema);
+  if (generatedType !== undefined) {
+    types.imports.add(generatedType.file());
+    return { name: generatedType.name };
   }
   // A handler that takes bytes decodes its messages itself. Their fields are unknown here, so the messages are declared
   // as empty.

@@ -182,8 +182,8 @@ function describeMessage(type: MessageType): Fields {
     }
     if (field.mapKey === undefined) return fieldDescriptor;
     const name = `${camelCase(`_${fieldName(field)}`)}Entry`;
-    const pair = [optionalField(1, "key", field.mapKey), optionalField(2, "value", field.type)];
-    entries.push({ name, fields: pair.map(describeField), options: { mapEntry: true } });
+    const mapEntryFields = [optionalField(1, "key", field.mapKey), optionalField(2, "value", field.type)];
+    entries.push({ name, fields: mapEntryFields.map(describeField), options: { mapEntry: true } });
     return { ...fieldDescriptor, label: "REPEATED", type: MESSAGE_ID, typeName: `.${type.name}.${name}` };
   });
   return { name: shortName(type.name), fields, messages: entries, oneofs: oneofs.map((name) => ({ name })) };

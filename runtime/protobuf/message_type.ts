@@ -160,9 +160,9 @@ export class MessageType implements FieldType, Marshal {
 
   write(writer: Writer, value: unknown): void {
     descend(writer);
-    const mark = writer.open();
+    const lengthMark = writer.open();
     this.#writeFields(writer, value);
-    writer.close(mark);
+    writer.close(lengthMark);
     writer.depth--;
   }
 
@@ -207,7 +207,7 @@ export class MessageType implements FieldType, Marshal {
   #readFields(reader: Reader, previous: Fields | undefined): unknown {
     const { unwrap, generated } = this.#shape;
     reader.allocate(this.#codecs.length + 1);
-    const message = previous ?? this.#create();
+    const message = previous ?? this.#createEmptyMessage();
     while (reader.more) {
       const tag = reader.tag();
       const codec = this.#byTag.get(tag);
@@ -224,7 +224,7 @@ export class MessageType implements FieldType, Marshal {
     return unwrap === undefined ? message : unwrap(message);
   }
 
-  #create(): Fields {
+  #createEmptyMessage(): Fields {
     const message: Fields = {};
     if (this.#shape.generated) message.$typeName = this.name;
     for (const { property, initial } of this.#codecs) {
@@ -330,9 +330,9 @@ function listCodec(field: Field): FieldCodec {
       if (!Array.isArray(items)) throwExpected("an array", items);
       if (isPacked && items.length > 0) {
         writer.varint(tagOf(field, Wire.LEN));
-        const mark = writer.open();
+        const lengthMark = writer.open();
         for (const item of items) type.write(writer, item);
-        return writer.close(mark);
+        return writer.close(lengthMark);
       }
       for (const item of items) {
         writer.varint(itemTag);
@@ -360,7 +360,7 @@ function mapCodec(field: Field, keyType: FieldType): FieldCodec {
     { number: 1, key: "key", type: keyType, optional: true },
     { number: 2, key: "value", type, optional: true },
   ]);
-  const zero = (reader: Reader) => {
+  const zeroValueOf = (reader: Reader) => {
     if (!(type instanceof MessageType)) return type.zero;
     reader.allocate(type.fields.length);
     return type.decode(EMPTY);
@@ -379,7 +379,7 @@ function mapCodec(field: Field, keyType: FieldType): FieldCodec {
     },
     read(reader, previous) {
       const map = (previous ?? {}) as Fields;
-      const { key = keyType.zero, value = zero(reader) } = entryType.read(reader) as Fields;
+      const { key = keyType.zero, value = zeroValueOf(reader) } = entryType.read(reader) as Fields;
       if (key !== "__proto__") map[String(key)] = value;
       else Object.defineProperty(map, key, { value, enumerable: true, writable: true, configurable: true });
       return map;

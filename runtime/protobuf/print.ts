@@ -46,10 +46,12 @@ export function protoSources(definitions: readonly ServiceDefinition[]): ProtoSo
 }
 
 function printFile({ package: packageName, imports = [], services = [], messages }: FileDeclaration): string {
-  const methods = new Set(services.flatMap(({ methods }) => methods.map(({ name }) => name)));
+  const methodNames = new Set(
+    services.flatMap(({ methods: methodNames }) => methodNames.map(({ name }) => name)),
+  );
   const referenceTo: TypeReferenceFormatter = (name) => {
     const short = shortName(name);
-    if (name === short || (name === `${packageName}.${short}` && !methods.has(short))) return short;
+    if (name === short || (name === `${packageName}.${short}` && !methodNames.has(short))) return short;
     // protoc looks names up from the innermost scope. A leading dot makes it start at the top.
     return packageName.split(".").includes(name.split(".")[0]!) ? `.${name}` : name;
   };
@@ -58,8 +60,8 @@ function printFile({ package: packageName, imports = [], services = [], messages
     ['syntax = "proto3";'],
     [`package ${packageName};`],
     imports.map(({ name }) => `import "${name}";`),
-    ...services.map(({ name, methods }) =>
-      block(`service ${name}`, methods.flatMap((declaration) => methodLines(declaration, referenceTo)))
+    ...services.map(({ name, methods: methodNames }) =>
+      block(`service ${name}`, methodNames.flatMap((declaration) => methodLines(declaration, referenceTo)))
     ),
     ...messages.map(({ name, fields }) =>
       block(
@@ -76,12 +78,12 @@ function methodLines(
   referenceTo: TypeReferenceFormatter,
 ): string[] {
   const stream = (side: string) => kind === side || kind === "bidi" ? "stream " : "";
-  const rpc = `rpc ${name}(${stream("client")}${referenceTo(input)}) returns (${stream("server")}${
+  const rpcLine = `rpc ${name}(${stream("client")}${referenceTo(input)}) returns (${stream("server")}${
     referenceTo(output)
   })`;
   const lines = idempotency === undefined
-    ? [`${rpc};`]
-    : block(rpc, [`option idempotency_level = ${idempotency};`]);
+    ? [`${rpcLine};`]
+    : block(rpcLine, [`option idempotency_level = ${idempotency};`]);
   return [...commentLines(comment), ...lines];
 }
 

@@ -26,7 +26,7 @@ export class ProtobufServices {
   /** gRPC's standard services: reflection and health checks. */
   readonly standard: readonly StandardService[];
   readonly #definitions: readonly ServiceDefinition[];
-  readonly #derived = new Map<string, DerivedPackage>();
+  readonly #derivedPackagesByName = new Map<string, DerivedPackage>();
   #index: ReflectionIndex | undefined;
 
   constructor(definitions: readonly ServiceDefinition[], options: Omit<HealthOptions, "services">) {
@@ -51,15 +51,15 @@ export class ProtobufServices {
    * @throws {MuonError} `internal`, if the schemas of the endpoint's service have invalid field numbers.
    */
   marshals(service: ServiceDefinition, endpoint: Endpoint): EndpointMarshals {
-    return this.#derive(packageOf(service)).marshals.get(endpoint) ?? {};
+    return this.#derivedPackageOf(packageOf(service)).marshals.get(endpoint) ?? {};
   }
 
-  #derive(name: string): DerivedPackage {
+  #derivedPackageOf(name: string): DerivedPackage {
     try {
-      const derived = this.#derived.get(name) ??
+      const derivedPackage = this.#derivedPackagesByName.get(name) ??
         derivePackage(name, derivablePackages(this.#definitions).get(name) ?? []);
-      this.#derived.set(name, derived);
-      return derived;
+      this.#derivedPackagesByName.set(name, derivedPackage);
+      return derivedPackage;
     } catch (cause) {
       throw new MuonError("internal", messageOf(cause), { id: "muon.codec", notProcessed: true, cause });
     }
@@ -69,7 +69,7 @@ export class ProtobufServices {
     const definitions = this.#definitions;
     return new ReflectionIndex(fullNames(definitions), [
       ...definitions.map(({ file }) => file?.()).filter((file) => file !== undefined),
-      ...derivablePackages(definitions).keys().map((name) => compileFile(this.#derive(name).file)),
+      ...derivablePackages(definitions).keys().map((name) => compileFile(this.#derivedPackageOf(name).file)),
     ]);
   }
 }

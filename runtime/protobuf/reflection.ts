@@ -30,8 +30,8 @@ interface Request {
 /** An index of a server's `.proto` files and services, which responds to reflection requests. */
 export class ReflectionIndex {
   readonly #services: readonly string[];
-  readonly #files = new Map<string, ProtoFile>();
-  readonly #symbols = new Map<string, ProtoSymbol & { readonly file: ProtoFile }>();
+  readonly #filesByName = new Map<string, ProtoFile>();
+  readonly #symbolsByName = new Map<string, ProtoSymbol & { readonly file: ProtoFile }>();
 
   /**
    * @param services Full names of the services.
@@ -43,10 +43,10 @@ export class ReflectionIndex {
   }
 
   #add(file: ProtoFile): void {
-    if (this.#files.has(file.name)) return;
-    this.#files.set(file.name, file);
+    if (this.#filesByName.has(file.name)) return;
+    this.#filesByName.set(file.name, file);
     for (const symbol of symbolsOf(file)) {
-      if (!this.#symbols.has(symbol.name)) this.#symbols.set(symbol.name, { ...symbol, file });
+      if (!this.#symbolsByName.has(symbol.name)) this.#symbolsByName.set(symbol.name, { ...symbol, file });
     }
     for (const imported of file.imports) this.#add(imported);
   }
@@ -63,15 +63,15 @@ export class ReflectionIndex {
     const fileResponse = (file: ProtoFile | undefined, description: string) =>
       file === undefined
         ? notFound(description)
-        : { fileDescriptorResponse: { fileDescriptorProto: [...this.#descriptors(file, sent)] } };
+        : { fileDescriptorResponse: { fileDescriptorProto: [...this.#descriptorsOf(file, sent)] } };
     if (request.listServices !== undefined) {
       return { listServicesResponse: { service: this.#services.map((name) => ({ name })) } };
     }
-    if (path !== undefined) return fileResponse(this.#files.get(path), `file ${path}`);
-    if (symbol !== undefined) return fileResponse(this.#symbols.get(symbol)?.file, `symbol ${symbol}`);
+    if (path !== undefined) return fileResponse(this.#filesByName.get(path), `file ${path}`);
+    if (symbol !== undefined) return fileResponse(this.#symbolsByName.get(symbol)?.file, `symbol ${symbol}`);
     if (extension) {
       const { containingType, extensionNumber } = extension;
-      const file = this.#extensions(containingType).get(extensionNumber);
+      const file = this.#extensionFilesOf(containingType).get(extensionNumber);
       return fileResponse(file, `extension ${extensionNumber} of ${containingType}`);
     }
     if (type === undefined) {
@@ -79,28 +79,28 @@ export class ReflectionIndex {
         errorResponse: { errorCode: INVALID_ARGUMENT, errorMessage: "The request has no message_request" },
       };
     }
-    if (!this.#symbols.has(type)) return notFound(`type ${type}`);
+    if (!this.#symbolsByName.has(type)) return notFound(`type ${type}`);
     return {
       allExtensionNumbersResponse: {
         baseTypeName: type,
-        extensionNumber: [...this.#extensions(type).keys()],
+        extensionNumber: [...this.#extensionFilesOf(type).keys()],
       },
     };
   }
 
   /** Yields the descriptor of a file, and then the descriptors of its imports that the caller does not have yet. */
-  *#descriptors(file: ProtoFile, sent: Set<string>): Generator<Uint8Array> {
+  *#descriptorsOf(file: ProtoFile, sent: Set<string>): Generator<Uint8Array> {
     sent.add(file.name);
     yield file.descriptor;
     for (const { name } of file.imports) {
-      if (!sent.has(name)) yield* this.#descriptors(this.#files.get(name)!, sent);
+      if (!sent.has(name)) yield* this.#descriptorsOf(this.#filesByName.get(name)!, sent);
     }
   }
 
   /** Returns the files that extend a message, by field number. */
-  #extensions(type: string): Map<number, ProtoFile> {
+  #extensionFilesOf(type: string): Map<number, ProtoFile> {
     const filesByNumber = new Map<number, ProtoFile>();
-    for (const { extension, file } of this.#symbols.values()) {
+    for (const { extension, file } of this.#symbolsByName.values()) {
       if (extension !== undefined && extension.of === type) filesByNumber.set(extension.number, file);
     }
     return filesByNumber;
@@ -119,11 +119,15 @@ function notFound(description: string): Fields {
 export function reflectionService(version: "v1" | "v1alpha", index: () => ReflectionIndex): StandardService {
   const implementation = {
     async *ServerReflectionInfo(requests: AsyncIterable<Request | undefined>, { stopping }: Context) {
-      const sent = new Set<string>();
+      const sentFileNames = new Set<string>();
       // End the stream when the service stops: tools keep it open, and it must not delay a graceful shutdown.
       for await (const item of iterateUntil(requests, stopping)) {
         const request = item ?? {};
-        yield { validHost: request.host, originalRequest: request, ...index().respond(request, sent) };
+        yield {
+          validHost: request.host,
+          originalRequest: request,
+          ...index().respond(request, sentFileNames),
+        };
       }
     },
   };
@@ -138,22 +142,22 @@ function definitionOf(version: string): ServiceDefinition {
     messages.push(type);
     return type;
   };
-  const extension = message("ExtensionRequest", [
+  const extensionRequestType = message("ExtensionRequest", [
     { number: 1, key: "containingType", type: string },
     { number: 2, key: "extensionNumber", type: int32 },
   ]);
-  const input = message("ServerReflectionRequest", [
+  const requestType = message("ServerReflectionRequest", [
     { number: 1, key: "host", type: string },
     { number: 3, key: "fileByFilename", type: string, oneof: "message_request" },
     { number: 4, key: "fileContainingSymbol", type: string, oneof: "message_request" },
-    { number: 5, key: "fileContainingExtension", type: extension, oneof: "message_request" },
+    { number: 5, key: "fileContainingExtension", type: extensionRequestType, oneof: "message_request" },
     { number: 6, key: "allExtensionNumbersOfType", type: string, oneof: "message_request" },
     { number: 7, key: "listServices", type: string, oneof: "message_request" },
   ]);
-  const files = message("FileDescriptorResponse", [
+  const filesResponseType = message("FileDescriptorResponse", [
     { number: 1, key: "fileDescriptorProto", type: bytes, repeated: true },
   ]);
-  const numbers = message("ExtensionNumberResponse", [
+  const numbersResponseType = message("ExtensionNumberResponse", [
     { number: 1, key: "baseTypeName", type: string },
     { number: 2, key: "extensionNumber", type: int32, repeated: true },
   ]);
@@ -168,16 +172,19 @@ function definitionOf(version: string): ServiceDefinition {
     { number: 1, key: "errorCode", type: int32 },
     { number: 2, key: "errorMessage", type: string },
   ]);
-  const output = message("ServerReflectionResponse", [
+  const responseType = message("ServerReflectionResponse", [
     { number: 1, key: "validHost", type: string },
-    { number: 2, key: "originalRequest", type: input },
-    { number: 4, key: "fileDescriptorResponse", type: files, oneof: "message_response" },
-    { number: 5, key: "allExtensionNumbersResponse", type: numbers, oneof: "message_response" },
+    { number: 2, key: "originalRequest", type: requestType },
+    { number: 4, key: "fileDescriptorResponse", type: filesResponseType, oneof: "message_response" },
+    { number: 5, key: "allExtensionNumbersResponse", type: numbersResponseType, oneof: "message_response" },
     { number: 6, key: "listServicesResponse", type: services, oneof: "message_response" },
     { number: 7, key: "errorResponse", type: error, oneof: "message_response" },
   ]);
   return standardDefinition(
     { name: `grpc/reflection/${version}/reflection.proto`, package: `grpc.reflection.${version}`, messages },
-    { handler: "ServerReflection", methods: [{ name: "ServerReflectionInfo", kind: "bidi", input, output }] },
+    {
+      handler: "ServerReflection",
+      methods: [{ name: "ServerReflectionInfo", kind: "bidi", input: requestType, output: responseType }],
+    },
   );
 }

@@ -42,10 +42,10 @@ export const ENUM_ID = 14;
 
 /** Throws a `TypeError` that says what a field expects, and which value it has got instead. */
 export function throwExpected(expectation: string, value: unknown): never {
-  const actual = value instanceof Date
+  const actualDescription = value instanceof Date
     ? "a Date. For a Timestamp, write timestampFromDate(date), from @bufbuild/protobuf/wkt"
     : valueText(value);
-  throw new TypeError(`expected ${expectation}, current value is ${actual}`);
+  throw new TypeError(`expected ${expectation}, current value is ${actualDescription}`);
 }
 
 const MAX_FLOAT = 3.4028234663852886e38;
@@ -78,14 +78,18 @@ function bigintOf(value: unknown): bigint {
 
 /** Converts a bigint, a number or a string of digits to a signed 64-bit integer. Throws for any other value. */
 export function int64(value: unknown): bigint {
-  const big = bigintOf(value);
-  return BigInt.asIntN(64, big) === big ? big : throwExpected("a 64-bit integer", value);
+  const bigintValue = bigintOf(value);
+  return BigInt.asIntN(64, bigintValue) === bigintValue
+    ? bigintValue
+    : throwExpected("a 64-bit integer", value);
 }
 
 /** Like {@link int64}, but for an unsigned 64-bit integer. */
 export function uint64(value: unknown): bigint {
-  const big = bigintOf(value);
-  return BigInt.asUintN(64, big) === big ? big : throwExpected("an unsigned 64-bit integer", value);
+  const bigintValue = bigintOf(value);
+  return BigInt.asUintN(64, bigintValue) === bigintValue
+    ? bigintValue
+    : throwExpected("an unsigned 64-bit integer", value);
 }
 
 type Coding = Pick<FieldType, "wire" | "write" | "read">;

@@ -54,7 +54,7 @@ const SAFE_INTEGER: FieldType = {
  * A field type that is an ISO 8601 `string` on the wire, and a `Date` in JavaScript. An invalid date is refused later,
  * by the schema.
  */
-const DATE: FieldType = {
+const DATE_FIELD_TYPE: FieldType = {
   ...SCALARS.string,
   zero: undefined,
   write: (writer, value) => SCALARS.string.write(writer, value instanceof Date ? value.toISOString() : value),
@@ -65,7 +65,7 @@ const FIELD_TYPE_BY_JSON_TYPE = new Map<unknown, FieldType>([
   ["string", SCALARS.string],
   ["boolean", SCALARS.bool],
   ["number", SCALARS.double],
-  ["date", DATE],
+  ["date", DATE_FIELD_TYPE],
   ["bigint", SCALARS.int64],
   ["bytes", SCALARS.bytes],
 ]);
@@ -109,12 +109,12 @@ export class SchemaTypes {
   readonly messages: MessageType[] = [];
   /** The files that the derived messages import. */
   readonly imports: Set<ProtoFile> = new Set();
-  readonly #package: string;
+  readonly #packageName: string;
   readonly #takenNames: Set<string>;
 
   /** @param taken Names that are already used in the package, so that no message may have them. */
   constructor(name: string, taken: readonly string[]) {
-    this.#package = name;
+    this.#packageName = name;
     this.#takenNames = new Set(taken);
   }
 
@@ -144,12 +144,12 @@ export class SchemaTypes {
   }
 
   #fullName(preferredName: string): string {
-    return `${this.#package}.${claimUniqueName(identifierOf(preferredName), this.#takenNames)}`;
+    return `${this.#packageName}.${claimUniqueName(identifierOf(preferredName), this.#takenNames)}`;
   }
 
   #deriveMessage({ properties, required }: Schema, name: string, document: SchemaDocument): MessageType {
-    const existing = document.messages.get(properties);
-    if (existing !== undefined) return existing;
+    const existingMessage = document.messages.get(properties);
+    if (existingMessage !== undefined) return existingMessage;
     const type = new MessageType(this.#fullName(name));
     document.messages.set(properties, type);
     this.messages.push(type);
@@ -182,7 +182,7 @@ export class SchemaTypes {
     const { proto: number = fieldNumber(key), description, additionalProperties = {} } = schema;
     if (!isFieldNumber(number)) {
       throw new TypeError(
-        `The protobuf number of the field "${key}" of ${this.#package}.${parent} must be from 1 to ${MAX_FIELD_NUMBER}, ` +
+        `The protobuf number of the field "${key}" of ${this.#packageName}.${parent} must be from 1 to ${MAX_FIELD_NUMBER}, ` +
           `and not from ${RESERVED_FIELD_NUMBERS.from} to ${
             RESERVED_FIELD_NUMBERS.below - 1
           }: current value is ${JSON.stringify(number)}`,
@@ -241,7 +241,11 @@ function isFieldNumber(value: unknown): value is number {
  */
 function resolveRef(input: unknown, root: Schema): Schema {
   let schema = hasFields(input) ? input : {};
-  for (let n = 0; n < MAX_REFERENCES && typeof schema.$ref === "string"; n++) {
+  for (
+    let referenceCount = 0;
+    referenceCount < MAX_REFERENCES && typeof schema.$ref === "string";
+    referenceCount++
+  ) {
     const { $ref, ...siblingKeywords } = schema;
     schema = { ...resolveJsonPointer($ref, root) as Schema | undefined, ...siblingKeywords };
   }
@@ -253,7 +257,9 @@ function resolveRef(input: unknown, root: Schema): Schema {
 /** Returns a name that is not in `taken`, and adds it there. For protoc, names conflict if they are equal in camelCase. */
 function claimUniqueName(preferredName: string, taken: Set<string>): string {
   let name = preferredName;
-  for (let n = 2; taken.has(name) || taken.has(camelCase(name)); n++) name = `${preferredName}_${n}`;
+  for (let suffixNumber = 2; taken.has(name) || taken.has(camelCase(name)); suffixNumber++) {
+    name = `${preferredName}_${suffixNumber}`;
+  }
   taken.add(camelCase(name));
   return name;
 }

@@ -90,12 +90,12 @@ export const STRUCT_FILE: ProtoFile = compileLazily({
  * module at each start.
  */
 function compileLazily(file: Omit<FileDeclaration, "imports">): ProtoFile {
-  let compiled: ProtoFile | undefined;
+  let compiledFile: ProtoFile | undefined;
   return {
     name: file.name,
     imports: [],
     get descriptor() {
-      return (compiled ??= compileFile(file)).descriptor;
+      return (compiledFile ??= compileFile(file)).descriptor;
     },
   };
 }

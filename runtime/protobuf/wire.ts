@@ -34,7 +34,7 @@ const charCodeArrays = Array.from(
 
 /** A scratch buffer for converting fixed-size numbers from and to bytes. */
 const scratchBytes = new Uint8Array(8);
-const scratch = new DataView(scratchBytes.buffer);
+const scratchView = new DataView(scratchBytes.buffer);
 
 /** Writes protobuf messages, one after another, into a shared buffer. */
 export class Writer {
@@ -71,13 +71,13 @@ export class Writer {
 
   /** Writes the lower 64 bits of a number as a varint. */
   varint64(value: bigint): void {
-    scratch.setBigUint64(0, value, true);
-    this.varint(scratch.getUint32(0, true), scratch.getUint32(4, true));
+    scratchView.setBigUint64(0, value, true);
+    this.varint(scratchView.getUint32(0, true), scratchView.getUint32(4, true));
   }
 
   /** Writes a number of `size` bytes, which `set` puts at the beginning of a view. */
   fixed<T>(size: number, value: T, set: (view: DataView, value: T) => void): void {
-    set(scratch, value);
+    set(scratchView, value);
     const bytes = this.#reserve(size);
     for (let i = 0; i < size; i++) bytes[this.#offset++] = scratchBytes[i]!;
   }
@@ -126,9 +126,9 @@ export class Writer {
     }
     const extraLengthBytes = Math.floor((31 - Math.clz32(length)) / 7);
     const bytes = this.#reserve(extraLengthBytes);
-    const from = this.#start + mark;
-    bytes.copyWithin(from + extraLengthBytes, from, this.#offset);
-    this.#offset = from - 1;
+    const startOffset = this.#start + mark;
+    bytes.copyWithin(startOffset + extraLengthBytes, startOffset, this.#offset);
+    this.#offset = startOffset - 1;
     this.varint(length);
     this.#offset += length;
   }
@@ -136,12 +136,12 @@ export class Writer {
   /** Returns the buffer, after growing it if needed to fit `size` more bytes. */
   #reserve(size: number): Uint8Array {
     if (this.#offset + size <= this.#bytes.length) return this.#bytes;
-    const written = this.#bytes.subarray(this.#start, this.#offset);
+    const writtenBytes = this.#bytes.subarray(this.#start, this.#offset);
     // Add a margin, so that a few small fields after a large field do not cause another copy.
-    this.#bytes = new Uint8Array(Math.max(POOL_SIZE, 2 * written.length + size + 1_024));
-    this.#bytes.set(written);
+    this.#bytes = new Uint8Array(Math.max(POOL_SIZE, 2 * writtenBytes.length + size + 1_024));
+    this.#bytes.set(writtenBytes);
     this.#start = 0;
-    this.#offset = written.length;
+    this.#offset = writtenBytes.length;
     return this.#bytes;
   }
 }
@@ -194,9 +194,9 @@ export class Reader {
 
   /** Reads a varint as an unsigned 64-bit number. */
   varint64(): bigint {
-    scratch.setUint32(0, this.varint(), true);
-    scratch.setUint32(4, this.high, true);
-    return scratch.getBigUint64(0, true);
+    scratchView.setUint32(0, this.varint(), true);
+    scratchView.setUint32(4, this.high, true);
+    return scratchView.getBigUint64(0, true);
   }
 
   /** Reads the tag of a field: its number and its wire type. */
@@ -208,9 +208,9 @@ export class Reader {
 
   /** Reads `size` bytes into a view that is valid until the next read. */
   fixed(size: number): DataView {
-    const from = this.#advance(size);
-    for (let i = 0; i < size; i++) scratchBytes[i] = this.#bytes[from + i]!;
-    return scratch;
+    const startOffset = this.#advance(size);
+    for (let i = 0; i < size; i++) scratchBytes[i] = this.#bytes[startOffset + i]!;
+    return scratchView;
   }
 
   /** Reads length-prefixed bytes, and returns them as a view of the message. */
@@ -221,14 +221,14 @@ export class Reader {
   /** Reads a length-prefixed text. Throws a `TypeError` if it is not UTF-8. */
   string(): string {
     const length = this.#readLength();
-    const from = this.#advance(length);
+    const startOffset = this.#advance(length);
     if (length <= MAX_SHORT_TEXT_LENGTH) {
-      const codes = charCodeArrays[length]!;
+      const charCodes = charCodeArrays[length]!;
       let bits = 0;
-      for (let i = 0; i < length; i++) bits |= codes[i] = this.#bytes[from + i]!;
-      if (bits < 0x80) return String.fromCharCode.apply(String, codes);
+      for (let i = 0; i < length; i++) bits |= charCodes[i] = this.#bytes[startOffset + i]!;
+      if (bits < 0x80) return String.fromCharCode.apply(String, charCodes);
     }
-    return text(this.#viewFrom(from));
+    return text(this.#viewFrom(startOffset));
   }
 
   /** Reads a length, and limits reading to that many bytes. Pass the result to {@link Reader.close}. */
@@ -246,19 +246,19 @@ export class Reader {
 
   /** Skips the value after a tag, and returns its bytes. */
   skip(tag: number): Uint8Array {
-    const from = this.#offset;
-    const wire = tag & 7;
-    if (wire === Wire.VARINT) this.varint();
-    else if (wire === Wire.I64) this.#advance(8);
-    else if (wire === Wire.I32) this.#advance(4);
-    else if (wire === Wire.LEN) this.#advance(this.#readLength());
-    else if (wire === Wire.SGROUP) {
+    const startOffset = this.#offset;
+    const wireType = tag & 7;
+    if (wireType === Wire.VARINT) this.varint();
+    else if (wireType === Wire.I64) this.#advance(8);
+    else if (wireType === Wire.I32) this.#advance(4);
+    else if (wireType === Wire.LEN) this.#advance(this.#readLength());
+    else if (wireType === Wire.SGROUP) {
       descend(this);
-      const end = tag - Wire.SGROUP + Wire.EGROUP;
-      for (let inner = this.tag(); inner !== end; inner = this.tag()) this.skip(inner);
+      const endGroupTag = tag - Wire.SGROUP + Wire.EGROUP;
+      for (let innerTag = this.tag(); innerTag !== endGroupTag; innerTag = this.tag()) this.skip(innerTag);
       this.depth--;
-    } else throw new RangeError(`field ${tag >>> 3} has the invalid wire type ${wire}`);
-    return this.#viewFrom(from);
+    } else throw new RangeError(`field ${tag >>> 3} has the invalid wire type ${wireType}`);
+    return this.#viewFrom(startOffset);
   }
 
   #readLength(): number {
@@ -269,18 +269,22 @@ export class Reader {
 
   /** Moves past `size` bytes, and returns where they begin. */
   #advance(size: number): number {
-    const from = this.#offset;
-    if (from + size > this.#end) throw truncatedError();
+    const startOffset = this.#offset;
+    if (startOffset + size > this.#end) throw truncatedError();
     this.#offset += size;
-    return from;
+    return startOffset;
   }
 
   /**
    * Returns a view of the bytes from `from` to the current offset. It avoids `subarray`, which returns a Buffer for a
    * Node Buffer.
    */
-  #viewFrom(from: number): Uint8Array {
-    return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + from, this.#offset - from);
+  #viewFrom(startOffset: number): Uint8Array {
+    return new Uint8Array(
+      this.#bytes.buffer,
+      this.#bytes.byteOffset + startOffset,
+      this.#offset - startOffset,
+    );
   }
 }
 

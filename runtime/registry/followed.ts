@@ -107,12 +107,12 @@ class FollowedRegistry implements Registry {
   readonly weighted: boolean | undefined;
   readonly #backend: FollowedBackend;
   readonly #options: FollowedRegistryOptions;
-  readonly #feeds = new Map<string | undefined, Feed>();
+  readonly #feedsByService = new Map<string | undefined, Feed>();
   /** The feeds that are currently failing, each with the time of its first failure. */
   readonly #failingSince = new Map<Feed, number>();
   readonly #closeController = new AbortController();
   #followedCount = 0;
-  #closing: Promise<void> | undefined;
+  #pendingClose: Promise<void> | undefined;
 
   constructor(backend: FollowedBackend, options: FollowedRegistryOptions) {
     this.name = backend.name;
@@ -125,8 +125,8 @@ class FollowedRegistry implements Registry {
   }
 
   get away(): number {
-    const [since] = this.#failingSince.values();
-    return since === undefined ? 0 : this.#options.clock.now() - since;
+    const [failingSince] = this.#failingSince.values();
+    return failingSince === undefined ? 0 : this.#options.clock.now() - failingSince;
   }
 
   whyMissing(service: string): string | undefined {
@@ -163,21 +163,21 @@ class FollowedRegistry implements Registry {
   watch(options: WatchOptions = {}): AsyncIterable<RegistryEvent> {
     return {
       [Symbol.asyncIterator]: () => {
-        const { hub, first } = this.#feeds.get(options.service) ?? this.#createFeed(options.service);
+        const { hub, first } = this.#feedsByService.get(options.service) ?? this.#createFeed(options.service);
         return hub.watch(options, () => first.promise)[Symbol.asyncIterator]();
       },
     };
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#closing ??= this.#close();
+    return this.#pendingClose ??= this.#close();
   }
 
   async #close(): Promise<void> {
     this.#closeController.abort(
       new MuonError("failed_precondition", `The ${this.name} registry is closed`, { id: "muon.registry" }),
     );
-    for (const { hub } of [...this.#feeds.values()]) hub.close();
+    for (const { hub } of [...this.#feedsByService.values()]) hub.close();
     await this.#backend.close?.();
   }
 
@@ -204,11 +204,11 @@ class FollowedRegistry implements Registry {
   #createFeed(service: string | undefined): Feed {
     const hub = new RecordHub({
       watched: () => {
-        this.#feeds.set(service, feed);
+        this.#feedsByService.set(service, feed);
         void this.#run(feed, service);
       },
       unwatched: () => {
-        if (this.#feeds.get(service) === feed) this.#feeds.delete(service);
+        if (this.#feedsByService.get(service) === feed) this.#feedsByService.delete(service);
         this.#failingSince.delete(feed);
         feed.abortController.abort();
       },
@@ -239,7 +239,7 @@ class FollowedRegistry implements Registry {
         if (signal.aborted) return;
         if (!hasReported) {
           // Remove the failed feed, so that a later watch makes a new attempt.
-          this.#feeds.delete(service);
+          this.#feedsByService.delete(service);
           return feed.first.reject(error);
         }
         if (this.#failingSince.size === 0) {

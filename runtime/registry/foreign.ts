@@ -62,10 +62,10 @@ export function foreignRecord(
 ): ServiceRecord {
   const { protocol: _, ...labels } = metadata;
   const protocol = METADATA_BY_PROTOCOL.get(protocolFromHints([...hints, options.get("protocol")]) ?? "");
-  const secure = options.get("secure");
+  const secureOption = options.get("secure");
   const names = options.get("servername")?.replaceAll("{service}", service)
     .replaceAll("{dashed}", service.replaceAll(".", "-")) ?? serverNames.join();
-  const hasNames = (labels.secure ?? secure) === "true" && names !== "";
+  const hasNames = (labels.secure ?? secureOption) === "true" && names !== "";
   return {
     name: service,
     version,
@@ -75,7 +75,7 @@ export function foreignRecord(
       id,
       address,
       metadata: {
-        ...(secure === undefined ? {} : { secure }),
+        ...(secureOption === undefined ? {} : { secure: secureOption }),
         // Mark a missing protocol as unknown. Without any protocol, the node would be called with the protocol of Go
         // Micro's first generation, although it may be a database.
         ...(labels.muon === undefined ? protocol ?? { protocol: UNKNOWN_PROTOCOL } : {}),

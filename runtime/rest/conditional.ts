@@ -12,7 +12,7 @@ import { bodilessResponse } from "./empty_response.ts";
 
 /** Matches one entity tag in a list. A quoted tag may contain commas, and some programs leave out the quotes. */
 const ENTITY_TAG = /(?:W\/)?"[^"]*"|[^\s,]+/g;
-const WEAK = /^W\//;
+const WEAK_ETAG_PREFIX = /^W\//;
 
 /**
  * Compares the conditional headers of a `GET` or `HEAD` with the `etag` and `last-modified` of its successful response.
@@ -44,12 +44,12 @@ export function isSameVersion(ifRange: string, headers: HeaderRecord): boolean {
 }
 
 function isStrongMatch(tag: string, etag: string | undefined): boolean {
-  return tag === etag && !WEAK.test(tag);
+  return tag === etag && !WEAK_ETAG_PREFIX.test(tag);
 }
 
 /** Compares two entity tags and ignores `W/`, because a proxy that compresses a response marks its tag as weak. */
 function isWeakMatch(tag: string, etag: string | undefined): boolean {
-  return tag.replace(WEAK, "") === etag?.replace(WEAK, "");
+  return tag.replace(WEAK_ETAG_PREFIX, "") === etag?.replace(WEAK_ETAG_PREFIX, "");
 }
 
 /**

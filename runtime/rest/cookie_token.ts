@@ -23,15 +23,15 @@ export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHe
   const token = cookies.find((cookie) => cookie.startsWith(COOKIE_PREFIX))?.slice(COOKIE_PREFIX.length);
   if (token === undefined) return headers;
   const otherCookies = cookies.filter((cookie) => !cookie.startsWith(COOKIE_PREFIX)).join("; ");
-  const overrides = new Map([["cookie", otherCookies || null]]);
+  const headerOverrides = new Map([["cookie", otherCookies || null]]);
   if (token !== "" && !hasToken(headers.get("authorization")) && mayUseCookie(page, headers)) {
-    overrides.set("authorization", `Bearer ${token}`);
+    headerOverrides.set("authorization", `Bearer ${token}`);
   }
   return {
-    get: (name) => overrides.has(name) ? overrides.get(name) ?? null : headers.get(name),
+    get: (name) => headerOverrides.has(name) ? headerOverrides.get(name) ?? null : headers.get(name),
     forEach(callback) {
-      headers.forEach((value, name) => overrides.has(name) || callback(value, name));
-      overrides.forEach((value, name) => value === null || callback(value, name));
+      headers.forEach((value, name) => headerOverrides.has(name) || callback(value, name));
+      headerOverrides.forEach((value, name) => value === null || callback(value, name));
     },
   };
 }

@@ -122,9 +122,9 @@ export class DownloadCall extends HttpCall {
 function attachmentHeader(name: string): string {
   const asciiName = name.replace(/[^\x20-\x7e]|["\\%]/g, "_");
   if (asciiName === name) return `attachment; filename="${name}"`;
-  const encoded = encodeURIComponent(name).replace(
+  const encodedName = encodeURIComponent(name).replace(
     /['()*]/g,
     (char) => `%${char.charCodeAt(0).toString(16)}`,
   );
-  return `attachment; filename="${asciiName}"; filename*=UTF-8''${encoded}`;
+  return `attachment; filename="${asciiName}"; filename*=UTF-8''${encodedName}`;
 }

@@ -89,23 +89,23 @@ export function checkHostAndOrigin<A extends Arrival>(
   const requestHeaders = pageHeaders(request);
   const origin = requestHeaders.get("origin");
   let { cors } = policy;
-  let page = cors.pageOf(request.method, requestHeaders, origin);
-  if (page === "foreign" && arrival.cors !== undefined) {
+  let pageKind = cors.pageOf(request.method, requestHeaders, origin);
+  if (pageKind === "foreign" && arrival.cors !== undefined) {
     cors = arrival.cors;
-    page = cors.pageOf(request.method, requestHeaders, origin);
+    pageKind = cors.pageOf(request.method, requestHeaders, origin);
   }
-  const isRefused = page === "foreign" || page === "embedding" && policy.refusesEmbedding;
+  const isRefused = pageKind === "foreign" || pageKind === "embedding" && policy.refusesEmbedding;
   if (isRefused && !target?.crossSite) {
     return refuseRestRequest(request, cors.refusal(requestHeaders, policy.id), {
       headers: { vary: "origin" },
     });
   }
-  let headers = cors.headers(origin, requestHeaders, page);
+  let headers = cors.headers(origin, requestHeaders, pageKind);
   if (target?.crossSite) headers = { ...headers, "cross-origin-resource-policy": "cross-origin" };
   if (request.method === "OPTIONS" && (target !== undefined || !policy.hasOnlyRoutes)) {
     return { status: 204, headers: { ...headers, ...cors.preflight(requestHeaders) }, body: null };
   }
-  return { request, arrival, path: pathOf(request), page, headers };
+  return { request, arrival, path: pathOf(request), page: pageKind, headers };
 }
 
 /** Returns the HTTP method of the route that a request is for. */
@@ -132,11 +132,11 @@ export function methodNotAllowedResponse(
   methods: readonly string[],
   id: string,
 ): BareAnswer {
-  const allow = methods.flatMap((method) => method === "GET" ? [method, "HEAD"] : method).join(", ");
+  const allowHeader = methods.flatMap((method) => method === "GET" ? [method, "HEAD"] : method).join(", ");
   const error = new MuonError(
     "unimplemented",
-    `${path.slice(0, 200)} takes ${allow}, not ${request.method}`,
+    `${path.slice(0, 200)} takes ${allowHeader}, not ${request.method}`,
     { id, code: 405 },
   );
-  return refuseRestRequest(request, error, { status: 405, headers: { ...headers, allow } });
+  return refuseRestRequest(request, error, { status: 405, headers: { ...headers, allow: allowHeader } });
 }

@@ -63,17 +63,19 @@ export function objectFromFields(
   let remainingFields = limits.maxFields;
   for (const [name, value] of fields) {
     if (name === CHARSET_FIELD && (shape.field(name) ?? shape.others) === undefined && !shape.isAny) continue;
-    const steps = segmentsOf(name, shape, limits.maxDepth);
+    const segments = segmentsOf(name, shape, limits.maxDepth);
     let branch = root;
-    for (let at = 0; at < steps.length; at++) {
-      branch = at === 0 ? fieldBranch(root, steps[0]!, name) : childBranch(branch, { steps, at, name });
+    for (let at = 0; at < segments.length; at++) {
+      branch = at === 0
+        ? fieldBranch(root, segments[0]!, name)
+        : childBranch(branch, { steps: segments, at, name });
       // Count each list and object that a name creates against `maxFields`, because they take memory, too.
-      if (at < steps.length - 1 && isEmpty(branch) && --remainingFields < 0) {
+      if (at < segments.length - 1 && isEmpty(branch) && --remainingFields < 0) {
         throw fieldLimitError("maxFields", limits.maxFields);
       }
     }
     const isUndeclaredTextPart = typeof value !== "string" && value.filename === undefined &&
-      (shape.field(steps[0]!) ?? shape.others) === undefined && !shape.isAny;
+      (shape.field(segments[0]!) ?? shape.others) === undefined && !shape.isAny;
     (branch.values ??= []).push(isUndeclaredTextPart ? lossyTextOf(value) : value);
   }
   return objectAt(root, { shape, elsewhere });
@@ -91,15 +93,15 @@ function segmentsOf(name: string, shape: Shape, maxDepth: number): readonly stri
   ) {
     return [name];
   }
-  const steps = [name.slice(0, separatorAt)];
+  const segments = [name.slice(0, separatorAt)];
   for (NAME_SEGMENT.lastIndex = separatorAt; NAME_SEGMENT.lastIndex < name.length;) {
-    const step = NAME_SEGMENT.exec(name);
-    if (step === null) throw invalidFieldError(name, "cannot be read: write a[], a[0], a[b] or a.b");
-    if (steps.push(step[1] ?? step[2]!) > maxDepth) {
+    const segmentMatch = NAME_SEGMENT.exec(name);
+    if (segmentMatch === null) throw invalidFieldError(name, "cannot be read: write a[], a[0], a[b] or a.b");
+    if (segments.push(segmentMatch[1] ?? segmentMatch[2]!) > maxDepth) {
       throw invalidFieldError(name, `is nested deeper than ${maxDepth} (limit maxDepth)`);
     }
   }
-  return steps;
+  return segments;
 }
 
 function childBranch(
@@ -107,25 +109,25 @@ function childBranch(
   { steps, at, name }: { readonly steps: readonly string[]; readonly at: number; readonly name: string },
 ): Branch {
   const { shape } = branch;
-  const step = steps[at]!;
+  const segment = steps[at]!;
   const isList = shape.types.has("array");
-  if (step === "" && (isList || shape.isAny)) {
-    const added = branch.added ??= [];
-    const last = added.at(-1);
+  if (segment === "" && (isList || shape.isAny)) {
+    const appendedItems = branch.added ??= [];
+    const lastItem = appendedItems.at(-1);
     // As in Rails, `items[][sku]` begins a new item only if the last item already has a `sku`.
-    if (last !== undefined && !hasPath(last, steps.slice(at + 1))) return last;
-    added.push({ shape: shape.item(added.length), name });
-    return added.at(-1)!;
+    if (lastItem !== undefined && !hasPath(lastItem, steps.slice(at + 1))) return lastItem;
+    appendedItems.push({ shape: shape.item(appendedItems.length), name });
+    return appendedItems.at(-1)!;
   }
-  if (isList && LIST_INDEX.test(step)) {
-    const numbered = branch.numbered ??= new Map();
-    if (!numbered.has(+step)) numbered.set(+step, { shape: shape.item(+step), name });
-    return numbered.get(+step)!;
+  if (isList && LIST_INDEX.test(segment)) {
+    const itemsByIndex = branch.numbered ??= new Map();
+    if (!itemsByIndex.has(+segment)) itemsByIndex.set(+segment, { shape: shape.item(+segment), name });
+    return itemsByIndex.get(+segment)!;
   }
-  if (step !== "" && (shape.types.has("object") || shape.isAny)) return fieldBranch(branch, step, name);
+  if (segment !== "" && (shape.types.has("object") || shape.isAny)) return fieldBranch(branch, segment, name);
   const field = steps.slice(0, at).join(".").slice(0, 200);
-  const kind = isList ? `a list: write ${field}[0]` : step === "" ? "no list" : "no object";
-  throw invalidFieldError(name, `does not fit, as ${field} is ${kind}`);
+  const kindText = isList ? `a list: write ${field}[0]` : segment === "" ? "no list" : "no object";
+  throw invalidFieldError(name, `does not fit, as ${field} is ${kindText}`);
 }
 
 function fieldBranch(branch: Branch, step: string, name: string): Branch {
@@ -137,11 +139,12 @@ function fieldBranch(branch: Branch, step: string, name: string): Branch {
 }
 
 function hasPath(branch: Branch, steps: readonly string[]): boolean {
-  let found: Branch | undefined = branch;
+  let currentBranch: Branch | undefined = branch;
   for (const step of steps) {
-    found = found?.fields?.get(found.shape.nameOf(step)) ?? found?.numbered?.get(+step);
+    currentBranch = currentBranch?.fields?.get(currentBranch.shape.nameOf(step)) ??
+      currentBranch?.numbered?.get(+step);
   }
-  return found !== undefined;
+  return currentBranch !== undefined;
 }
 
 /**

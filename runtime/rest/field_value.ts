@@ -10,11 +10,18 @@ import { invalidFieldError } from "./errors.ts";
 import { type RawContent, textReader } from "./fields.ts";
 import { JSON_CODEC } from "./json.ts";
 
-const BOOLEANS = new Map([["true", true], ["on", true], ["1", true], ["false", false], ["off", false], [
-  "0",
-  false,
-]]);
-const INTEGER = /^-?(?:0|[1-9]\d*)$/;
+const BOOLEAN_BY_TEXT = new Map([
+  ["true", true],
+  ["on", true],
+  ["1", true],
+  ["false", false],
+  ["off", false],
+  [
+    "0",
+    false,
+  ],
+]);
+const INTEGER_PATTERN = /^-?(?:0|[1-9]\d*)$/;
 const BASE64 = /^[\w+/\r\n-]*={0,2}\s{0,2}$/;
 /** The JSON Schema formats of strings that cannot be empty. */
 const NON_EMPTY_FORMATS: readonly unknown[] = ["date", "date-time", "time", "int64"];
@@ -169,16 +176,19 @@ function acceptsString(member: Schema, text: string): boolean {
 function convertForMember(text: string, member: Schema, { isProtobuf }: Shape): unknown {
   const types = typesOf(member);
   if (types.includes("string")) {
-    const isEnumNumber = isProtobuf && valuesOf(member)?.includes(text) === false && INTEGER.test(text);
+    const isEnumNumber = isProtobuf && valuesOf(member)?.includes(text) === false &&
+      INTEGER_PATTERN.test(text);
     return isEnumNumber ? parseJsonOrText(text) : text;
   }
   if (types.includes("integer") || types.includes("number")) {
     // Parse a long integer with the JSON codec, because `Number` would lose digits.
-    if (INTEGER.test(text)) return text.length < 16 ? Number(text) : parseJsonOrText(text);
+    if (INTEGER_PATTERN.test(text)) return text.length < 16 ? Number(text) : parseJsonOrText(text);
     if (text.trim() !== "" && Number.isFinite(Number(text))) return Number(text);
   }
   if (types.includes("null") && text === "null") return null;
-  if (types.includes("boolean") && BOOLEANS.has(text.toLowerCase())) return BOOLEANS.get(text.toLowerCase());
+  if (types.includes("boolean") && BOOLEAN_BY_TEXT.has(text.toLowerCase())) {
+    return BOOLEAN_BY_TEXT.get(text.toLowerCase());
+  }
   if ((types.includes("object") || types.includes("array")) && /^\s*[[{]/.test(text)) {
     return parseJsonOrText(text);
   }

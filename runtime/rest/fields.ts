@@ -29,7 +29,7 @@ export type TextReader = (bytes: Uint8Array) => string | undefined;
 export const CHARSET_FIELD = "_charset_";
 
 const NAMED_CHARSET = /(?:^|&)_charset_=([\w-]+)(?:&|$)/;
-const CHARSET = /;\s*charset\s*=\s*"?([^";\s]+)/i;
+const CHARSET_PATTERN = /;\s*charset\s*=\s*"?([^";\s]+)/i;
 const NEEDS_DECODING = /[%+\x80-\xff]/;
 const UTF8 = readerOf("utf-8");
 const [PERCENT, PLUS, SPACE] = [0x25, 0x2b, 0x20];
@@ -45,7 +45,7 @@ export function textReader(contentType: string | null | undefined): TextReader {
 
 /** Returns the charset that a content type names. */
 export function charsetOf(contentType: string | null | undefined): string | undefined {
-  return CHARSET.exec(contentType ?? "")?.[1];
+  return CHARSET_PATTERN.exec(contentType ?? "")?.[1];
 }
 
 function charsetReader(charset: string | undefined): TextReader {
@@ -118,10 +118,10 @@ function percentDecode(text: string, decodeText: TextReader): string | RawConten
   const buffer = new Uint8Array(text.length);
   let length = 0;
   for (let at = 0; at < text.length; at++) {
-    const unit = text.charCodeAt(at);
-    const escaped = unit === PERCENT ? 16 * hexDigitAt(text, at + 1) + hexDigitAt(text, at + 2) : NaN;
-    if (escaped >= 0) at += 2;
-    buffer[length++] = escaped >= 0 ? escaped : unit === PLUS ? SPACE : unit;
+    const codeUnit = text.charCodeAt(at);
+    const escapedByte = codeUnit === PERCENT ? 16 * hexDigitAt(text, at + 1) + hexDigitAt(text, at + 2) : NaN;
+    if (escapedByte >= 0) at += 2;
+    buffer[length++] = escapedByte >= 0 ? escapedByte : codeUnit === PLUS ? SPACE : codeUnit;
   }
   const bytes = buffer.subarray(0, length);
   return decodeText(bytes) ?? { bytes };

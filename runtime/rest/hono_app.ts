@@ -55,9 +55,9 @@ export function logErrors(app: object, defaultApp: object): void {
 
 /** Lists the routes in the format `GET /hello`, without the middleware. */
 export function pathsOf(routes: readonly AppRoute[]): readonly string[] {
-  const served = routes.filter((route) => route.method !== "ALL" || !isMiddleware(route));
+  const servedRoutes = routes.filter((route) => route.method !== "ALL" || !isMiddleware(route));
   return [
-    ...new Set(served.map(({ method, path }) => `${method} ${path.replace(SECRET_LIKE_SEGMENT, "…")}`)),
+    ...new Set(servedRoutes.map(({ method, path }) => `${method} ${path.replace(SECRET_LIKE_SEGMENT, "…")}`)),
   ];
 }
 

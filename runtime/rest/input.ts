@@ -108,16 +108,16 @@ export function fieldsOrJsonOf(
     return body.bytes;
   }
   const queryFields = query === "" ? [] : readUrlEncodedFields(query, limits);
-  const decoding = { shape, limits };
+  const decodingOptions = { shape, limits };
   const mergeOptions = { shape, refusesConflicts };
   // Read the URL's fields in advance if the schema has a tagged union. The tag may be in another part of the request
   // than the fields whose types it decides.
   const hasTags = shape.contains(isTagged);
   const urlValues = hasTags
     ? mergeFields(
-      objectFromFields(queryFields, decoding),
-      objectFromFields(parameters, decoding),
-      decoding,
+      objectFromFields(queryFields, decodingOptions),
+      objectFromFields(parameters, decodingOptions),
+      decodingOptions,
     ) as Fields
     : {};
   const bodyDecoding = { shape, limits, elsewhere: urlValues };
@@ -125,7 +125,9 @@ export function fieldsOrJsonOf(
   const urlDecoding = {
     shape,
     limits,
-    elsewhere: hasTags && isNonBinaryObject(input) ? mergeFields(input, urlValues, decoding) : urlValues,
+    elsewhere: hasTags && isNonBinaryObject(input)
+      ? mergeFields(input, urlValues, decodingOptions)
+      : urlValues,
   };
   if (query !== "") {
     const fields = objectFromFields(queryFields, urlDecoding);
@@ -146,7 +148,7 @@ export function fieldsOrJsonOf(
     input = mergeFields(input, objectFromFields(parameters, urlDecoding), mergeOptions);
   }
   if (target.hasOneSpelling) checkPathSpellings(input, path, shape);
-  return checkAndEncode(input === undefined ? {} : input, decoding);
+  return checkAndEncode(input === undefined ? {} : input, decodingOptions);
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -158,8 +160,8 @@ const TEXT_FIELDS = new WeakMap<Shape, ReadonlySet<string>>();
 function needsNoConversion(shape: Shape, path: Fields): boolean {
   let names = TEXT_FIELDS.get(shape);
   if (names === undefined) {
-    const texts = [...shape.fields].filter(([, field]) => isPlainText(field)).map(([name]) => name);
-    TEXT_FIELDS.set(shape, names = new Set(shape.contains(isTagged) ? [] : texts));
+    const textFieldNames = [...shape.fields].filter(([, field]) => isPlainText(field)).map(([name]) => name);
+    TEXT_FIELDS.set(shape, names = new Set(shape.contains(isTagged) ? [] : textFieldNames));
   }
   for (const name in path) if (!names.has(name)) return false;
   return true;
@@ -228,10 +230,10 @@ function mergeFields(
   fields: Fields,
   { shape, refusesConflicts }: Pick<Reading, "shape"> & Pick<RequestParts, "refusesConflicts">,
 ): unknown {
-  const [first] = Object.keys(fields);
-  if (input === undefined || first === undefined) return input === undefined ? fields : input;
+  const [firstFieldName] = Object.keys(fields);
+  if (input === undefined || firstFieldName === undefined) return input === undefined ? fields : input;
   if (!isObject(input)) {
-    const name = first.slice(0, 200);
+    const name = firstFieldName.slice(0, 200);
     throw refusal(
       "invalid_argument",
       `the body must be a JSON object, because ${name} is in the path or the query`,
@@ -240,15 +242,15 @@ function mergeFields(
   // Key the fields by their declared names. Otherwise `user_id` in the body would override `userId` from the path.
   const valuesByName = new Map(Object.entries(input).map(([name, value]) => [shape.nameOf(name), value]));
   for (const [name, value] of Object.entries(fields)) {
-    const existing = valuesByName.get(name);
-    const areBothObjects = isNonBinaryObject(existing) && isNonBinaryObject(value);
-    if (refusesConflicts && !areBothObjects && existing !== undefined && existing !== value) {
+    const existingValue = valuesByName.get(name);
+    const areBothObjects = isNonBinaryObject(existingValue) && isNonBinaryObject(value);
+    if (refusesConflicts && !areBothObjects && existingValue !== undefined && existingValue !== value) {
       throw invalidFieldError(name, "has two values in the path, the query and the body");
     }
     valuesByName.set(
       name,
       areBothObjects
-        ? mergeFields(existing, value, {
+        ? mergeFields(existingValue, value, {
           shape: shape.field(name) ?? shape.others ?? Shape.ANY,
           refusesConflicts,
         })
@@ -279,8 +281,8 @@ function checkAndEncode(input: unknown, { shape, limits }: Reading): Uint8Array 
   const { maxItems } = limits;
   if (maxItems < Infinity && sizeOf(input, maxItems) > maxItems) throw fieldLimitError("maxItems", maxItems);
   replaceScalars(shape, input, ENUM_NAME_CHECK);
-  const flat = flatCopyOf(input);
-  if (flat !== undefined) return flat;
+  const flatInput = flatCopyOf(input);
+  if (flatInput !== undefined) return flatInput;
   try {
     return jsonForInputs(limits).encode(input);
   } catch (error) {

@@ -9,13 +9,13 @@ import { looseText } from "../util/bytes.ts";
 import { fieldLimitError, refusal } from "./errors.ts";
 import { binaryStringOf, CHARSET_FIELD, charsetOf, type FormField, type RawContent } from "./fields.ts";
 
-const BOUNDARY = /;\s*boundary=(?:"([^"]{1,200})"|([^";\s]{1,200}))/i;
+const BOUNDARY_PATTERN = /;\s*boundary=(?:"([^"]{1,200})"|([^";\s]{1,200}))/i;
 /**
  * Matches one parameter of `Content-Disposition`. `\"` counts as an escaped quote, unless the header ends there or a
  * quoted parameter follows. The exception is needed because browsers do not escape backslashes, so a value may end with
  * a backslash.
  */
-const PARAMETER = /;[ \t]*([\w*]+)=(?:"((?:\\"(?!$|;[ \t]*[\w*]+="[^;])|[^"])*)"|([^;\s]*))/g;
+const PARAMETER_PATTERN = /;[ \t]*([\w*]+)=(?:"((?:\\"(?!$|;[ \t]*[\w*]+="[^;])|[^"])*)"|([^;\s]*))/g;
 /** The maximum size of the headers of one part, in bytes. */
 const MAX_PART_HEADER_BYTES = 8_192;
 
@@ -31,25 +31,27 @@ export function readMultipart(
   bytes: Uint8Array,
   { contentType, maxFields }: { readonly contentType: string; readonly maxFields: number },
 ): FormField[] {
-  const [, quoted, bare] = BOUNDARY.exec(contentType) ?? [];
-  if ((quoted ?? bare) === undefined) throw malformedFormError("its content type has no boundary");
-  const delimiter = `\r\n--${quoted ?? bare}`;
+  const [, quotedBoundary, bareBoundary] = BOUNDARY_PATTERN.exec(contentType) ?? [];
+  if ((quotedBoundary ?? bareBoundary) === undefined) {
+    throw malformedFormError("its content type has no boundary");
+  }
+  const delimiter = `\r\n--${quotedBoundary ?? bareBoundary}`;
   const text = binaryStringOf(bytes);
   const fields: Part[] = [];
   // The first delimiter may begin the body, without a line break before it.
-  let at = text.startsWith(delimiter.slice(2)) ? -2 : text.indexOf(delimiter);
-  if (at === -1) throw malformedFormError("it does not have the boundary of its content type");
-  for (at += delimiter.length; !text.startsWith("--", at); at += delimiter.length) {
+  let offset = text.startsWith(delimiter.slice(2)) ? -2 : text.indexOf(delimiter);
+  if (offset === -1) throw malformedFormError("it does not have the boundary of its content type");
+  for (offset += delimiter.length; !text.startsWith("--", offset); offset += delimiter.length) {
     if (fields.length === maxFields) throw fieldLimitError("maxFields", maxFields);
-    const end = text.indexOf(delimiter, at);
+    const end = text.indexOf(delimiter, offset);
     if (end === -1) throw malformedFormError("it ends before its last boundary");
     // Include the delimiter's line break in the search, because a part without content may lack its own line break
     // after the headers.
-    const length = text.slice(at, Math.min(end + 2, at + MAX_PART_HEADER_BYTES)).indexOf("\r\n\r\n");
+    const length = text.slice(offset, Math.min(end + 2, offset + MAX_PART_HEADER_BYTES)).indexOf("\r\n\r\n");
     if (length === -1) throw malformedFormError(`the headers of part ${fields.length + 1} do not end`);
-    const headerText = looseText(bytes.subarray(at, at + length));
-    fields.push(partOf(headerText, bytes.subarray(Math.min(at + length + 4, end), end)));
-    at = end;
+    const headerText = looseText(bytes.subarray(offset, offset + length));
+    fields.push(partOf(headerText, bytes.subarray(Math.min(offset + length + 4, end), end)));
+    offset = end;
   }
   return withCharset(fields);
 }
@@ -78,7 +80,7 @@ function partOf(headerText: string, bytes: Uint8Array): Part {
     }),
   );
   const parameters = new Map(Array.from(
-    (headers.get("content-disposition") ?? "").matchAll(PARAMETER),
+    (headers.get("content-disposition") ?? "").matchAll(PARAMETER_PATTERN),
     ([, name, quoted, bare]) => [name!.toLowerCase(), quoted === undefined ? bare! : unescapeQuoted(quoted)],
   ));
   const name = parameters.get("name");

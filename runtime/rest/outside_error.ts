@@ -51,14 +51,14 @@ export function errorForOutside(
   const error = isOutputTooLarge(cause) ? new MuonError("internal", cause.detail, { id: cause.id }) : cause;
   if (details) return redactedError(error);
   const { status, id, code } = error;
-  const answered = isReply || error.answered;
+  const isAnswered = isReply || error.answered;
   const isInternal = status === "internal" || status === "unknown" || status === "data_loss";
-  if (answered && !isInternal || status === "canceled") {
+  if (isAnswered && !isInternal || status === "canceled") {
     return redactedError(withoutAddresses(error, service));
   }
   const detail = isInternal ? "internal error" : `${service} ${GENERIC_TEXTS[status] ?? "cannot be called"}`;
-  const replaced = new MuonError(status, detail, { id: answered ? id : service, code, cause });
-  return isInternal ? withReason(replaced, "hidden") : replaced;
+  const replacementError = new MuonError(status, detail, { id: isAnswered ? id : service, code, cause });
+  return isInternal ? withReason(replacementError, "hidden") : replacementError;
 }
 
 /** Removes the secrets from an error, for callers who may see the rest of its text. */

@@ -15,7 +15,7 @@ export const CSP_HEADER = "content-security-policy";
  * header, because browsers use the last of several types.
  */
 const PAGE_TYPE = /(?:\/html|[/+]xml|\/xsl)\s*(?:[;,]|$)/i;
-const SANDBOX = /(?:^|[;,])\s*sandbox\b/i;
+const SANDBOX_DIRECTIVE = /(?:^|[;,])\s*sandbox\b/i;
 
 /** The response of a download. */
 export interface SentDownload {
@@ -42,7 +42,9 @@ export function createDownloadCheck(log: Logger): DownloadCheck {
     if (!PAGE_TYPE.test(type) || /^\s*attachment/i.test(header("content-disposition") ?? "")) return;
     const policy = header(CSP_HEADER) ?? "";
     const key = `${service} ${endpoint}`;
-    if (SANDBOX.test(policy) || ownPolicy && policy.includes(ownPolicy.trim()) || warned.has(key)) return;
+    if (SANDBOX_DIRECTIVE.test(policy) || ownPolicy && policy.includes(ownPolicy.trim()) || warned.has(key)) {
+      return;
+    }
     warned.add(key);
     const hint = ownPolicy
       ? `a middleware replaces the method's ${CSP_HEADER}: keep that middleware from this route with Hono's except`

@@ -9,7 +9,7 @@ import { type Shape, valuesOf } from "../model/schema/json_shape.ts";
 import { invalidFieldError } from "./errors.ts";
 import { acceptsAnyString } from "./field_value.ts";
 
-const INTEGER = /^(?:0|-?[1-9]\d*)$/;
+const INTEGER_PATTERN = /^(?:0|-?[1-9]\d*)$/;
 
 /**
  * Checks the spelling of the path parameters of an input. A number or a boolean must be written as `String` writes it,
@@ -43,7 +43,8 @@ function problemOf(text: string, value: unknown, shape: Shape): string | undefin
   // schema, which may coerce other spellings too.
   const isLeftToSchema = typeof value === "string" && takesNumber(shape) && !acceptsAnyString(shape) &&
     !shape.members.some((member) => valuesOf(member)?.includes(text));
-  const isOtherSpelling = !Number.isNaN(Number(text)) && !INTEGER.test(text) && String(Number(text)) !== text;
+  const isOtherSpelling = !Number.isNaN(Number(text)) && !INTEGER_PATTERN.test(text) &&
+    String(Number(text)) !== text;
   return isLeftToSchema && isOtherSpelling ? "write the number in its shortest decimal form" : undefined;
 }
 

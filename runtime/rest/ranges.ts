@@ -60,11 +60,13 @@ export function applyRangeHeader(
  * send the whole file in these cases.
  */
 function rangeOf(header: string | null, size: number): ByteRange | undefined {
-  const [, first = "", last = ""] = /^bytes=(\d*)-(\d*)$/i.exec(header ?? "") ?? [];
-  if (first === "") return last === "" ? undefined : { start: Math.max(0, size - Number(last)), end: size };
-  const start = Number(first);
-  if (last === "") return { start, end: size };
-  return Number(last) < start ? undefined : { start, end: Math.min(Number(last) + 1, size) };
+  const [, firstByteText = "", lastByteText = ""] = /^bytes=(\d*)-(\d*)$/i.exec(header ?? "") ?? [];
+  if (firstByteText === "") {
+    return lastByteText === "" ? undefined : { start: Math.max(0, size - Number(lastByteText)), end: size };
+  }
+  const start = Number(firstByteText);
+  if (lastByteText === "") return { start, end: size };
+  return Number(lastByteText) < start ? undefined : { start, end: Math.min(Number(lastByteText) + 1, size) };
 }
 
 /** Returns one range of a stream. It skips the bytes before the range, and cancels the source after the range. */
@@ -76,14 +78,14 @@ function sliceStream<T extends Uint8Array>(
   let position = 0;
   return new ReadableStream({
     async pull(controller) {
-      let part: Uint8Array;
+      let chunk: Uint8Array;
       do {
         const { done, value } = await reader.read();
         if (done) throw new TypeError("The file is shorter than its content-length");
-        part = value.subarray(Math.max(0, start - position), end - position);
+        chunk = value.subarray(Math.max(0, start - position), end - position);
         position += value.length;
-      } while (part.length === 0);
-      controller.enqueue(part as T);
+      } while (chunk.length === 0);
+      controller.enqueue(chunk as T);
       if (position < end) return;
       controller.close();
       reader.cancel().catch(() => {});

@@ -175,7 +175,7 @@ const EVENT_STREAM_FORMAT: AnswerForm = {
 export class RestServer<T extends RestTarget> {
   readonly #options: RestServerOptions<T>;
   readonly #limits: Required<Limits>;
-  readonly #streams = new Set<HttpCall>();
+  readonly #streamingCalls = new Set<HttpCall>();
   #runningCalls = 0;
   #idle: PromiseWithResolvers<void> | undefined;
   readonly #onCallFinished = () => {
@@ -203,7 +203,7 @@ export class RestServer<T extends RestTarget> {
     // Ignore the method's choice of status if a handler has built the input from an envelope, as at `/rpc`. Such a
     // client reads only the output, and would follow a redirect.
     const outputTarget = routed.input === undefined ? target : { download: target.download };
-    const finish = (callResponse: BareAnswer) => {
+    const finishResponse = (callResponse: BareAnswer) => {
       if (target.download !== undefined) {
         const { headers } = callResponse;
         this.#options.checkDownload?.(target, {
@@ -213,20 +213,20 @@ export class RestServer<T extends RestTarget> {
       }
       return finalizeRouteResponse(request, callResponse, outputTarget);
     };
-    return isPromise(response) ? response.then(finish) : finish(response);
+    return isPromise(response) ? response.then(finishResponse) : finishResponse(response);
   }
 
   /** Waits until the running calls have finished or the signal aborts. Then ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
     if (this.#runningCalls > 0) {
       const idle = this.#idle ??= Promise.withResolvers();
-      const abort = () => idle.resolve();
-      signal.addEventListener("abort", abort, { once: true });
+      const stopWaiting = () => idle.resolve();
+      signal.addEventListener("abort", stopWaiting, { once: true });
       if (!signal.aborted) await idle.promise;
-      signal.removeEventListener("abort", abort);
+      signal.removeEventListener("abort", stopWaiting);
       this.#idle = undefined;
     }
-    for (const call of this.#streams) call.stop(refusal("unavailable", "this node stops"));
+    for (const call of this.#streamingCalls) call.stop(refusal("unavailable", "this node stops"));
   }
 
   /** @throws {MuonError} If the request's headers, path or query cannot be accepted. */
@@ -248,7 +248,7 @@ export class RestServer<T extends RestTarget> {
     if (typedCallHeader !== null && matchesTypedCallHeader(typedCallHeader, request, prefix)) {
       throw refusal("unimplemented", "the typed client needs the option web with the handler typedCalls");
     }
-    const head = {
+    const requestHeader = {
       service: target.service,
       endpoint: target.endpoint,
       metadata: metadata.with(addedMetadata),
@@ -276,7 +276,7 @@ export class RestServer<T extends RestTarget> {
       clock,
       request,
       peer,
-      head,
+      head: requestHeader,
       timeout,
       arrived: clock.now(),
       type: REST_JSON_FORMATS,
@@ -289,7 +289,7 @@ export class RestServer<T extends RestTarget> {
       headers,
       finished: this.#onCallFinished,
       refused: () => {},
-      streams: this.#streams,
+      streams: this.#streamingCalls,
     };
     const { download } = target;
     const call = download === undefined
@@ -315,10 +315,10 @@ export class RestServer<T extends RestTarget> {
     const format = target.serverSentEvents ? EVENT_STREAM_FORMAT : formOf(REST_JSON_FORMATS, accept);
     if (format.stream !== SERVER_SENT_EVENTS) return format;
     // An `EventSource` sends only `GET`, but the typed client resumes a stream with any HTTP method.
-    const reconnects = method === "GET"
+    const shouldReconnect = method === "GET"
       ? this.#options.reconnectStreams || alwaysReconnects(target)
       : target.resumeBy !== undefined;
-    return { ...format, stream: reconnects ? reconnectingEvents(target) : eventStreamFormatFor(target) };
+    return { ...format, stream: shouldReconnect ? reconnectingEvents(target) : eventStreamFormatFor(target) };
   }
 
   #startCall(

@@ -45,14 +45,18 @@ const TAG_PREFIX = /^~(?:(?=~)|.)/;
  */
 export function eventStreamFormatFor(target: StreamTarget): StreamFormat {
   const { serverSentEvents, resumeBy } = target;
-  const item: StreamFormat["item"] = (json, compressed) => {
+  const formatItem: StreamFormat["item"] = (json, compressed) => {
     const id = idOf(json, target);
     const event = SERVER_SENT_EVENTS.item(json, compressed);
     return id === undefined ? event : concat([utf8(`id: ${id}\n`), event]);
   };
-  const end: StreamFormat["end"] = (ended) =>
+  const formatEnd: StreamFormat["end"] = (ended) =>
     ended.error === undefined ? DONE_EVENT : SERVER_SENT_EVENTS.end(ended, errorTextForChat);
-  return { ...SERVER_SENT_EVENTS, ...resumeBy !== undefined && { item }, ...serverSentEvents && { end } };
+  return {
+    ...SERVER_SENT_EVENTS,
+    ...resumeBy !== undefined && { item: formatItem },
+    ...serverSentEvents && { end: formatEnd },
+  };
 }
 
 /**

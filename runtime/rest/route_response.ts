@@ -67,12 +67,12 @@ function statusFor(
   { statuses }: OutputTarget,
 ): number {
   if (status >= 400 || statuses === undefined) return status;
-  const chosen = Number(headers[CHOSEN_STATUS]);
-  if (isChoosableStatus(chosen)) return chosen;
+  const chosenStatus = Number(headers[CHOSEN_STATUS]);
+  if (isChoosableStatus(chosenStatus)) return chosenStatus;
   // Redirect only after a `GET` or `HEAD`. After other HTTP methods, `location` may name the resource that the request
   // has created.
-  const redirects = status === 204 && headers.location !== undefined && isGetOrHead(request);
-  return statuses[0] ?? (redirects ? 302 : status);
+  const isRedirect = status === 204 && headers.location !== undefined && isGetOrHead(request);
+  return statuses[0] ?? (isRedirect ? 302 : status);
 }
 
 /**

@@ -51,15 +51,17 @@ export class RouteTable<T> {
   match(method: string, path: string): RouteMatch<T> | undefined {
     const root = this.#byMethod.get(method);
     const values: string[] = [];
-    const end = root !== undefined && path.startsWith("/") ? search(root, path, 1, values) : undefined;
-    if (end === undefined) return undefined;
+    const matchedRoute = root !== undefined && path.startsWith("/")
+      ? findRoute(root, path, 1, values)
+      : undefined;
+    if (matchedRoute === undefined) return undefined;
     const parameters: Record<string, string> = {};
-    for (const name of end.names) {
+    for (const name of matchedRoute.names) {
       const value = decodeSegment(values.pop()!);
       if (value === undefined) return undefined;
       parameters[name] = value;
     }
-    return { target: end.target, parameters };
+    return { target: matchedRoute.target, parameters };
   }
 
   /** Returns the HTTP methods for which a path has a route. */
@@ -83,15 +85,15 @@ function branchAt<T>(branches: Map<string, Branch<T>>, key: string): Branch<T> {
 }
 
 /** Finds the route for the rest of a path. Adds the values of its parameters to `values`, the last one first. */
-function search<T>(branch: Branch<T>, path: string, from: number, values: string[]): Branch<T>["end"] {
+function findRoute<T>(branch: Branch<T>, path: string, from: number, values: string[]): Branch<T>["end"] {
   if (from > path.length) return branch.end;
-  const slash = path.indexOf("/", from);
-  const to = slash < 0 ? path.length : slash;
-  const segment = path.slice(from, to);
-  const fixed = branch.fixed.get(segment);
-  const literalMatch = fixed && search(fixed, path, to + 1, values);
+  const slashIndex = path.indexOf("/", from);
+  const segmentEnd = slashIndex < 0 ? path.length : slashIndex;
+  const segment = path.slice(from, segmentEnd);
+  const literalBranch = branch.fixed.get(segment);
+  const literalMatch = literalBranch && findRoute(literalBranch, path, segmentEnd + 1, values);
   if (literalMatch !== undefined || branch.parameter === undefined || segment === "") return literalMatch;
-  const parameterMatch = search(branch.parameter, path, to + 1, values);
+  const parameterMatch = findRoute(branch.parameter, path, segmentEnd + 1, values);
   if (parameterMatch !== undefined) values.push(segment);
   return parameterMatch;
 }

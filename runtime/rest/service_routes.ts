@@ -145,10 +145,12 @@ export function serviceRoutes(
   };
   const respond = (request: BareRequest, peer: Peer): ResponseOrPromise => {
     const route = match(routeMethod(request.method, (name) => request.headers.get(name)), pathOf(request));
-    const admitted = checkHostAndOrigin(request, policy, { arrival: { peer }, target: route?.target });
-    if ("status" in admitted) return admitted;
-    const { path, page, headers } = admitted;
-    if (route === undefined) return methodNotAllowedResponse(admitted, table.methodsOf(path), REST_ERROR_ID);
+    const admittedRequest = checkHostAndOrigin(request, policy, { arrival: { peer }, target: route?.target });
+    if ("status" in admittedRequest) return admittedRequest;
+    const { path, page, headers } = admittedRequest;
+    if (route === undefined) {
+      return methodNotAllowedResponse(admittedRequest, table.methodsOf(path), REST_ERROR_ID);
+    }
     const response = server.respond(requestWithCookieToken(request, page), { peer, match: route, headers });
     return reconnectStreams || alwaysReconnects(route.target)
       ? withRetryForEventSource(response, request, route.target)

@@ -9,11 +9,11 @@
 import type { BareRequest } from "../system/host.ts";
 import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
 
-const PARAMETER = /(?<=\/):\w+/g;
+const ROUTE_PARAMETER_PATTERN = /(?<=\/):\w+/g;
 /** Matches the characters that a proxy may treat as the end of a path segment, once it has decoded the path. */
-const SEPARATOR = /[/\\?#;]/;
+const SEGMENT_SEPARATOR_PATTERN = /[/\\?#;]/;
 /** Matches a percent escape, even if it was escaped several times. */
-const ESCAPE = /%(?:25)*([\da-f]{2})/gi;
+const PERCENT_ESCAPE_PATTERN = /%(?:25)*([\da-f]{2})/gi;
 /** Matches the prefix that the browser client puts before a date, a bigint, or a string that begins with `~`. */
 const TAG_PREFIX = /^~[a-z]?/;
 
@@ -40,9 +40,9 @@ export function matchesTypedCallHeader(
   // Treat an unreadable header as a typed call, so that the entry point refuses the request.
   if (values === undefined) return true;
   const hasOnlySimpleValues = !values.some((value) =>
-    SEPARATOR.test(percentDecode(value)) || /^\.\.?$/.test(percentDecode(value))
+    SEGMENT_SEPARATOR_PATTERN.test(percentDecode(value)) || /^\.\.?$/.test(percentDecode(value))
   );
-  const writtenSegments = segmentsOf(route.replace(PARAMETER, () => values.shift() ?? ""));
+  const writtenSegments = segmentsOf(route.replace(ROUTE_PARAMETER_PATTERN, () => values.shift() ?? ""));
   const sentSegments = segmentsOf(withoutQuery(request.path ?? pathOfUrl(request.url)));
   if (!hasOnlySimpleValues) {
     // A proxy may resolve the slashes and dots in a parameter's value, and the changed path must not reach another
@@ -66,7 +66,7 @@ function parameterValuesOf(route: string, fields: string | null): string[] | und
     const values = JSON.parse(fields ?? "{}");
     // Use each parameter name only once. No real route repeats a parameter, and a header that repeats one could expand
     // to a huge path.
-    const names = new Set(route.match(PARAMETER));
+    const names = new Set(route.match(ROUTE_PARAMETER_PATTERN));
     return Array.from(
       names,
       (name) => encodeURIComponent(values[name.slice(1)].toString().replace(TAG_PREFIX, "")),
@@ -77,10 +77,13 @@ function parameterValuesOf(route: string, fields: string | null): string[] | und
 }
 
 function segmentsOf(path: string): readonly string[] {
-  return percentDecode(path).split(SEPARATOR).filter((part) => part !== "");
+  return percentDecode(path).split(SEGMENT_SEPARATOR_PATTERN).filter((part) => part !== "");
 }
 
 /** Decodes the percent escapes of a text, into one character for each byte. */
 function percentDecode(text: string): string {
-  return text.replace(ESCAPE, (_, byte: string) => String.fromCharCode(Number.parseInt(byte, 16)));
+  return text.replace(
+    PERCENT_ESCAPE_PATTERN,
+    (_, byte: string) => String.fromCharCode(Number.parseInt(byte, 16)),
+  );
 }

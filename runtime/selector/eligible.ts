@@ -71,7 +71,7 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
   const { tried, ejection } = call;
   const maxScore = scoreVersions(call, options.versions) | REACHABLE_AND_READY | NOT_EJECTED | READY |
     NOT_TRIED;
-  const classes = new Map<number, WeightClass>();
+  const classesByWeight = new Map<number, WeightClass>();
   const silentNodes: { readonly node: NodeState; readonly score: number }[] = [];
   let bestScore = -1;
   let time: number | undefined;
@@ -102,18 +102,18 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     if (score < bestScore) continue;
     if (score > bestScore) {
       bestScore = score;
-      classes.clear();
+      classesByWeight.clear();
     }
     const weight = weights.length === 0 ? 1 : weightOf(weights, node, call);
-    let group = classes.get(weight);
-    if (group === undefined) classes.set(weight, group = { weight, count: 0, nodes: [] });
-    group.count++;
-    if (group.nodes.length < limit) group.nodes.push(node);
+    let weightClass = classesByWeight.get(weight);
+    if (weightClass === undefined) classesByWeight.set(weight, weightClass = { weight, count: 0, nodes: [] });
+    weightClass.count++;
+    if (weightClass.nodes.length < limit) weightClass.nodes.push(node);
     // Stop early only if there are no weights. With weights, all nodes must be counted, because the share of a class
     // depends on its number of nodes.
     else if (score === maxScore && weights.length === 0) break;
   }
-  if (classes.size === 1 && classes.has(0)) {
+  if (classesByWeight.size === 1 && classesByWeight.has(0)) {
     const busyNodes = silentNodes.filter(({ node, score }) =>
       score >= bestScore && weightOf(weights, node, call) > 0 && node.silence?.isBusy?.()
     );
@@ -124,7 +124,7 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
       });
     }
   }
-  return { classes: [...classes.values()], until: expiresAt };
+  return { classes: [...classesByWeight.values()], until: expiresAt };
 }
 
 /**
@@ -134,17 +134,17 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
  */
 export function drawClass({ classes }: Eligible, random: Random): readonly NodeState[] {
   if (classes.length === 1) return classes[0]!.nodes;
-  let total = 0;
-  for (const { weight, count } of classes) total += weight * count;
-  let drawn = classes[0]!;
-  let remainingWeight = random.next() * total;
+  let totalWeight = 0;
+  for (const { weight, count } of classes) totalWeight += weight * count;
+  let drawnClass = classes[0]!;
+  let remainingWeight = random.next() * totalWeight;
   for (const weightClass of classes) {
     if (weightClass.weight === 0) continue;
-    drawn = weightClass;
+    drawnClass = weightClass;
     remainingWeight -= weightClass.weight * weightClass.count;
     if (remainingWeight < 0) break;
   }
-  return drawn.nodes;
+  return drawnClass.nodes;
 }
 
 function passesFilters(
@@ -157,12 +157,12 @@ function passesFilters(
 
 /** Sets the score bits that depend only on the service version, for each version. Returns the highest score. */
 function scoreVersions({ endpoint, fits }: PickContext, versions: Iterable<Version>): number {
-  let highest = 0;
+  let highestScore = 0;
   for (const version of versions) {
-    const compatible = fits === undefined ? true : fits(version.record);
+    const isCompatible = fits === undefined ? true : fits(version.record);
     version.score = (calledNames(version.record).has(endpoint) ? LISTS_ENDPOINT : 0) |
-      (compatible === false ? 0 : NOT_BREAKING) | (compatible === true ? COMPATIBLE : 0);
-    highest = Math.max(highest, version.score);
+      (isCompatible === false ? 0 : NOT_BREAKING) | (isCompatible === true ? COMPATIBLE : 0);
+    highestScore = Math.max(highestScore, version.score);
   }
-  return highest;
+  return highestScore;
 }

@@ -16,8 +16,8 @@ import type { AskHealth } from "./readiness_probes.ts";
 /** Interval between health checks of a node that is retained without a record, in ms. */
 export const RETAINED_NODE_CHECK_INTERVAL = 5_000;
 /**
- * Timeout of a health check, in ms. The last node of a service gets as long as muon.v1 keeps a connection to a blocked
- * node. Other nodes get less, because a pending check keeps the process alive.
+ * The timeouts of a health check, in ms. For a service's last node, the timeout equals the time for which muon.v1 keeps a
+ * connection to a blocked node. For other nodes it is shorter, because a pending check keeps the process alive.
  */
 const HEALTH_CHECK_TIMEOUTS = { usual: 2_000, ofLast: 30_000 } as const;
 /** A node counts as having been blocked if its health check takes longer than this, in ms. */
@@ -83,19 +83,19 @@ export class MissingNodes {
    * lists its address again.
    */
   addTo(records: readonly ServiceRecord[]): readonly ServiceRecord[] {
-    let merged = records;
+    let mergedRecords = records;
     for (const [address, service] of this.#retainedRecords) {
       if (records.some(({ nodes }) => nodes.some((node) => node.address === address))) {
         this.#retainedRecords.delete(address);
-      } else merged = applyChange(merged, { type: "update", service });
+      } else mergedRecords = applyChange(mergedRecords, { type: "update", service });
     }
-    return merged;
+    return mergedRecords;
   }
 
   async #decideWhetherToRetain(missing: NodeState): Promise<void> {
     const { clock, log, isEmpty, changed, signal } = this.#options;
     const { node, service } = missing;
-    const began = clock.now();
+    const beganAt = clock.now();
     if (
       !await this.#hasLostRegistry(
         missing,
@@ -104,7 +104,7 @@ export class MissingNodes {
     ) {
       // If the last node was blocked, give its record time to reappear, while calls wait. Gossip removes a blocked
       // node, and adds it again when the node wakes up.
-      if (isEmpty() && clock.now() - began > BLOCKED_THRESHOLD) {
+      if (isEmpty() && clock.now() - beganAt > BLOCKED_THRESHOLD) {
         await sleep(clock, RECORD_RETURN_WAIT, { signal });
       }
       return;
@@ -118,7 +118,9 @@ export class MissingNodes {
       node: node.id,
       address: node.address,
     });
-    void this.#monitorRetainedNode(missing, record).catch(() => {}).then(() => this.#drop(record));
+    void this.#monitorRetainedNode(missing, record).catch(() => {}).then(() =>
+      this.#dropRetainedRecord(record)
+    );
   }
 
   /**
@@ -142,7 +144,7 @@ export class MissingNodes {
     }
   }
 
-  #drop(record: ServiceRecord): void {
+  #dropRetainedRecord(record: ServiceRecord): void {
     const node = record.nodes[0]!;
     if (this.#retainedRecords.get(node.address) !== record) return;
     this.#retainedRecords.delete(node.address);

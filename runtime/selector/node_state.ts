@@ -131,7 +131,7 @@ export class NodeState implements Candidate {
   readonly #group: NodeGroup;
   #failures: Failures | undefined = undefined;
   /** The consecutive timeouts, by endpoint. A healthy node has no map, so its calls need no lookup. */
-  #timeouts: Map<string, Failures> | undefined = undefined;
+  #timeoutsByEndpoint: Map<string, Failures> | undefined = undefined;
   /** Whether the node was last ejected because a call timed out, and not because it could not be reached. */
   #wasOnlySlow = false;
   /** Whether the node has announced its shutdown since its last response. */
@@ -178,8 +178,8 @@ export class NodeState implements Candidate {
    */
   get latency(): number {
     if (this.#latency === 0) return 0;
-    const since = this.#group.clock.now() - this.#respondedAt;
-    return since <= 0 ? this.#latency : this.#latency * Math.exp(-since / LATENCY_WINDOW);
+    const msSinceResponse = this.#group.clock.now() - this.#respondedAt;
+    return msSinceResponse <= 0 ? this.#latency : this.#latency * Math.exp(-msSinceResponse / LATENCY_WINDOW);
   }
 
   /** Until when the node is ejected because it could not be reached, in ms on the steady clock; 0 if it is not. */
@@ -189,7 +189,7 @@ export class NodeState implements Candidate {
 
   /** Until when the node is ejected for calls of an endpoint, in ms on the steady clock; 0 if it is not. */
   ejectedUntilFor(endpoint: string): number {
-    return Math.max(this.#failures?.until ?? 0, this.#timeouts?.get(endpoint)?.until ?? 0);
+    return Math.max(this.#failures?.until ?? 0, this.#timeoutsByEndpoint?.get(endpoint)?.until ?? 0);
   }
 
   /** Whether the registry no longer lists the node. */
@@ -224,7 +224,7 @@ export class NodeState implements Candidate {
     if (this.ejectedUntil === 0) return undefined;
     const now = this.#group.clock.now();
     const node = this.#failures?.startProbe(now) ?? false;
-    const method = this.#timeouts?.get(endpoint)?.startProbe(now) ?? false;
+    const method = this.#timeoutsByEndpoint?.get(endpoint)?.startProbe(now) ?? false;
     if (!node && !method) return undefined;
     this.#ejectionChanged();
     return { node, method };
@@ -239,14 +239,14 @@ export class NodeState implements Candidate {
       this.#recordLatency(duration, at);
       return this.#recordResponse(endpoint);
     }
-    const failed = isNodeFailure(error);
+    const isFailure = isNodeFailure(error);
     // A call without a response shows only that the latency is at least the call's duration, so it may only raise the
     // average.
-    if ((failed || error.status === "canceled") && duration > this.#latency) {
+    if ((isFailure || error.status === "canceled") && duration > this.#latency) {
       this.#recordLatency(duration, at);
     }
     if (error.status === "canceled") return;
-    if (failed) {
+    if (isFailure) {
       this.#isStopping ||= stops === true || givenReason(error) === "stopping";
       return this.#recordFailure({ error, duration, endpoint }, probe);
     }
@@ -258,12 +258,12 @@ export class NodeState implements Candidate {
 
   #recordResponse(endpoint: string): void {
     this.#answeredAt = this.#respondedAt;
-    if (this.#failures === undefined && this.#timeouts === undefined) return;
+    if (this.#failures === undefined && this.#timeoutsByEndpoint === undefined) return;
     const wasEjected = this.ejectedUntilFor(endpoint) > 0;
     this.#failures = undefined;
     this.#isStopping = false;
-    this.#timeouts?.delete(endpoint);
-    if (this.#timeouts?.size === 0) this.#timeouts = undefined;
+    this.#timeoutsByEndpoint?.delete(endpoint);
+    if (this.#timeoutsByEndpoint?.size === 0) this.#timeoutsByEndpoint = undefined;
     if (wasEjected) this.#ejectionChanged();
   }
 
@@ -271,14 +271,14 @@ export class NodeState implements Candidate {
     const { error, duration, endpoint } = call;
     const { clock, ejection, all } = this.#group;
     const now = clock.now();
-    const began = now - duration;
+    const beganAt = now - duration;
     const isTimeout = error.status === "deadline_exceeded";
 
-    const methodTimeouts = isTimeout ? this.#timeoutsOf(endpoint, began) : undefined;
+    const methodTimeouts = isTimeout ? this.#timeoutsOf(endpoint, beganAt) : undefined;
     const ejectsMethod = methodTimeouts?.add(now, { isProbe: probe?.method ?? false, isEnough: false });
-    const nodeFailures = isTimeout && this.#answeredAt > began
+    const nodeFailures = isTimeout && this.#answeredAt > beganAt
       ? undefined
-      : this.#failures ??= new Failures(ejection, began);
+      : this.#failures ??= new Failures(ejection, beganAt);
     // One refusal is enough to eject the node if there is another node, because each further call to it would lose
     // time.
     const isEnough = isRefused(error) && all.length > 1;
@@ -305,7 +305,7 @@ export class NodeState implements Candidate {
   }
 
   #timeoutsOf(endpoint: string, since: number): Failures {
-    const timeouts = this.#timeouts ??= new Map<string, Failures>();
+    const timeouts = this.#timeoutsByEndpoint ??= new Map<string, Failures>();
     let failures = timeouts.get(endpoint);
     if (failures !== undefined) return failures;
     timeouts.set(endpoint, failures = new Failures(this.#group.ejection, since));
@@ -318,12 +318,12 @@ export class NodeState implements Candidate {
 
   /** Whether the node has responded since the time `since`, and its last call of the endpoint has not timed out. */
   #doesBetter(endpoint: string, since: number): boolean {
-    return this.#answeredAt >= since && this.#timeouts?.has(endpoint) !== true;
+    return this.#answeredAt >= since && this.#timeoutsByEndpoint?.has(endpoint) !== true;
   }
 
   #ejectionChanged(): void {
     this.ejectedUntil = this.#failures?.until ?? 0;
-    for (const { until } of this.#timeouts?.values() ?? []) {
+    for (const { until } of this.#timeoutsByEndpoint?.values() ?? []) {
       this.ejectedUntil = Math.max(this.ejectedUntil, until);
     }
     this.#group.healthChanged();
@@ -333,8 +333,8 @@ export class NodeState implements Candidate {
     const now = at ?? this.#group.clock.now();
     // Count at least 1 ms since the previous response, so that responses in the same tick of the event loop have some
     // weight too.
-    const elapsed = now - this.#respondedAt;
-    const decayWeight = elapsed <= 1 ? MIN_SAMPLE_WEIGHT : 1 - Math.exp(-elapsed / LATENCY_WINDOW);
+    const elapsedMs = now - this.#respondedAt;
+    const decayWeight = elapsedMs <= 1 ? MIN_SAMPLE_WEIGHT : 1 - Math.exp(-elapsedMs / LATENCY_WINDOW);
     // Give the first responses equal weight, because the very first may have included the wait for the connection.
     const weight = Math.max(decayWeight, 1 / ++this.#sampleCount);
     this.#latency += weight * (duration - this.#latency);

@@ -24,8 +24,8 @@ const ASSUMED_LATENCY = 60_000;
  * ```
  */
 export function createP2c(random: Random): Strategy {
-  const choice = { random, cost };
-  return { name: "p2c", subset: true, pick: (candidates) => betterOfTwo(candidates, choice) };
+  const choiceOptions = { random, cost };
+  return { name: "p2c", subset: true, pick: (candidates) => betterOfTwo(candidates, choiceOptions) };
 }
 
 function cost({ latency, inflight }: Candidate): number {

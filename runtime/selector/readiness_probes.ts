@@ -89,12 +89,12 @@ export class ReadinessProbes {
       for (const node of nodesToProbe) this.#setUnready(node, undefined);
       return;
     }
-    const preferred = new Set(nodes.preferred);
+    const preferredNodes = new Set(nodes.preferred);
     const now = clock.now();
     for (const node of nodesToProbe) {
-      const isUsed = preferred.has(node) || node.inflight > 0 ||
+      const isUsed = preferredNodes.has(node) || node.inflight > 0 ||
         now - node.respondedAt < RECENTLY_USED_WINDOW;
-      if (isUsed || node.unready !== undefined || !this.#probedNodes.has(node)) this.#probe(node, now);
+      if (isUsed || node.unready !== undefined || !this.#probedNodes.has(node)) this.#probeNode(node, now);
     }
     this.#timer = clock.after(PROBE_INTERVAL, () => this.update());
   }
@@ -123,7 +123,7 @@ export class ReadinessProbes {
     return this.#options.registry.readOnly === true && metadata.registry === undefined;
   }
 
-  #probe(node: NodeState, now: number): void {
+  #probeNode(node: NodeState, now: number): void {
     const { results, ask } = this.#options;
     const key = `${node.service.name} ${node.node.address}`;
     const result = results.get(key) ?? { unready: NO_RESPONSE, next: now };

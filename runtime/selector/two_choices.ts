@@ -24,10 +24,10 @@ export function betterOfTwo(
   from: readonly Candidate[],
   { random, cost }: { readonly random: Random; readonly cost: (candidate: Candidate) => number },
 ): Candidate {
-  const first = below(random, from.length);
-  if (from.length === 1) return from[first]!;
+  const firstIndex = below(random, from.length);
+  if (from.length === 1) return from[firstIndex]!;
   // Draw the second candidate from all except the first.
-  const second = (first + 1 + below(random, from.length - 1)) % from.length;
-  if (from[second]!.failing === true) return from[first]!;
-  return cost(from[second]!) < cost(from[first]!) ? from[second]! : from[first]!;
+  const secondIndex = (firstIndex + 1 + below(random, from.length - 1)) % from.length;
+  if (from[secondIndex]!.failing === true) return from[firstIndex]!;
+  return cost(from[secondIndex]!) < cost(from[firstIndex]!) ? from[secondIndex]! : from[firstIndex]!;
 }

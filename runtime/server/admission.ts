@@ -47,28 +47,29 @@ export class Admission {
     const { namespace, refusalOf, queue } = this.#options;
     const { endpoints } = this.#dependencies;
     const namespaceError = wrongNamespace(call.head.namespaces, namespace);
-    if (namespaceError !== undefined) return this.#refuse(call, namespaceError);
-    let found: FoundEndpoint | undefined;
+    if (namespaceError !== undefined) return this.#refuseCall(call, namespaceError);
+    let foundEndpoint: FoundEndpoint | undefined;
     try {
-      found = endpoints.find(call);
+      foundEndpoint = endpoints.find(call);
     } catch (error) {
-      return this.#refuse(call, error as MuonError);
+      return this.#refuseCall(call, error as MuonError);
     }
-    if (found === undefined) {
+    if (foundEndpoint === undefined) {
       endpoints.loadProtobuf().then(
         () => this.accept(call),
-        (error) => this.#refuse(call, MuonError.from(error)),
+        (error) => this.#refuseCall(call, MuonError.from(error)),
       );
       return;
     }
-    const { internal, stats, service } = found.entry;
+    const { internal, stats, service } = foundEndpoint.entry;
     const accessError = refusalOf?.(call, service);
-    if (accessError !== undefined) return this.#refuse(call, accessError);
-    if (queue === undefined || internal) return this.#startOrRefuse(call, found);
+    if (accessError !== undefined) return this.#refuseCall(call, accessError);
+    if (queue === undefined || internal) return this.#startOrRefuse(call, foundEndpoint);
     queue.submit(
       call,
       stats,
-      (refusal) => refusal === undefined ? this.#startOrRefuse(call, found) : this.#refuse(call, refusal),
+      (refusal) =>
+        refusal === undefined ? this.#startOrRefuse(call, foundEndpoint) : this.#refuseCall(call, refusal),
     );
   };
 
@@ -84,11 +85,11 @@ export class Admission {
   #startOrRefuse(call: IncomingCall, found: FoundEndpoint): void {
     const { runner } = this.#dependencies;
     if (found.entry.internal || runner.running < this.#maxConcurrentCalls) runner.start(call, found);
-    else this.#refuse(call, this.#createBusyError());
+    else this.#refuseCall(call, this.#createBusyError());
   }
 
   /** Refuses a call before its handler runs. */
-  #refuse(call: IncomingCall, error: MuonError): void {
+  #refuseCall(call: IncomingCall, error: MuonError): void {
     this.#dependencies.outcomes.refused({ ...callerOf(call), error });
     call.fail(error);
   }

@@ -93,21 +93,23 @@ export class CallOutcomes {
     if (context.counted) return;
     context.counted = true;
     const now = this.#clock.now();
-    const ms = now - started;
-    stats.succeed(ms);
+    const durationMs = now - started;
+    stats.succeed(durationMs);
     // Record a duration of 0 for a stream, because a long-lived stream is not a slow call.
-    stats.recent.add(now, "ok", success?.items === undefined ? ms : 0);
-    const declared = success?.declared;
-    if (declared !== undefined) stats.declared.set(declared, (stats.declared.get(declared) ?? 0) + 1);
+    stats.recent.add(now, "ok", success?.items === undefined ? durationMs : 0);
+    const declaredErrorName = success?.declared;
+    if (declaredErrorName !== undefined) {
+      stats.declared.set(declaredErrorName, (stats.declared.get(declaredErrorName) ?? 0) + 1);
+    }
     if (context.span !== undefined) {
-      this.#endSpan(context, declared === undefined ? undefined : { detail: declared });
-    } else if (ms > this.#slowCallThreshold && success?.items === undefined && !internal) {
-      this.#record(context, { ms });
+      this.#endSpan(context, declaredErrorName === undefined ? undefined : { detail: declaredErrorName });
+    } else if (durationMs > this.#slowCallThreshold && success?.items === undefined && !internal) {
+      this.#record(context, { ms: durationMs });
     }
     const log = this.#log;
     if (log.verbose) {
       log.succeeded(() => ({
-        ...log.fields(loggedCallOfContext(context), { status: "ok", ms }),
+        ...log.fields(loggedCallOfContext(context), { status: "ok", ms: durationMs }),
         ...success,
       }));
     }
@@ -128,16 +130,16 @@ export class CallOutcomes {
     const { status, detail } = failure;
     const hasEndedEarly = context?.counted === true;
     const isFault = CallLog.isFault(status);
-    const ms = this.#clock.now() - started;
+    const durationMs = this.#clock.now() - started;
     if (context !== undefined) context.counted = true;
     if (!hasEndedEarly) {
-      entry.stats.fail(status, ms);
+      entry.stats.fail(status, durationMs);
       const { refusals } = entry.stats;
       if (isDeliberateRefusal(failure)) refusals.set(status, (refusals.get(status) ?? 0) + 1);
-      entry.stats.recent.add(started + ms, status);
+      entry.stats.recent.add(started + durationMs, status);
       const spanEnd = { status, detail: withCauses(detail, error) };
       if (context?.span !== undefined) this.#endSpan(context, spanEnd, error);
-      else if (!entry.internal) this.#record(context ?? callerOf(call), { ...spanEnd, ms });
+      else if (!entry.internal) this.#record(context ?? callerOf(call), { ...spanEnd, ms: durationMs });
     }
     // A call that ended early is already logged. Log it again only if its handler has failed with a fault of the
     // service itself.
@@ -158,7 +160,7 @@ export class CallOutcomes {
         attachUnloggedError(status === "unavailable" ? error : undefined, {
           ...this.#log.fields(context === undefined ? callerOf(call) : loggedCallOfContext(context), {
             status,
-            ms,
+            ms: durationMs,
           }),
           detail: isRefusedEvent ? error.detail : detail,
           errorId,
@@ -180,17 +182,17 @@ export class CallOutcomes {
       ? "deadline_exceeded"
       : reportedStatus;
     const { stats, internal } = this.#endpoints.entry(service, endpoint)!;
-    const ms = now - arrived;
+    const durationMs = now - arrived;
     if (status === "canceled" || status === "deadline_exceeded") stats.canceled++;
-    stats.fail(status, ms);
+    stats.fail(status, durationMs);
     stats.recent.add(now, status);
     // Do not log or record a canceled `Debug` call as an error: a tool that follows `Debug.Recent` always ends by
     // canceling its call.
     if (internal && status === "canceled") return context.span?.end();
     if (context.span !== undefined) this.#endSpan(context, { status, detail });
-    else this.#record(context, { status, detail, ms });
+    else this.#record(context, { status, detail, ms: durationMs });
     this.#log.failed(status, `${service} ${endpoint}`, () => ({
-      ...this.#log.fields(loggedCallOfContext(context), { status, ms }),
+      ...this.#log.fields(loggedCallOfContext(context), { status, ms: durationMs }),
       detail,
     }));
   }

@@ -75,7 +75,7 @@ export class CallRunner {
     const { stats } = entry;
     stats.requests++;
     stats.inflight++;
-    const started = call.arrived ?? this.#options.clock.now();
+    const startedAt = call.arrived ?? this.#options.clock.now();
     const { fields } = call as Partial<HttpCall>;
     if (fields !== undefined && isPlainJson(marshal)) {
       // Pass an input from a URL straight to the handler, because it is already a value. Codecs other than plain JSON
@@ -83,18 +83,18 @@ export class CallRunner {
       const { encode, text } = marshal;
       return this.#run(call, entry, {
         marshal: { encode, text, decode: () => fields },
-        started,
+        started: startedAt,
         body: EMPTY,
       });
     }
     const { body } = call;
     if (body === undefined && meansOneInput(call, entry.definition.kind)) {
       onlyItem(call, entry.definition.name).then(
-        (item) => this.#run(call, entry, { marshal, started, body: item }),
-        (error) => this.#fail(call, entry, { error, started, context: undefined }),
+        (item) => this.#run(call, entry, { marshal, started: startedAt, body: item }),
+        (error) => this.#failCall(call, entry, { error, started: startedAt, context: undefined }),
       );
     } else {
-      this.#run(call, entry, { marshal, started, body });
+      this.#run(call, entry, { marshal, started: startedAt, body });
     }
   }
 
@@ -132,7 +132,7 @@ export class CallRunner {
       if (span !== undefined) tap?.keepFor(span);
       output = span?.within === undefined ? entry.handle(context) : span.within(() => entry.handle(context!));
     } catch (error) {
-      return this.#fail(call, entry, { error, started, context });
+      return this.#failCall(call, entry, { error, started, context });
     }
     if (isPromise(output)) {
       const callContext = context;
@@ -144,7 +144,7 @@ export class CallRunner {
       }
       output.then(
         (value) => this.#respond(call, entry, { marshal, started, context: callContext, output: value }),
-        (error) => this.#fail(call, entry, { error, started, context: callContext }),
+        (error) => this.#failCall(call, entry, { error, started, context: callContext }),
       );
     } else {
       this.#respond(call, entry, { marshal, started, context, output });
@@ -167,7 +167,11 @@ export class CallRunner {
       body = (call.replyText === undefined ? undefined : marshal.text?.(output)) ??
         marshal.encodeToSend?.(output) ?? marshal.encode(output);
     } catch (error) {
-      return this.#fail(call, entry, { error: unencodable(entry.definition.name, error), started, context });
+      return this.#failCall(call, entry, {
+        error: unencodable(entry.definition.name, error),
+        started,
+        context,
+      });
     }
     this.#outcomes.beforeAnswer(call, context);
     context.sendHeader(call);
@@ -192,7 +196,7 @@ export class CallRunner {
       this.#finishSuccessfully(entry, context, started, { items: sentItems });
     } catch (thrown) {
       const error = checks === undefined ? thrown : withEndedPermission(thrown);
-      this.#fail(call, entry, { error, started, context });
+      this.#failCall(call, entry, { error, started, context });
     } finally {
       checks?.cancel();
       this.#streams?.delete(call);
@@ -219,7 +223,11 @@ export class CallRunner {
     this.#outcomes.succeeded(entry, context, started, success);
   }
 
-  #fail(call: IncomingCall, entry: TableEntry, { error: thrown, started, context }: FailedHandlerCall): void {
+  #failCall(
+    call: IncomingCall,
+    entry: TableEntry,
+    { error: thrown, started, context }: FailedHandlerCall,
+  ): void {
     this.#streams?.delete(call);
     const { clock, recorder, entropy } = this.#options;
     const isOver = call.over ||
@@ -227,13 +235,13 @@ export class CallRunner {
     const service = entry.service.name;
     const error = isOver && context !== undefined ? unwrapAbort(thrown, context.signal) : thrown;
     const failure = asReply(error, { entry, over: isOver });
-    const declared = declaredOf(failure)?.type;
-    if (declared !== undefined && context !== undefined) {
+    const declaredErrorType = declaredOf(failure)?.type;
+    if (declaredErrorType !== undefined && context !== undefined) {
       if (context.span !== undefined) recorder?.payloads?.add(context.span, "output", declaredOf(failure));
       this.#outcomes.beforeAnswer(call, context);
       context.sendHeader(call);
       call.fail(failure, context.trailer);
-      return this.#finishSuccessfully(entry, context, started, { declared });
+      return this.#finishSuccessfully(entry, context, started, { declared: declaredErrorType });
     }
     this.#onHandlerEnded(entry);
     const isHidden = failure.status === "internal" && !isOfInnerCall(failure) &&

@@ -52,8 +52,8 @@ function isComplete(call: Invocation): boolean {
 function restoreCopy(copy: Invocation): Invocation {
   forwardingPrototype ??= createForwardingPrototype();
   const prototype: unknown = Object.getPrototypeOf(copy);
-  const original = (copy as Partial<CopiedCall>)[ORIGINAL]?.read();
-  if (original === undefined) return copy;
+  const originalCall = (copy as Partial<CopiedCall>)[ORIGINAL]?.read();
+  if (originalCall === undefined) return copy;
   if (prototype !== forwardingPrototype) {
     if (
       prototype !== Object.prototype || isComplete(copy) || !Reflect.setPrototypeOf(copy, forwardingPrototype)
@@ -64,7 +64,7 @@ function restoreCopy(copy: Invocation): Invocation {
   // Write the copy's metadata back to the original call, because the handler and the keys of `once` and `cached` read
   // the metadata from the context.
   if (Object.hasOwn(copy, "metadata") && !(Object.hasOwn(copy, "context") && copy.context)) {
-    original.metadata = copy.metadata ?? original.metadata;
+    originalCall.metadata = copy.metadata ?? originalCall.metadata;
   }
   return copy;
 }
@@ -75,8 +75,8 @@ function createForwardingPrototype(): object {
     if (name === "constructor") continue;
     Object.defineProperty(prototype, name, {
       get(this: CopiedCall): unknown {
-        const original = this[ORIGINAL].read();
-        return typeof value === "function" ? value.bind(original) : Reflect.get(original, name);
+        const originalCall = this[ORIGINAL].read();
+        return typeof value === "function" ? value.bind(originalCall) : Reflect.get(originalCall, name);
       },
       set(this: CopiedCall, newValue: unknown): void {
         Object.defineProperty(this, name, {

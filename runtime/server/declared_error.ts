@@ -97,9 +97,9 @@ function leavesDataUnchanged(schema: AnySchema, value: object): boolean {
   const { data } = declaredOf({ details: [{ type: DECLARED_ERROR_DETAIL, value }] }) ?? {};
   try {
     const originalJson = JSON.stringify(asJson(data));
-    const revalidated = validate(schema, data, "data");
-    if (!isPromise(revalidated)) return JSON.stringify(asJson(revalidated)) === originalJson;
-    revalidated.then(undefined, () => {});
+    const revalidationResult = validate(schema, data, "data");
+    if (!isPromise(revalidationResult)) return JSON.stringify(asJson(revalidationResult)) === originalJson;
+    revalidationResult.then(undefined, () => {});
   } catch {
     // The schema rejects its own output, so it counts as changing the data.
   }

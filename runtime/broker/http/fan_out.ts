@@ -84,8 +84,8 @@ export class FanOut {
     const deliveries = groups.map((group, i) => {
       const isGroupSilent = group.every(({ id }) => this.#sender.isSilent(id));
       if (isGroupSilent && !this.#sender.mayProbe(group[0]!.id)) return undefined;
-      const asking = (subscriber: Subscriber) => pendingSubscribers[i] = subscriber;
-      const delivery = this.toOne(group, { ...groupMessage, asking }).then((outcome) => {
+      const onAskingSubscriber = (subscriber: Subscriber) => pendingSubscribers[i] = subscriber;
+      const delivery = this.toOne(group, { ...groupMessage, asking: onAskingSubscriber }).then((outcome) => {
         outcomes[i] = outcome;
         pendingSubscribers[i] = undefined;
       });
@@ -118,7 +118,7 @@ export class FanOut {
     for (const subscriber of this.#orderForDelivery(group)) {
       const localInbox = this.#inboxes.get(subscriber.id);
       if (localInbox === undefined) groupMessage.asking?.(subscriber);
-      const next: Outcome = localInbox === undefined
+      const nextOutcome: Outcome = localInbox === undefined
         ? await (postCount++ === 0
           ? this.#sender.post(subscriber, groupMessage.window)
           : this.#postInNewWindow(subscriber, groupMessage.posted))
@@ -127,8 +127,8 @@ export class FanOut {
         : localInbox.open
         ? { type: "full", reason: localInbox.full().detail }
         : { type: "gone", reason: "it was closed" };
-      if (next.type === "accepted") return next;
-      if (next.type !== "gone" || outcome.type === "gone") outcome = next;
+      if (nextOutcome.type === "accepted") return nextOutcome;
+      if (nextOutcome.type !== "gone" || outcome.type === "gone") outcome = nextOutcome;
     }
     return outcome;
   }
@@ -140,12 +140,12 @@ export class FanOut {
 
   #orderForDelivery(group: SubscriberGroup): SubscriberGroup {
     if (group.length < 2) return group;
-    const from = below(this.#random, group.length);
-    const rotated = [...group.slice(from), ...group.slice(0, from)];
-    const reachable = rotated.filter(({ id }) => !this.#sender.isAway(id));
-    return reachable.length === group.length
-      ? rotated
-      : [...reachable, ...rotated.filter(({ id }) => this.#sender.isAway(id))];
+    const startIndex = below(this.#random, group.length);
+    const rotatedSubscribers = [...group.slice(startIndex), ...group.slice(0, startIndex)];
+    const reachableSubscribers = rotatedSubscribers.filter(({ id }) => !this.#sender.isAway(id));
+    return reachableSubscribers.length === group.length
+      ? rotatedSubscribers
+      : [...reachableSubscribers, ...rotatedSubscribers.filter(({ id }) => this.#sender.isAway(id))];
   }
 }
 
@@ -154,19 +154,21 @@ export function summarizeOutcomes(
   topic: string,
   outcomes: readonly (Outcome | undefined)[],
 ): { readonly accepted: number; readonly refusal: MuonError | undefined } {
-  const accepted = outcomes.filter((outcome) => outcome?.type === "accepted").length;
-  const refused = outcomes.filter((outcome) => outcome?.type === "full" || outcome?.type === "failed");
-  if (refused.length === 0) return { accepted, refusal: undefined };
-  const areAllFull = refused.every(({ type }) => type === "full");
-  const reasons = new Set(refused.map(({ reason }) => reason));
+  const acceptedCount = outcomes.filter((outcome) => outcome?.type === "accepted").length;
+  const refusedOutcomes = outcomes.filter((outcome) =>
+    outcome?.type === "full" || outcome?.type === "failed"
+  );
+  if (refusedOutcomes.length === 0) return { accepted: acceptedCount, refusal: undefined };
+  const areAllFull = refusedOutcomes.every(({ type }) => type === "full");
+  const reasons = new Set(refusedOutcomes.map(({ reason }) => reason));
   const detail =
-    `${refused.length} of ${outcomes.length} subscribers (each queue counts as one) to "${topic}" did not take the ` +
-    `message, ${accepted} have it: ${[...reasons].slice(0, 3).join("; ")}`;
-  const refusal = refused.every((outcome) => outcome.type === "failed" && outcome.tooLarge)
+    `${refusedOutcomes.length} of ${outcomes.length} subscribers (each queue counts as one) to "${topic}" did not take the ` +
+    `message, ${acceptedCount} have it: ${[...reasons].slice(0, 3).join("; ")}`;
+  const refusal = refusedOutcomes.every((outcome) => outcome.type === "failed" && outcome.tooLarge)
     ? new RefusedMessage(detail)
     : new MuonError(areAllFull ? "resource_exhausted" : "unavailable", detail, {
       id: "muon.broker",
-      notProcessed: accepted === 0 && areAllFull,
+      notProcessed: acceptedCount === 0 && areAllFull,
     });
-  return { accepted, refusal };
+  return { accepted: acceptedCount, refusal };
 }

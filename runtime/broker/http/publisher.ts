@@ -66,7 +66,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   readonly #fairLoop: FairLoop;
   #isDurabilityNoticeDone: boolean;
   #nextWarningAt = 0;
-  readonly #abort = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #groupCache = new WeakMap<readonly Subscriber[], readonly SubscriberGroup[]>();
 
   constructor(options: HttpPublisherOptions) {
@@ -98,7 +98,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
 
   /** Whether {@link abort} was called. */
   get closed(): boolean {
-    return this.#abort.signal.aborted;
+    return this.#abortController.signal.aborted;
   }
 
   async publish(
@@ -108,7 +108,9 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   ): Promise<Receipt> {
     checkTopicName(topic);
     const { signal } = options;
-    const signals = signal === undefined ? [this.#abort.signal] : [this.#abort.signal, signal];
+    const signals = signal === undefined
+      ? [this.#abortController.signal]
+      : [this.#abortController.signal, signal];
     signal?.throwIfAborted();
     this.mustBeOpen("publish");
     if (message.body.length > this.#maxMessage) {
@@ -122,10 +124,15 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     if (groups.length === 0) groups = this.#groupsOf(topic, await this.#directory.look(topic, signal));
     if (groups.length === 0) return { id: message.id, accepted: 0 };
 
-    let encoded: Uint8Array | undefined;
-    const posted: Posted = { encode: () => encoded ??= this.#encode(topic, message), signals };
-    const window = this.#sender.window(posted);
-    const outcomes = await this.#fanOut.toAll(groups, { message, history: NEW, posted, window });
+    let encodedMessage: Uint8Array | undefined;
+    const postedMessage: Posted = { encode: () => encodedMessage ??= this.#encode(topic, message), signals };
+    const window = this.#sender.window(postedMessage);
+    const outcomes = await this.#fanOut.toAll(groups, {
+      message,
+      history: NEW,
+      posted: postedMessage,
+      window,
+    });
     const { accepted, refusal } = summarizeOutcomes(topic, outcomes);
     if (refusal !== undefined) {
       // Throw only if no subscriber has accepted the event. Otherwise the caller's retry would send a duplicate to the
@@ -145,16 +152,21 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     { message, history, signal }: PassOptions & { readonly message: Message },
   ): Promise<Handed> {
     const registered = await this.#directory.find(topic, signal);
-    const others = this.#subscribersOf(topic, registered).filter((subscriber) =>
+    const otherSubscribers = this.#subscribersOf(topic, registered).filter((subscriber) =>
       subscriber.queue === queue && !history.tried.includes(subscriber.id)
     );
-    let encoded: Uint8Array | undefined;
-    const posted: Posted = {
-      encode: () => encoded ??= this.#encode(topic, message, history),
+    let encodedMessage: Uint8Array | undefined;
+    const postedMessage: Posted = {
+      encode: () => encodedMessage ??= this.#encode(topic, message, history),
       signals: [signal],
     };
-    using window = this.#sender.window(posted);
-    const { type } = await this.#fanOut.toOne(others, { message, history, posted, window });
+    using window = this.#sender.window(postedMessage);
+    const { type } = await this.#fanOut.toOne(otherSubscribers, {
+      message,
+      history,
+      posted: postedMessage,
+      window,
+    });
     if (type === "gone") return "none";
     if (type !== "accepted") return "busy";
     this.#log.debug("event handed over", { topic, queue, id: message.id, attempt: history.attempt });
@@ -174,7 +186,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
         broker: this.name,
       });
     }
-    if (!this.#abort.signal.aborted) return;
+    if (!this.#abortController.signal.aborted) return;
     throw new MuonError("failed_precondition", `The http broker is closed: ${operation} cannot be done`, {
       id: "muon.broker",
     });
@@ -182,7 +194,9 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
 
   /** Cancels the publications in progress, and refuses further publications. */
   abort(): void {
-    this.#abort.abort(new MuonError("canceled", "the http broker was closed", { id: "muon.broker" }));
+    this.#abortController.abort(
+      new MuonError("canceled", "the http broker was closed", { id: "muon.broker" }),
+    );
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -236,11 +250,11 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
   }
 
   #encode(topic: string, message: Message, history: History = NEW): Uint8Array {
-    const encoded = encodeMessage(topic, message, history);
+    const encodedMessage = encodeMessage(topic, message, history);
     const limit = deliveryLimit(this.#maxMessage);
-    if (encoded.length <= limit) return encoded;
+    if (encodedMessage.length <= limit) return encodedMessage;
     throw new RefusedMessage(
-      `the message for "${topic}" has ${encoded.length} bytes with its headers: at most ${limit} are sent`,
+      `the message for "${topic}" has ${encodedMessage.length} bytes with its headers: at most ${limit} are sent`,
     );
   }
 }

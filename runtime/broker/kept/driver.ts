@@ -82,7 +82,7 @@ function join(
   const topic = events.topic(name);
   const queue = topic.queue(joinOptions.queue) ?? new StoredMemoryQueue(joinOptions.queue, clock);
   if (!topic.queues.has(queue)) {
-    for (const stored of topic.after(topic.start(joinOptions.from))) queue.add(stored);
+    for (const storedMessage of topic.after(topic.start(joinOptions.from))) queue.add(storedMessage);
     topic.queues.add(queue);
   }
   queue.members++;
@@ -90,8 +90,8 @@ function join(
   void clock.nextTurn?.();
 
   function redrive(entry: MemoryQueueEntry): void {
-    const current = topic.queue(queue.name) ?? queue;
-    if (topic.queues.has(current)) return current.add(entry);
+    const currentQueue = topic.queue(queue.name) ?? queue;
+    if (topic.queues.has(currentQueue)) return currentQueue.add(entry);
     throw new MuonError("failed_precondition", `the subscription to "${name}" has ended`, {
       id: "muon.broker",
     });
@@ -125,12 +125,12 @@ function join(
       // Distribute messages evenly: with several consumers, each takes one message at a time, and the consumer that
       // took the last message lets the others poll first.
       if (queue.lastTaker === this && queue.members > 1) await (clock.nextTurn?.() ?? sleep(clock, 0));
-      const taken = queue.take(queue.members > 1 ? 1 : count);
-      if (taken.length > 0) queue.lastTaker = this;
+      const takenEntries = queue.take(queue.members > 1 ? 1 : count);
+      if (takenEntries.length > 0) queue.lastTaker = this;
       else if (topic.queues.has(queue)) {
         await queue.changes.after(queue.changes.count, { within: queue.untilNext, signal });
       }
-      return taken.map(reserve);
+      return takenEntries.map(reserve);
     },
     retire() {
       topic.queues.delete(queue);

@@ -42,15 +42,15 @@ export class StoredMemoryTopic {
 
   /** Adds a message to the history and to each queue. */
   append(message: Message): void {
-    const stored = { position: String(this.start("new") + 1), time: this.#clock.wall(), message };
-    this.#history.push(stored);
+    const storedMessage = { position: String(this.start("new") + 1), time: this.#clock.wall(), message };
+    this.#history.push(storedMessage);
     this.#bytes += message.body.length + MESSAGE_OVERHEAD_BYTES;
     while (this.#bytes > MAX_HISTORY_BYTES) {
-      const oldest = this.#history.shift()!;
-      this.#bytes -= oldest.message.body.length + MESSAGE_OVERHEAD_BYTES;
-      this.#lastDropped = { position: Number(oldest.position), time: oldest.time };
+      const oldestMessage = this.#history.shift()!;
+      this.#bytes -= oldestMessage.message.body.length + MESSAGE_OVERHEAD_BYTES;
+      this.#lastDropped = { position: Number(oldestMessage.position), time: oldestMessage.time };
     }
-    for (const queue of this.queues) queue.add(stored);
+    for (const queue of this.queues) queue.add(storedMessage);
     this.changes.wake();
   }
 
@@ -64,9 +64,9 @@ export class StoredMemoryTopic {
     if (from === "first") return this.#lastDropped.position;
     if (from === "new") return this.#lastDropped.position + this.#history.length;
     if ("after" in from) return Number(from.after);
-    const since = Number(from.time);
-    if (since <= this.#lastDropped.time) throw this.#eventsDroppedError();
-    return this.#lastDropped.position + this.#history.findLastIndex(({ time }) => time < since) + 1;
+    const sinceTime = Number(from.time);
+    if (sinceTime <= this.#lastDropped.time) throw this.#eventsDroppedError();
+    return this.#lastDropped.position + this.#history.findLastIndex(({ time }) => time < sinceTime) + 1;
   }
 
   /**
@@ -89,7 +89,7 @@ export class StoredMemoryTopic {
 /** The stored topics of one in-memory bus. */
 export class KeptEvents {
   readonly #clock: Clock;
-  readonly #topics = new Map<string, StoredMemoryTopic>();
+  readonly #topicsByName = new Map<string, StoredMemoryTopic>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -97,7 +97,7 @@ export class KeptEvents {
 
   /** The states of all named queues. */
   get queues(): readonly QueueState[] {
-    return [...this.#topics].flatMap(([topic, { queues }]) =>
+    return [...this.#topicsByName].flatMap(([topic, { queues }]) =>
       [...queues].flatMap(({ name, members, backlog }) =>
         name === undefined ? [] : [{ topic, queue: name, members, ...backlog }]
       )
@@ -106,7 +106,7 @@ export class KeptEvents {
 
   /** Returns a topic. The first call creates it. */
   topic(name: string): StoredMemoryTopic {
-    if (!this.#topics.has(name)) this.#topics.set(name, new StoredMemoryTopic(name, this.#clock));
-    return this.#topics.get(name)!;
+    if (!this.#topicsByName.has(name)) this.#topicsByName.set(name, new StoredMemoryTopic(name, this.#clock));
+    return this.#topicsByName.get(name)!;
   }
 }

@@ -42,7 +42,7 @@ export class StoredMemoryQueue {
   readonly #clock: Clock;
   readonly #entries = new Set<MemoryQueueEntry>();
   /** The offers that `take` has not yet found to be due, ordered by their due time on the monotonic clock. */
-  readonly #delayed = new TimerHeap<Offer>();
+  readonly #delayedOffers = new TimerHeap<Offer>();
   /**
    * The offers that are due, with new messages and retries in separate heaps. Their time is set to 0, so they are taken
    * in the order in which they were offered.
@@ -61,14 +61,14 @@ export class StoredMemoryQueue {
 
   /** The number of unhandled messages, and the time of the oldest. */
   get backlog(): Pick<QueueState, "waiting" | "oldest"> {
-    const [oldest] = this.#entries;
-    return { waiting: this.#entries.size, oldest: oldest?.time };
+    const [oldestEntry] = this.#entries;
+    return { waiting: this.#entries.size, oldest: oldestEntry?.time };
   }
 
   /** Time until the next message is due, in ms. */
   get untilNext(): number {
     if (this.#dueNew.size + this.#dueRetries.size > 0) return 0;
-    return (this.#delayed.first?.at ?? Infinity) - this.#clock.now();
+    return (this.#delayedOffers.first?.at ?? Infinity) - this.#clock.now();
   }
 
   /** Adds a message at the end. */
@@ -88,25 +88,25 @@ export class StoredMemoryQueue {
   take(count: number): MemoryQueueEntry[] {
     const now = this.#clock.now();
     for (
-      let offer = this.#delayed.first;
+      let offer = this.#delayedOffers.first;
       offer !== undefined && offer.at <= now;
-      offer = this.#delayed.first
+      offer = this.#delayedOffers.first
     ) {
-      this.#delayed.remove(offer);
+      this.#delayedOffers.remove(offer);
       (offer.isRetry ? this.#dueRetries : this.#dueNew).add({ ...offer, at: 0 });
     }
-    const taken: MemoryQueueEntry[] = [];
-    while (taken.length < count) {
-      const [fresh, retry] = [this.#dueNew.first, this.#dueRetries.first];
-      const isRetryNext = fresh === undefined ||
-        retry !== undefined && retry.order < fresh.order && !this.#retryShare.prefersNew;
-      const offer = isRetryNext ? retry : fresh;
+    const takenEntries: MemoryQueueEntry[] = [];
+    while (takenEntries.length < count) {
+      const [newOffer, retryOffer] = [this.#dueNew.first, this.#dueRetries.first];
+      const isRetryNext = newOffer === undefined ||
+        retryOffer !== undefined && retryOffer.order < newOffer.order && !this.#retryShare.prefersNew;
+      const offer = isRetryNext ? retryOffer : newOffer;
       if (offer === undefined) break;
       (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
       this.#retryShare.record(isRetryNext ? 1 : 0, 1);
-      taken.push(offer.entry);
+      takenEntries.push(offer.entry);
     }
-    return taken;
+    return takenEntries;
   }
 
   /** Makes a reserved entry available to consumers again after `delay` ms. */
@@ -129,7 +129,7 @@ export class StoredMemoryQueue {
     entry: MemoryQueueEntry,
     { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean },
   ): void {
-    this.#delayed.add({
+    this.#delayedOffers.add({
       entry,
       isRetry,
       at: this.#clock.now() + delay,

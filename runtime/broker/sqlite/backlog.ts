@@ -21,12 +21,12 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
     value: string | number,
     after: number,
   ): Promise<[number, number]> {
-    const page = sql(`SELECT count(*) AS n, min(position) AS first, max(position) AS last
+    const pageStatement = sql(`SELECT count(*) AS n, min(position) AS first, max(position) AS last
       FROM (SELECT position FROM ${tableAndColumn}=? AND position>? ORDER BY position LIMIT ${COUNT_PAGE_SIZE})`);
     for (let total = 0, oldest = Infinity;; await file.nextTick()) {
-      const { n, first, last } = file.try(() => page.get(value, after)!);
+      const { n, first: firstPosition, last } = file.try(() => pageStatement.get(value, after)!);
       total += Number(n);
-      oldest = Math.min(oldest, Number(first ?? Infinity));
+      oldest = Math.min(oldest, Number(firstPosition ?? Infinity));
       if (Number(n) < COUNT_PAGE_SIZE) return [total, oldest];
       after = Number(last);
     }
@@ -38,14 +38,18 @@ export async function queuesOf(file: EventsFile, now: number): Promise<QueueStat
   );
   const states: QueueState[] = [];
   for (const { id, topic, name, members } of queues) {
-    const next = file.try(() => sql("SELECT next FROM queue WHERE id=?").get(id!)?.next);
-    if (next === undefined) continue;
+    const nextPosition = file.try(() => sql("SELECT next FROM queue WHERE id=?").get(id!)?.next);
+    if (nextPosition === undefined) continue;
     const [startedCount, firstStarted] = await countRows("work WHERE queue", Number(id), 0);
-    const [unreadCount, firstUnread] = await countRows("event WHERE topic", String(topic), Number(next));
-    const first = Math.min(firstStarted, firstUnread);
-    const time = first === Infinity
+    const [unreadCount, firstUnread] = await countRows(
+      "event WHERE topic",
+      String(topic),
+      Number(nextPosition),
+    );
+    const firstPosition = Math.min(firstStarted, firstUnread);
+    const time = firstPosition === Infinity
       ? undefined
-      : file.try(() => sql("SELECT time FROM event WHERE position=?").get(first)?.time);
+      : file.try(() => sql("SELECT time FROM event WHERE position=?").get(firstPosition)?.time);
     states.push({
       topic: String(topic),
       queue: String(name),

@@ -51,7 +51,7 @@ export class SqliteDeadLetters implements LetterStore {
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    for (const page of this.#pages(await this.#file.open())) {
+    for (const page of this.#readPages(await this.#file.open())) {
       yield* page;
       await this.#file.nextTick();
     }
@@ -60,7 +60,7 @@ export class SqliteDeadLetters implements LetterStore {
   *listNow(): Generator<StoredLetter, void> {
     const { opened } = this.#file;
     if (opened !== undefined) {
-      for (const page of this.#pages(opened)) yield* page;
+      for (const page of this.#readPages(opened)) yield* page;
       return;
     }
     yield* this.#cache?.letters ?? [];
@@ -79,10 +79,10 @@ export class SqliteDeadLetters implements LetterStore {
     this.#cache = { letters, complete: false };
     let bytes = 0;
     try {
-      for (const stored of this.listNow()) {
-        bytes += stored.letter.message.body.length;
+      for (const storedLetter of this.listNow()) {
+        bytes += storedLetter.letter.message.body.length;
         if (letters.length === CACHE_LIMITS.letters || bytes > CACHE_LIMITS.bytes) return;
-        letters.push(stored);
+        letters.push(storedLetter);
       }
       this.#cache.complete = true;
     } catch {
@@ -90,12 +90,12 @@ export class SqliteDeadLetters implements LetterStore {
     }
   }
 
-  *#pages({ number, store }: OpenFile): Generator<StoredLetter[], void> {
+  *#readPages({ number, store }: OpenFile): Generator<StoredLetter[], void> {
     for (let after = 0;;) {
-      const found = this.#file.try(() => store.letters(after));
-      if (found.length === 0) return;
-      after = found.at(-1)!.id;
-      yield found.map(({ id, letter }) => ({ id: `${number}:${id}`, letter }));
+      const deadLetters = this.#file.try(() => store.letters(after));
+      if (deadLetters.length === 0) return;
+      after = deadLetters.at(-1)!.id;
+      yield deadLetters.map(({ id, letter }) => ({ id: `${number}:${id}`, letter }));
     }
   }
 }

@@ -33,11 +33,11 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
       const { sql } = await file.current();
-      const matching =
+      const matchingRowsSql =
         "FROM later WHERE topic=coalesce(?, topic) AND id=coalesce(?, id) ORDER BY at, number LIMIT ?";
       const rows = file.try(() => {
-        const sizes = sql(`SELECT length(body) AS size ${matching}`).all(topic, id, limit);
-        return sql(`SELECT * ${matching}`).all(
+        const sizes = sql(`SELECT length(body) AS size ${matchingRowsSql}`).all(topic, id, limit);
+        return sql(`SELECT * ${matchingRowsSql}`).all(
           topic,
           id,
           countToReachBytes(sizes.map(({ size }) => Number(size)), bytes),
@@ -74,17 +74,19 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
 
     async list() {
       const { sql } = await file.current();
-      const topics = new Map<string, ScheduledState>();
-      const page = sql("SELECT topic, id, at FROM later WHERE (topic, id)>(?, ?) ORDER BY topic, id LIMIT ?");
-      for (let after = ["", ""];; await file.nextTick()) {
-        const rows = file.try(() => page.all(...after, COUNT_PAGE_SIZE / 10));
-        if (rows.length === 0) return [...topics.values()];
+      const statesByTopic = new Map<string, ScheduledState>();
+      const pageStatement = sql(
+        "SELECT topic, id, at FROM later WHERE (topic, id)>(?, ?) ORDER BY topic, id LIMIT ?",
+      );
+      for (let afterTopicAndId = ["", ""];; await file.nextTick()) {
+        const rows = file.try(() => pageStatement.all(...afterTopicAndId, COUNT_PAGE_SIZE / 10));
+        if (rows.length === 0) return [...statesByTopic.values()];
         for (const row of rows) {
           const topic = String(row.topic);
-          const { count = 0, next = Infinity } = topics.get(topic) ?? {};
-          topics.set(topic, { topic, count: count + 1, next: Math.min(next, Number(row.at)) });
+          const { count = 0, next = Infinity } = statesByTopic.get(topic) ?? {};
+          statesByTopic.set(topic, { topic, count: count + 1, next: Math.min(next, Number(row.at)) });
         }
-        after = [String(rows.at(-1)!.topic), String(rows.at(-1)!.id)];
+        afterTopicAndId = [String(rows.at(-1)!.topic), String(rows.at(-1)!.id)];
       }
     },
   };

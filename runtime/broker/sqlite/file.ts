@@ -74,8 +74,8 @@ export class EventsFile implements AsyncDisposable {
   readonly changes: ChangeNotifier;
   readonly #options: EventsFileOptions;
   readonly #mayDeleteQueues: () => boolean;
-  #opening: Promise<OpenFile> | undefined;
-  #opened: OpenFile | undefined;
+  #pendingOpen: Promise<OpenFile> | undefined;
+  #openedFile: OpenFile | undefined;
   #database: SqlDatabase | undefined;
   #path: string | undefined;
   #watcher: Disposable | undefined;
@@ -107,7 +107,7 @@ export class EventsFile implements AsyncDisposable {
 
   /** The file, if it is open. */
   get opened(): OpenFile | undefined {
-    return this.#opened;
+    return this.#openedFile;
   }
 
   /**
@@ -115,8 +115,8 @@ export class EventsFile implements AsyncDisposable {
    * and drops the old file, so that the next call of {@link open} opens the new file.
    */
   isCurrent(open: OpenFile): boolean {
-    if (this.#opened === open && this.#database!.replaced()) this.#dropReplacedFile(open);
-    return this.#opened === open;
+    if (this.#openedFile === open && this.#database!.replaced()) this.#dropReplacedFile(open);
+    return this.#openedFile === open;
   }
 
   /**
@@ -125,52 +125,54 @@ export class EventsFile implements AsyncDisposable {
    * @throws {MuonError} If the file cannot be opened. The message says why.
    */
   open(): Promise<OpenFile> {
-    return this.#opening ??= this.#open().catch((error) => {
-      this.#opening = undefined;
+    return this.#pendingOpen ??= this.#open().catch((error) => {
+      this.#pendingOpen = undefined;
       throw fileError(error, this.#path ?? "events.db");
     });
   }
 
   /** Returns the open file. If the file was deleted or replaced, opens the file that is now at the path. */
   async current(): Promise<OpenFile> {
-    const open = await this.open();
-    return this.isCurrent(open) ? open : await this.open();
+    const openedFile = await this.open();
+    return this.isCurrent(openedFile) ? openedFile : await this.open();
   }
 
   /** Runs `work` in a transaction, and resolves when the transaction has been flushed to disk. */
   writeDurably<T>(
-    work: (open: OpenFile) => T,
+    work: (openedFile: OpenFile) => T,
     options: { readonly signal?: AbortSignal | undefined; readonly topic?: string } = {},
   ): Promise<T> {
     const { signal, topic } = options;
-    const open = this.#opened;
-    if (open === undefined) return this.open().then(() => this.writeDurably(work, options));
-    if (topic !== undefined) this.retain(open, topic, "publisher");
-    return open.writer.write(() => work(open), { durable: true, signal, notify: true }).catch((error) => {
-      // If the file was deleted or replaced, repeat the write in the new file.
-      if (signal?.aborted || this.#isClosed || this.isCurrent(open)) throw error;
-      return this.writeDurably(work, options);
-    });
+    const openedFile = this.#openedFile;
+    if (openedFile === undefined) return this.open().then(() => this.writeDurably(work, options));
+    if (topic !== undefined) this.retain(openedFile, topic, "publisher");
+    return openedFile.writer.write(() => work(openedFile), { durable: true, signal, notify: true }).catch(
+      (error) => {
+        // If the file was deleted or replaced, repeat the write in the new file.
+        if (signal?.aborted || this.#isClosed || this.isCurrent(openedFile)) throw error;
+        return this.writeDurably(work, options);
+      },
+    );
   }
 
   /** Stores the retention of a topic in the next transaction. This is done only once per topic and role. */
   retain({ writer, history }: OpenFile, topic: string, role: TopicRole): void {
     const { retention: configuredRetention, log } = this.#options;
-    const retained = this.#topicsWithRetention[role];
-    if (retained.has(topic)) return;
-    retained.add(topic);
+    const topicsWithRetention = this.#topicsWithRetention[role];
+    if (topicsWithRetention.has(topic)) return;
+    topicsWithRetention.add(topic);
     this.#options.onUse?.();
     writer.write(() => {
-      const stored = history.retention(topic);
-      const next = nextRetention(stored, {
+      const storedRetention = history.retention(topic);
+      const newRetention = nextRetention(storedRetention, {
         topic,
         role,
         own: configuredRetention,
         usual: DISK_RETENTION,
         log,
       });
-      if (next !== stored) history.retain(topic, next);
-    }).catch(() => retained.delete(topic));
+      if (newRetention !== storedRetention) history.retain(topic, newRetention);
+    }).catch(() => topicsWithRetention.delete(topic));
   }
 
   /** Resolves after a tick of the event loop. */
@@ -186,7 +188,7 @@ export class EventsFile implements AsyncDisposable {
   /** Repairs the file if necessary, and then runs `read`. SQLite errors are converted to errors that users understand. */
   try<T>(read: () => T): T {
     try {
-      this.#opened?.repairs.runUnlessLocked();
+      this.#openedFile?.repairs.runUnlessLocked();
       return read();
     } catch (error) {
       throw fileError(error, this.#path ?? "events.db");
@@ -208,8 +210,8 @@ export class EventsFile implements AsyncDisposable {
     const database = this.#database!;
     this.#sweepTimer?.cancel();
     this.#watcher?.[Symbol.dispose]();
-    this.#opened =
-      this.#opening =
+    this.#openedFile =
+      this.#pendingOpen =
       this.#database =
       this.#watcher =
         undefined;
@@ -221,13 +223,13 @@ export class EventsFile implements AsyncDisposable {
     this.#isClosed = true;
     this.#sweepTimer?.cancel();
     this.changes.close();
-    const opened = await this.#opening?.catch((): undefined => undefined);
-    await opened?.writer.idle();
+    const openedFile = await this.#pendingOpen?.catch((): undefined => undefined);
+    await openedFile?.writer.idle();
     this.#watcher?.[Symbol.dispose]();
     this.#database?.close();
     // Reset the state, because dead letters can still be read after disposal, which opens the file again.
-    this.#opened =
-      this.#opening =
+    this.#openedFile =
+      this.#pendingOpen =
       this.#database =
       this.#watcher =
         undefined;
@@ -273,7 +275,7 @@ export class EventsFile implements AsyncDisposable {
       this.#database = database;
       this.#scheduleSweep(SWEEP_INTERVAL / 10 * random.next());
       for (const topics of Object.values(this.#topicsWithRetention)) topics.clear();
-      return this.#opened = {
+      return this.#openedFile = {
         store,
         writer,
         history: new EventHistory(sql),
@@ -294,22 +296,22 @@ export class EventsFile implements AsyncDisposable {
 
   async #sweepStep(sweep: Sweep | undefined): Promise<void> {
     const { system: { clock, random }, log } = this.#options;
-    const opened = this.#opened!;
-    if (!this.isCurrent(opened)) return;
+    const openedFile = this.#openedFile!;
+    if (!this.isCurrent(openedFile)) return;
     const { deleting, shrinking } = sweep ??= {
-      deleting: opened.history.sweep(clock.wall(), log, this.#mayDeleteQueues()),
+      deleting: openedFile.history.sweep(clock.wall(), log, this.#mayDeleteQueues()),
       shrinking: shrinkDatabaseFile(this.#database!),
     };
     let hasMoreSteps = false;
     try {
-      hasMoreSteps = !(await opened.writer.write(() =>
+      hasMoreSteps = !(await openedFile.writer.write(() =>
         deleting.next().done
       ) && (this.#isClosed || shrinking.next().done));
     } catch (error) {
       // Ignore a lock error: another process is writing, and the next sweep shrinks the file.
       if (sqlFailure(error) !== "locked") log.warn("old events not deleted", { path: this.#path, error });
     }
-    if (this.#opened !== opened) return;
+    if (this.#openedFile !== openedFile) return;
     if (hasMoreSteps) this.#scheduleSweep(SWEEP_STEP_PAUSE, sweep);
     else this.#scheduleSweep(SWEEP_INTERVAL * (1 + random.next()) / 2);
   }

@@ -61,15 +61,19 @@ export class EventHistory {
    */
   start(topic: string, from: ReadFrom): number {
     if (from === "new") return this.head;
-    const deleted = this.#lastDeleted(topic);
-    if (from === "first") return deleted.position;
+    const lastDeleted = this.#lastDeleted(topic);
+    if (from === "first") return lastDeleted.position;
     if ("after" in from) {
-      const after = Number(from.after);
-      if (after < deleted.position) throw this.#eventsDeletedError(topic, `after position ${after}`);
-      return after;
+      const afterPosition = Number(from.after);
+      if (afterPosition < lastDeleted.position) {
+        throw this.#eventsDeletedError(topic, `after position ${afterPosition}`);
+      }
+      return afterPosition;
     }
     const time = Number(from.time);
-    if (time <= deleted.time) throw this.#eventsDeletedError(topic, `since ${new Date(time).toISOString()}`);
+    if (time <= lastDeleted.time) {
+      throw this.#eventsDeletedError(topic, `since ${new Date(time).toISOString()}`);
+    }
     return this.#positionAt(topic, time);
   }
 
@@ -82,19 +86,19 @@ export class EventHistory {
     let [low, high] = [this.#lastDeleted(topic).position, this.head];
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      const next = this.#nextEvent(topic, middle);
-      if (next === undefined || Number(next.time) >= time) high = middle;
-      else low = Number(next.position);
+      const nextEvent = this.#nextEvent(topic, middle);
+      if (nextEvent === undefined || Number(nextEvent.time) >= time) high = middle;
+      else low = Number(nextEvent.position);
     }
     return low;
   }
 
   /** Returns the time of a topic's last event up to a position, in ms since the epoch; 0 if there is none. */
   timeUpTo(topic: string, position: number): number {
-    const last = this.#sql(
+    const lastEvent = this.#sql(
       "SELECT time FROM event WHERE topic=? AND position<=? ORDER BY position DESC LIMIT 1",
     );
-    return Number(last.get(topic, position)?.time ?? 0);
+    return Number(lastEvent.get(topic, position)?.time ?? 0);
   }
 
   /**
@@ -152,42 +156,44 @@ export class EventHistory {
       "DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)",
     );
     while (deleteOldDeadLetters.run(now - ABANDONED_TTL, STEP_LIMITS.rows).changes > 0) yield;
-    for (const { name } of sql("SELECT name FROM topic").all()) yield* this.#expire(String(name), now);
+    for (const { name } of sql("SELECT name FROM topic").all()) {
+      yield* this.#deleteExpiredEvents(String(name), now);
+    }
   }
 
   /**
    * Deletes the expired events of a topic, except events that a queue still has to handle, and events that a dead
    * letter refers to.
    */
-  *#expire(topic: string, now: number): Generator<void, void> {
+  *#deleteExpiredEvents(topic: string, now: number): Generator<void, void> {
     const sql = this.#sql;
-    for (let after = 0;; yield) {
+    for (let afterPosition = 0;; yield) {
       const cutoffTime = now - this.#retentionOf(topic);
       const slowestQueuePosition =
         sql("SELECT min(next) AS next FROM queue WHERE topic=?").get(topic)!.next ?? this.head;
       for (let rows = 0, bytes = 0; rows < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes; rows++) {
-        const next = this.#nextEvent(topic, after);
+        const nextEvent = this.#nextEvent(topic, afterPosition);
         if (
-          next === undefined || Number(next.time) > cutoffTime ||
-          Number(next.position) > Number(slowestQueuePosition)
+          nextEvent === undefined || Number(nextEvent.time) > cutoffTime ||
+          Number(nextEvent.position) > Number(slowestQueuePosition)
         ) return;
-        after = Number(next.position);
-        bytes += Number(next.bytes);
+        afterPosition = Number(nextEvent.position);
+        bytes += Number(nextEvent.bytes);
         const { changes } = sql(`DELETE FROM event WHERE position=? AND
           NOT EXISTS(SELECT 1 FROM dead WHERE position=?) AND
           NOT EXISTS(SELECT 1 FROM queue q JOIN work w ON w.queue=q.id WHERE q.topic=? AND w.position=?)`)
-          .run(after, after, topic, after);
+          .run(afterPosition, afterPosition, topic, afterPosition);
         if (changes === 0) continue;
         sql(`INSERT INTO deleted(topic, position, time) VALUES(?, ?, ?) ON CONFLICT DO
           UPDATE SET position=excluded.position, time=excluded.time WHERE excluded.position>position`)
-          .run(topic, after, next.time!);
+          .run(topic, afterPosition, nextEvent.time!);
       }
     }
   }
 
   #retentionOf(topic: string): number {
-    const stored = this.retention(topic) ?? UNSET_RETENTION;
-    return stored === UNSET_RETENTION ? DISK_RETENTION : stored;
+    const storedRetention = this.retention(topic) ?? UNSET_RETENTION;
+    return storedRetention === UNSET_RETENTION ? DISK_RETENTION : storedRetention;
   }
 
   #nextEvent(topic: string, after: number): ReturnType<ReturnType<StatementCache>["get"]> {
@@ -202,7 +208,10 @@ export class EventHistory {
   }
 
   #eventsDeletedError(topic: string, requestedStart: string): MuonError {
-    const oldest = this.#nextEvent(topic, 0)?.position?.toString();
-    return eventsDeletedError(topic, requestedStart, { retention: this.#retentionOf(topic), oldest });
+    const oldestPosition = this.#nextEvent(topic, 0)?.position?.toString();
+    return eventsDeletedError(topic, requestedStart, {
+      retention: this.#retentionOf(topic),
+      oldest: oldestPosition,
+    });
   }
 }

@@ -39,12 +39,12 @@ export async function subscribeInEventsFile(
 ): Promise<Member<Reservation>> {
   const { topic, queue, lease, log, system: { clock, random } } = options;
   const retryShare = new RetryShare();
-  let open: OpenFile;
+  let joinedFile: OpenFile;
   let consumer: SqliteConsumerRef;
   let reservations: Reservations;
   /** The last known read progress of the queue. */
   let progress: ReaderProgress;
-  let joining: Promise<void> | undefined;
+  let pendingJoin: Promise<void> | undefined;
   let renewedAt = clock.now();
   /** While draining, events after this position are not taken. */
   let lastPositionToTake = Infinity;
@@ -65,21 +65,21 @@ export async function subscribeInEventsFile(
     consumer = await openedFile.writer.write(() =>
       openedFile.store.join({ id, topic, queue, start, lease }, clock.wall())
     );
-    open = openedFile;
+    joinedFile = openedFile;
     progress = { position: start, time: clock.wall() };
-    reservations = new Reservations({ file, open, place: consumer, clock });
+    reservations = new Reservations({ file, open: joinedFile, place: consumer, clock });
   }
 
   function rejoin(): Promise<void> {
-    return joining ??= join((history) => {
+    return pendingJoin ??= join((history) => {
       // In a new file, start from the first event, because all its events were published after the subscription began.
-      if (history !== open.history) return history.start(topic, "first");
+      if (history !== joinedFile.history) return history.start(topic, "first");
       log.error("the events file has lost a queue, which is created again: events may be missing", {
         topic,
         queue,
       });
       return history.resume(topic, progress);
-    }).finally(() => joining = undefined);
+    }).finally(() => pendingJoin = undefined);
   }
 
   await join((history) => history.start(topic, options.from));
@@ -87,9 +87,9 @@ export async function subscribeInEventsFile(
     lease,
 
     async take(count, signal) {
-      if (!file.isCurrent(open)) await rejoin();
+      if (!file.isCurrent(joinedFile)) await rejoin();
       const seenChangeCount = file.changes.count;
-      const { store, writer } = open;
+      const { store, writer } = joinedFile;
       const status = file.try(() => store.look(consumer, clock.wall()));
       if (status.next === undefined) {
         await rejoin();
@@ -124,23 +124,26 @@ export async function subscribeInEventsFile(
     async renew(held) {
       const now = clock.now();
       if (held.length === 0 && now - renewedAt < SQLITE_CONSUMER_TTL / 3) return;
-      if (!file.isCurrent(open)) await rejoin();
-      const positions = held.filter((reservation) => reservation.reservations.open === open).map((
+      if (!file.isCurrent(joinedFile)) await rejoin();
+      const positions = held.filter((reservation) => reservation.reservations.open === joinedFile).map((
         { claim },
       ) => claim.position);
-      const work = (): boolean => open.store.renew(consumer, { now: clock.wall(), lease, positions });
+      const renewInStore = (): boolean =>
+        joinedFile.store.renew(consumer, { now: clock.wall(), lease, positions });
       // Rejoin if the queue no longer exists. A queue is deleted if its process has been suspended for days.
-      if (!await open.writer.write(work, { urgent: true })) await rejoin();
+      if (!await joinedFile.writer.write(renewInStore, { urgent: true })) await rejoin();
       renewedAt = now;
     },
 
     async retire() {
-      lastPositionToTake = await open.writer.write(() => open.store.retire(consumer));
+      lastPositionToTake = await joinedFile.writer.write(() => joinedFile.store.retire(consumer));
       file.changes.wake();
     },
 
     async leave() {
-      if (file.opened === open) return await open.writer.write(() => open.store.leave(consumer));
+      if (file.opened === joinedFile) {
+        return await joinedFile.writer.write(() => joinedFile.store.leave(consumer));
+      }
     },
   };
 }

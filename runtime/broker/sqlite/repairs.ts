@@ -87,16 +87,16 @@ export class Repairs {
     const { database, sql, path, log } = this.#options;
     const { drawn: lastAssigned, kept: lastStored, passed: lastReferenced } = sql(POSITIONS_QUERY)
       .get() as Record<"drawn" | "kept" | "passed", number>;
-    const highest = Math.max(lastAssigned, lastStored, lastReferenced);
-    if (highest > lastStored && highest !== this.#lossLoggedUpTo) {
-      this.#lossLoggedUpTo = highest;
+    const highestPosition = Math.max(lastAssigned, lastStored, lastReferenced);
+    if (highestPosition > lastStored && highestPosition !== this.#lossLoggedUpTo) {
+      this.#lossLoggedUpTo = highestPosition;
       log.error("events were removed from the events file: those that were not handled are lost", { path });
     }
-    if (highest === lastAssigned) return false;
+    if (highestPosition === lastAssigned) return false;
     writeAtomically(database, () => {
-      sql("DELETE FROM sqlite_sequence WHERE name='event' AND seq<?").run(highest);
+      sql("DELETE FROM sqlite_sequence WHERE name='event' AND seq<?").run(highestPosition);
       sql(`INSERT INTO sqlite_sequence SELECT 'event', CAST(? AS INTEGER)
-        WHERE NOT EXISTS(SELECT 1 FROM sqlite_sequence WHERE name='event')`).run(highest);
+        WHERE NOT EXISTS(SELECT 1 FROM sqlite_sequence WHERE name='event')`).run(highestPosition);
     });
     return true;
   }

@@ -58,11 +58,11 @@ export class Reservations {
       const closeBatch = (): void => {
         if (this.#pendingAcks?.positions === positions) this.#pendingAcks = undefined;
       };
-      const written = this.write((store, consumer) => {
+      const pendingWrite = this.write((store, consumer) => {
         closeBatch();
         store.allDone(consumer, positions);
       });
-      this.#pendingAcks = { positions, written: written.finally(closeBatch) };
+      this.#pendingAcks = { positions, written: pendingWrite.finally(closeBatch) };
     }
     this.#pendingAcks.positions.push(position);
     return this.#pendingAcks.written;

@@ -86,10 +86,10 @@ export function prepareTables(database: SqlDatabase, path: string): void {
 
 /** Returns a function that prepares statements for a database, and caches them. */
 export function statementsOf(database: SqlDatabase): StatementCache {
-  const prepared = new Map<string, SqlStatement>();
+  const statementsBySql = new Map<string, SqlStatement>();
   return (text) => {
-    let statement = prepared.get(text);
-    if (statement === undefined) prepared.set(text, statement = database.prepare(text));
+    let statement = statementsBySql.get(text);
+    if (statement === undefined) statementsBySql.set(text, statement = database.prepare(text));
     return statement;
   };
 }

@@ -18,17 +18,17 @@ const MAX_VACUUM_BYTES = 16_777_216;
 
 /** Shrinks the file in steps. Call this function outside of transactions. It throws if another process is writing. */
 export function* shrinkDatabaseFile(database: SqlDatabase): Generator<void, void> {
-  const pragma = (name: string): number => Number(database.prepare(`PRAGMA ${name}`).get()![name]);
-  const bytes = (pages: number): number => pages * pragma("page_size");
-  if (bytes(pragma("freelist_count")) <= MAX_SPARE_BYTES) return;
-  if (pragma("auto_vacuum") === 0) {
-    if (bytes(pragma("page_count") - pragma("freelist_count")) > MAX_VACUUM_BYTES) return;
+  const readPragma = (name: string): number => Number(database.prepare(`PRAGMA ${name}`).get()![name]);
+  const bytes = (pages: number): number => pages * readPragma("page_size");
+  if (bytes(readPragma("freelist_count")) <= MAX_SPARE_BYTES) return;
+  if (readPragma("auto_vacuum") === 0) {
+    if (bytes(readPragma("page_count") - readPragma("freelist_count")) > MAX_VACUUM_BYTES) return;
     database.exec("PRAGMA auto_vacuum=INCREMENTAL; VACUUM");
   }
   for (
-    let previousFree = Infinity, free;
-    (free = pragma("freelist_count")) > 0 && free < previousFree;
-    previousFree = free
+    let previousFree = Infinity, freePageCount;
+    (freePageCount = readPragma("freelist_count")) > 0 && freePageCount < previousFree;
+    previousFree = freePageCount
   ) {
     database.prepare(`PRAGMA incremental_vacuum(${PAGES_PER_STEP})`).all();
     yield;

@@ -87,7 +87,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     if (hasDefaultFile()) unsharedFilesOf(broker)?.use("broker");
   };
   const file = new EventsFile({ system, path, log, retention, onUse });
-  const letters = new SqliteDeadLetters(file, clock);
+  const deadLetters = new SqliteDeadLetters(file, clock);
   const broker = createBroker({
     name: "sqlite",
     can: BROKER_ABILITIES.sqlite!,
@@ -95,13 +95,13 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     get address(): string {
       return system.platform.files!.absolute?.(file.path) ?? file.path;
     },
-    letters,
+    letters: deadLetters,
     schedule: sqliteSchedule(file, clock),
     publish: (topic, message, { signal }) =>
       file.writeDurably(({ store }) => store.append(topic, message, clock.wall()), { signal, topic }),
     async publishAll(messages, { signal }) {
-      const open = await file.open();
-      for (const { topic } of messages) file.retain(open, topic, "publisher");
+      const openedFile = await file.open();
+      for (const { topic } of messages) file.retain(openedFile, topic, "publisher");
       return await file.writeDurably(
         ({ store }) => messages.map(({ topic, message }) => store.append(topic, message, clock.wall())),
         { signal },
@@ -115,19 +115,19 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
 
     async *read(topic, { from = "first", follow = false, signal }) {
       checkSequencePosition(from, "sqlite");
-      const open = await file.open();
+      const openedFile = await file.open();
       if (follow) file.listen();
-      let progress = { position: file.try(() => open.history.start(topic, from)), time: Infinity };
+      let progress = { position: file.try(() => openedFile.history.start(topic, from)), time: Infinity };
       while (!signal.aborted) {
         const seenChangeCount = file.changes.count;
-        if (!file.isCurrent(open)) throw file.replacedError();
-        const after = file.try(() => open.history.resume(topic, progress));
-        const messages = file.try(() => open.history.read(topic, after));
+        if (!file.isCurrent(openedFile)) throw file.replacedError();
+        const afterPosition = file.try(() => openedFile.history.resume(topic, progress));
+        const messages = file.try(() => openedFile.history.read(topic, afterPosition));
         if (messages.length === 0 && !follow) return;
-        const position = Number(messages.at(-1)?.position ?? after);
+        const position = Number(messages.at(-1)?.position ?? afterPosition);
         progress = {
           position,
-          time: messages.at(-1)?.time ?? file.try(() => open.history.timeUpTo(topic, position)),
+          time: messages.at(-1)?.time ?? file.try(() => openedFile.history.timeUpTo(topic, position)),
         };
         yield* messages;
         await (messages.length > 0 ? file.nextTick() : file.changes.after(seenChangeCount, { signal }));
@@ -139,7 +139,7 @@ function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => bool
     deleteQueue: (topic, queue) => file.writeDurably(({ store }) => store.deleteQueue(topic, queue)),
 
     async [Symbol.asyncDispose]() {
-      if (broker.deadLetters.total > 0) letters.cacheBeforeClose();
+      if (broker.deadLetters.total > 0) deadLetters.cacheBeforeClose();
       await file[Symbol.asyncDispose]();
     },
   }, { system, log, retry, limits: { maxMessage } }) as SqliteBroker;

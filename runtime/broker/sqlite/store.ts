@@ -192,13 +192,13 @@ export class EventStore {
     readonly yield: boolean;
   } {
     const row = this.#statements.look.get(queue, topic, queue, now, queue);
-    const due = Number(row?.due ?? Infinity);
-    const ready = due <= now || row?.more === 1;
+    const dueAt = Number(row?.due ?? Infinity);
+    const isReady = dueAt <= now || row?.more === 1;
     return {
-      ready,
-      due,
+      ready: isReady,
+      due: dueAt,
       next: row && Number(row.next),
-      yield: ready && row?.last === id && Number(row.members) > 1,
+      yield: isReady && row?.last === id && Number(row.members) > 1,
     };
   }
 
@@ -210,16 +210,18 @@ export class EventStore {
     const takeDue = (from: number, to: number, count: number): Claim[] =>
       count > 0 ? this.#takeDue(consumer, { ...options, count, from, to }) : [];
     const maxRetries = share.retrySlotsOf(count);
-    const retries = takeDue(0, now, maxRetries);
-    const unblocked = takeDue(-UNBLOCKED_OFFSET, -1, count - retries.length);
-    const freeSlots = count - retries.length - unblocked.length;
+    const retryClaims = takeDue(0, now, maxRetries);
+    const unblockedClaims = takeDue(-UNBLOCKED_OFFSET, -1, count - retryClaims.length);
+    const freeSlots = count - retryClaims.length - unblockedClaims.length;
     const { claims: unread, next, more } = this.#takeUnread(consumer, Number(queueRow.next), {
       ...options,
       count: freeSlots,
     });
-    const furtherRetries = retries.length === maxRetries ? takeDue(0, now, freeSlots - unread.length) : [];
-    const claims = [...retries, ...unblocked, ...unread, ...furtherRetries];
-    share.record(retries.length + furtherRetries.length, claims.length);
+    const furtherRetries = retryClaims.length === maxRetries
+      ? takeDue(0, now, freeSlots - unread.length)
+      : [];
+    const claims = [...retryClaims, ...unblockedClaims, ...unread, ...furtherRetries];
+    share.record(retryClaims.length + furtherRetries.length, claims.length);
     if (claims.length > 0 || next !== queueRow.next) {
       this.#statements.advance.run(next, consumer.id, consumer.queue);
     }
@@ -235,11 +237,11 @@ export class EventStore {
     const sql = this.#statements;
     const claims: Claim[] = [];
     for (const { position, attempt, owner } of sql.due.all(queue, from, to, count)) {
-      const interrupted = owner !== 0;
-      sql.claim.run(now + lease, id, interrupted ? 0 : 1, queue, position!);
+      const wasInterrupted = owner !== 0;
+      sql.claim.run(now + lease, id, wasInterrupted ? 0 : 1, queue, position!);
       const event = sql.event.get(position!);
       if (event === undefined) this.done(consumer, Number(position), now);
-      else claims.push(claimOf(event, Number(attempt) + 1, interrupted));
+      else claims.push(claimOf(event, Number(attempt) + 1, wasInterrupted));
     }
     return claims;
   }
@@ -252,34 +254,34 @@ export class EventStore {
   ): TakeResult & { readonly next: number } {
     const sql = this.#statements;
     const claims: Claim[] = [];
-    let next = start;
-    let more = true;
+    let nextPosition = start;
+    let hasMore = true;
     for (
-      let scanned = 0, bytes = 0;
-      more && claims.length < count && scanned < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes;
+      let scannedCount = 0, bytes = 0;
+      hasMore && claims.length < count && scannedCount < STEP_LIMITS.rows && bytes < STEP_LIMITS.bytes;
     ) {
-      const rows = sql.after.all(topic, next, count - claims.length).filter(({ position }) =>
+      const rows = sql.after.all(topic, nextPosition, count - claims.length).filter(({ position }) =>
         Number(position) <= last
       );
-      const after = next;
+      const afterPosition = nextPosition;
       for (const row of rows) {
-        next = Number(row.position);
+        nextPosition = Number(row.position);
         bytes += (row.body as Uint8Array).length;
         const { key } = row;
-        const isBlockedByKey = key !== null && sql.earlier.get(queue, key!, next) !== undefined;
-        if (isBlockedByKey) sql.addWork.run(queue, next, key!, null, 0, 0);
+        const isBlockedByKey = key !== null && sql.earlier.get(queue, key!, nextPosition) !== undefined;
+        if (isBlockedByKey) sql.addWork.run(queue, nextPosition, key!, null, 0, 0);
         else {
-          if (key !== null) sql.addWork.run(queue, next, key!, now + lease, 1, id);
+          if (key !== null) sql.addWork.run(queue, nextPosition, key!, now + lease, 1, id);
           claims.push(claimOf(row, 1, false));
         }
       }
       if (rows.some(({ key }) => key === null)) {
-        sql.addPlainWork.run(queue, now + lease, id, topic, after, next);
+        sql.addPlainWork.run(queue, now + lease, id, topic, afterPosition, nextPosition);
       }
-      scanned += rows.length;
-      more = rows.length > 0;
+      scannedCount += rows.length;
+      hasMore = rows.length > 0;
     }
-    return { claims, next, more };
+    return { claims, next: nextPosition, more: hasMore };
   }
 
   /** Counts the current delivery as an attempt, for an event whose previous delivery was interrupted. */

@@ -15,7 +15,7 @@ const MAX_WRITES_PER_TRANSACTION = 1_024;
 /** Maximum wait for another process that is writing, in ms. */
 const LOCK_TIMEOUT = 5_000;
 
-interface Write {
+interface QueuedWrite {
   readonly work: () => unknown;
   readonly signal: WriteOptions["signal"];
   readonly durable: boolean;
@@ -75,9 +75,9 @@ export interface SqliteWriterOptions {
 /** Collects writes, commits them together, and waits for the disk once for all of them. */
 export class SqliteWriter {
   readonly #options: SqliteWriterOptions;
-  readonly #begin;
-  readonly #commit;
-  #waiting: Write[] = [];
+  readonly #beginStatement;
+  readonly #commitStatement;
+  #waitingWrites: QueuedWrite[] = [];
   #isFlushScheduled = false;
   /**
    * When the last transaction began. The lock timeout restarts at this time, because waiting behind other writes of
@@ -85,13 +85,13 @@ export class SqliteWriter {
    */
   #lastTransactionAt = -Infinity;
   /** The disk sync that is in progress, and the sync that is queued after it. */
-  #syncing: Promise<void> | undefined;
+  #currentSync: Promise<void> | undefined;
   #nextSync: Promise<void> | undefined;
 
   constructor(options: SqliteWriterOptions) {
     this.#options = options;
-    this.#begin = options.database.prepare("BEGIN IMMEDIATE");
-    this.#commit = options.database.prepare("COMMIT");
+    this.#beginStatement = options.database.prepare("BEGIN IMMEDIATE");
+    this.#commitStatement = options.database.prepare("COMMIT");
   }
 
   /**
@@ -101,31 +101,31 @@ export class SqliteWriter {
    */
   write<T>(work: () => T, options: WriteOptions = {}): Promise<T> {
     const { signal, durable = false, notify = false, urgent = false } = options;
-    const until = this.#options.system.clock.now() + LOCK_TIMEOUT;
+    const lockDeadline = this.#options.system.clock.now() + LOCK_TIMEOUT;
     return new Promise<T>((resolve, reject) => {
-      this.#waiting.push({
+      this.#waitingWrites.push({
         work,
         signal,
         durable,
         notify,
-        until,
-        resolve: resolve as Write["resolve"],
+        until: lockDeadline,
+        resolve: resolve as QueuedWrite["resolve"],
         reject,
       });
       if (urgent) this.#flush();
-      else this.#schedule();
+      else this.#scheduleFlush();
     });
   }
 
   /** Resolves when no write is pending. */
   async idle(): Promise<void> {
-    while (this.#waiting.length > 0 || (this.#syncing ?? this.#nextSync) !== undefined) {
-      await (this.#syncing ?? this.#nextSync ??
+    while (this.#waitingWrites.length > 0 || (this.#currentSync ?? this.#nextSync) !== undefined) {
+      await (this.#currentSync ?? this.#nextSync ??
         new Promise<void>((resolve) => this.#options.system.platform.endOfTurn(resolve)));
     }
   }
 
-  #schedule(): void {
+  #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     this.#options.system.platform.endOfTurn(() => this.#flush());
@@ -134,74 +134,74 @@ export class SqliteWriter {
   #flush(): void {
     const { database, path, kind, system: { clock, random } } = this.#options;
     this.#isFlushScheduled = false;
-    if (this.#waiting.some(({ signal }) => signal?.aborted)) {
-      for (const { signal, reject } of this.#waiting) if (signal?.aborted) reject(signal.reason);
-      this.#waiting = this.#waiting.filter(({ signal }) => !signal?.aborted);
+    if (this.#waitingWrites.some(({ signal }) => signal?.aborted)) {
+      for (const { signal, reject } of this.#waitingWrites) if (signal?.aborted) reject(signal.reason);
+      this.#waitingWrites = this.#waitingWrites.filter(({ signal }) => !signal?.aborted);
     }
-    if (this.#waiting.length === 0) return;
+    if (this.#waitingWrites.length === 0) return;
     try {
-      this.#begin.run();
+      this.#beginStatement.run();
     } catch (error) {
-      if (sqlFailure(error) !== "locked") return this.#fail(this.#waiting.splice(0), error);
+      if (sqlFailure(error) !== "locked") return this.#failWrites(this.#waitingWrites.splice(0), error);
       const now = clock.now();
-      const hasTimedOut = ({ until }: Write): boolean =>
+      const hasTimedOut = ({ until }: QueuedWrite): boolean =>
         Math.max(until, this.#lastTransactionAt + LOCK_TIMEOUT) <= now;
-      const timedOutWrites = this.#waiting.filter(hasTimedOut);
-      this.#waiting = this.#waiting.filter((write) => !hasTimedOut(write));
-      this.#fail(timedOutWrites, error);
+      const timedOutWrites = this.#waitingWrites.filter(hasTimedOut);
+      this.#waitingWrites = this.#waitingWrites.filter((write) => !hasTimedOut(write));
+      this.#failWrites(timedOutWrites, error);
       // Try again after a few ms: another process is writing, which does not take long.
       this.#isFlushScheduled = true;
       clock.after(1 + 4 * random.next(), () => this.#flush(), { background: false });
       return;
     }
     this.#lastTransactionAt = clock.now();
-    const batch = this.#waiting.splice(0, MAX_WRITES_PER_TRANSACTION);
+    const batch = this.#waitingWrites.splice(0, MAX_WRITES_PER_TRANSACTION);
     const results: unknown[] = [];
     try {
       this.#options.began();
       for (const { work } of batch) results.push(work());
-      this.#commit.run();
+      this.#commitStatement.run();
     } catch (error) {
       try {
         database.exec("ROLLBACK");
       } catch {
         // SQLite has already rolled back, for example because the disk is full.
       }
-      this.#fail(batch, error);
-      if (this.#waiting.length > 0) this.#schedule();
+      this.#failWrites(batch, error);
+      if (this.#waitingWrites.length > 0) this.#scheduleFlush();
       return;
     }
-    if (this.#waiting.length > 0) this.#schedule();
+    if (this.#waitingWrites.length > 0) this.#scheduleFlush();
     if (batch.some(({ notify }) => notify)) this.#options.committed();
-    const settle = (durably: boolean) => {
+    const resolveWrites = (durably: boolean) => {
       for (let i = 0; i < batch.length; i++) if (batch[i]!.durable === durably) batch[i]!.resolve(results[i]);
     };
-    settle(false);
+    resolveWrites(false);
     if (!batch.some(({ durable }) => durable)) return;
-    const fail = (failure: MuonError) => {
+    const rejectDurableWrites = (failure: MuonError) => {
       for (const { durable, reject } of batch) if (durable) reject(failure);
     };
     this.#sync().then(
-      () => database.replaced() ? fail(replacedError(path, kind)) : settle(true),
-      (error) => fail(fileError(error, path, { notProcessed: false, kind })),
+      () => database.replaced() ? rejectDurableWrites(replacedError(path, kind)) : resolveWrites(true),
+      (error) => rejectDurableWrites(fileError(error, path, { notProcessed: false, kind })),
     );
   }
 
   /** Flushes the file to disk. All commits that happen during a flush share the next flush. */
   #sync(): Promise<void> {
-    if (this.#syncing === undefined) {
-      const syncing: Promise<void> = this.#options.database.sync().finally(() => {
-        if (this.#syncing === syncing) this.#syncing = undefined;
+    if (this.#currentSync === undefined) {
+      const currentSync: Promise<void> = this.#options.database.sync().finally(() => {
+        if (this.#currentSync === currentSync) this.#currentSync = undefined;
       });
-      return this.#syncing = syncing;
+      return this.#currentSync = currentSync;
     }
-    return this.#nextSync ??= this.#syncing.catch(() => {}).then(() => {
+    return this.#nextSync ??= this.#currentSync.catch(() => {}).then(() => {
       this.#nextSync = undefined;
       return this.#sync();
     });
   }
 
-  #fail(writes: readonly Write[], error: unknown): void {
+  #failWrites(writes: readonly QueuedWrite[], error: unknown): void {
     if (writes.length === 0) return;
     const { path, kind } = this.#options;
     const failure = fileError(error, path, { kind });

@@ -13,13 +13,13 @@ import { dateOf, NOT_PLAIN, textIn } from "./plain_reader.ts";
 /** The size of the largest bignum that is read, in bytes. The time to read a bignum grows with the square of its length. */
 export const MAX_BIGNUM_BYTES = 64;
 
-const UNSIGNED = 0;
-const NEGATIVE = 1;
-const BYTES = 2;
-const TEXT = 3;
-const ARRAY = 4;
-const MAP = 5;
-const TAG = 6;
+const MAJOR_UNSIGNED = 0;
+const MAJOR_NEGATIVE = 1;
+const MAJOR_BYTES = 2;
+const MAJOR_TEXT = 3;
+const MAJOR_ARRAY = 4;
+const MAJOR_MAP = 5;
+const MAJOR_TAG = 6;
 
 /** The typed arrays, by their tag for little-endian elements (RFC 8746 §2.1). The tag for big-endian elements is 4 less. */
 const TYPED_ARRAYS: Readonly<Record<number, TypedArrayType>> = {
@@ -83,38 +83,44 @@ export function readCbor(bytes: Uint8Array, maxDepth: number, depth = 0): unknow
 function readItem(depth: number): unknown {
   const start = offset;
   if (start >= source.length) throw truncatedError(start);
-  const initial = source[offset++]!;
-  const info = initial & 0x1f;
-  switch (initial >> 5) {
-    case UNSIGNED:
-      return info === 27 ? bigintOf(takeBytes(8, start)) : readArgument(info, start);
-    case NEGATIVE:
-      return info === 27 ? -1n - bigintOf(takeBytes(8, start)) : -1 - readArgument(info, start);
-    case BYTES:
-      return new Uint8Array(takeBytes(stringLength(info, start), start));
-    case TEXT: {
-      const length = stringLength(info, start);
+  const initialByte = source[offset++]!;
+  const additionalInfo = initialByte & 0x1f;
+  switch (initialByte >> 5) {
+    case MAJOR_UNSIGNED:
+      return additionalInfo === 27 ? bigintOf(takeBytes(8, start)) : readArgument(additionalInfo, start);
+    case MAJOR_NEGATIVE:
+      return additionalInfo === 27
+        ? -1n - bigintOf(takeBytes(8, start))
+        : -1 - readArgument(additionalInfo, start);
+    case MAJOR_BYTES:
+      return new Uint8Array(takeBytes(stringLength(additionalInfo, start), start));
+    case MAJOR_TEXT: {
+      const length = stringLength(additionalInfo, start);
       const text = textIn(source, skipBytes(length, start), length);
       if (text === NOT_PLAIN) throw malformedError("a text that is not UTF-8", start);
       return text;
     }
-    case ARRAY: {
+    case MAJOR_ARRAY: {
       checkDepth(depth, start);
       const list: unknown[] = [];
-      for (let n = readEntryCount(info, { size: 1, start }); hasMore(n, start); n--) {
+      for (
+        let remainingCount = readEntryCount(additionalInfo, { size: 1, start });
+        hasMore(remainingCount, start);
+        remainingCount--
+      ) {
         list.push(readItem(depth + 1));
       }
       return list;
     }
-    case MAP: {
+    case MAJOR_MAP: {
       checkDepth(depth, start);
-      const size = readEntryCount(info, { size: 2, start });
+      const size = readEntryCount(additionalInfo, { size: 2, start });
       return start === taggedMapOffset ? readMap(size, { start, depth }) : readObject(size, { start, depth });
     }
-    case TAG:
-      return readTagged(readArgument(info, start), { start, depth });
+    case MAJOR_TAG:
+      return readTagged(readArgument(additionalInfo, start), { start, depth });
     default:
-      return readSimpleValue(info, start);
+      return readSimpleValue(additionalInfo, start);
   }
 }
 
@@ -126,16 +132,21 @@ interface Position {
 
 function readMap(size: number, { start, depth }: Position): Map<unknown, unknown> {
   const entries = new Map<unknown, unknown>();
-  for (let n = size; hasMore(n, start); n--) entries.set(readItem(depth + 1), readItem(depth + 1));
+  for (let remainingCount = size; hasMore(remainingCount, start); remainingCount--) {
+    entries.set(readItem(depth + 1), readItem(depth + 1));
+  }
   return entries;
 }
 
 function readObject(size: number, { start, depth }: Position): Record<string, unknown> {
   const fields: Record<string, unknown> = {};
-  for (let n = size; hasMore(n, start); n--) {
+  for (let remainingCount = size; hasMore(remainingCount, start); remainingCount--) {
     const keyStart = offset;
-    const major = source[keyStart]! >> 5;
-    if (major === ARRAY || major === MAP || major === TAG || major === BYTES) {
+    const majorType = source[keyStart]! >> 5;
+    if (
+      majorType === MAJOR_ARRAY || majorType === MAJOR_MAP || majorType === MAJOR_TAG ||
+      majorType === MAJOR_BYTES
+    ) {
       throw malformedError("a map's key is neither text nor a number", keyStart);
     }
     const key = String(readItem(depth + 1));
@@ -147,52 +158,60 @@ function readObject(size: number, { start, depth }: Position): Record<string, un
 
 function readTagged(tag: number, { start, depth }: Position): unknown {
   const contentOffset = offset;
-  const major = contentOffset < source.length ? source[contentOffset]! >> 5 : -1;
+  const majorType = contentOffset < source.length ? source[contentOffset]! >> 5 : -1;
   if (tag === 259) taggedMapOffset = contentOffset;
   // A tag counts as a nesting level only if another tag follows. So a date may be nested as deeply as a text.
-  if (major === TAG) checkDepth(depth, start);
-  const value = readItem(major === TAG ? depth + 1 : depth);
+  if (majorType === MAJOR_TAG) checkDepth(depth, start);
+  const value = readItem(majorType === MAJOR_TAG ? depth + 1 : depth);
   switch (tag) {
     case 0:
-      if (major !== TEXT) throw malformedError("tag 0 is a date, and holds no text", start);
+      if (majorType !== MAJOR_TEXT) throw malformedError("tag 0 is a date, and holds no text", start);
       return new Date(value as string);
     case 1:
-      if (major !== UNSIGNED && major !== NEGATIVE && !isFloat(contentOffset)) {
+      if (majorType !== MAJOR_UNSIGNED && majorType !== MAJOR_NEGATIVE && !isFloat(contentOffset)) {
         throw malformedError("tag 1 is a date, and holds no number", start);
       }
       return dateOf(Number(value));
     case 2:
     case 3:
-      if (major !== BYTES) throw malformedError(`tag ${tag} is a bignum, and holds no bytes`, start);
+      if (majorType !== MAJOR_BYTES) {
+        throw malformedError(`tag ${tag} is a bignum, and holds no bytes`, start);
+      }
       if (offset - contentOffset > MAX_BIGNUM_BYTES + 2) {
         throw malformedError(`a bignum of more than ${MAX_BIGNUM_BYTES} bytes`, start);
       }
       return tag === 2 ? bigintOf(value as Uint8Array) : -1n - bigintOf(value as Uint8Array);
     case 258:
-      if (major !== ARRAY) throw malformedError("tag 258 is a set, and holds no array", start);
+      if (majorType !== MAJOR_ARRAY) throw malformedError("tag 258 is a set, and holds no array", start);
       return new Set(value as unknown[]);
     case 259:
-      if (major !== MAP) throw malformedError("tag 259 is a map, and holds none", start);
+      if (majorType !== MAJOR_MAP) throw malformedError("tag 259 is a map, and holds none", start);
       return value;
     case 55799:
       return value;
     default:
-      return toTypedArray(tag, major === BYTES ? value as Uint8Array<ArrayBuffer> : undefined, start);
+      return toTypedArray(
+        tag,
+        majorType === MAJOR_BYTES ? value as Uint8Array<ArrayBuffer> : undefined,
+        start,
+      );
   }
 }
 
 /** @param bytes The array's content. The array uses these bytes as its memory, without a copy. */
 function toTypedArray(tag: number, bytes: Uint8Array<ArrayBuffer> | undefined, start: number): unknown {
   const littleEndian = TYPED_ARRAYS[tag];
-  const Type = littleEndian ?? (tag > 64 ? TYPED_ARRAYS[tag + 4] : undefined);
-  if (Type === undefined) throw malformedError(`tag ${tag}, which is not read`, start);
+  const TypedArrayClass = littleEndian ?? (tag > 64 ? TYPED_ARRAYS[tag + 4] : undefined);
+  if (TypedArrayClass === undefined) throw malformedError(`tag ${tag}, which is not read`, start);
   if (bytes === undefined) throw malformedError(`tag ${tag} is a typed array, and holds no bytes`, start);
-  const size = Type.BYTES_PER_ELEMENT;
+  const size = TypedArrayClass.BYTES_PER_ELEMENT;
   if (bytes.length % size !== 0) throw malformedError(`tag ${tag} holds no whole number of elements`, start);
-  if (size === 1 || (Type === littleEndian) === IS_LITTLE_ENDIAN) return new Type(bytes.buffer);
+  if (size === 1 || (TypedArrayClass === littleEndian) === IS_LITTLE_ENDIAN) {
+    return new TypedArrayClass(bytes.buffer);
+  }
   // Swap the byte order: reversing all bytes swaps the bytes of each element, and reversing the elements restores their
   // order.
-  return (new Type(bytes.reverse().buffer) as Uint16Array).reverse();
+  return (new TypedArrayClass(bytes.reverse().buffer) as Uint16Array).reverse();
 }
 
 function bigintOf(bytes: Uint8Array): bigint {
@@ -200,8 +219,8 @@ function bigintOf(bytes: Uint8Array): bigint {
 }
 
 function isFloat(start: number): boolean {
-  const initial = source[start]!;
-  return initial >= 0xf9 && initial <= 0xfb;
+  const initialByte = source[start]!;
+  return initialByte >= 0xf9 && initialByte <= 0xfb;
 }
 
 function stringLength(info: number, start: number): number {
@@ -245,9 +264,9 @@ function readEntryCount(
   { size, start }: { readonly size: number; readonly start: number },
 ): number {
   if (info === 31) return Infinity;
-  const n = readArgument(info, start);
-  if (n * size > source.length - offset) throw truncatedError(start);
-  return n;
+  const entryCount = readArgument(info, start);
+  if (entryCount * size > source.length - offset) throw truncatedError(start);
+  return entryCount;
 }
 
 /** Moves past `n` bytes, and returns where they begin. */
@@ -270,8 +289,8 @@ function readSimpleValue(info: number, start: number): unknown {
   if (info === 25) return halfFloat(readArgument(info, start));
   if (info === 26 || info === 27) {
     const size = 1 << (info - 24);
-    const from = skipBytes(size, start);
-    for (let i = 0; i < size; i++) floatView.setUint8(i, source[from + i]!);
+    const valueOffset = skipBytes(size, start);
+    for (let i = 0; i < size; i++) floatView.setUint8(i, source[valueOffset + i]!);
     return size === 4 ? floatView.getFloat32(0) : floatView.getFloat64(0);
   }
   throw info === 31

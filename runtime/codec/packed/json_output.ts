@@ -128,8 +128,8 @@ export class JsonSnapshot {
       if (key === "__proto__" || !hasOwnProperty.call(copy, key)) return this.#fallBackToCbor(copy);
       this.#remainingBudget -= key.length + 1;
       const item = copy[key];
-      const copied = this.#copyItem(item, levels - 1, copy, key);
-      if (typeof item === "object") copy[key] = copied;
+      const copiedItem = this.#copyItem(item, levels - 1, copy, key);
+      if (typeof item === "object") copy[key] = copiedItem;
     }
     return copy;
   }
@@ -157,8 +157,8 @@ export class JsonSnapshot {
 function toJsonMessage(json: string): Uint8Array | undefined {
   const text = encodePlain(json);
   if (text === undefined) return undefined;
-  const info = text[0]! & 31;
-  const message = text.subarray(info < 24 ? 0 : 1 << (info - 24));
+  const additionalInfo = text[0]! & 31;
+  const message = text.subarray(additionalInfo < 24 ? 0 : 1 << (additionalInfo - 24));
   message[0] = JSON_OUTPUT_MARK;
   return message;
 }

@@ -31,7 +31,7 @@ class PackedMarshal implements Marshal {
    * The call's codec for unpacked CBOR. It is the same object as `#cbor`, unless a schema of the call has its own
    * codec, which must be given plain CBOR.
    */
-  readonly #plain: Marshal;
+  readonly #unpackedMarshal: Marshal;
   readonly #limits: PackingLimits;
   readonly #jsonRole: "writes" | "reads" | undefined;
 
@@ -40,14 +40,14 @@ class PackedMarshal implements Marshal {
     call: { plain: Marshal; limits: PackingLimits; json: "writes" | "reads" | undefined },
   ) {
     this.#cbor = cbor;
-    this.#plain = call.plain;
+    this.#unpackedMarshal = call.plain;
     this.#limits = call.limits;
     this.#jsonRole = call.json;
   }
 
   encode(value: unknown): Uint8Array {
-    if (this.#plain !== this.#cbor || typeof value !== "object" || value === null) {
-      return this.#plain.encode(value);
+    if (this.#unpackedMarshal !== this.#cbor || typeof value !== "object" || value === null) {
+      return this.#unpackedMarshal.encode(value);
     }
     let data: unknown = value;
     const writer = new PackedWriter(this.#cbor);
@@ -71,15 +71,17 @@ class PackedMarshal implements Marshal {
   }
 
   encodeToSend(value: unknown): Uint8Array {
-    if (this.#plain === this.#cbor) return lend(this.encode(value));
-    return this.#plain.encodeToSend?.(value) ?? this.#plain.encode(value);
+    if (this.#unpackedMarshal === this.#cbor) return lend(this.encode(value));
+    return this.#unpackedMarshal.encodeToSend?.(value) ?? this.#unpackedMarshal.encode(value);
   }
 
   decode(bytes: Uint8Array): unknown {
     if (bytes[0] === JSON_OUTPUT_MARK && this.#jsonRole === "reads") return new JsonOutput(bytes.subarray(1));
-    if (bytes[0] !== PACKED_MARK) return this.#plain.decode(bytes);
+    if (bytes[0] !== PACKED_MARK) return this.#unpackedMarshal.decode(bytes);
     const value = decodePacked(bytes, this.#limits.maxReceived, this.#cbor.maxDepth);
-    return this.#plain === this.#cbor ? value : this.#plain.decode(this.#cbor.encode(value));
+    return this.#unpackedMarshal === this.#cbor
+      ? value
+      : this.#unpackedMarshal.decode(this.#cbor.encode(value));
   }
 
   /**

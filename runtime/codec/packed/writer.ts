@@ -202,7 +202,7 @@ export class PackedWriter implements ContainerWriter {
     return true;
   }
 
-  /** Puts a copy of a list of texts into the JSON, with `null` for each other item, which is written as CBOR. */
+  /** Copies a list into the message's JSON. An item that is no short text is written as CBOR, and is `null` in the copy. */
   #writeListAsJson(value: readonly unknown[], levels: number): boolean {
     const copy = value.slice();
     if (levels === 1 || !this.#addToJson(withoutToJson(copy), CONTAINER_JSON_COST + copy.length)) {

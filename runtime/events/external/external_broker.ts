@@ -65,8 +65,8 @@ export class ExternalBroker implements Broker {
   /** The driver's broker, once it is connected. */
   connected: Broker | undefined;
   readonly #options: ExternalBrokerOptions;
-  readonly #closed = new AbortController();
-  #connecting: Promise<ConnectedBroker> | undefined;
+  readonly #closeController = new AbortController();
+  #pendingConnection: Promise<ConnectedBroker> | undefined;
 
   constructor(options: ExternalBrokerOptions) {
     const { name, address, can, sharesServer } = this.#options = options;
@@ -98,10 +98,10 @@ export class ExternalBroker implements Broker {
 
   /** Connects if necessary, and returns the driver's broker. After a failure, the next call tries again. */
   async connect(): Promise<Broker> {
-    const { signal } = this.#closed;
+    const { signal } = this.#closeController;
     signal.throwIfAborted();
-    this.#connecting ??= this.#options.connect(signal).catch((cause) => {
-      this.#connecting = undefined;
+    this.#pendingConnection ??= this.#options.connect(signal).catch((cause) => {
+      this.#pendingConnection = undefined;
       if (signal.aborted) throw cause;
       // Report every failure as `unavailable`, so that an outbox retains its event even if the address is wrong.
       const detail = `Check the URL of the external topic "${this.#options.firstTopic}". ${
@@ -113,7 +113,7 @@ export class ExternalBroker implements Broker {
         notProcessed: true,
       });
     });
-    return this.connected = (await this.#connecting).part;
+    return this.connected = (await this.#pendingConnection).part;
   }
 
   async publish(topic: string, message: Message, options: PublishMessageOptions = {}): Promise<Receipt> {
@@ -122,10 +122,10 @@ export class ExternalBroker implements Broker {
       throw new MuonError("unimplemented", detail, { id: "muon.broker", notProcessed: true });
     }
     const broker = this.connected ?? await untilAborted(this.connect(), options.signal);
-    const header = withoutHeaders(message.header, (name) => isTrustedHeader(name) || isCredential(name));
+    const headers = withoutHeaders(message.header, (name) => isTrustedHeader(name) || isCredential(name));
     const { clock } = this.#options;
-    if (clock !== undefined) header[TIME_HEADER] = String(Math.floor(clock.wall()));
-    return await broker.publish(topic, { ...message, header }, options);
+    if (clock !== undefined) headers[TIME_HEADER] = String(Math.floor(clock.wall()));
+    return await broker.publish(topic, { ...message, header: headers }, options);
   }
 
   async subscribe(
@@ -141,8 +141,8 @@ export class ExternalBroker implements Broker {
   }
 
   async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
-    for await (const stored of (await this.connect()).read!(topic, options)) {
-      yield { ...stored, message: withoutTrustedHeaders(stored.message) };
+    for await (const storedMessage of (await this.connect()).read!(topic, options)) {
+      yield { ...storedMessage, message: withoutTrustedHeaders(storedMessage.message) };
     }
   }
 
@@ -151,11 +151,11 @@ export class ExternalBroker implements Broker {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const connecting = this.#connecting;
-    this.#closed.abort(
+    const pendingConnection = this.#pendingConnection;
+    this.#closeController.abort(
       new MuonError("failed_precondition", `The ${this.name} broker is closed`, { id: "muon.broker" }),
     );
-    await (await connecting?.catch((): undefined => undefined))?.closing?.[Symbol.asyncDispose]();
+    await (await pendingConnection?.catch((): undefined => undefined))?.closing?.[Symbol.asyncDispose]();
   }
 }
 
@@ -164,6 +164,6 @@ export class ExternalBroker implements Broker {
  * set it.
  */
 function withoutTrustedHeaders(message: Message): Message {
-  const header = withoutHeaders(message.header, (name) => name !== TIME_HEADER && isTrustedHeader(name));
-  return { ...message, header };
+  const headers = withoutHeaders(message.header, (name) => name !== TIME_HEADER && isTrustedHeader(name));
+  return { ...message, header: headers };
 }

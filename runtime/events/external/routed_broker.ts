@@ -60,16 +60,17 @@ export function routeTopics(
       }),
     ]),
   );
-  const find = (topic: string): ExternalBroker | undefined => externalBrokers.get(table.find(topic));
-  const defaultBroker = withoutTopics(ownBroker, (topic) => find(topic) !== undefined);
-  const brokerOf = (topic: string): Broker => find(topic) ?? defaultBroker;
+  const findExternalBroker = (topic: string): ExternalBroker | undefined =>
+    externalBrokers.get(table.find(topic));
+  const defaultBroker = withoutTopics(ownBroker, (topic) => findExternalBroker(topic) !== undefined);
+  const brokerOf = (topic: string): Broker => findExternalBroker(topic) ?? defaultBroker;
   const allBrokers = [defaultBroker, ...externalBrokers.values()];
   const routes: Routes = {
     own: defaultBroker,
     external: allBrokers.slice(1),
-    find,
+    find: findExternalBroker,
     topicsOf: (broker) =>
-      Object.keys(urls).filter((topic) => urls[topic] !== undefined && find(topic) === broker),
+      Object.keys(urls).filter((topic) => urls[topic] !== undefined && findExternalBroker(topic) === broker),
     async loadClientsOf(topics) {
       for (const topic of topics) {
         const destination = table.find(topic);
@@ -82,8 +83,8 @@ export function routeTopics(
       }
     },
     lettersOf: (brokers) => new CombinedDeadLetters(brokers, brokerOf),
-    findLeftEvents: () => findLeftEvents(ownBroker, find),
-    warnOfLeftEvents: (process) => warnOfLeftEvents(ownBroker, find, process),
+    findLeftEvents: () => findLeftEvents(ownBroker, findExternalBroker),
+    warnOfLeftEvents: (process) => warnOfLeftEvents(ownBroker, findExternalBroker, process),
   };
   return {
     ...defaultBroker,
@@ -138,7 +139,10 @@ function withoutTopics(broker: Broker, isLeftOut: (topic: string) => boolean): B
       return [name, typeof member === "function" ? member.bind(broker) : member];
     },
   );
-  const view = Object.fromEntries(members) as unknown as Broker;
-  if (broker.queues === undefined) return view;
-  return { ...view, queues: async () => (await broker.queues!()).filter(({ topic }) => !isLeftOut(topic)) };
+  const brokerView = Object.fromEntries(members) as unknown as Broker;
+  if (broker.queues === undefined) return brokerView;
+  return {
+    ...brokerView,
+    queues: async () => (await broker.queues!()).filter(({ topic }) => !isLeftOut(topic)),
+  };
 }

@@ -61,8 +61,10 @@ export class TopicTable {
    * `undefined` if there is no such destination.
    */
   find(topic: string): Destination | undefined {
-    const exact = this.#entries.get(topic);
-    if (exact !== undefined || typeof topic !== "string" || topic.startsWith(MUON_TOPIC_PREFIX)) return exact;
+    const exactDestination = this.#entries.get(topic);
+    if (exactDestination !== undefined || typeof topic !== "string" || topic.startsWith(MUON_TOPIC_PREFIX)) {
+      return exactDestination;
+    }
     const pattern = this.#patterns.find((pattern) => patternCovers(pattern, topic));
     return pattern === undefined ? undefined : this.#entries.get(pattern);
   }
@@ -73,10 +75,10 @@ export class TopicTable {
    */
   checkUndivided(topic: string): void {
     if (this.find(topic) !== undefined || topic.startsWith(MUON_TOPIC_PREFIX)) return;
-    const external = this.#entries.keys().find((other) => patternsOverlap(other, topic));
-    if (external === undefined) return;
+    const externalTopic = this.#entries.keys().find((other) => patternsOverlap(other, topic));
+    if (externalTopic === undefined) return;
     throw new TypeError(
-      `Cannot subscribe to "${topic}": it matches the external topic "${external}", and topics of another broker. ` +
+      `Cannot subscribe to "${topic}": it matches the external topic "${externalTopic}", and topics of another broker. ` +
         "Subscribe to each topic by its name, or list the whole pattern as external",
     );
   }
@@ -84,13 +86,13 @@ export class TopicTable {
 
 function checkName(topic: string): void {
   checkTopicName(topic);
-  const parts = topic.split(".");
+  const topicSegments = topic.split(".");
   const isValid = (part: string, index: number): boolean =>
-    !isPattern(part) || part === "*" || part === ">" && index === parts.length - 1;
+    !isPattern(part) || part === "*" || part === ">" && index === topicSegments.length - 1;
   if (topic.startsWith(MUON_TOPIC_PREFIX)) {
     throw new TypeError(`The topic "${topic}" is muon's own, and cannot be external`);
   }
-  if (parts.every(isValid)) return;
+  if (topicSegments.every(isValid)) return;
   throw new TypeError(
     `The external topic "${topic}" is no pattern: write "*" for one part between dots, and ">" for all further parts`,
   );

@@ -43,16 +43,17 @@ export function reasonInOldText(
 export function parseOldRunReason(
   reason: string,
 ): { readonly step: string | undefined; readonly errorAt: number } {
-  const task = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;
-  const pattern = `^(?:The run has failed(?: in ${task})?|(?:An|The last) attempt of ${task} has failed): `;
+  const taskPattern = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;
+  const pattern =
+    `^(?:The run has failed(?: in ${taskPattern})?|(?:An|The last) attempt of ${taskPattern} has failed): `;
   const [prefix = "", failedIn, blockedIn] = new RegExp(pattern).exec(reason) ?? [];
-  const quoted = failedIn ?? blockedIn;
+  const quotedStepName = failedIn ?? blockedIn;
   try {
-    return { step: quoted && JSON.parse(quoted), errorAt: prefix.length };
+    return { step: quotedStepName && JSON.parse(quotedStepName), errorAt: prefix.length };
   } catch {
     // Return the name unparsed if it is not valid JSON: the reason may be a step's own error message that only looks
     // like muon's text.
-    return { step: quoted, errorAt: prefix.length };
+    return { step: quotedStepName, errorAt: prefix.length };
   }
 }
 

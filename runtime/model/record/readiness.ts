@@ -19,8 +19,8 @@ export function isReady({ metadata }: Node): boolean {
 
 /** Returns the nodes that are ready, or all nodes if none is ready. */
 export function preferReady(nodes: readonly Node[]): readonly Node[] {
-  const ready = nodes.filter(isReady);
-  return ready.length > 0 ? ready : nodes;
+  const readyNodes = nodes.filter(isReady);
+  return readyNodes.length > 0 ? readyNodes : nodes;
 }
 
 /**

@@ -43,7 +43,7 @@ export function valueRecordOf(
   levels: number = VALUE_LEVELS,
 ): ValueRecord | null {
   if (levels < 1 || Object.keys(schema).every((key) => key === "$schema")) return null;
-  const record = describe(name, schema, { root: schema, levels });
+  const record = describeValue(name, schema, { root: schema, levels });
   return record.type === "object" ? { ...record, type: name } : record;
 }
 
@@ -56,17 +56,18 @@ interface DescribeState {
   readonly levels: number;
 }
 
-function describe(name: string, unresolved: unknown, { root, levels }: DescribeState): ValueRecord {
-  const schema = resolve(unresolved, root);
+function describeValue(name: string, unresolved: unknown, { root, levels }: DescribeState): ValueRecord {
+  const schema = resolveSchema(unresolved, root);
   const fields = Object.entries(propertiesOf(schema, root)).slice(0, MAX_FIELDS);
   const values = levels <= 1
     ? []
-    : fields.map(([field, fieldSchema]) => describe(field, fieldSchema, { root, levels: levels - 1 }));
+    : fields.map(([field, fieldSchema]) => describeValue(field, fieldSchema, { root, levels: levels - 1 }));
   return { name, type: typeOf(schema, root), values: values.length === 0 ? null : values };
 }
 
 function typeOf(schema: Readonly<Record<string, unknown>>, root: unknown, depth = 0): string {
-  const innerTypeOf = (value: unknown) => depth > 4 ? "any" : typeOf(resolve(value, root), root, depth + 1);
+  const innerTypeOf = (value: unknown) =>
+    depth > 4 ? "any" : typeOf(resolveSchema(value, root), root, depth + 1);
   const { type, items, additionalProperties } = schema;
   if (type === "array") return `[]${innerTypeOf(items)}`;
   if (type === "object" || schema.allOf !== undefined) {
@@ -84,17 +85,19 @@ function typeOf(schema: Readonly<Record<string, unknown>>, root: unknown, depth 
 }
 
 function propertiesOf(schema: Readonly<Record<string, unknown>>, root: unknown): Record<string, unknown> {
-  const parts = Array.isArray(schema.allOf) ? schema.allOf.map((part) => resolve(part, root)) : [];
+  const allOfSchemas = Array.isArray(schema.allOf)
+    ? schema.allOf.map((part) => resolveSchema(part, root))
+    : [];
   return Object.assign(
     {},
-    ...[...parts, schema].map(({ properties }) => isObject(properties) ? properties : {}),
+    ...[...allOfSchemas, schema].map(({ properties }) => isObject(properties) ? properties : {}),
   );
 }
 
 /** Resolves references, and removes `null` from a union. */
-function resolve(unresolved: unknown, root: unknown): Readonly<Record<string, unknown>> {
+function resolveSchema(unresolved: unknown, root: unknown): Readonly<Record<string, unknown>> {
   let schema = unresolved;
-  for (let n = 0; n < MAX_REFERENCES && isObject(schema); n++) {
+  for (let referenceCount = 0; referenceCount < MAX_REFERENCES && isObject(schema); referenceCount++) {
     const { $ref, type } = schema;
     if (typeof $ref === "string") schema = resolveJsonPointer($ref, root);
     else if (Array.isArray(type)) {

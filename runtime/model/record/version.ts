@@ -24,21 +24,23 @@ interface Comparator {
 /** Maximum length of a version or range, in characters. */
 const MAX_LENGTH = 256;
 
-const PRERELEASE = String
+const PRERELEASE_PATTERN = String
   .raw`(?:-((?:0|[1-9]\d*|\d*[A-Za-z-][\dA-Za-z-]*)(?:\.(?:0|[1-9]\d*|\d*[A-Za-z-][\dA-Za-z-]*))*))?`;
-const BUILD = String.raw`\+[\dA-Za-z-]+(?:\.[\dA-Za-z-]+)*`;
-const NUMBER = String.raw`(0|[1-9]\d*)`;
+const BUILD_PATTERN = String.raw`\+[\dA-Za-z-]+(?:\.[\dA-Za-z-]+)*`;
+const NUMBER_PATTERN = String.raw`(0|[1-9]\d*)`;
 const NUMBER_OR_WILDCARD = String.raw`(0|[1-9]\d*|[xX*])`;
-const PARTIAL = String
-  .raw`v?${NUMBER_OR_WILDCARD}(?:\.${NUMBER_OR_WILDCARD}(?:\.${NUMBER_OR_WILDCARD}${PRERELEASE})?)?`;
+const PARTIAL_VERSION_PATTERN = String
+  .raw`v?${NUMBER_OR_WILDCARD}(?:\.${NUMBER_OR_WILDCARD}(?:\.${NUMBER_OR_WILDCARD}${PRERELEASE_PATTERN})?)?`;
 
-const VERSION = new RegExp(`^v?${NUMBER}(?:\\.${NUMBER}(?:\\.${NUMBER}${PRERELEASE}(?:${BUILD})?)?)?$`);
-const HYPHEN_RANGE = new RegExp(`^(${PARTIAL})\\s+-\\s+(${PARTIAL})$`);
-const COMPARATOR = new RegExp(`^(\\^|~>?|[<>]=?|=)?\\s*${PARTIAL}(?=\\s|$)\\s*`);
+const VERSION_REGEX = new RegExp(
+  `^v?${NUMBER_PATTERN}(?:\\.${NUMBER_PATTERN}(?:\\.${NUMBER_PATTERN}${PRERELEASE_PATTERN}(?:${BUILD_PATTERN})?)?)?$`,
+);
+const HYPHEN_RANGE = new RegExp(`^(${PARTIAL_VERSION_PATTERN})\\s+-\\s+(${PARTIAL_VERSION_PATTERN})$`);
+const COMPARATOR_REGEX = new RegExp(`^(\\^|~>?|[<>]=?|=)?\\s*${PARTIAL_VERSION_PATTERN}(?=\\s|$)\\s*`);
 /** A number after an `x`, which has no meaning: `1.x.3`. */
 const NUMBER_AFTER_X = /^v?(?:[xX*]\.\d|[\dxX*]+\.[xX*]\.\d)/;
 /** Build metadata, which comparisons ignore. */
-const BUILD_METADATA = new RegExp(BUILD, "g");
+const BUILD_METADATA = new RegExp(BUILD_PATTERN, "g");
 /** A version that is a name, such as `latest`. */
 const VERSION_NAME = /^[\dA-Za-z][\w.+-]*$/;
 
@@ -75,26 +77,26 @@ export function parseVersionRange(range: string): VersionRange {
  * equal.
  */
 function parseAlternative(text: string, range: string): readonly Comparator[] | string {
-  let rest = text.replaceAll(BUILD_METADATA, "");
-  const hyphen = HYPHEN_RANGE.exec(rest);
-  if (hyphen !== null) {
+  let remainingText = text.replaceAll(BUILD_METADATA, "");
+  const hyphenMatch = HYPHEN_RANGE.exec(remainingText);
+  if (hyphenMatch !== null) {
     return [
-      ...comparatorsOf(">=", parsePartial(hyphen.slice(2, 6), range)),
-      ...comparatorsOf("<=", parsePartial(hyphen.slice(7), range)),
+      ...comparatorsOf(">=", parsePartial(hyphenMatch.slice(2, 6), range)),
+      ...comparatorsOf("<=", parsePartial(hyphenMatch.slice(7), range)),
     ];
   }
   const comparators: Comparator[] = [];
-  while (rest !== "") {
-    const match = COMPARATOR.exec(rest);
+  while (remainingText !== "") {
+    const match = COMPARATOR_REGEX.exec(remainingText);
     if (match === null) {
       if (VERSION_NAME.test(text)) return text;
       throw invalidRangeError(range);
     }
-    if (!/^[\^~]/.test(rest) && NUMBER_AFTER_X.test(rest.replace(/^[<>=\s]+/, ""))) {
+    if (!/^[\^~]/.test(remainingText) && NUMBER_AFTER_X.test(remainingText.replace(/^[<>=\s]+/, ""))) {
       throw invalidRangeError(range);
     }
     comparators.push(...comparatorsOf(match[1] ?? "", parsePartial(match.slice(2), range)));
-    rest = rest.slice(match[0].length);
+    remainingText = remainingText.slice(match[0].length);
   }
   return comparators;
 }
@@ -109,13 +111,13 @@ function parsePartial(
   [major, minor, patch, prerelease]: readonly (string | undefined)[],
   range: string,
 ): PartialVersion {
-  const given: number[] = [];
+  const givenNumbers: number[] = [];
   for (const part of [major, minor, patch]) {
     if (part === undefined || /[xX*]/.test(part)) break;
     if (!Number.isSafeInteger(Number(part))) throw invalidRangeError(range);
-    given.push(Number(part));
+    givenNumbers.push(Number(part));
   }
-  return { given, prerelease: given.length === 3 ? parsePrerelease(prerelease) : [] };
+  return { given: givenNumbers, prerelease: givenNumbers.length === 3 ? parsePrerelease(prerelease) : [] };
 }
 
 /** Converts an operator and a version to comparators. A version must satisfy all of them. */
@@ -136,8 +138,8 @@ function comparatorsOf(operator: string, { given, prerelease }: PartialVersion):
   if (given.length === 0) return operator === "<" || operator === ">" ? [MATCHES_NOTHING] : [];
   switch (operator) {
     case "^": {
-      const first = given.findIndex((number) => number > 0);
-      return [lowerBound, upperBound(first === -1 ? given.length - 1 : first)];
+      const firstNonZeroIndex = given.findIndex((number) => number > 0);
+      return [lowerBound, upperBound(firstNonZeroIndex === -1 ? given.length - 1 : firstNonZeroIndex)];
     }
     case "~":
     case "~>":
@@ -194,21 +196,21 @@ function compareVersions(a: Version, b: Version): number {
     return b.prerelease.length - a.prerelease.length;
   }
   for (let i = 0;; i++) {
-    const x = a.prerelease[i];
-    const y = b.prerelease[i];
-    if (x === y) {
-      if (x === undefined) return 0;
+    const identifierOfA = a.prerelease[i];
+    const identifierOfB = b.prerelease[i];
+    if (identifierOfA === identifierOfB) {
+      if (identifierOfA === undefined) return 0;
       continue;
     }
-    if (x === undefined) return -1;
-    if (y === undefined) return 1;
-    if (typeof x !== typeof y) return typeof x === "number" ? -1 : 1;
-    return x < y ? -1 : 1;
+    if (identifierOfA === undefined) return -1;
+    if (identifierOfB === undefined) return 1;
+    if (typeof identifierOfA !== typeof identifierOfB) return typeof identifierOfA === "number" ? -1 : 1;
+    return identifierOfA < identifierOfB ? -1 : 1;
   }
 }
 
 function parseVersion(text: string): Version | undefined {
-  const match = text.length > MAX_LENGTH ? null : VERSION.exec(text.trim());
+  const match = text.length > MAX_LENGTH ? null : VERSION_REGEX.exec(text.trim());
   if (match === null) return undefined;
   const [major, minor, patch] = [match[1], match[2], match[3]].map((number = "0") => Number(number));
   if (![major, minor, patch].every(Number.isSafeInteger)) return undefined;

@@ -75,12 +75,12 @@ export interface BreakingChange {
  */
 export function breakingChanges(old: DescribedService, now: DescribedService): BreakingChange[] {
   const changes: BreakingChange[] = [];
-  for (const before of old.endpoints) {
-    const endpoint = before.name;
-    const after = now.endpoints.find(({ name }) => name === endpoint);
-    const differences = after === undefined
+  for (const oldEndpoint of old.endpoints) {
+    const endpoint = oldEndpoint.name;
+    const newEndpoint = now.endpoints.find(({ name }) => name === endpoint);
+    const differences = newEndpoint === undefined
       ? [{ path: "", reason: "is gone" }]
-      : endpointDifferences(before, after);
+      : endpointDifferences(oldEndpoint, newEndpoint);
     for (const { path, reason } of differences) changes.push({ endpoint, path, reason });
   }
   return changes;
@@ -102,8 +102,12 @@ function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint
     differences.push({ path: "", reason: "no longer has once(), so a repeated call runs again" });
   }
   if (after.input !== null) {
-    const input = new SchemaComparison({ side: "input", from: before.input ?? {}, to: after.input });
-    differences.push(...withPathPrefix("input", input.run()));
+    const inputComparison = new SchemaComparison({
+      side: "input",
+      from: before.input ?? {},
+      to: after.input,
+    });
+    differences.push(...withPathPrefix("input", inputComparison.run()));
     const mayOmitInput = before.input === null || before.inputOptional === true;
     if (mayOmitInput && after.inputOptional !== true && isDescribed(after.input)) {
       differences.push({ path: "input", reason: "is required now" });
@@ -111,8 +115,8 @@ function endpointDifferences(before: DescribedEndpoint, after: DescribedEndpoint
   }
   if (before.output === null) return differences;
   if (after.output === null) return [...differences, { path: "output", reason: "is gone" }];
-  const output = new SchemaComparison({ side: "output", from: after.output, to: before.output });
-  return [...differences, ...withPathPrefix("output", output.run())];
+  const outputComparison = new SchemaComparison({ side: "output", from: after.output, to: before.output });
+  return [...differences, ...withPathPrefix("output", outputComparison.run())];
 }
 
 function errorDifferences(

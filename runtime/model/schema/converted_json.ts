@@ -88,7 +88,7 @@ export class StoredValueValidator {
       this.#hasDates ||= candidate === original && value !== candidate.value;
       return runBounded(schema, value);
     };
-    const converted = (value: unknown): Result =>
+    const validateConverted = (value: unknown): Result =>
       validateStoredValue(this.#schema, { value, again: candidate.again }, {
         ...READ_CONVERSION,
         run,
@@ -96,20 +96,24 @@ export class StoredValueValidator {
       });
     // Convert an alternative only if the schema rejects it unconverted, as the release 1fa12b9b does when it reads.
     // Otherwise that release would lose a date in a union or a `catch`, and the fields next to that date.
-    const result = candidate === original || this.#hasDates ? converted(candidate.value) : andThen(
+    const result = candidate === original || this.#hasDates ? validateConverted(candidate.value) : andThen(
       run(this.#schema, candidate.value),
       (first) =>
-        isValid(first) || !this.#addsDate(original, candidate) ? first : converted(candidate.again()),
+        isValid(first) || !this.#addsDate(original, candidate) ? first : validateConverted(candidate.again()),
     );
     return valueOfResult(result, this.#valueLabel, "invalid_argument");
   }
 
   #addsDate(original: Decoded, candidate: Decoded): boolean {
     if (!dateUseOf(this.#schema).needsDates) return false;
-    const before = original.again();
-    return hasNewPart(before, candidate.again(), (part) => typeof part === "string" && isStoredDate(part)) &&
+    const originalValue = original.again();
+    return hasNewPart(
+      originalValue,
+      candidate.again(),
+      (part) => typeof part === "string" && isStoredDate(part),
+    ) &&
       hasNewPart(
-        before,
+        originalValue,
         replaceScalars(inputShapeOf(this.#schema), candidate.again(), DATE_REPLACEMENT),
         (part) => part instanceof Date,
       );
@@ -172,8 +176,8 @@ function validateThenConvert(schema: AnySchema, { value, again }: Decoded, conve
       if (!hasDates) return first;
       // Run the schema again with dates: it cannot accept these strings, so the first run succeeded only because a
       // union or a `catch` dropped them.
-      const second = run(schema, withDates(schema, again()).value);
-      return isWrite ? second : validOr(second, first);
+      const secondResult = run(schema, withDates(schema, again()).value);
+      return isWrite ? secondResult : validOr(secondResult, first);
     }
     let [converted, hasChanged] = [again(), false];
     for (const { where, replace } of replacements) {
@@ -187,13 +191,13 @@ function validateThenConvert(schema: AnySchema, { value, again }: Decoded, conve
       });
     }
     if (!hasChanged) return first;
-    const second = run(schema, converted);
+    const secondResult = run(schema, converted);
     // Let a rejection through for an event, so that it is retried: an event that is reported as invalid gets no further
     // attempt.
-    if (!isPromise(second) || !hasPreprocess || conversion === EVENT_CONVERSION) return second;
+    if (!isPromise(secondResult) || !hasPreprocess || conversion === EVENT_CONVERSION) return secondResult;
     // If the second run rejects, fall back to the first result: a `preprocess` that expects a string throws when it
     // gets a date, and zod turns that into a rejection.
-    return Promise.resolve(second).catch((error) => {
+    return Promise.resolve(secondResult).catch((error) => {
       if (error instanceof TypeError || !first.issues!.every(expectsDate)) return first;
       throw error;
     });

@@ -68,8 +68,11 @@ type Subscriptions = DescribedData["subscriptions"];
  */
 export function dataChanges(old: DescribedData, now: DescribedData): DataChanges {
   const changes: DataChanges = { breaking: [], warnings: [] };
-  for (const [name, before] of Map.groupBy(old.subscriptions, ({ topic }) => topic)) {
-    compareTopic(name, { before, after: now.subscriptions.filter(({ topic }) => topic === name) }, changes);
+  for (const [name, oldWorkflow] of Map.groupBy(old.subscriptions, ({ topic }) => topic)) {
+    compareTopic(name, {
+      before: oldWorkflow,
+      after: now.subscriptions.filter(({ topic }) => topic === name),
+    }, changes);
   }
   if (old.buckets !== undefined && now.buckets !== undefined) {
     compareBuckets(old.buckets, now.buckets, changes);
@@ -82,8 +85,8 @@ export function dataChanges(old: DescribedData, now: DescribedData): DataChanges
       );
     }
   }
-  for (const before of old.workflows ?? []) {
-    compareWorkflow(before, now.workflows?.find(({ name }) => name === before.name), changes);
+  for (const oldWorkflow of old.workflows ?? []) {
+    compareWorkflow(oldWorkflow, now.workflows?.find(({ name }) => name === oldWorkflow.name), changes);
   }
   return { breaking: withoutDuplicates(changes.breaking), warnings: withoutDuplicates(changes.warnings) };
 }
@@ -95,11 +98,11 @@ function compareTopic(
 ): void {
   const oldQueues = queuesOf(before);
   const newQueues = queuesOf(after);
-  const added = newQueues.filter((queue) => !oldQueues.includes(queue));
+  const addedQueues = newQueues.filter((queue) => !oldQueues.includes(queue));
   for (const queue of oldQueues.filter((queue) => !newQueues.includes(queue))) {
-    const reason = added.length === 0
+    const reason = addedQueues.length === 0
       ? `the subscription with the queue ${queue} is gone, so its waiting events are not handled`
-      : `the queue ${queue} is replaced by ${added.join(", ")}, which does not get its waiting events`;
+      : `the queue ${queue} is replaced by ${addedQueues.join(", ")}, which does not get its waiting events`;
     breaking.push({ kind: "topic", name, effect: "abandoned", reason });
   }
   if (after.length === 0 && oldQueues.length === 0) {
@@ -115,9 +118,9 @@ function compareTopic(
     }
     // Compare with the old schema that has the fewest differences: each old handler got every event of the topic, so an
     // event that was handled fits all old schemas.
-    report(
+    reportDifferences(
       { kind: "topic", name },
-      shortest(oldSchemas.map((from) => incompatibilities("event", from, event))),
+      shortestListOf(oldSchemas.map((from) => incompatibilities("event", from, event))),
       {
         breaking,
         warnings,
@@ -131,16 +134,16 @@ function compareBuckets(
   after: readonly BucketDescription[],
   { breaking, warnings }: DataChanges,
 ): void {
-  const added = after.map(({ name }) => name).filter((name) => !before.some((old) => old.name === name));
+  const addedNames = after.map(({ name }) => name).filter((name) => !before.some((old) => old.name === name));
   for (const { kind, name, value } of before) {
     // There may be several buckets with this name, because during a migration a program declares one name with several
     // schemas.
     const readers = after.filter((bucket) => bucket.name === name);
     if (readers.length === 0) {
-      if (added.length === 0) {
+      if (addedNames.length === 0) {
         warnings.push(`${kind} ${name} is no longer declared. Its values stay in the store`);
       } else {
-        const reason = `seems to be renamed to ${added.join(" or ")}, but its values keep the old name`;
+        const reason = `seems to be renamed to ${addedNames.join(" or ")}, but its values keep the old name`;
         breaking.push({ kind, name, effect: "abandoned", reason });
       }
       continue;
@@ -157,9 +160,11 @@ function compareBuckets(
       warnings.push(`${kind} ${name} is not compared: it has no JSON Schema`);
       continue;
     }
-    const reasons = shortest(schemas.map((to) => incompatibilities("value", value, to)));
-    report({ kind, name }, reasons, { breaking, warnings });
-    const rewriteWarnings = shortest(schemas.map((to) => rewriteWarningsOf(value, to, readers[0]!.kind)));
+    const reasons = shortestListOf(schemas.map((to) => incompatibilities("value", value, to)));
+    reportDifferences({ kind, name }, reasons, { breaking, warnings });
+    const rewriteWarnings = shortestListOf(
+      schemas.map((to) => rewriteWarningsOf(value, to, readers[0]!.kind)),
+    );
     for (const warning of rewriteWarnings) warnings.push(`${kind} ${name}: ${warning}`);
     if (reasons.length === 0 && schemas.every((from) => incompatibilities("value", from, value).length > 0)) {
       warnings.push(
@@ -179,7 +184,7 @@ function compareWorkflow(
     void changes.breaking.push({ ...subject, effect: "abandoned", reason });
   const compare = (root: string, from: JsonSchemaObject, to: JsonSchemaObject): void => {
     if (isDescribed(from) && isDescribed(to)) {
-      report(subject, incompatibilities(root, from, forUnparsedValues(to)), changes);
+      reportDifferences(subject, incompatibilities(root, from, forUnparsedValues(to)), changes);
     } else {changes.warnings.push(
         `workflow ${before.name}: ${root} is not compared: its result has no JSON Schema`,
       );}
@@ -223,7 +228,7 @@ function incompatibilities(
   return withPathPrefix(root, new SchemaComparison({ side: "stored", from, to }).run());
 }
 
-function report(
+function reportDifferences(
   { kind, name }: Pick<DataChange, "kind" | "name">,
   differences: readonly SchemaDifference[],
   { breaking, warnings }: DataChanges,
@@ -234,7 +239,7 @@ function report(
   }
 }
 
-function shortest<T>(lists: readonly (readonly T[])[]): readonly T[] {
+function shortestListOf<T>(lists: readonly (readonly T[])[]): readonly T[] {
   return lists.reduce((best, list) => list.length < best.length ? list : best);
 }
 

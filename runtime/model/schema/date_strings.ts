@@ -48,9 +48,9 @@ const dateShapesCache = new WeakMap<AnySchema, DateShapes>();
  * calls the functions of the schema's defaults, which may count their calls.
  */
 export function dateUseOf(schema: AnySchema): DateUse {
-  let use = dateUseCache.get(schema);
-  if (use === undefined) dateUseCache.set(schema, use = findDateUse(schema));
-  return use;
+  let dateUse = dateUseCache.get(schema);
+  if (dateUse === undefined) dateUseCache.set(schema, dateUse = findDateUse(schema));
+  return dateUse;
 }
 
 function findDateUse(schema: AnySchema): DateUse {
@@ -86,18 +86,21 @@ function findDateUse(schema: AnySchema): DateUse {
 function dateShapesFor(schema: AnySchema, value: unknown): DateShapes | undefined {
   const cached = dateShapesCache.get(schema);
   if (cached !== undefined || !dateUseOf(schema).convertsFirst || !hasDateText(value)) return cached;
-  const declared = inputShapeOf(schema);
-  const isExact = dateUseOf(schema).isExact || !declared.contains(DATE_REPLACEMENT.where);
-  dateShapesCache.set(schema, { declared, accepted: isExact ? declared : acceptedShapeOf(schema) });
+  const declaredShape = inputShapeOf(schema);
+  const isExact = dateUseOf(schema).isExact || !declaredShape.contains(DATE_REPLACEMENT.where);
+  dateShapesCache.set(schema, {
+    declared: declaredShape,
+    accepted: isExact ? declaredShape : acceptedShapeOf(schema),
+  });
   return dateShapesCache.get(schema);
 }
 
 function hasDateText(value: unknown): boolean {
-  const parts = new Set([value]);
-  for (const part of parts) {
+  const valuesToVisit = new Set([value]);
+  for (const part of valuesToVisit) {
     if (typeof part === "string" && dateOf(part) !== undefined) return true;
     if (Array.isArray(part) || isPlainObject(part)) {
-      for (const inner of Object.values(part)) parts.add(inner);
+      for (const inner of Object.values(part)) valuesToVisit.add(inner);
     }
   }
   return false;
@@ -113,17 +116,19 @@ function acceptedShapeOf(schema: AnySchema): Shape {
  * part throws. Such a schema has no JSON Schema either.
  */
 function definitionsIn(schema: ZodSchema, shouldEnter: (def: Definition) => boolean): Definition[] {
-  const parts = new Map([[schema, 0]]);
+  const depthsBySchema = new Map([[schema, 0]]);
   try {
-    for (const [part, depth] of parts) {
-      if (parts.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return [];
+    for (const [part, depth] of depthsBySchema) {
+      if (depthsBySchema.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return [];
       if (!shouldEnter(part._zod.def)) continue;
-      for (const inner of innerSchemasOf(part)) if (!parts.has(inner)) parts.set(inner, depth + 1);
+      for (const innerSchema of innerSchemasOf(part)) {
+        if (!depthsBySchema.has(innerSchema)) depthsBySchema.set(innerSchema, depth + 1);
+      }
     }
   } catch {
     return [];
   }
-  return Array.from(parts.keys(), (part) => part._zod.def);
+  return Array.from(depthsBySchema.keys(), (part) => part._zod.def);
 }
 
 function isPreprocess({ in: first }: Definition): boolean {
@@ -172,8 +177,8 @@ export interface WithDates {
  * value.
  */
 export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
-  const root = dateShapesFor(schema, rootValue);
-  if (root?.declared.contains(DATE_REPLACEMENT.where) !== true) {
+  const rootShapes = dateShapesFor(schema, rootValue);
+  if (rootShapes?.declared.contains(DATE_REPLACEMENT.where) !== true) {
     return { value: rootValue, hasAmbiguousStrings: false };
   }
   let hasDoubts = false;
@@ -190,22 +195,22 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
     // object that contains itself.
     if (!isList && !isPlainObject(value) || ancestors.includes(value)) return value;
     ancestors.push(value);
-    let parts = value as Record<string | number, unknown>;
+    let container = value as Record<string | number, unknown>;
     const [declaredHere, acceptedHere] = [declared.narrowed(value), accepted.narrowed(value)];
-    for (const key of isList ? value.keys() : Object.keys(parts)) {
-      const inner = typeof key === "number"
+    for (const key of isList ? value.keys() : Object.keys(container)) {
+      const innerShape = typeof key === "number"
         ? declaredHere.item(key)
         : declaredHere.field(key) ?? declaredHere.others;
-      if (inner === undefined || !inner.contains(DATE_REPLACEMENT.where)) continue;
-      const part = visit(parts[key], inner, acceptedHere.part(key));
-      if (part === parts[key]) continue;
-      if (parts === value) parts = Object(isList ? [...value] : { ...parts });
-      parts[key] = part;
+      if (innerShape === undefined || !innerShape.contains(DATE_REPLACEMENT.where)) continue;
+      const part = visit(container[key], innerShape, acceptedHere.part(key));
+      if (part === container[key]) continue;
+      if (container === value) container = Object(isList ? [...value] : { ...container });
+      container[key] = part;
     }
     ancestors.pop();
-    return parts;
+    return container;
   };
-  const value = visit(rootValue, root.declared, root.accepted);
+  const value = visit(rootValue, rootShapes.declared, rootShapes.accepted);
   return { value, hasAmbiguousStrings: hasDoubts };
 }
 

@@ -45,7 +45,9 @@ export function declareBucket(resource: AnyResource, bucket: DeclaredBucket): vo
 
 /** Returns the buckets and tables in `uses`, and those with other names that the process has declared so far. */
 export function declaredBuckets(uses: readonly AnyResource[] = []): readonly DeclaredBucket[] {
-  const listed = uses.map((resource) => byResource.get(resource)).filter((bucket) => bucket !== undefined);
-  const names = new Set(listed.map(({ name }) => name));
-  return [...listed, ...processBuckets.filter(({ name }) => !names.has(name))];
+  const listedBuckets = uses.map((resource) => byResource.get(resource)).filter((bucket) =>
+    bucket !== undefined
+  );
+  const names = new Set(listedBuckets.map(({ name }) => name));
+  return [...listedBuckets, ...processBuckets.filter(({ name }) => !names.has(name))];
 }

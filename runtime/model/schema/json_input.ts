@@ -47,13 +47,15 @@ export function replaceScalars(root: Shape, rootValue: unknown, { where, replace
       return where(shape) ? replace(value, { shape, path }) : value;
     }
     if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
-    const parts = value as Record<string | number, unknown>;
-    const narrowed = shape.narrowed(value);
+    const container = value as Record<string | number, unknown>;
+    const narrowedShape = shape.narrowed(value);
     for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
       keys.push(key);
-      const inner = typeof key === "number" ? narrowed.item(key) : narrowed.field(key) ?? narrowed.others;
-      const replaced = visit(inner, parts[key]);
-      if (replaced !== parts[key]) parts[key] = replaced;
+      const innerShape = typeof key === "number"
+        ? narrowedShape.item(key)
+        : narrowedShape.field(key) ?? narrowedShape.others;
+      const replaced = visit(innerShape, container[key]);
+      if (replaced !== container[key]) container[key] = replaced;
       keys.pop();
     }
     return value;
@@ -127,8 +129,8 @@ export const LARGE_NUMBER_REPLACEMENT: Replacement = {
  * zone, and for an impossible day such as February 30, which `Date` would read as a day in March.
  */
 export function dateOf(text: string): Date | undefined {
-  const stored = isStoredDate(text) ? new Date(text) : undefined;
-  if (stored?.getUTCDate() === Number(text.slice(8, 10))) return stored;
+  const storedDate = isStoredDate(text) ? new Date(text) : undefined;
+  if (storedDate?.getUTCDate() === Number(text.slice(8, 10))) return storedDate;
   const [, day, time = "00:00", offsetHours = "+00", offsetMinutes = "00"] = ISO_TIME.exec(text) ?? [];
   if (day === undefined || !new Date(day).toJSON()?.startsWith(day)) return undefined;
   const date = new Date(`${day}T${time}${offsetHours}:${offsetMinutes}`);
@@ -148,10 +150,10 @@ export function hasNativeValueForScalar(shape: Shape, value: unknown): boolean {
     return !shape.types.has(type) && ["string", "number", "integer"].some((other) => shape.types.has(other));
   }
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return false;
-  const parts: [string | number, unknown][] = Array.isArray(value)
+  const entries: [string | number, unknown][] = Array.isArray(value)
     ? [...value.entries()]
     : Object.entries(value);
-  return parts.some(([key, part]) =>
+  return entries.some(([key, part]) =>
     (typeof part === "object" || typeof part === "bigint") && hasNativeValueForScalar(shape.part(key), part)
   );
 }
@@ -169,8 +171,8 @@ export function needsNativeTypes(shape: Shape): boolean {
  * @throws {MuonError} `invalid_argument` if a text for bytes is not base64.
  */
 export function withNativeTypes(shape: Shape, value: unknown, mayHaveBigints = true): unknown {
-  const typed = shape.contains(NATIVE_TYPE_REPLACEMENT.where)
+  const typedValue = shape.contains(NATIVE_TYPE_REPLACEMENT.where)
     ? replaceScalars(shape, value, NATIVE_TYPE_REPLACEMENT)
     : value;
-  return mayHaveBigints ? replaceScalars(shape, typed, LARGE_NUMBER_REPLACEMENT) : typed;
+  return mayHaveBigints ? replaceScalars(shape, typedValue, LARGE_NUMBER_REPLACEMENT) : typedValue;
 }

@@ -30,7 +30,7 @@ interface SchemaDocument {
   readonly shapes: Map<string, Shape>;
 }
 
-const ANYTHING: Schema = {};
+const ANY_VALUE_SCHEMA: Schema = {};
 const COMBINATOR_KEYWORDS = ["anyOf", "oneOf", "allOf"];
 const rootShapes = new WeakMap<Schema, Shape>();
 
@@ -61,7 +61,7 @@ export class Shape {
    * the class is complete.
    */
   static get ANY(): Shape {
-    return Shape.of(ANYTHING);
+    return Shape.of(ANY_VALUE_SCHEMA);
   }
 
   /** Returns the shape of a whole schema. */
@@ -126,12 +126,14 @@ export class Shape {
       if (tagValue === undefined || typeof tagValue === "object" && tagValue !== null) continue;
       const membersWithTag = (test: (value: unknown) => boolean) =>
         members.filter((member) => constantsOf(member, name)?.some(test));
-      let matching = membersWithTag((value) => value === tagValue);
+      let matchingMembers = membersWithTag((value) => value === tagValue);
       // Compare as strings, too, because in a URL query `1` may stand for the number or the string.
-      if (matching.length === 0) matching = membersWithTag((value) => String(value) === String(tagValue));
-      if (matching.length === 0) continue;
+      if (matchingMembers.length === 0) {
+        matchingMembers = membersWithTag((value) => String(value) === String(tagValue));
+      }
+      if (matchingMembers.length === 0) continue;
       members = members.filter((member) =>
-        matching.includes(member) || constantsOf(member, name) === undefined
+        matchingMembers.includes(member) || constantsOf(member, name) === undefined
       );
     }
     return Shape.#fromMembers(members, this.#document);
@@ -140,8 +142,8 @@ export class Shape {
   /** Returns the declared name of a field: protobuf also reads `user_id` for `userId`. */
   nameOf(name: string): string {
     if (!this.isProtobuf || !name.includes("_") || this.fields.has(name)) return name;
-    const camel = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-    return this.fields.has(camel) ? camel : name;
+    const camelCaseName = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+    return this.fields.has(camelCaseName) ? camelCaseName : name;
   }
 
   /** Returns the shape of a declared field. */
@@ -176,7 +178,7 @@ export class Shape {
     let shape = this.#partCache.get(key);
     if (shape !== undefined) return shape;
     const parts = this.members.map((member) => partOf(member, key));
-    shape = Shape.#fromSchemas(this.members.length === 0 ? [ANYTHING] : parts, this.#document);
+    shape = Shape.#fromSchemas(this.members.length === 0 ? [ANY_VALUE_SCHEMA] : parts, this.#document);
     // Cache only declared fields: other keys come from values, so their number is unlimited.
     if (typeof key === "string" && this.fields.has(key)) this.#partCache.set(key, shape);
     return shape;
@@ -200,11 +202,11 @@ export class Shape {
   get file(): FileFields | undefined {
     const { fields } = this;
     const bytes = [...fields].filter(([, field]) => field.isBytes).map(([name]) => name);
-    const data = bytes.length === 0 && fields.get("data")?.types.has("string") ? "data" : bytes[0];
-    if (data === undefined || bytes.length > 1) return undefined;
+    const dataFieldName = bytes.length === 0 && fields.get("data")?.types.has("string") ? "data" : bytes[0];
+    if (dataFieldName === undefined || bytes.length > 1) return undefined;
     const firstDeclared = (...names: readonly string[]) => names.find((name) => fields.has(name));
     return {
-      data,
+      data: dataFieldName,
       name: firstDeclared("filename", "fileName", "name"),
       type: firstDeclared("contentType", "type"),
     };
@@ -212,10 +214,10 @@ export class Shape {
 
   /** Whether this shape, or any shape nested in it, passes a test. The result is cached for each test function. */
   contains(test: (shape: Shape) => boolean): boolean {
-    let found = this.#containsCache.get(test);
-    if (found === undefined) {
-      const reachable = new Set<Shape>([this]);
-      for (const shape of reachable) {
+    let isContained = this.#containsCache.get(test);
+    if (isContained === undefined) {
+      const reachableShapes = new Set<Shape>([this]);
+      for (const shape of reachableShapes) {
         const tuple = shape.#subschemasAt("prefixItems").flat().map((subschema) =>
           Shape.#fromSchemas([subschema], this.#document)
         );
@@ -223,14 +225,14 @@ export class Shape {
           ? []
           : shape.members.map((subschema) => Shape.#fromMembers([subschema], this.#document));
         for (
-          const inner of [...shape.fields.values(), ...tuple, ...memberShapes, shape.others, shape.items]
+          const innerShape of [...shape.fields.values(), ...tuple, ...memberShapes, shape.others, shape.items]
         ) {
-          if (inner !== undefined) reachable.add(inner);
+          if (innerShape !== undefined) reachableShapes.add(innerShape);
         }
       }
-      this.#containsCache.set(test, found = [...reachable].some(test));
+      this.#containsCache.set(test, isContained = [...reachableShapes].some(test));
     }
-    return found;
+    return isContained;
   }
 
   #subschemasAt(keyword: string): readonly unknown[] {
@@ -249,9 +251,11 @@ export class Shape {
 
 /** Returns the types that a subschema allows, or an empty list if it does not restrict the type. */
 export function typesOf(member: Schema): readonly string[] {
-  const declared = member.type ?? member["x-type"] ??
+  const declaredType = member.type ?? member["x-type"] ??
     (member.properties === undefined ? undefined : "object");
-  if (declared !== undefined) return Array.isArray(declared) ? declared : [declared as string];
+  if (declaredType !== undefined) {
+    return Array.isArray(declaredType) ? declaredType : [declaredType as string];
+  }
   return valuesOf(member)?.map((value) => value === null ? "null" : typeof value) ?? [];
 }
 
@@ -272,7 +276,7 @@ function constantsOf({ properties }: Schema, name: string): readonly unknown[] |
  */
 function partOf(member: Schema, key: string | number): unknown {
   const types = typesOf(member);
-  if (types.length === 0) return ANYTHING;
+  if (types.length === 0) return ANY_VALUE_SCHEMA;
   if (!types.includes(typeof key === "number" ? "array" : "object")) return false;
   const { prefixItems, items, properties, patternProperties, additionalProperties } = member;
   if (typeof key === "number") return Object(prefixItems)[key] ?? items ?? prefixItems === undefined;
@@ -286,22 +290,25 @@ function isBytes(shape: Shape): boolean {
 
 function membersOf(schemas: readonly unknown[], root: Schema): readonly Schema[] {
   const seen = new Set<unknown>();
-  const members = (schema: unknown): readonly Schema[] => {
-    if (!isObject(schema)) return schema === false ? [] : [ANYTHING];
+  const collectMembers = (schema: unknown): readonly Schema[] => {
+    if (!isObject(schema)) return schema === false ? [] : [ANY_VALUE_SCHEMA];
     if (seen.has(schema)) return [];
     seen.add(schema);
-    const parts = COMBINATOR_KEYWORDS.flatMap((name) => Array.isArray(schema[name]) ? schema[name] : []);
-    if (typeof schema.$ref === "string") parts.push(resolveReference(schema.$ref, root));
-    return [...parts.length === 0 || typesOf(schema).length > 0 ? [schema] : [], ...parts.flatMap(members)];
+    const subschemas = COMBINATOR_KEYWORDS.flatMap((name) => Array.isArray(schema[name]) ? schema[name] : []);
+    if (typeof schema.$ref === "string") subschemas.push(resolveReference(schema.$ref, root));
+    return [
+      ...subschemas.length === 0 || typesOf(schema).length > 0 ? [schema] : [],
+      ...subschemas.flatMap(collectMembers),
+    ];
   };
-  return schemas.flatMap(members);
+  return schemas.flatMap(collectMembers);
 }
 
 function resolveReference(reference: string, root: Schema): unknown {
-  let found: unknown = root;
+  let target: unknown = root;
   for (const part of reference.split("/").slice(1)) {
     const key = part.replaceAll("~1", "/").replaceAll("~0", "~");
-    found = isObject(found) && Object.hasOwn(found, key) ? found[key] : undefined;
+    target = isObject(target) && Object.hasOwn(target, key) ? target[key] : undefined;
   }
-  return found;
+  return target;
 }

@@ -71,15 +71,15 @@ export function runBounded(schema: Validator, value: unknown): Result {
  */
 export function sizeOf(value: unknown, limit: number, perItem = Infinity): number {
   let size = lengthOf(value) / perItem;
-  let pending: object[] | undefined;
-  for (let next = value; isContainer(next); next = pending?.pop()) {
-    const parts = Array.isArray(next) ? next : partsOf(next);
+  let pendingContainers: object[] | undefined;
+  for (let container = value; isContainer(container); container = pendingContainers?.pop()) {
+    const parts = Array.isArray(container) ? container : partsOf(container);
     size += parts.length;
     if (size > limit) break;
     for (let i = 0; i < parts.length; i++) {
       const part = parts[i];
       if (typeof part === "string") size += part.length / perItem;
-      else if (isContainer(part)) (pending ??= []).push(part);
+      else if (isContainer(part)) (pendingContainers ??= []).push(part);
       else size += lengthOf(part) / perItem;
     }
   }
@@ -126,7 +126,7 @@ const NEEDS_ASYNC = Symbol("the schema is asynchronous");
  * The key that marks the zod context of a large value. In validations without this mark, a patched schema behaves as
  * before.
  */
-const BOUNDED = Symbol("bounded");
+const LARGE_VALUE_MARK = Symbol("bounded");
 const patchedSchemas = new WeakSet<ZodSchema>();
 /** The root schema whose validation of a large value is just starting. */
 let startingSchema: ZodSchema | undefined;
@@ -137,12 +137,12 @@ let startingSchema: ZodSchema | undefined;
  */
 function runZod(schema: Validator & ZodSchema, value: unknown): Result {
   patchToLimitIssues(schema);
-  const before = startingSchema;
+  const outerSchema = startingSchema;
   startingSchema = schema;
   try {
     return runSchema(schema, value);
   } finally {
-    startingSchema = before;
+    startingSchema = outerSchema;
   }
 }
 
@@ -158,8 +158,8 @@ function patchToLimitIssues(schema: ZodSchema): void {
   const hasItemLoop = ["element", "valueType", "catchall", "rest"].some((key) => isZod(def[key]));
   let isInnerPatched = false;
   zod.run = (payload, context) => {
-    if (startingSchema === schema) context[BOUNDED] = true;
-    else if (context[BOUNDED] !== true) return run(payload, context);
+    if (startingSchema === schema) context[LARGE_VALUE_MARK] = true;
+    else if (context[LARGE_VALUE_MARK] !== true) return run(payload, context);
     // Patch the inner schemas only on the first run, because a function may create a new schema for each level.
     if (!isInnerPatched) {
       for (const innerSchema of innerSchemasOf(schema)) patchToLimitIssues(innerSchema);
@@ -228,15 +228,15 @@ async function runInSlices(
 ): Promise<ZodPayload> {
   const checks = (zod.def.checks ?? []) as readonly ZodCheck[];
   // If the collection is too long, fail without checking any item, as zod does.
-  const exceeded = checks.find(({ _zod: { def } }) =>
+  const exceededCheck = checks.find(({ _zod: { def } }) =>
     parts.length > (def.maximum ?? def.length ?? def.size ?? Infinity)
   );
-  if (exceeded !== undefined) {
-    exceeded._zod.check(payload);
+  if (exceededCheck !== undefined) {
+    exceededCheck._zod.check(payload);
     for (const issue of payload.issues) Object.assign(issue as object, { continue: false });
     return payload;
   }
-  const parsed: unknown[] = [];
+  const parsedItems: unknown[] = [];
   for (let from = 0, to = 0; from < parts.length; from = to) {
     for (let weight = 0; to < parts.length && weight < LARGE_VALUE_SIZE; to++) {
       weight += 1 + weightOf(parts[to]);
@@ -246,9 +246,9 @@ async function runInSlices(
       if (zod.def.type === "array" && typeof issue.path?.[0] === "number") issue.path[0] += from;
       if (payload.issues.push(issue) > MAX_ISSUES + 1) return stopChecking(payload);
     }
-    for (const part of entriesOf(slice.value as object)) parsed.push(part);
+    for (const part of entriesOf(slice.value as object)) parsedItems.push(part);
   }
-  payload.value = of(parsed);
+  payload.value = of(parsedItems);
   if (checks.length === 0) return payload;
   // Call `run` for the checks of the whole collection, which cannot be reached in any other way. Replace `parse` for
   // that one call, so that the items are not parsed again.
@@ -277,8 +277,8 @@ function pushOrThrow(this: unknown[], ...issues: readonly unknown[]): number {
  * refinements from running on unchecked data.
  */
 function stopChecking(payload: ZodPayload): ZodPayload {
-  const last = { code: "custom", message: "the rest was not checked", continue: false };
-  payload.issues = [...payload.issues.slice(0, MAX_ISSUES), last];
+  const finalIssue = { code: "custom", message: "the rest was not checked", continue: false };
+  payload.issues = [...payload.issues.slice(0, MAX_ISSUES), finalIssue];
   return payload;
 }
 
@@ -332,7 +332,7 @@ function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
     ? []
     : keys.map((key, index) => [key, parts[index]] as const)
       .filter(([, part]) => !isContainer(part));
-  const piece = (from: number, slice: readonly unknown[]): unknown => {
+  const createPiece = (from: number, slice: readonly unknown[]): unknown => {
     if (isList) return Array.isArray(value) ? slice : new Set(slice);
     const entries = [...primitiveFields, ...slice.map((part, index) => [keys[from + index], part] as const)];
     return value instanceof Map ? new Map(entries) : Object.fromEntries(entries);
@@ -342,13 +342,13 @@ function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
   for (let index = 0; index < parts.length; index++) {
     const partSize = 1 + sizeOf(parts[index], PIECE_SIZE);
     if (size + partSize > PIECE_SIZE) {
-      if (index > from) yield piece(from, parts.slice(from, index));
+      if (index > from) yield createPiece(from, parts.slice(from, index));
       [from, size] = [index, 0];
     }
     size += partSize;
     if (partSize <= PIECE_SIZE) continue;
-    for (const inner of piecesOf(parts[index], depth + 1)) yield piece(index, [inner]);
+    for (const inner of piecesOf(parts[index], depth + 1)) yield createPiece(index, [inner]);
     [from, size] = [index + 1, 0];
   }
-  if (from < parts.length) yield piece(from, parts.slice(from));
+  if (from < parts.length) yield createPiece(from, parts.slice(from));
 }

@@ -45,11 +45,11 @@ interface Validation {
  * The key of {@link Validation.failure} in zod's context. A program's own call of `parseAsync` does not have this key,
  * so the patches do not affect it.
  */
-const FAILURE = Symbol("failure");
+const FAILURE_KEY = Symbol("failure");
 
-const prepared = new WeakSet<object>();
-const visited = new WeakSet<object>();
-const guarded = new WeakSet<object>();
+const preparedSchemas = new WeakSet<object>();
+const visitedObjects = new WeakSet<object>();
+const guardedObjects = new WeakSet<object>();
 /** The validation that is just starting. It is set from the call of zod's `validate` until zod runs the schema. */
 let startingValidation: Validation | undefined;
 
@@ -60,21 +60,21 @@ let startingValidation: Validation | undefined;
 export function runSchema<Result>(schema: Validator<Result>, value: unknown): Result {
   const standard = schema["~standard"];
   if (standard.vendor !== "zod") return standard.validate(value);
-  if (!prepared.has(schema)) prepare(schema);
+  if (!preparedSchemas.has(schema)) prepareSchema(schema);
   if (!isZod(schema)) return standard.validate(value);
-  const outer = startingValidation;
+  const outerValidation = startingValidation;
   const validation: Validation = startingValidation = {};
   try {
     const result = standard.validate(value);
     const { failure } = validation;
     return failure === undefined ? result : Promise.race([failure.promise, result]) as Result;
   } finally {
-    startingValidation = outer;
+    startingValidation = outerValidation;
   }
 }
 
-function prepare(schema: object): void {
-  prepared.add(schema);
+function prepareSchema(schema: object): void {
+  preparedSchemas.add(schema);
   if (!isZod(schema)) return void patchZod3(schema);
   redirectErrors(schema);
   patchPart(schema);
@@ -85,8 +85,8 @@ function prepare(schema: object): void {
  * a function may create an endless number of levels.
  */
 function patchPart(schema: ZodSchema): void {
-  if (visited.has(schema)) return;
-  visited.add(schema);
+  if (visitedObjects.has(schema)) return;
+  visitedObjects.add(schema);
   const { _zod: zod } = schema;
   const checks = [schema, ...(zod.def.checks ?? []) as readonly ZodSchema[]].filter(mayAwait);
   for (const check of checks) markHandled(check._zod, "check");
@@ -96,7 +96,7 @@ function patchPart(schema: ZodSchema): void {
   const { run } = zod;
   let isEntered = false;
   const enter: ZodRun = (payload, context) => {
-    if (!isEntered) { for (const inner of innerSchemasOf(schema)) patchPart(inner); }
+    if (!isEntered) { for (const innerSchema of innerSchemasOf(schema)) patchPart(innerSchema); }
     isEntered = true;
     if (zod.run === enter) zod.run = run;
     return run(payload, context);
@@ -110,17 +110,17 @@ function mayAwait({ _zod: { def } }: ZodSchema): boolean {
 
 /** Patches a schema part so that it sends its errors to the validation instead of rejecting. */
 function redirectErrors(schema: ZodSchema): void {
-  if (guarded.has(schema)) return;
-  guarded.add(schema);
+  if (guardedObjects.has(schema)) return;
+  guardedObjects.add(schema);
   const { _zod: zod } = schema;
-  const original = zod.run;
+  const originalRun = zod.run;
   // Restore the original `run` during the first synchronous run: zod may then replace `run` with a faster function, and
   // expects to find its own function there.
   let run: ZodRun = (payload, context) => {
-    if (context.async === true || zod.run !== guardedRun) return original(payload, context);
-    zod.run = original;
+    if (context.async === true || zod.run !== guardedRun) return originalRun(payload, context);
+    zod.run = originalRun;
     try {
-      return original(payload, context);
+      return originalRun(payload, context);
     } finally {
       [run, zod.run] = [zod.run, guardedRun];
     }
@@ -128,7 +128,7 @@ function redirectErrors(schema: ZodSchema): void {
   const guardedRun: ZodRun = (payload, context) => {
     const validation = startingValidation;
     if (validation === undefined) return runGuarded(run, payload, context);
-    if (context.async === true) context[FAILURE] = validation.failure ??= Promise.withResolvers<never>();
+    if (context.async === true) context[FAILURE_KEY] = validation.failure ??= Promise.withResolvers<never>();
     startingValidation = undefined;
     try {
       return runGuarded(run, payload, context);
@@ -148,7 +148,7 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
     const result = run(payload, context);
     return isNativePromise(result) ? (result.catch(ignore), neverSettles()) : result;
   }
-  const failure = context[FAILURE] as Validation["failure"];
+  const failure = context[FAILURE_KEY] as Validation["failure"];
   if (failure === undefined) return run(payload, context);
   const fail = (error: unknown): Promise<never> => (failure.reject(error), neverSettles());
   try {
@@ -166,24 +166,26 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
  * return. Returns `false` if the schema is infinite: then only its upper levels are patched.
  */
 function patchZod3(schema: unknown): boolean {
-  const depths = new Map([[schema, 0]]);
-  for (const [part, depth] of depths) {
-    if (depths.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return false;
+  const depthsBySchema = new Map([[schema, 0]]);
+  for (const [part, depth] of depthsBySchema) {
+    if (depthsBySchema.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return false;
     const def = definitionOfZod3(part);
-    if (def === undefined || visited.has(def)) continue;
-    visited.add(def);
+    if (def === undefined || visitedObjects.has(def)) continue;
+    visitedObjects.add(def);
     for (const name of ["refinement", "transform"]) markHandled(def.effect ?? {}, name);
     const { getter } = def;
     if (def.typeName === "ZodLazy") {
       def.getter = (): unknown => {
-        const inner = getter!();
+        const innerSchema = getter!();
         // Remove the patch from the getter of an infinite schema. Otherwise each validation would create thousands of
         // parts.
-        if (!patchZod3(inner)) def.getter = getter;
-        return inner;
+        if (!patchZod3(innerSchema)) def.getter = getter;
+        return innerSchema;
       };
     }
-    for (const inner of innerOfZod3(def)) if (!depths.has(inner)) depths.set(inner, depth + 1);
+    for (const innerSchema of innerOfZod3(def)) {
+      if (!depthsBySchema.has(innerSchema)) depthsBySchema.set(innerSchema, depth + 1);
+    }
   }
   return true;
 }
@@ -206,14 +208,14 @@ function innerOfZod3(def: Zod3Definition): unknown[] {
  * promise still gets its error.
  */
 function markHandled(holder: object, name: string): void {
-  const original = Reflect.get(holder, name);
-  if (typeof original !== "function" || guarded.has(original)) return;
+  const originalFunction = Reflect.get(holder, name);
+  if (typeof originalFunction !== "function" || guardedObjects.has(originalFunction)) return;
   function handled(this: unknown, value: unknown, context: unknown): unknown {
-    const result = original.call(this, value, context);
+    const result = originalFunction.call(this, value, context);
     if (isNativePromise(result)) result.catch(ignore);
     return result;
   }
-  guarded.add(handled);
+  guardedObjects.add(handled);
   Reflect.set(holder, name, handled);
 }
 

@@ -33,9 +33,9 @@ export function rewriteWarningsOf(
 ): string[] {
   if (JSON.stringify(from) === JSON.stringify(to)) return [];
   const comparison = new SchemaComparison({ side: "stored", from, to });
-  const missed = kind === "table" ? fieldsMissedByQueries(comparison, { from, to }) : [];
+  const missedFields = kind === "table" ? fieldsMissedByQueries(comparison, { from, to }) : [];
   return [
-    ...missed.map((field) =>
+    ...missedFields.map((field) =>
       `queries by ${field} may miss or missort old rows. Run rewrite after the deploy`
     ),
     ...lostFields(comparison, { from, to }),
@@ -51,15 +51,17 @@ function* matchObjectTypes(comparison: SchemaComparison, pair: SchemaPair): Gene
   readonly forms: readonly JsonSchemaObject[];
   readonly reader: JsonSchemaObject;
 }> {
-  const objects = (side: keyof SchemaPair): JsonSchemaObject[] =>
+  const objectTypesOf = (side: keyof SchemaPair): JsonSchemaObject[] =>
     comparison.membersOf(pair[side], side).filter((member) => kindOf(member) === "object");
-  for (const old of objects("from")) {
-    const forms = objects("to").filter((newType) => !hasOtherTag(old, newType));
-    const reader = forms.find((newType) =>
-      comparison.run(old, newType).every(({ isUncertain: isDoubt }) => isDoubt)
+  for (const oldType of objectTypesOf("from")) {
+    const newTypes = objectTypesOf("to").filter((newType) => !hasOtherTag(oldType, newType));
+    const reader = newTypes.find((newType) =>
+      comparison.run(oldType, newType).every(({ isUncertain: isDoubt }) =>
+        isDoubt
+      )
     ) ??
-      forms[0];
-    if (reader !== undefined) yield { old, forms, reader };
+      newTypes[0];
+    if (reader !== undefined) yield { old: oldType, forms: newTypes, reader };
   }
 }
 
@@ -103,33 +105,36 @@ function isRetyped(comparison: SchemaComparison, field: SchemaPair, convertsRow:
 /** Returns a warning for each field whose data the new schema erases, or may look for under another name. */
 function lostFields(comparison: SchemaComparison, root: SchemaPair): string[] {
   const losses: string[] = [];
-  const pairs = [{ ...root, path: "value" }];
+  const schemaPairs = [{ ...root, path: "value" }];
   const visit = (path: string, from: unknown, to: unknown): void => {
-    const isVisited = pairs.some((pair) => pair.from === from && pair.to === to);
-    if (!isVisited && pairs.length < MAX_PAIRS && Object.keys(Object(from)).length > 0) {
-      pairs.push({ path, from, to });
+    const isVisited = schemaPairs.some((pair) => pair.from === from && pair.to === to);
+    if (!isVisited && schemaPairs.length < MAX_PAIRS && Object.keys(Object(from)).length > 0) {
+      schemaPairs.push({ path, from, to });
     }
   };
-  for (const { path, from, to } of pairs) {
-    const items = (schema: unknown, side: keyof SchemaPair): unknown =>
+  for (const { path, from, to } of schemaPairs) {
+    const itemSchemaOf = (schema: unknown, side: keyof SchemaPair): unknown =>
       comparison.membersOf(schema, side).find((member) => kindOf(member) === "array")?.items;
-    visit(`${path}[]`, items(from, "from"), items(to, "to"));
+    visit(`${path}[]`, itemSchemaOf(from, "from"), itemSchemaOf(to, "to"));
     for (const { old, reader } of matchObjectTypes(comparison, { from, to })) {
-      const [before, after] = [propertiesOf(old), propertiesOf(reader)];
-      const dropsOthers = after.additional !== false && !after.keepsOthers;
-      const added = Object.keys(after.properties).filter((name) => !Object.hasOwn(before.properties, name));
-      for (const [name, schema] of Object.entries(before.properties)) {
-        if (Object.hasOwn(after.properties, name)) visit(`${path}.${name}`, schema, after.properties[name]);
-        else if (dropsOthers) losses.push(`the next update may erase ${path}.${name}`);
-        else if (after.keepsOthers && added.length > 0) {
+      const [oldProperties, newProperties] = [propertiesOf(old), propertiesOf(reader)];
+      const dropsOthers = newProperties.additional !== false && !newProperties.keepsOthers;
+      const addedNames = Object.keys(newProperties.properties).filter((name) =>
+        !Object.hasOwn(oldProperties.properties, name)
+      );
+      for (const [name, schema] of Object.entries(oldProperties.properties)) {
+        if (Object.hasOwn(newProperties.properties, name)) {
+          visit(`${path}.${name}`, schema, newProperties.properties[name]);
+        } else if (dropsOthers) losses.push(`the next update may erase ${path}.${name}`);
+        else if (newProperties.keepsOthers && addedNames.length > 0) {
           losses.push(
-            `if ${path}.${name} is renamed to ${added.join(" or ")}, old values lack the new field`,
+            `if ${path}.${name} is renamed to ${addedNames.join(" or ")}, old values lack the new field`,
           );
         }
       }
-      if (before.keepsOthers && dropsOthers) {
+      if (oldProperties.keepsOthers && dropsOthers) {
         losses.push(`the next update may erase each unknown field of ${path}`);
-      } else visit(`${path}.*`, before.additional, after.additional);
+      } else visit(`${path}.*`, oldProperties.additional, newProperties.additional);
     }
   }
   return losses.map((loss) =>

@@ -56,13 +56,13 @@ interface Properties {
 export class SchemaComparison {
   readonly #isInput: boolean;
   readonly #isStored: boolean;
-  readonly #from: JsonSchemaObject;
-  readonly #to: JsonSchemaObject;
+  readonly #senderRoot: JsonSchemaObject;
+  readonly #receiverRoot: JsonSchemaObject;
   /**
    * Results by pair of schemas. A pair that is still being compared counts as compatible, so that recursive types end.
    */
   readonly #results = new Map<unknown, Map<unknown, readonly SchemaDifference[]>>();
-  readonly #resolved = new Map<unknown, JsonSchemaObject>();
+  readonly #resolvedSchemas = new Map<unknown, JsonSchemaObject>();
   #comparisonsLeft = MAX_COMPARISONS;
   #depth = 0;
 
@@ -79,12 +79,12 @@ export class SchemaComparison {
   ) {
     this.#isInput = side !== "output";
     this.#isStored = side === "stored";
-    this.#from = from;
-    this.#to = to;
+    this.#senderRoot = from;
+    this.#receiverRoot = to;
   }
 
   /** Returns why a value of `from` may not fit `to`; an empty list if every value fits. */
-  run(from: unknown = this.#from, to: unknown = this.#to): readonly SchemaDifference[] {
+  run(from: unknown = this.#senderRoot, to: unknown = this.#receiverRoot): readonly SchemaDifference[] {
     return this.#compare(from, to);
   }
 
@@ -93,12 +93,12 @@ export class SchemaComparison {
    * part alone.
    */
   membersOf(part: unknown, side: "from" | "to"): readonly JsonSchemaObject[] {
-    return this.#members(part, side === "from" ? this.#from : this.#to);
+    return this.#unionMembersOf(part, side === "from" ? this.#senderRoot : this.#receiverRoot);
   }
 
   #compare(sent: unknown, accepted: unknown): readonly SchemaDifference[] {
-    const from = this.#resolve(sent, this.#from);
-    const to = this.#resolve(accepted, this.#to);
+    const from = this.#resolveSchema(sent, this.#senderRoot);
+    const to = this.#resolveSchema(accepted, this.#receiverRoot);
     let resultsForSender = this.#results.get(from);
     if (resultsForSender === undefined) this.#results.set(from, resultsForSender = new Map());
     let differences = resultsForSender.get(to);
@@ -106,7 +106,10 @@ export class SchemaComparison {
     resultsForSender.set(to, NO_DIFFERENCES);
     if (this.#comparisonsLeft-- <= 0 || this.#depth >= MAX_DEPTH) return NO_DIFFERENCES;
     this.#depth++;
-    differences = this.#compareTypes(this.#members(from, this.#from), this.#members(to, this.#to));
+    differences = this.#compareTypes(
+      this.#unionMembersOf(from, this.#senderRoot),
+      this.#unionMembersOf(to, this.#receiverRoot),
+    );
     if (this.#isStored && to["x-accepts"] !== undefined && JSON.stringify(from) !== JSON.stringify(to)) {
       differences = to["x-accepts"] === "more"
         ? [UNCERTAIN_DIFFERENCE]
@@ -126,28 +129,28 @@ export class SchemaComparison {
     if (from.some(isUnknown)) return this.#isStored ? [this.#unexpectedValue("every value")] : NO_DIFFERENCES;
     if (this.#isInput && to.some((accepted) => accepted["x-coerce"] === true)) return NO_DIFFERENCES;
     const differences: SchemaDifference[] = [];
-    for (const sent of from) {
-      if (kindOf(sent) === "never") continue;
-      const ofType = to.filter((accepted) => kindOf(accepted) === kindOf(sent));
-      const literals = literalsOf(sent);
+    for (const sentType of from) {
+      if (kindOf(sentType) === "never") continue;
+      const ofType = to.filter((accepted) => kindOf(accepted) === kindOf(sentType));
+      const literals = literalsOf(sentType);
       if (literals !== undefined) {
-        const unaccepted = literals.filter((literal) =>
-          !ofType.some((accepted) => includes(accepted, literal))
+        const unacceptedLiterals = literals.filter((literal) =>
+          !ofType.some((accepted) => includesLiteral(accepted, literal))
         );
-        if (unaccepted.length === 0) continue;
-        if (ofType.length === 0 && sent.type !== "null") {
-          differences.push(this.#unexpectedType(sent, from, to));
+        if (unacceptedLiterals.length === 0) continue;
+        if (ofType.length === 0 && sentType.type !== "null") {
+          differences.push(this.#unexpectedType(sentType, from, to));
         } else {differences.push(this.#unexpectedValue(
-            unaccepted.map((literal) => JSON.stringify(literal)).join(" or "),
+            unacceptedLiterals.map((literal) => JSON.stringify(literal)).join(" or "),
           ));}
         continue;
       }
       const candidates = ofType.filter((accepted) => literalsOf(accepted) === undefined);
-      const reasons = candidates.map((accepted) => this.#compareSameType(sent, accepted));
+      const reasons = candidates.map((accepted) => this.#compareSameType(sentType, accepted));
       if (reasons.some((found) => found.length === 0)) continue;
       // In a union of tagged objects, report only differences from the members that have the same tag.
-      const withSameTag = reasons.filter((_, i) => !hasOtherTag(sent, candidates[i]!));
-      if (withSameTag.length === 0) differences.push(this.#unexpectedType(sent, from, to));
+      const withSameTag = reasons.filter((_, i) => !hasOtherTag(sentType, candidates[i]!));
+      if (withSameTag.length === 0) differences.push(this.#unexpectedType(sentType, from, to));
       else {differences.push(...withSameTag.reduce((shortest, candidate) =>
           candidate.length < shortest.length ? candidate : shortest
         ));}
@@ -199,7 +202,7 @@ export class SchemaComparison {
       if (sent.required.has(name)) continue;
       // Do not treat a field with `catch` as required: zod lists it as required, although its default also replaces a
       // missing value.
-      const field = this.#resolve(accepted.properties[name], this.#to);
+      const field = this.#resolveSchema(accepted.properties[name], this.#receiverRoot);
       if (this.#isStored && field["x-accepts"] === "more" && "default" in field) continue;
       const reason = Object.hasOwn(sent.properties, name)
         ? this.#isInput ? "is required now" : "may be missing now"
@@ -235,13 +238,13 @@ export class SchemaComparison {
   }
 
   #compareArrays(from: JsonSchemaObject, to: JsonSchemaObject): SchemaDifference[] {
-    const sent = asArray(from.prefixItems);
-    const accepted = asArray(to.prefixItems);
+    const sentItems = asArray(from.prefixItems);
+    const acceptedItems = asArray(to.prefixItems);
     const differences: SchemaDifference[] = [];
-    for (let i = 0; i < Math.max(sent.length, accepted.length); i++) {
+    for (let i = 0; i < Math.max(sentItems.length, acceptedItems.length); i++) {
       const path = `[${i}]`;
-      const sentItem = i < sent.length ? sent[i] : from.items;
-      const acceptedItem = i < accepted.length ? accepted[i] : to.items;
+      const sentItem = i < sentItems.length ? sentItems[i] : from.items;
+      const acceptedItem = i < acceptedItems.length ? acceptedItems[i] : to.items;
       if (sentItem === false) {
         differences.push({ path, reason: this.#isInput ? "is a new required item" : "is gone" });
       } else if (acceptedItem !== false) {
@@ -257,11 +260,13 @@ export class SchemaComparison {
   }
 
   /** Returns the members of a union, or the schema itself. Literals of the same type are merged into one `enum`. */
-  #members(schema: unknown, root: JsonSchemaObject, depth = 0): readonly JsonSchemaObject[] {
-    const resolved = this.#resolve(schema, root);
+  #unionMembersOf(schema: unknown, root: JsonSchemaObject, depth = 0): readonly JsonSchemaObject[] {
+    const resolved = this.#resolveSchema(schema, root);
     const union = resolved.anyOf ?? resolved.oneOf;
     const members = Array.isArray(union)
-      ? depth > MAX_DEPTH ? [{}] : union.flatMap((candidate) => this.#members(candidate, root, depth + 1))
+      ? depth > MAX_DEPTH
+        ? [{}]
+        : union.flatMap((candidate) => this.#unionMembersOf(candidate, root, depth + 1))
       : Array.isArray(resolved.type)
       ? resolved.type.map((type) => ({ ...resolved, type }))
       // Do not use the `x-type` of bytes, because older nodes describe bytes as any value.
@@ -283,16 +288,16 @@ export class SchemaComparison {
   }
 
   /** Resolves `$ref` and `allOf`. `{}` stands for any value. */
-  #resolve(schema: unknown, root: JsonSchemaObject): JsonSchemaObject {
-    if (schema === false) return NEVER;
+  #resolveSchema(schema: unknown, root: JsonSchemaObject): JsonSchemaObject {
+    if (schema === false) return NO_VALUE_SCHEMA;
     if (!isObject(schema)) return {};
-    const cached = this.#resolved.get(schema);
+    const cached = this.#resolvedSchemas.get(schema);
     if (cached !== undefined) return cached;
-    this.#resolved.set(schema, {});
+    this.#resolvedSchemas.set(schema, {});
     const { $ref, allOf, ...rest } = schema;
     const parts = [
-      ...typeof $ref === "string" ? [this.#resolve(resolveReference(root, $ref), root)] : [],
-      ...asArray(allOf).map((candidate) => this.#resolve(candidate, root)),
+      ...typeof $ref === "string" ? [this.#resolveSchema(resolveReference(root, $ref), root)] : [],
+      ...asArray(allOf).map((candidate) => this.#resolveSchema(candidate, root)),
     ];
     if (Object.keys(rest).length > 0) parts.unshift(rest);
     // Keep the same object for the same schema: recursive types are recognized by object identity.
@@ -301,23 +306,23 @@ export class SchemaComparison {
       : parts.length === 0
       ? {}
       : parts.reduce(mergeAllOf);
-    this.#resolved.set(schema, resolved);
+    this.#resolvedSchemas.set(schema, resolved);
     return resolved;
   }
 }
 
-const NEVER: JsonSchemaObject = { not: {} };
+const NO_VALUE_SCHEMA: JsonSchemaObject = { not: {} };
 
 /** Returns the target of a `$ref`, or `undefined`, which allows any value, if the target is not in this document. */
 function resolveReference(root: JsonSchemaObject, reference: string): unknown {
   if (!reference.startsWith("#")) return undefined;
-  let found: unknown = root;
+  let target: unknown = root;
   for (const part of reference.split("/").slice(1)) {
     const name = part.replaceAll("~1", "/").replaceAll("~0", "~");
-    if (typeof found !== "object" || found === null || !Object.hasOwn(found, name)) return undefined;
-    found = (found as JsonSchemaObject)[name];
+    if (typeof target !== "object" || target === null || !Object.hasOwn(target, name)) return undefined;
+    target = (target as JsonSchemaObject)[name];
   }
-  return found;
+  return target;
 }
 
 /** Merges two schemas of an `allOf`. */
@@ -361,12 +366,12 @@ export function propertiesOf(schema: JsonSchemaObject): Properties {
 export function hasOtherTag(a: JsonSchemaObject, b: JsonSchemaObject): boolean {
   const { properties } = propertiesOf(b);
   return Object.entries(propertiesOf(a).properties).some(([name, schema]) => {
-    const other = Object.hasOwn(properties, name) ? properties[name] : undefined;
-    const [literalsOfA, literalsOfB] = [schema, other].map((candidate) =>
+    const otherProperty = Object.hasOwn(properties, name) ? properties[name] : undefined;
+    const [literalsOfA, literalsOfB] = [schema, otherProperty].map((candidate) =>
       isObject(candidate) ? literalsOf(candidate) : undefined
     );
-    return literalsOfA !== undefined && literalsOfB !== undefined && isObject(other) &&
-      !literalsOfA.some((literal) => includes(other, literal));
+    return literalsOfA !== undefined && literalsOfB !== undefined && isObject(otherProperty) &&
+      !literalsOfA.some((literal) => includesLiteral(otherProperty, literal));
   });
 }
 
@@ -378,12 +383,17 @@ function narrowedLimits(from: JsonSchemaObject, to: JsonSchemaObject): SchemaDif
   const reasons: string[] = [];
   for (const range of RANGES) {
     for (const sign of [1, -1] as const) {
-      const before = boundOf(from, range, sign);
-      const after = boundOf(to, range, sign);
-      const narrower = after.at > before.at || after.at === before.at && after.excluded && !before.excluded;
-      if (!narrower) continue;
-      const boundPhrase = after.excluded ? (sign > 0 ? "above" : "below") : sign > 0 ? "at least" : "at most";
-      reasons.push(`must ${range.verb} ${boundPhrase} ${sign * after.at}${range.unit}`);
+      const oldBound = boundOf(from, range, sign);
+      const newBound = boundOf(to, range, sign);
+      const isNarrower = newBound.at > oldBound.at ||
+        newBound.at === oldBound.at && newBound.excluded && !oldBound.excluded;
+      if (!isNarrower) continue;
+      const boundPhrase = newBound.excluded
+        ? (sign > 0 ? "above" : "below")
+        : sign > 0
+        ? "at least"
+        : "at most";
+      reasons.push(`must ${range.verb} ${boundPhrase} ${sign * newBound.at}${range.unit}`);
     }
   }
   if (typeof to.format === "string") {
@@ -416,13 +426,13 @@ const RANGES: readonly Range[] = [
  */
 function boundOf(schema: JsonSchemaObject, { of }: Range, sign: 1 | -1): { at: number; excluded: boolean } {
   const name = `${sign > 0 ? "min" : "max"}${of}`;
-  const included = schema[name];
+  const inclusiveBound = schema[name];
   const excluded = schema[`exclusive${name[0]!.toUpperCase()}${name.slice(1)}`];
   // Ignore what zod always adds: the limits of safe integers, and the length of a tuple.
   const isRealBound = (end: unknown): end is number =>
     typeof end === "number" && Math.abs(end) < Number.MAX_SAFE_INTEGER &&
     !(of === "Items" && schema.prefixItems);
-  const at = isRealBound(included) ? sign * included : -Infinity;
+  const at = isRealBound(inclusiveBound) ? sign * inclusiveBound : -Infinity;
   if (!isRealBound(excluded) || sign * excluded < at) return { at, excluded: false };
   // For integers, above 0 means at least 1.
   return schema.type === "integer"
@@ -437,7 +447,7 @@ function literalsOf(schema: JsonSchemaObject): readonly unknown[] | undefined {
   return schema.type === "null" ? [null] : undefined;
 }
 
-function includes(schema: JsonSchemaObject, literal: unknown): boolean {
+function includesLiteral(schema: JsonSchemaObject, literal: unknown): boolean {
   const literals = literalsOf(schema);
   if (literals === undefined) return kindOf(schema) === typeOfValue(literal);
   return literals.some((candidate) => JSON.stringify(candidate) === JSON.stringify(literal));

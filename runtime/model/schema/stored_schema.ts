@@ -7,11 +7,11 @@
 import { type AnySchema, jsonSchema, LENIENT } from "./schema.ts";
 
 /** The parts of zod's definition of a schema that are read here. */
-interface Definition {
+interface ZodDefinition {
   readonly type: string;
   readonly coerce?: boolean;
-  readonly in?: { readonly _zod: { readonly def: Definition } };
-  readonly out?: Definition["in"];
+  readonly in?: { readonly _zod: { readonly def: ZodDefinition } };
+  readonly out?: ZodDefinition["in"];
 }
 
 const ANNOTATING_OPTIONS: typeof LENIENT = {
@@ -40,7 +40,7 @@ export function storedSchema(schema: AnySchema | undefined): Record<string, unkn
  * Returns whether a zod part may accept more or less than its JSON Schema shows. In zod, `preprocess` is a pipe that
  * begins with a transform, and `transform` is a pipe that ends with a transform.
  */
-function acceptedBy({ type, coerce, in: first, out: last }: Definition): "more" | "less" | undefined {
+function acceptedBy({ type, coerce, in: first, out: last }: ZodDefinition): "more" | "less" | undefined {
   if (coerce || type === "catch" || first?._zod.def.type === "transform") return "more";
   return type === "pipe" && last?._zod.def.type !== "transform" ? "less" : undefined;
 }

@@ -102,8 +102,8 @@ function locateStore(
     );
   }
   const path = `${runtimeDirectory}/muon/${name}`;
-  const above = [runtimeDirectory, `${runtimeDirectory}/muon`];
-  const directory = new PrivateDirectory({ registry: name, path, above, files, uid, log });
+  const parentDirectories = [runtimeDirectory, `${runtimeDirectory}/muon`];
+  const directory = new PrivateDirectory({ registry: name, path, above: parentDirectories, files, uid, log });
   const identify = (): Promise<(string | undefined)[]> =>
     Promise.all(
       SQLITE_FILE_SUFFIXES.map(async (suffix) =>

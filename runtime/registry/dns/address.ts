@@ -9,7 +9,7 @@ import { FOREIGN_OPTIONS } from "../foreign.ts";
 
 const USAGE =
   "_muon._tcp.{service}.example for SRV records, or {service}.example:PORT for A and AAAA records";
-const OPTIONS = {
+const ALLOWED_OPTIONS = {
   ...FOREIGN_OPTIONS,
   server: TEXT_VALUE,
   search: /^[\w.,-]*$/,
@@ -48,10 +48,10 @@ export interface DnsAddress {
  */
 export function parseDnsAddress(address: string, namespace: string | undefined): DnsAddress {
   const [, pattern = "", query = ""] = /^([^?]*)(.*)$/s.exec(address)!;
-  const [, name = "", digits] = /^(.*?)(?::(\d{1,5}))?$/s.exec(pattern)!;
+  const [, name = "", portDigits] = /^(.*?)(?::(\d{1,5}))?$/s.exec(pattern)!;
   const invalidAddressError = (reason: string) =>
     new TypeError(`Address of DNS must be ${USAGE}: current value is ${JSON.stringify(pattern)}. ${reason}`);
-  const port = digits === undefined ? undefined : Number(digits);
+  const port = portDigits === undefined ? undefined : Number(portDigits);
   if (!/\{(service|dashed)\}/.test(name)) throw invalidAddressError("It has no {service}");
   if (!DNS_NAME.test(name.replace(PLACEHOLDER, "x")) || port === 0 || port! > 65_535) {
     throw invalidAddressError("It is no name of DNS");
@@ -64,7 +64,7 @@ export function parseDnsAddress(address: string, namespace: string | undefined):
     );
   }
   const format = { engine: "DNS", usage: USAGE, port: 53, schemes: {} };
-  const { options } = parseAddress(`dns${query}`, { ...format, options: OPTIONS });
+  const { options } = parseAddress(`dns${query}`, { ...format, options: ALLOWED_OPTIONS });
   const interval = Number(options.get("interval") ?? 5_000);
   if (interval < MIN_INTERVAL) throw invalidAddressError(`Its interval must be at least ${MIN_INTERVAL} ms`);
   const server = options.get("server");
@@ -87,8 +87,10 @@ export function parseDnsAddress(address: string, namespace: string | undefined):
         dashed: service.replaceAll(".", "-"),
         namespace,
       };
-      const filled = name.replace(PLACEHOLDER, (_, placeholder: string) => values[placeholder]!);
-      return DNS_NAME.test(filled) && DNS_NAME.test(service) && !service.endsWith(".") ? filled : undefined;
+      const filledName = name.replace(PLACEHOLDER, (_, placeholder: string) => values[placeholder]!);
+      return DNS_NAME.test(filledName) && DNS_NAME.test(service) && !service.endsWith(".")
+        ? filledName
+        : undefined;
     },
   };
 }

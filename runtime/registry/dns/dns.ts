@@ -97,8 +97,8 @@ class DnsBackend implements FollowedBackend {
   readonly writer = "add and remove nodes at the DNS server";
   readonly #address: DnsAddress;
   readonly #dns: Dns;
-  readonly #finder: HostFinder;
-  readonly #skipped: SkippedRecordLog;
+  readonly #hostFinder: HostFinder;
+  readonly #skippedRecordLog: SkippedRecordLog;
   /** The last records of each service that the address lists. */
   readonly #lastRecordsByService = new Map<string, readonly ServiceRecord[]>();
   readonly #options: ReadonlyMap<string, string>;
@@ -111,8 +111,8 @@ class DnsBackend implements FollowedBackend {
     this.weighted = address.port === undefined;
     this.#address = address;
     this.#dns = dns;
-    this.#skipped = new SkippedRecordLog(this.name, log);
-    this.#finder = new HostFinder({ ...address, dns, search, skipped: this.#skipped });
+    this.#skippedRecordLog = new SkippedRecordLog(this.name, log);
+    this.#hostFinder = new HostFinder({ ...address, dns, search, skipped: this.#skippedRecordLog });
     this.#options = new Map([["protocol", "muon"], ...address.options]);
   }
 
@@ -146,7 +146,7 @@ class DnsBackend implements FollowedBackend {
     }));
     signal.throwIfAborted();
     if (failures.length > 0 && failures.length === services.length) throw failures[0]!.error;
-    for (const { service, error } of failures) this.#skipped.note(`service ${service}`, error);
+    for (const { service, error } of failures) this.#skippedRecordLog.note(`service ${service}`, error);
     return [...this.#lastRecordsByService.values()].flat();
   }
 
@@ -154,13 +154,16 @@ class DnsBackend implements FollowedBackend {
     const name = this.#address.nameOf(service);
     if (name === undefined) return [];
     // Take the protocol hint from the first label of the name, as in `_grpc._tcp.{service}`.
-    const hints = [/^_(\w+)\./.exec(this.#address.pattern)?.[1]];
-    const { completeName, hosts } = await this.#finder.find(name, signal);
+    const protocolHints = [/^_(\w+)\./.exec(this.#address.pattern)?.[1]];
+    const { completeName, hosts } = await this.#hostFinder.find(name, signal);
     return hosts.map(({ ip, port, weight, target }) => {
       const address = hostAndPort({ host: ip, port });
       const metadata: Record<string, string> = weight === undefined ? {} : { weight: String(weight) };
       const serverNames = serverNamesOf([name, completeName], target);
-      return foreignRecord({ service, id: address, address, metadata, hints, serverNames }, this.#options);
+      return foreignRecord(
+        { service, id: address, address, metadata, hints: protocolHints, serverNames },
+        this.#options,
+      );
     });
   }
 }

@@ -66,26 +66,26 @@ export class HostFinder {
    * @throws {EngineError} If a lookup fails, so that it is unknown whether the name has hosts.
    */
   async find(name: string, signal: AbortSignal): Promise<ResolvedName> {
-    const previous = this.#lastResults.get(name);
+    const previousResult = this.#lastResults.get(name);
     let failure: EngineError | undefined;
     for (const completeName of candidateNamesOf(name, this.#options.search)) {
       signal.throwIfAborted();
       try {
-        const hosts = await this.#hostsOf(completeName, { known: previous?.hosts ?? [], signal });
-        if (hosts.length > 0) return this.#remember(name, { completeName, hosts });
+        const hosts = await this.#hostsOf(completeName, { known: previousResult?.hosts ?? [], signal });
+        if (hosts.length > 0) return this.#cacheResult(name, { completeName, hosts });
       } catch (cause) {
         // Do not try later search domains if the lookup fails in the domain where the service was found before. In a
         // later domain, the name may belong to another service.
-        if (completeName === previous?.completeName) throw this.#error(completeName, cause);
+        if (completeName === previousResult?.completeName) throw this.#error(completeName, cause);
         failure ??= this.#error(completeName, cause);
       }
     }
-    if (previous !== undefined) return this.#remember(name, { ...previous, hosts: [] });
+    if (previousResult !== undefined) return this.#cacheResult(name, { ...previousResult, hosts: [] });
     if (failure !== undefined) throw failure;
     return { completeName: name, hosts: [] };
   }
 
-  #remember(name: string, resolved: ResolvedName): ResolvedName {
+  #cacheResult(name: string, resolved: ResolvedName): ResolvedName {
     if (this.#lastResults.size === MAX_CACHED_NAMES) this.#lastResults.clear();
     this.#lastResults.set(name, resolved);
     return resolved;
@@ -102,7 +102,7 @@ export class HostFinder {
     const { dns, port, skipped } = this.#options;
     if (port !== undefined) return (await this.#addressesOf(name)).map((ip) => ({ ip, port }));
     let failure: unknown;
-    const resolve = async ({ name: target, port, weight }: SrvRecord): Promise<readonly Host[]> => {
+    const resolveSrvRecord = async ({ name: target, port, weight }: SrvRecord): Promise<readonly Host[]> => {
       try {
         const ips = await this.#addressesOf(target.replace(/\.$/, ""));
         return ips.map((ip) => ({ ip, port, target, weight: (weight || MIN_WEIGHT) / ips.length }));
@@ -118,9 +118,11 @@ export class HostFinder {
     records.sort((a, b) => a.priority - b.priority);
     for (const targets of Map.groupBy(records, ({ priority }) => priority).values()) {
       const hosts: Host[] = [];
-      for (let at = 0; at < targets.length; at += MAX_CONCURRENT_LOOKUPS) {
+      for (let batchStart = 0; batchStart < targets.length; batchStart += MAX_CONCURRENT_LOOKUPS) {
         hosts.push(
-          ...(await Promise.all(targets.slice(at, at + MAX_CONCURRENT_LOOKUPS).map(resolve))).flat(),
+          ...(await Promise.all(
+            targets.slice(batchStart, batchStart + MAX_CONCURRENT_LOOKUPS).map(resolveSrvRecord),
+          )).flat(),
         );
       }
       if (hosts.length > 0) return hosts;

@@ -19,19 +19,19 @@ export interface DnsSearchConfig {
 /** Reads the text of `/etc/resolv.conf`. */
 export function parseResolvConf(text: string): DnsSearchConfig {
   let domains: readonly string[] = [];
-  let dots = 1;
+  let ndots = 1;
   for (const line of text.split("\n")) {
     const [keyword, ...words] = line.replace(/[#;].*/, "").trim().split(/\s+/);
     if (keyword === "search" || keyword === "domain") domains = words;
-    if (keyword === "options") dots = Number(/\bndots:(\d+)/.exec(words.join(" "))?.[1] ?? dots);
+    if (keyword === "options") ndots = Number(/\bndots:(\d+)/.exec(words.join(" "))?.[1] ?? ndots);
   }
-  return { domains, dots };
+  return { domains, dots: ndots };
 }
 
 /** Returns the complete names to try for a name, in order, without final dots. */
 export function candidateNamesOf(name: string, { domains, dots }: DnsSearchConfig): readonly string[] {
   if (name.endsWith(".")) return [name.slice(0, -1)];
-  const completed = domains.map((domain) => domain.replace(/\.$/, "")).filter((domain) => domain !== "")
+  const completedNames = domains.map((domain) => domain.replace(/\.$/, "")).filter((domain) => domain !== "")
     .map((domain) => `${name}.${domain}`);
-  return name.split(".").length > dots ? [name, ...completed] : [...completed, name];
+  return name.split(".").length > dots ? [name, ...completedNames] : [...completedNames, name];
 }

@@ -51,23 +51,23 @@ export class Sweeper {
     this.#observations = new Map();
     const usedEndpointFiles = new Set<string | undefined>();
     let hasUncheckedRecord = false;
-    const records = new Set((await files.list(path)).filter((file) => file.endsWith(".json")));
-    for (const file of records) {
+    const recordFiles = new Set((await files.list(path)).filter((file) => file.endsWith(".json")));
+    for (const file of recordFiles) {
       const name = file.slice(0, -5);
       const bytes = await files.read(`${path}/${file}`);
       if (bytes === undefined) continue;
       try {
         const { ttl, endpoints } = decodeRecord(name, bytes);
-        const renewal = `${path}/renewals/${file}`;
-        const renewalUnchangedFor = await this.#unchangedDuration(renewal, previousObservations);
+        const renewalPath = `${path}/renewals/${file}`;
+        const renewalUnchangedFor = await this.#unchangedDuration(renewalPath, previousObservations);
         const unchangedFor = Math.min(
           await this.#unchangedDuration(`${path}/${file}`, previousObservations),
           renewalUnchangedFor,
         );
         if (unchangedFor < Math.max(ttl, SWEEP_AFTER)) usedEndpointFiles.add(endpoints);
         else {
-          await this.#remove(`${path}/${file}`);
-          await this.#remove(renewal);
+          await this.#removeFile(`${path}/${file}`);
+          await this.#removeFile(renewalPath);
         }
       } catch (error) {
         const isDamaged = error instanceof TypeError || error instanceof SyntaxError;
@@ -77,15 +77,15 @@ export class Sweeper {
     // Keep all other files if a record is from a later release or could not be checked, because that record may need
     // any of them.
     if (hasUncheckedRecord) return;
-    const abandoned = [
+    const abandonedFiles = [
       ...(await files.list(`${path}/endpoints`)).filter((file) => !usedEndpointFiles.has(file.slice(0, -5)))
         .map((file) => `endpoints/${file}`),
-      ...(await files.list(`${path}/renewals`)).filter((file) => !records.has(file))
+      ...(await files.list(`${path}/renewals`)).filter((file) => !recordFiles.has(file))
         .map((file) => `renewals/${file}`),
     ];
-    for (const file of abandoned) {
+    for (const file of abandonedFiles) {
       if (await this.#unchangedDuration(`${path}/${file}`, previousObservations) >= SWEEP_AFTER) {
-        await this.#remove(`${path}/${file}`);
+        await this.#removeFile(`${path}/${file}`);
       }
     }
   }
@@ -103,13 +103,13 @@ export class Sweeper {
     if (info === undefined) return Infinity;
     const stamp = `${info.identity} ${info.modified}`;
     const now = clock.now();
-    const previous = previousObservations.get(file);
-    const observation = previous?.stamp === stamp ? previous : { stamp, since: now };
+    const previousObservation = previousObservations.get(file);
+    const observation = previousObservation?.stamp === stamp ? previousObservation : { stamp, since: now };
     this.#observations.set(file, observation);
     return now - observation.since;
   }
 
-  async #remove(file: string): Promise<void> {
+  async #removeFile(file: string): Promise<void> {
     const { files, log } = this.#options;
     await files.remove(file);
     log.debug("removed a registry file of a dead process", { file });

@@ -23,10 +23,10 @@ export type StoredSnapshot = RecordSnapshot & { readonly size: number };
 /** Stores one snapshot for each member. */
 export class Catalogue {
   readonly #ownName: string;
-  readonly #snapshots = new Map<string, StoredSnapshot>();
+  readonly #snapshotsByOwner = new Map<string, StoredSnapshot>();
   /** The owner of each record, by service. */
   readonly #ownersByService = new Map<string, Map<ServiceRecord, string>>();
-  readonly #sizes = new WeakMap<ServiceRecord, number>();
+  readonly #sizesByRecord = new WeakMap<ServiceRecord, number>();
   readonly #onChanged: (service: string) => void;
   #otherMembersBytes = 0;
 
@@ -41,7 +41,7 @@ export class Catalogue {
 
   /** Returns the stored snapshot of a member. For an unknown member, returns revision 0 with no records. */
   get(owner: string): StoredSnapshot {
-    return this.#snapshots.get(owner) ?? { owner, revision: 0, records: [], size: 0 };
+    return this.#snapshotsByOwner.get(owner) ?? { owner, revision: 0, records: [], size: 0 };
   }
 
   /** Returns the records of a service with their owners, sorted by owner. */
@@ -51,32 +51,34 @@ export class Catalogue {
 
   /** Replaces the records of a member. @throws {RangeError} If the records are too large. In that case nothing changes. */
   set({ owner, revision, records: newRecords }: RecordSnapshot): void {
-    const old = this.get(owner);
-    const records = newRecords.map((record) => this.#sizes.has(record) ? record : this.#prepare(record));
-    const size = records.reduce((sum, record) => sum + this.#sizes.get(record)!, 0);
+    const oldSnapshot = this.get(owner);
+    const records = newRecords.map((record) =>
+      this.#sizesByRecord.has(record) ? record : this.#prepareRecord(record)
+    );
+    const size = records.reduce((sum, record) => sum + this.#sizesByRecord.get(record)!, 0);
     if (size > RECORD_LIMITS.member) {
       throw new RangeError(
         `The gossip registry holds ${RECORD_LIMITS.member} bytes of records for one process: these have ${size}`,
       );
     }
     if (owner !== this.#ownName) {
-      if (this.#otherMembersBytes + size - old.size > RECORD_LIMITS.all) {
+      if (this.#otherMembersBytes + size - oldSnapshot.size > RECORD_LIMITS.all) {
         throw new RangeError(
           `The gossip registry holds ${RECORD_LIMITS.all} bytes of records, and is full: use etcd or NATS`,
         );
       }
-      this.#otherMembersBytes += size - old.size;
+      this.#otherMembersBytes += size - oldSnapshot.size;
     }
-    this.#snapshots.set(owner, { owner, revision, records, size });
-    const added = new Set(records);
-    for (const record of old.records) {
-      if (added.delete(record)) continue;
+    this.#snapshotsByOwner.set(owner, { owner, revision, records, size });
+    const addedRecords = new Set(records);
+    for (const record of oldSnapshot.records) {
+      if (addedRecords.delete(record)) continue;
       const owners = this.#ownersByService.get(record.name)!;
       owners.delete(record);
       if (owners.size === 0) this.#ownersByService.delete(record.name);
       this.#onChanged(record.name);
     }
-    for (const record of added) {
+    for (const record of addedRecords) {
       this.#ownersByService.set(
         record.name,
         (this.#ownersByService.get(record.name) ?? new Map()).set(record, owner),
@@ -88,22 +90,24 @@ export class Catalogue {
   /** Forgets a member. */
   delete(owner: string): void {
     this.set({ owner, revision: 0, records: [] });
-    this.#snapshots.delete(owner);
+    this.#snapshotsByOwner.delete(owner);
   }
 
   /**
    * Prepares a record for storage, and measures its size. Endpoints are the largest part of a record, so nodes of the
    * same version share one list of endpoints if their lists are equal.
    */
-  #prepare(record: ServiceRecord): ServiceRecord {
+  #prepareRecord(record: ServiceRecord): ServiceRecord {
     let { endpoints } = record;
-    for (const other of this.#ownersByService.get(record.name)?.keys() ?? []) {
-      if (other.version !== record.version) continue;
-      if (JSON.stringify(other.endpoints) === JSON.stringify(endpoints)) endpoints = other.endpoints;
+    for (const otherRecord of this.#ownersByService.get(record.name)?.keys() ?? []) {
+      if (otherRecord.version !== record.version) continue;
+      if (JSON.stringify(otherRecord.endpoints) === JSON.stringify(endpoints)) {
+        endpoints = otherRecord.endpoints;
+      }
       break;
     }
-    const prepared = { ...record, endpoints };
-    this.#sizes.set(prepared, Math.max(MIN_RECORD_BYTES, utf8(JSON.stringify(record)).length));
-    return prepared;
+    const preparedRecord = { ...record, endpoints };
+    this.#sizesByRecord.set(preparedRecord, Math.max(MIN_RECORD_BYTES, utf8(JSON.stringify(record)).length));
+    return preparedRecord;
   }
 }

@@ -106,18 +106,18 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   const localRing = seeds.length === 0 && options.address === undefined
     ? new LocalRing(system, log, namespace)
     : undefined;
-  const listen = await resolveAddress(options.address ?? defaultHost(seeds), {
+  const listenAddress = await resolveAddress(options.address ?? defaultHost(seeds), {
     peers,
     flag: "--gossip_address",
   });
-  const advertise = options.advertise === undefined
-    ? { ip: ownIp(listen.ip, platform), port: 0 }
+  const advertisedAddress = options.advertise === undefined
+    ? { ip: ownIp(listenAddress.ip, platform), port: 0 }
     : await resolveAddress(options.advertise, { peers, flag: "--gossip_advertise" });
 
   const keys = (options.keys ?? []).map(parseKey);
   if (keys.length === 0 && localRing !== undefined) keys.push(await localRing.key());
   if (keys.length === 0 && options.insecure !== true) {
-    if (![listen.ip, ...seeds.map(({ hostname }) => hostname)].every(isLoopback)) {
+    if (![listenAddress.ip, ...seeds.map(({ hostname }) => hostname)].every(isLoopback)) {
       throw new StartError(
         `Gossip beyond loopback needs a key, or anyone on the network could register services. Set --gossip_key or ` +
           `MUON_GOSSIP_KEY (${MAKE_KEY_ADVICE}), or allow that with --gossip_insecure`,
@@ -130,18 +130,18 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   const port = new GossipPort({ peers, envelope, clock, log });
   const wantsAnyPort = localRing !== undefined || options.address?.endsWith(":0");
   const boundPort = await openGossipPort(port, {
-    ...listen,
-    preferred: wantsAnyPort ? 0 : listen.port || DEFAULT_PORT,
+    ...listenAddress,
+    preferred: wantsAnyPort ? 0 : listenAddress.port || DEFAULT_PORT,
   });
-  const address = { ip: advertise.ip, port: advertise.port || boundPort };
-  const source = localRing ?? { list: () => Promise.resolve(seeds) };
+  const address = { ip: advertisedAddress.ip, port: advertisedAddress.port || boundPort };
+  const seedSource = localRing ?? { list: () => Promise.resolve(seeds) };
   // The default port may be taken over later if no setting fixes the port. A member that has fallen back to a random
   // port cannot be behind a firewall that needs a fixed port.
-  const isPortUnconfigured = !wantsAnyPort && listen.port === 0 && advertise.port === 0 &&
+  const isPortUnconfigured = !wantsAnyPort && listenAddress.port === 0 && advertisedAddress.port === 0 &&
     (options.address === undefined || boundPort !== DEFAULT_PORT);
-  const isIpDetected = options.advertise === undefined && advertise.ip !== listen.ip;
+  const isIpDetected = options.advertise === undefined && advertisedAddress.ip !== listenAddress.ip;
   const currentIp = (chosen: string): string | undefined => {
-    const ip = currentAddress(platform, { chosen, listensOn: listen.ip });
+    const ip = currentAddress(platform, { chosen, listensOn: listenAddress.ip });
     return ip?.includes(":") === chosen.includes(":") ? ip : undefined;
   };
   const registry = new RingRegistry({
@@ -149,9 +149,9 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
     peers,
     port,
     address,
-    defaultPort: isPortUnconfigured ? { ip: listen.ip, port: DEFAULT_PORT } : undefined,
+    defaultPort: isPortUnconfigured ? { ip: listenAddress.ip, port: DEFAULT_PORT } : undefined,
     currentIp: isIpDetected ? currentIp : undefined,
-    source,
+    source: seedSource,
     log,
   });
   await registry.start();

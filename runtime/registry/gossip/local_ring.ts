@@ -30,9 +30,16 @@ export class LocalRing implements SeedSource {
     namespace?: string,
   ) {
     const path = this.path = nameIn(namespace, `${runtimeDirectory}/muon/gossip`);
-    const above = [runtimeDirectory, `${runtimeDirectory}/muon`];
+    const parentDirectories = [runtimeDirectory, `${runtimeDirectory}/muon`];
     this.#files = files!;
-    this.#directory = new PrivateDirectory({ registry: "gossip", path, above, files: files!, uid, log });
+    this.#directory = new PrivateDirectory({
+      registry: "gossip",
+      path,
+      above: parentDirectories,
+      files: files!,
+      uid,
+      log,
+    });
     this.#key = entropy.fill(new Uint8Array(KEY_SIZE));
   }
 

@@ -52,10 +52,10 @@ export class MissingServiceExplainer {
         "which other hosts cannot reach: set --server_address there";
     }
     if (isLoopback(self.ip)) return undefined;
-    const dead = members.get(this.#deadMemberByService.get(service) ?? "");
-    if (dead?.state !== "dead") return undefined;
+    const deadMember = members.get(this.#deadMemberByService.get(service) ?? "");
+    if (deadMember?.state !== "dead") return undefined;
     return `Its process has joined the ring, but does not answer at ${
-      formatPeer(dead.info)
+      formatPeer(deadMember.info)
     }, the address that it ` +
       `advertises. If it is running, open that port, or ${ADVERTISE_ADVICE}`;
   }

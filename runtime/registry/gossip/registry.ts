@@ -108,7 +108,7 @@ export class RingRegistry implements GossipRegistry {
   #nextChange = Promise.withResolvers<void>();
   #hasWarnedOfLoopback = false;
   #udpWarnedAt = -Infinity;
-  #closing: Promise<void> | undefined;
+  #pendingClose: Promise<void> | undefined;
 
   constructor(options: RingRegistryOptions) {
     const { system: { random, entropy }, port, address, defaultPort, source, log } = this.#options = options;
@@ -129,10 +129,10 @@ export class RingRegistry implements GossipRegistry {
     this.#missingServices = new MissingServiceExplainer(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
     this.#seedPort = defaultPort && new SeedPort({ swim, port, wanted: defaultPort, clock, log });
-    const began = clock.now();
+    const beganAt = clock.now();
     const foundSelf = (): void => {
       this.#seedPort?.lend();
-      if (source.remove === undefined) this.#awaitRingUntil = began + TIMEOUTS.start;
+      if (source.remove === undefined) this.#awaitRingUntil = beganAt + TIMEOUTS.start;
     };
     this.#seeds = new Seeds({ ...options, swim, clock, random, foundSelf });
     if (options.currentIp !== undefined) this.#watchOwnAddress();
@@ -149,13 +149,13 @@ export class RingRegistry implements GossipRegistry {
 
   /** Joins the ring and fetches its records. If that takes long, it continues in the background. */
   start(): Promise<void> {
-    const joined = this.#seeds.start().then((seed) => {
+    const pendingJoin = this.#seeds.start().then((seed) => {
       this.#hasJoined = seed !== undefined;
       const info = seed &&
         this.#swim.members.ring.find(({ info }) => formatPeer(info) === formatPeer(seed))?.info;
       return this.#replicator.repair(info && revisionOf(info) !== undefined ? info : undefined);
     });
-    return this.#waitFor([joined], TIMEOUTS.start);
+    return this.#waitFor([pendingJoin], TIMEOUTS.start);
   }
 
   get address(): string {
@@ -180,14 +180,14 @@ export class RingRegistry implements GossipRegistry {
     const sent = [];
     for (const record of byNode(checkRegistration(service, ttl))) {
       const key = keyOf(record);
-      const old = this.#ownRecords.get(key);
-      if (old === undefined || !sameRecord(old.record, record)) {
+      const oldRecord = this.#ownRecords.get(key);
+      if (oldRecord === undefined || !sameRecord(oldRecord.record, record)) {
         sent.push(this.#replicator.publish(key, record));
       }
-      old?.expiry.cancel();
+      oldRecord?.expiry.cancel();
       this.#ownRecords.set(key, {
         record,
-        expiry: this.#timers.after(Math.min(ttl, MAX_DELAY), () => void this.#withdraw(key)),
+        expiry: this.#timers.after(Math.min(ttl, MAX_DELAY), () => void this.#withdrawRecord(key)),
       });
       if (this.#hasWarnedOfLoopback || !isOnLoopback(record) || isLoopback(this.#swim.self.ip)) continue;
       this.#hasWarnedOfLoopback = true;
@@ -204,7 +204,9 @@ export class RingRegistry implements GossipRegistry {
   /** Removes only records that this process has registered. Those of other members stay. */
   async deregister(service: ServiceRecord): Promise<void> {
     this.#assertOpen("deregister");
-    await this.#waitFor(byNode(checkDeregistration(service)).map((record) => this.#withdraw(keyOf(record))));
+    await this.#waitFor(
+      byNode(checkDeregistration(service)).map((record) => this.#withdrawRecord(keyOf(record))),
+    );
   }
 
   async getService(name: string, options: LookupOptions = {}): Promise<ServiceRecord[]> {
@@ -250,7 +252,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#closing ??= this.#close();
+    return this.#pendingClose ??= this.#close();
   }
 
   async #close(): Promise<void> {
@@ -266,7 +268,7 @@ export class RingRegistry implements GossipRegistry {
     await source.remove?.(address);
   }
 
-  async #withdraw(key: string): Promise<void> {
+  async #withdrawRecord(key: string): Promise<void> {
     this.#ownRecords.get(key)?.expiry.cancel();
     if (this.#ownRecords.delete(key)) await this.#replicator.publish(key, undefined);
   }
@@ -306,13 +308,16 @@ export class RingRegistry implements GossipRegistry {
   #watchOwnAddress(): void {
     this.#timers.after(ADDRESS_CHECK_INTERVAL, () => {
       const { address: originalAddress, currentIp, log } = this.#options;
-      const old = this.#swim.self.ip;
+      const oldIp = this.#swim.self.ip;
       // Always ask for the original address again. An interface is not listed while it is disconnected, and the
       // fallback address may belong to a bridge that no other host can reach, so the fallback must not become
       // permanent.
-      const ip = currentIp!(originalAddress.ip) ?? old;
-      if (ip !== old) {
-        log.warn("the addresses of this machine have changed; gossip goes on at another one", { old, ip });
+      const ip = currentIp!(originalAddress.ip) ?? oldIp;
+      if (ip !== oldIp) {
+        log.warn("the addresses of this machine have changed; gossip goes on at another one", {
+          old: oldIp,
+          ip,
+        });
         this.#swim.change({ ip });
       }
       this.#watchOwnAddress();
@@ -320,7 +325,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   #markChanged(service: string): void {
-    if (this.#changedServices.size === 0) this.#timers.after(0, () => this.#flush());
+    if (this.#changedServices.size === 0) this.#timers.after(0, () => this.#flushChangedServices());
     this.#changedServices.add(service);
   }
 
@@ -328,10 +333,10 @@ export class RingRegistry implements GossipRegistry {
    * Passes the changed services to the hub. The records of each service are merged once, however many of them have
    * changed.
    */
-  #flush(): void {
-    const visible = [...this.#changedServices].flatMap((service) => this.#catalogue.recordsOf(service))
+  #flushChangedServices(): void {
+    const visibleRecords = [...this.#changedServices].flatMap((service) => this.#catalogue.recordsOf(service))
       .filter(([record, owner]) => this.#isVisible(record, owner)).map(([record]) => record);
-    this.#hub.replace(mergeRecords(visible), { services: this.#changedServices });
+    this.#hub.replace(mergeRecords(visibleRecords), { services: this.#changedServices });
     if (this.#changedServices.size === 0) return;
     this.#changedServices.clear();
     this.#nextChange.resolve();
@@ -359,7 +364,7 @@ export class RingRegistry implements GossipRegistry {
   ): Promise<void> {
     this.#assertOpen(operation);
     await untilAborted(this.#waitFor(this.#replicator.fetches), signal);
-    this.#flush();
+    this.#flushChangedServices();
     while (this.#isAwaitingRing && !this.#hasRecordsOf(service)) {
       const remainingMs = this.#awaitRingUntil - this.#timers.now();
       await untilAborted(this.#waitFor([this.#nextChange.promise], remainingMs), signal);
@@ -394,7 +399,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   #assertOpen(operation: string): void {
-    if (this.#closing === undefined) return;
+    if (this.#pendingClose === undefined) return;
     throw new MuonError("failed_precondition", `The gossip registry is closed: ${operation} cannot be done`, {
       id: "muon.registry",
     });

@@ -79,19 +79,19 @@ export class Replicator {
    */
   publish(key: string, record: ServiceRecord | undefined): Promise<void> {
     const { swim, catalogue, port } = this.#options;
-    const next = { owner: swim.self.name, revision: catalogue.get(swim.self.name).revision + 1 };
+    const nextRevision = { owner: swim.self.name, revision: catalogue.get(swim.self.name).revision + 1 };
     const change: RecordChange = record === undefined
-      ? { type: "delete", ...next, key }
-      : { type: "put", ...next, record };
-    this.#apply(change);
+      ? { type: "delete", ...nextRevision, key }
+      : { type: "put", ...nextRevision, record };
+    this.#applyChange(change);
     // Estimate the size conservatively: a character takes up to 3 bytes in UTF-8.
     const data = 3 * JSON.stringify(change).length > MAX_JSON_BYTES.datagram
       ? undefined
       : encodeRecordMessage(change);
-    const fits = data !== undefined && data.length <= port.capacity - RESERVED_DATAGRAM_BYTES;
+    const fitsInDatagram = data !== undefined && data.length <= port.capacity - RESERVED_DATAGRAM_BYTES;
     return swim.update(
-      encodeMemberMeta(next.revision, lendsPort(swim.self)),
-      fits ? data : encodeRecordMessage({ type: "notice", ...next }),
+      encodeMemberMeta(nextRevision.revision, lendsPort(swim.self)),
+      fitsInDatagram ? data : encodeRecordMessage({ type: "notice", ...nextRevision }),
     );
   }
 
@@ -104,7 +104,7 @@ export class Replicator {
     if (change.type === "notice" || revision > catalogue.get(owner).revision + 1) {
       return this.#fetchAndAnnounce(change, from);
     }
-    this.#apply(change);
+    this.#applyChange(change);
     swim.spread(
       owner,
       data.length <= port.capacity - RESERVED_DATAGRAM_BYTES
@@ -160,7 +160,10 @@ export class Replicator {
       // Try another member first and the owner only as a fallback, so that not all members query the owner at once.
       const firstSource = source ??
         members.pick(1, (member) => isLive(member) && revisionOf(member.info) !== undefined)[0]!.info;
-      if (!await this.#fetch(owners, firstSource) && !await this.#fetch(owners, outdatedOwners[0]!)) return;
+      if (
+        !await this.#fetchSnapshots(owners, firstSource) &&
+        !await this.#fetchSnapshots(owners, outdatedOwners[0]!)
+      ) return;
     }
   }
 
@@ -174,7 +177,7 @@ export class Replicator {
     return member !== undefined && isLive(member) && revision > this.#options.catalogue.get(owner).revision;
   }
 
-  #apply(change: RecordChange & { type: "put" | "delete" }): void {
+  #applyChange(change: RecordChange & { type: "put" | "delete" }): void {
     const { catalogue } = this.#options;
     const key = change.type === "put" ? keyOf(change.record) : change.key;
     const records = catalogue.get(change.owner).records.filter((record) => keyOf(record) !== key);
@@ -195,7 +198,8 @@ export class Replicator {
     const pendingFetch = this.#fetches.set(owner, { revision, from }).get(owner)!;
     pendingFetch.done = (async () => {
       while (
-        catalogue.get(owner).revision < pendingFetch.revision && await this.#fetch([owner], pendingFetch.from)
+        catalogue.get(owner).revision < pendingFetch.revision &&
+        await this.#fetchSnapshots([owner], pendingFetch.from)
       ) {
         swim.spread(
           owner,
@@ -207,7 +211,7 @@ export class Replicator {
   }
 
   /** Fetches the snapshots of some owners from one member. Returns whether the response contained a newer revision. */
-  async #fetch(owners: readonly string[], from: PeerAddress): Promise<boolean> {
+  async #fetchSnapshots(owners: readonly string[], from: PeerAddress): Promise<boolean> {
     const { catalogue, port } = this.#options;
     const knownRevisions = owners.map((owner) => ({ owner, revision: catalogue.get(owner).revision }));
     const reply = await port.request(

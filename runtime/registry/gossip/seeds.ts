@@ -101,14 +101,16 @@ export class Seeds {
     if (this.#isStopped) return;
     const { swim, source, clock, random } = this.#options;
     const isLocal = source.remove !== undefined;
-    const members = new Map(swim.members.ring.filter(isLive).map(({ info }) => [formatPeer(info), info]));
+    const liveMembersByAddress = new Map(
+      swim.members.ring.filter(isLive).map(({ info }) => [formatPeer(info), info]),
+    );
     const errors: string[] = [];
     const recordError = (error: unknown): undefined => void errors.push(messageOf(error));
-    const join = async (seed: PeerAddress): Promise<void> => {
+    const joinSeed = async (seed: PeerAddress): Promise<void> => {
       const address = formatPeer(seed);
       const responderName = this.#responderByAddress.get(address) ?? "";
       if (address === formatPeer(swim.self) || responderName === swim.self.name) return this.#foundSelf();
-      const existingMember = members.get(address) ??
+      const existingMember = liveMembersByAddress.get(address) ??
         swim.members.ring.find((member) => isLive(member) && member.info.name === responderName)?.info;
       // Skip a seed that is already a member, unless a new process may have replaced it. After a crash, the old process
       // counts as a member for some seconds, while the new process knows no other member.
@@ -129,7 +131,7 @@ export class Seeds {
     const seeds = await source.list(swim.self).catch(recordError) ?? [];
     await Promise.all(
       seeds.map((seed) =>
-        this.#resolve(seed).then((addresses) => Promise.all(addresses.map(join))).catch(recordError)
+        this.#resolveSeed(seed).then((addresses) => Promise.all(addresses.map(joinSeed))).catch(recordError)
       ),
     );
     if (this.#isStopped) return;
@@ -143,7 +145,7 @@ export class Seeds {
     this.#isSeed = true;
   }
 
-  async #resolve({ hostname, port }: HostPort): Promise<PeerAddress[]> {
+  async #resolveSeed({ hostname, port }: HostPort): Promise<PeerAddress[]> {
     const { peers, random } = this.#options;
     const ips = isIp(hostname) ? [hostname] : [...await peers.lookup(hostname)];
     while (ips.length > MAX_IPS_PER_NAME) ips.splice(below(random, ips.length), 1);

@@ -9,7 +9,7 @@ import type { Clock, Timer } from "../../system/clock.ts";
 /** A clock whose timers can all be cancelled at once. */
 export class StoppableClock implements Clock {
   readonly #clock: Clock;
-  readonly #active = new Set<Timer>();
+  readonly #activeTimers = new Set<Timer>();
   #isStopped = false;
 
   constructor(clock: Clock) {
@@ -27,18 +27,18 @@ export class StoppableClock implements Clock {
   after(ms: number, callback: () => void): Timer {
     if (this.#isStopped) return { cancel() {} };
     const timer = this.#clock.after(ms, () => {
-      this.#active.delete(timer);
+      this.#activeTimers.delete(timer);
       callback();
     });
-    this.#active.add(timer);
-    return { cancel: () => void (this.#active.delete(timer) && timer.cancel()) };
+    this.#activeTimers.add(timer);
+    return { cancel: () => void (this.#activeTimers.delete(timer) && timer.cancel()) };
   }
 
   /** Cancels all timers. Timers that are set afterwards never fire. */
   stop(): void {
     this.#isStopped = true;
-    for (const timer of this.#active) timer.cancel();
-    this.#active.clear();
+    for (const timer of this.#activeTimers) timer.cancel();
+    this.#activeTimers.clear();
   }
 }
 
@@ -52,9 +52,9 @@ export function afterWithReadGrace(
   { ms, late, grace }: { readonly ms: number; readonly late: number; readonly grace: number },
   callback: () => void,
 ): Timer {
-  const due = clock.now() + ms;
+  const dueAt = clock.now() + ms;
   let timer = clock.after(ms, () => {
-    if (clock.now() - due > late) timer = clock.after(grace, callback);
+    if (clock.now() - dueAt > late) timer = clock.after(grace, callback);
     else callback();
   });
   return { cancel: () => timer.cancel() };

@@ -64,21 +64,22 @@ class DiscoveryBackend implements PolledBackend {
   }
 
   async look(names?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
-    const last = this.#lastSnapshot;
+    const lastSnapshot = this.#lastSnapshot;
     const services = names === undefined || names.size > MAX_SNAPSHOT_SERVICES
       ? undefined
       : [...names].sort();
     const response = await this.#servers.call(
       "Snapshot",
-      { services, tag: last?.tag } satisfies SnapshotRequest,
+      { services, tag: lastSnapshot?.tag } satisfies SnapshotRequest,
     );
-    const { instance, tag, records = tag === last?.tag ? last?.records : undefined } = response;
+    const { instance, tag, records = tag === lastSnapshot?.tag ? lastSnapshot?.records : undefined } =
+      response;
     if (typeof instance !== "string" || typeof tag !== "string" || !Array.isArray(records)) {
       throw new MuonError("unavailable", `The server at ${this.address} is not ${DISCOVERY_SERVICE}`, {
         id: "muon.registry",
       });
     }
-    this.anew = last !== undefined && last.instance !== instance;
+    this.anew = lastSnapshot !== undefined && lastSnapshot.instance !== instance;
     this.#lastSnapshot = { instance, tag, records };
     return records;
   }

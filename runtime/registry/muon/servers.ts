@@ -73,7 +73,7 @@ export class DiscoveryServers implements Channel {
   readonly #options: ServerOptions;
   readonly #fetch: typeof fetch;
   readonly #proofFor: ReturnType<typeof createOwnerProver>;
-  readonly #tokens: TokenSource | undefined;
+  readonly #tokenSource: TokenSource | undefined;
   readonly #closing = new Ending();
   /** The URLs of the writable and of the read-only servers. In each list, the server that responded last comes first. */
   readonly #urls: { writers: readonly URL[]; readers: readonly URL[] };
@@ -96,7 +96,7 @@ export class DiscoveryServers implements Channel {
     };
     this.#fetch = fetchOf(system.platform, tls);
     this.#proofFor = createOwnerProver({ system, log });
-    this.#tokens = login && new TokenSource({ system, log }, () => this.#logIn(login));
+    this.#tokenSource = login && new TokenSource({ system, log }, () => this.#logIn(login));
   }
 
   /** @throws {MuonError} `unavailable`, if no server responds; otherwise the error of the service. */
@@ -117,23 +117,27 @@ export class DiscoveryServers implements Channel {
       });
       if (status === 200) return json;
       if (status === 401) this.refused();
-      const refusal = STATUS_BY_HTTP_REFUSAL[status];
-      if (refusal === undefined) {
+      const refusalStatus = STATUS_BY_HTTP_REFUSAL[status];
+      if (refusalStatus === undefined) {
         throw new Error(`HTTP ${status} ${json.message ?? ""}`, { cause: status });
       }
-      throw new MuonError(refusal, `The muon registry at ${url.host} refused the call: ${json.message}`, {
-        id: ERROR_ID,
-      });
+      throw new MuonError(
+        refusalStatus,
+        `The muon registry at ${url.host} refused the call: ${json.message}`,
+        {
+          id: ERROR_ID,
+        },
+      );
     };
     return await this.#tryServers(callServer, method === "Snapshot" ? ["readers", "writers"] : ["writers"]);
   }
 
   async token(): Promise<string | undefined> {
-    return await this.#tokens?.get() ?? this.#options.token;
+    return await this.#tokenSource?.get() ?? this.#options.token;
   }
 
   refused(): void {
-    this.#tokens?.refused();
+    this.#tokenSource?.refused();
   }
 
   async send(path: string, init: RequestInit): Promise<Response> {

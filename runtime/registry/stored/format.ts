@@ -156,8 +156,8 @@ export function decodeRecord(name: string, bytes: Uint8Array): StoredRecord {
   if (format !== 1 && (typeof endpoints !== "string" || !/^[0-9a-f]+$/.test(endpoints))) {
     throw new TypeError("it names no list of endpoints");
   }
-  const expected = recordName(service.name, service.version, node.id);
-  if (name !== expected) throw new TypeError(`its name should be ${expected}`);
+  const expectedName = recordName(service.name, service.version, node.id);
+  if (name !== expectedName) throw new TypeError(`its name should be ${expectedName}`);
   return {
     service,
     written,

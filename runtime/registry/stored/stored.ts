@@ -115,7 +115,7 @@ export class StoredRecords implements PolledBackend {
   readonly #store: RecordStore;
   readonly #cache = new Map<string, CachedRecord>();
   /** Cached lists of endpoints, by name. All nodes with the same endpoints share one list. */
-  readonly #endpoints = new Map<string, readonly EndpointRecord[]>();
+  readonly #endpointsByName = new Map<string, readonly EndpointRecord[]>();
   readonly #ownRecords = new Map<string, OwnRecord>();
   /** The groups whose records have been listed at the current {@link #revision}. `undefined` stands for all groups. */
   readonly #listedGroups = new Set<string | undefined>();
@@ -135,18 +135,22 @@ export class StoredRecords implements PolledBackend {
 
   async look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
     const { clock } = this.#options;
-    const began = clock.now();
+    const beganAt = clock.now();
     const revision = await this.#store.revision();
-    if (revision === undefined || revision !== this.#revision || began - this.#listedAt >= RELIST_INTERVAL) {
+    if (
+      revision === undefined || revision !== this.#revision || beganAt - this.#listedAt >= RELIST_INTERVAL
+    ) {
       this.#listedGroups.clear();
-      this.#listedAt = began;
+      this.#listedAt = beganAt;
     }
     this.#revision = revision;
     const groups = new Set(services === undefined ? [undefined] : [...services].map(groupOf));
     for (const group of groups) {
       if (this.#listedGroups.has(undefined) || this.#listedGroups.has(group)) continue;
       // List again if a record has disappeared since the listing: its node may have a successor that the listing lacks.
-      for (let listings = 0; listings < MAX_LISTINGS; listings++) if (await this.#list(group)) break;
+      for (let listingCount = 0; listingCount < MAX_LISTINGS; listingCount++) {
+        if (await this.#listRecords(group)) break;
+      }
       this.#listedGroups.add(group);
     }
     const nodes = new Map<string, CachedRecord>();
@@ -158,14 +162,14 @@ export class StoredRecords implements PolledBackend {
     await this.#findEnded(nodes);
     await this.#readRenewals(nodes);
     if (this.#lastPolledAt.size >= MAX_REMEMBERED_GROUPS) this.#lastPolledAt.clear();
-    for (const group of groups) this.#lastPolledAt.set(group, began);
+    for (const group of groups) this.#lastPolledAt.set(group, beganAt);
     this.anew = this.#store.replaced?.() ?? false;
     const now = clock.now();
-    const alive: ServiceRecord[] = [];
+    const liveRecords: ServiceRecord[] = [];
     for (const { record, deadline, ended } of nodes.values()) {
-      if (!ended && deadline > now) alive.push(record!);
+      if (!ended && deadline > now) liveRecords.push(record!);
     }
-    return alive;
+    return liveRecords;
   }
 
   expired(service: string): ExpiredRecords | undefined {
@@ -196,14 +200,14 @@ export class StoredRecords implements PolledBackend {
     { detached = false }: { readonly detached?: boolean } = {},
   ): Promise<void> {
     const { clock, platform: { pid, hostname }, processes } = this.#options;
-    const written = clock.wall();
+    const writtenAt = clock.wall();
     const endpoints = this.#store.recordsOnly ? undefined : encodeEndpoints(record);
     const writer = { pid, hostname, process: detached ? undefined : processes?.own };
     const values = record.nodes.map((node) => ({
       node,
       name: recordName(record.name, record.version, node.id),
       bytes: encodeRecord(
-        { service: { ...record, nodes: [node] }, endpoints: endpoints?.name, written, ttl },
+        { service: { ...record, nodes: [node] }, endpoints: endpoints?.name, written: writtenAt, ttl },
         writer,
       ),
     }));
@@ -214,7 +218,14 @@ export class StoredRecords implements PolledBackend {
       const address = await this.#warnIfIdIsShared(record, { name, node });
       await this.#store.write("record", { name, bytes, ttl });
       const since = clock.now();
-      this.#ownRecords.set(name, { address, bytes, since, written, renewed: since, renewedWall: written });
+      this.#ownRecords.set(name, {
+        address,
+        bytes,
+        since,
+        written: writtenAt,
+        renewed: since,
+        renewedWall: writtenAt,
+      });
     }
   }
 
@@ -222,7 +233,7 @@ export class StoredRecords implements PolledBackend {
     if (this.#store.recordsOnly) return false;
     const { clock } = this.#options;
     const now = clock.now();
-    const written = clock.wall();
+    const writtenAt = clock.wall();
     const renewals = new Map<string, OwnRecord>();
     for (const { id } of record.nodes) {
       const name = recordName(record.name, record.version, id);
@@ -230,16 +241,16 @@ export class StoredRecords implements PolledBackend {
       if (ownRecord === undefined || now - ownRecord.since >= REWRITE_INTERVAL) return false;
       // Require a new registration if the renewal is late. Watchers may already consider the node dead, and they do not
       // notice renewals of dead nodes immediately.
-      if (Math.max(now - ownRecord.renewed, written - ownRecord.renewedWall) > ttl * 0.75) return false;
+      if (Math.max(now - ownRecord.renewed, writtenAt - ownRecord.renewedWall) > ttl * 0.75) return false;
       const bytes = await this.#store.read("record", name);
       if (bytes === undefined || !sameBytes(bytes, ownRecord.bytes)) return false;
       renewals.set(name, ownRecord);
     }
     for (const [name, ownRecord] of renewals) {
-      const bytes = encodeRenewal({ written, ttl, registered: ownRecord.written });
+      const bytes = encodeRenewal({ written: writtenAt, ttl, registered: ownRecord.written });
       await this.#store.write("renewal", { name, bytes, ttl });
       ownRecord.renewed = now;
-      ownRecord.renewedWall = written;
+      ownRecord.renewedWall = writtenAt;
     }
     await this.#sweep();
     return true;
@@ -281,45 +292,49 @@ export class StoredRecords implements PolledBackend {
    * Lists the records, and reads the changed ones. Returns `false` if a listed record was removed before it could be
    * read.
    */
-  async #list(group: string | undefined): Promise<boolean> {
+  async #listRecords(group: string | undefined): Promise<boolean> {
     const values = await this.#store.list(group);
     const names = new Set(values.map(({ name }) => name));
     for (const name of this.#cache.keys()) {
       if ((group === undefined || groupOfName(name) === group) && !names.has(name)) this.#cache.delete(name);
     }
-    const changed = values.filter(({ name, stamp }) =>
+    const changedValues = values.filter(({ name, stamp }) =>
       stamp === undefined || this.#cache.get(name)?.stamp !== stamp
     );
-    if (changed.length === 0) return true;
-    for (let i = 0; i < changed.length; i += MAX_CONCURRENT_READS) {
-      await Promise.all(changed.slice(i, i + MAX_CONCURRENT_READS).map((value) => this.#read(value)));
+    if (changedValues.length === 0) return true;
+    for (let i = 0; i < changedValues.length; i += MAX_CONCURRENT_READS) {
+      await Promise.all(
+        changedValues.slice(i, i + MAX_CONCURRENT_READS).map((value) => this.#readRecord(value)),
+      );
     }
     const usedEndpointLists = new Set([...this.#cache.values()].map(({ stored }) => stored?.endpoints));
-    for (const name of this.#endpoints.keys()) if (!usedEndpointLists.has(name)) this.#endpoints.delete(name);
-    return changed.every(({ name }) => this.#cache.has(name));
+    for (const name of this.#endpointsByName.keys()) {
+      if (!usedEndpointLists.has(name)) this.#endpointsByName.delete(name);
+    }
+    return changedValues.every(({ name }) => this.#cache.has(name));
   }
 
-  async #read(value: StoredValue): Promise<void> {
+  async #readRecord(value: StoredValue): Promise<void> {
     const { name } = value;
-    const previous = this.#cache.get(name);
+    const previousRecord = this.#cache.get(name);
     let { stamp, unfit: problem } = value;
-    let stored: StoredRecord | undefined;
+    let storedRecord: StoredRecord | undefined;
     let record: ServiceRecord | undefined;
-    let newer = false;
+    let hasNewerFormat = false;
     try {
       const bytes = problem === undefined ? await value.read() : undefined;
       if (problem === undefined && bytes === undefined) {
         this.#cache.delete(name);
         return;
       }
-      if (bytes !== undefined) stored = decodeRecord(name, bytes);
+      if (bytes !== undefined) storedRecord = decodeRecord(name, bytes);
     } catch (error) {
-      newer = error instanceof NewerFormatError;
+      hasNewerFormat = error instanceof NewerFormatError;
       const isInvalid = error instanceof TypeError || error instanceof SyntaxError;
       // Keep the previous record after a read error, such as too many open files. Such an error is no reason to drop a
       // node that was alive.
-      if (!isInvalid && previous?.record !== undefined) {
-        this.#cache.set(name, { ...previous, stamp: undefined });
+      if (!isInvalid && previousRecord?.record !== undefined) {
+        this.#cache.set(name, { ...previousRecord, stamp: undefined });
         return;
       }
       if (isOutage(error)) throw error;
@@ -328,28 +343,28 @@ export class StoredRecords implements PolledBackend {
       if (!isInvalid) stamp = undefined;
       problem = isInvalid ? messageOf(error) : `it cannot be read: ${messageOf(error)}`;
     }
-    if (stored !== undefined) {
+    if (storedRecord !== undefined) {
       try {
-        record = { ...stored.service, endpoints: await this.#endpointsOf(stored) };
+        record = { ...storedRecord.service, endpoints: await this.#endpointsOf(storedRecord) };
       } catch (error) {
         if (isOutage(error)) throw error;
         problem = messageOf(error);
         stamp = undefined;
       }
     }
-    if (problem !== undefined && problem !== previous?.problem) {
+    if (problem !== undefined && problem !== previousRecord?.problem) {
       this.#options.log.warn("registry record is skipped", {
         record: this.#store.locate(name),
         why: problem,
       });
     }
-    if (record === undefined || stored === undefined) {
+    if (record === undefined || storedRecord === undefined) {
       this.#cache.set(name, {
         stamp,
         problem,
-        newer,
+        newer: hasNewerFormat,
         record: undefined,
-        stored,
+        stored: storedRecord,
         renewal: undefined,
         checked: -Infinity,
         deadline: -Infinity,
@@ -358,12 +373,14 @@ export class StoredRecords implements PolledBackend {
       return;
     }
     // Reuse the previous object if the content is equal, because other code detects changes by object identity.
-    if (previous?.record !== undefined && sameContent(previous, stored)) record = previous.record;
+    if (previousRecord?.record !== undefined && sameContent(previousRecord, storedRecord)) {
+      record = previousRecord.record;
+    }
     if (
-      previous?.record !== undefined && previous.stored?.written === stored.written &&
-      previous.stored.ttl === stored.ttl
+      previousRecord?.record !== undefined && previousRecord.stored?.written === storedRecord.written &&
+      previousRecord.stored.ttl === storedRecord.ttl
     ) {
-      this.#cache.set(name, { ...previous, stamp, record, stored });
+      this.#cache.set(name, { ...previousRecord, stamp, record, stored: storedRecord });
       return;
     }
     const { clock } = this.#options;
@@ -372,29 +389,29 @@ export class StoredRecords implements PolledBackend {
       this.#lastPolledAt.get(groupOfName(name)) ?? -Infinity,
     );
     const times = { now: clock.now(), wall: clock.wall(), lastLook: lastPollAt };
-    const age = times.wall - stored.written;
+    const age = times.wall - storedRecord.written;
     this.#cache.set(name, {
       stamp,
       problem,
       record,
-      stored,
-      renewal: stored,
+      stored: storedRecord,
+      renewal: storedRecord,
       // A record that was written just now has no renewal yet, so its renewal counts as already checked.
-      checked: age >= 0 && age < stored.ttl / 4 ? times.now : lastPollAt,
-      deadline: deadlineOf(stored, times),
+      checked: age >= 0 && age < storedRecord.ttl / 4 ? times.now : lastPollAt,
+      deadline: deadlineOf(storedRecord, times),
       ended: false,
     });
   }
 
   async #endpointsOf({ endpoints: name, service }: StoredRecord): Promise<readonly EndpointRecord[]> {
     if (name === undefined) return service.endpoints;
-    const cached = this.#endpoints.get(name);
+    const cached = this.#endpointsByName.get(name);
     if (cached !== undefined) return cached;
     const bytes = await this.#store.read("endpoints", name);
     if (bytes === undefined) throw new TypeError("its list of endpoints is missing");
-    const list = this.#endpoints.get(name) ?? decodeEndpoints(name, bytes);
-    this.#endpoints.set(name, list);
-    return list;
+    const endpoints = this.#endpointsByName.get(name) ?? decodeEndpoints(name, bytes);
+    this.#endpointsByName.set(name, endpoints);
+    return endpoints;
   }
 
   /** Finds the nodes whose processes have ended, and removes their records. */
@@ -405,9 +422,9 @@ export class StoredRecords implements PolledBackend {
     for (const [name, cached] of nodes) {
       const id = cached.stored!.process;
       if (cached.ended || id === undefined) continue;
-      let ended = hasEndedByProcess.get(id);
-      if (ended === undefined) hasEndedByProcess.set(id, ended = processes.hasEnded(id));
-      if (!ended) continue;
+      let hasEnded = hasEndedByProcess.get(id);
+      if (hasEnded === undefined) hasEndedByProcess.set(id, hasEnded = processes.hasEnded(id));
+      if (!hasEnded) continue;
       cached.ended = true;
       try {
         const bytes = await this.#store.read("record", name);
@@ -438,13 +455,13 @@ export class StoredRecords implements PolledBackend {
     }
     if (dueNames.length === 0) return;
     const renewalBytes = await this.#store.renewals(dueNames);
-    const wall = clock.wall();
+    const wallTime = clock.wall();
     for (const name of dueNames) {
       const cached = nodes.get(name)!;
       const renewal = decodeRenewal(renewalBytes.get(name));
       if (renewal?.registered === cached.stored!.written && !sameRenewal(renewal, cached.renewal!)) {
         cached.renewal = renewal;
-        cached.deadline = deadlineOf(renewal, { now, wall, lastLook: cached.checked });
+        cached.deadline = deadlineOf(renewal, { now, wall: wallTime, lastLook: cached.checked });
       }
       cached.checked = now;
     }
@@ -522,14 +539,14 @@ export class StoredRecords implements PolledBackend {
  * however the wall clock has changed.
  */
 function deadlineOf(
-  { written, ttl }: Renewal,
+  { written: writtenAt, ttl }: Renewal,
   { now, wall, lastLook: lastPollAt }: {
     readonly now: number;
     readonly wall: number;
     readonly lastLook: number;
   },
 ): number {
-  return Math.max(now + ttl - Math.max(0, wall - written), lastPollAt + ttl);
+  return Math.max(now + ttl - Math.max(0, wall - writtenAt), lastPollAt + ttl);
 }
 
 /**

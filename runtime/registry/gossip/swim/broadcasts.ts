@@ -37,12 +37,12 @@ export class BroadcastQueue {
 
   /** Adds a message. It replaces an earlier message about the same subject. */
   add(subject: string, message: Uint8Array): void {
-    const old = this.#bySubject.get(subject) ??
+    const replacedBroadcast = this.#bySubject.get(subject) ??
       (this.size < this.#capacity ? undefined : this.#bySubject.values().next().value);
-    if (old !== undefined) {
-      const list = this.#bySendCount[old.sent]!;
-      list.splice(list.indexOf(old), 1);
-      this.#bySubject.delete(old.subject);
+    if (replacedBroadcast !== undefined) {
+      const list = this.#bySendCount[replacedBroadcast.sent]!;
+      list.splice(list.indexOf(replacedBroadcast), 1);
+      this.#bySubject.delete(replacedBroadcast.subject);
     }
     const broadcast = { subject, message, sent: 0 };
     this.#bySubject.set(subject, broadcast);
@@ -56,20 +56,20 @@ export class BroadcastQueue {
    * @param maxSends How many times each message is sent in total.
    */
   take(freeBytes: number, maxSends: number): Uint8Array[] {
-    const taken: Broadcast[] = [];
-    let examined = 0;
+    const takenBroadcasts: Broadcast[] = [];
+    let examinedCount = 0;
     for (const list of this.#bySendCount) {
-      for (let at = list.length - 1; at >= 0 && examined++ < MAX_EXAMINED; at--) {
-        const size = list[at]!.message.length + 2;
+      for (let index = list.length - 1; index >= 0 && examinedCount++ < MAX_EXAMINED; index--) {
+        const size = list[index]!.message.length + 2;
         if (size > freeBytes) continue;
         freeBytes -= size;
-        taken.push(...list.splice(at, 1));
+        takenBroadcasts.push(...list.splice(index, 1));
       }
     }
-    for (const broadcast of taken) {
+    for (const broadcast of takenBroadcasts) {
       if (++broadcast.sent < maxSends) (this.#bySendCount[broadcast.sent] ??= []).push(broadcast);
       else this.#bySubject.delete(broadcast.subject);
     }
-    return taken.map(({ message }) => message);
+    return takenBroadcasts.map(({ message }) => message);
   }
 }

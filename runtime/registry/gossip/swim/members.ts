@@ -34,7 +34,7 @@ export function isLive({ state }: MemberState): boolean {
 export class MemberList {
   readonly #random: Random;
   readonly #byName = new Map<string, RingMember>();
-  readonly #removed = new Set<RingMember>();
+  readonly #removedMembers = new Set<RingMember>();
   #ring: RingMember[] = [];
   #nextProbeIndex = 0;
 
@@ -49,7 +49,7 @@ export class MemberList {
 
   /** The members that were removed from the ring some time after they died or left, oldest first. */
   get removed(): ReadonlySet<RingMember> {
-    return this.#removed;
+    return this.#removedMembers;
   }
 
   /** Returns a member by name, even if it was removed from the ring. */
@@ -59,9 +59,9 @@ export class MemberList {
 
   /** Adds a member to the ring, unless it is already there. Returns `false` if the ring is full. */
   add(member: RingMember): boolean {
-    if (this.#byName.has(member.info.name) && !this.#removed.has(member)) return true;
+    if (this.#byName.has(member.info.name) && !this.#removedMembers.has(member)) return true;
     if (this.#ring.length + 1 >= MAX_MEMBERS) return false;
-    this.#removed.delete(member);
+    this.#removedMembers.delete(member);
     this.#byName.set(member.info.name, member);
     this.#shuffle(this.#ring.push(member) - 1);
     return true;
@@ -69,18 +69,18 @@ export class MemberList {
 
   /** Removes the members that died or left before a given time, and returns them. */
   removeEnded(before: number): RingMember[] {
-    const ended = this.#ring.filter((member) => !isLive(member) && member.ended < before);
-    if (ended.length === 0) return ended;
-    for (const member of ended) this.#removed.add(member);
+    const endedMembers = this.#ring.filter((member) => !isLive(member) && member.ended < before);
+    if (endedMembers.length === 0) return endedMembers;
+    for (const member of endedMembers) this.#removedMembers.add(member);
     this.#nextProbeIndex =
-      this.#ring.slice(0, this.#nextProbeIndex).filter((member) => !this.#removed.has(member)).length;
-    this.#ring = this.#ring.filter((member) => !this.#removed.has(member));
-    for (const oldest of this.#removed) {
-      if (this.#removed.size <= MAX_REMOVED_MEMBERS) break;
-      this.#removed.delete(oldest);
-      this.#byName.delete(oldest.info.name);
+      this.#ring.slice(0, this.#nextProbeIndex).filter((member) => !this.#removedMembers.has(member)).length;
+    this.#ring = this.#ring.filter((member) => !this.#removedMembers.has(member));
+    for (const oldestMember of this.#removedMembers) {
+      if (this.#removedMembers.size <= MAX_REMOVED_MEMBERS) break;
+      this.#removedMembers.delete(oldestMember);
+      this.#byName.delete(oldestMember.info.name);
     }
-    return ended;
+    return endedMembers;
   }
 
   /** Returns the next live member to probe. Each round covers all live members, in a new random order. */
@@ -98,23 +98,23 @@ export class MemberList {
 
   /** Returns `count` random members that match a predicate, or all matching members if there are fewer. */
   pick(count: number, isWanted: (member: RingMember) => boolean): RingMember[] {
-    const picked: RingMember[] = [];
+    const pickedMembers: RingMember[] = [];
     const { length } = this.#ring;
     // Take consecutive members from a random start. The ring is shuffled, so neighbours are a random sample.
     for (
       let offset = 0, start = below(this.#random, length);
-      offset < length && picked.length < count;
+      offset < length && pickedMembers.length < count;
       offset++
     ) {
       const member = this.#ring[(start + offset) % length]!;
-      if (isWanted(member)) picked.push(member);
+      if (isWanted(member)) pickedMembers.push(member);
     }
-    return picked;
+    return pickedMembers;
   }
 
   /** One step of the Fisher-Yates shuffle. */
   #shuffle(at: number): void {
-    const other = below(this.#random, at + 1);
-    [this.#ring[at], this.#ring[other]] = [this.#ring[other]!, this.#ring[at]!];
+    const otherIndex = below(this.#random, at + 1);
+    [this.#ring[at], this.#ring[otherIndex]] = [this.#ring[otherIndex]!, this.#ring[at]!];
   }
 }

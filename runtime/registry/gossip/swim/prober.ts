@@ -52,19 +52,19 @@ const NACK_VERSION = 4;
 /** Sends pings and waits for their acks. */
 export class Prober {
   readonly #options: ProberOptions;
-  readonly #pending = new Map<number, PendingPing>();
+  readonly #pendingPingsBySequence = new Map<number, PendingPing>();
   /** The members that responded to their last probe only over TCP. */
   readonly #tcpOnlyMembers = new WeakSet<RingMember>();
-  #sequence: number;
+  #lastSequenceNumber: number;
   #isProbing = false;
   /** Lifeguard's local health multiplier. A member that misses packets itself waits longer for the acks of others. */
-  #slowdown = 1;
+  #localHealthMultiplier = 1;
 
   constructor(options: ProberOptions) {
     this.#options = options;
     // Start with a random sequence number. An ack does not name its sender, so recorded acks of other members could
     // otherwise match.
-    this.#sequence = below(options.random, 2 ** 31);
+    this.#lastSequenceNumber = below(options.random, 2 ** 31);
   }
 
   /**
@@ -72,7 +72,10 @@ export class Prober {
    * shortens the wait.
    */
   slowDown(change: number): void {
-    this.#slowdown = Math.min(LAN_CONFIG.maxSlowdown, Math.max(1, this.#slowdown + change));
+    this.#localHealthMultiplier = Math.min(
+      LAN_CONFIG.maxSlowdown,
+      Math.max(1, this.#localHealthMultiplier + change),
+    );
   }
 
   /** Probes the next member, unless a probe is in progress. */
@@ -82,48 +85,48 @@ export class Prober {
     if (member === undefined) return;
     this.#isProbing = true;
     const { info } = member;
-    const suspect: Accusation = {
+    const suspectAccusation: Accusation = {
       type: "suspect",
       name: info.name,
       incarnation: info.incarnation,
       from: self().name,
     };
-    const timeout = LAN_CONFIG.probeInterval * this.#slowdown;
+    const timeout = LAN_CONFIG.probeInterval * this.#localHealthMultiplier;
     let expectedNacks = 0;
     let wasRefused = false;
     let isOverTcp = false;
-    const pending = this.#createPendingPing(info.name, timeout, (acked) => {
+    const pendingPing = this.#createPendingPing(info.name, timeout, (acked) => {
       this.#isProbing = false;
-      fallback.cancel();
+      fallbackTimer.cancel();
       if (this.#tcpOnlyMembers.delete(member) && isOverTcp) withoutUdp?.(info);
       if (isOverTcp) this.#tcpOnlyMembers.add(member);
       if (acked) return this.slowDown(-1);
-      if (wasRefused) return accuse({ ...suspect, type: "dead" });
-      this.slowDown(expectedNacks === 0 ? 1 : Math.max(0, expectedNacks - pending.nacks));
-      accuse(suspect);
+      if (wasRefused) return accuse({ ...suspectAccusation, type: "dead" });
+      this.slowDown(expectedNacks === 0 ? 1 : Math.max(0, expectedNacks - pendingPing.nacks));
+      accuse(suspectAccusation);
     });
-    const { ping } = pending;
-    const fallback = this.#after(LAN_CONFIG.probeTimeout, async () => {
+    const { ping } = pendingPing;
+    const fallbackTimer = this.#startTimer(LAN_CONFIG.probeTimeout, async () => {
       for (
         const helper of members.pick(
           LAN_CONFIG.indirectChecks,
           (other) => other !== member && other.state === "alive",
         )
       ) {
-        const nack = (helper.info.versions[1] ?? 0) >= NACK_VERSION;
-        if (nack) expectedNacks++;
-        send([{ ...ping, type: "indirectPing", target: info, nack }], helper.info);
+        const supportsNack = (helper.info.versions[1] ?? 0) >= NACK_VERSION;
+        if (supportsNack) expectedNacks++;
+        send([{ ...ping, type: "indirectPing", target: info, nack: supportsNack }], helper.info);
       }
       const reply = await network.request(ping, info, timeout - LAN_CONFIG.probeTimeout);
       isOverTcp = reply.type === "ack" && reply.sequence === ping.sequence;
-      if (isOverTcp) pending.finish(true);
+      if (isOverTcp) pendingPing.finish(true);
       wasRefused = reply.type === "refused" && tuning.trustRefusals;
       // Fail the probe immediately only on loopback. On a network, the refusal may come from a firewall, so wait to see
       // whether another member gets through.
-      if (wasRefused && isLoopback(info.ip)) pending.finish(false);
+      if (wasRefused && isLoopback(info.ip)) pendingPing.finish(false);
     });
     // Send the suspicion along with the ping, so that a suspected member can refute it with its ack.
-    send(member.state === "suspect" ? [suspect, ping] : [ping], info);
+    send(member.state === "suspect" ? [suspectAccusation, ping] : [ping], info);
   }
 
   /** Sends messages and a ping in one datagram. Resolves with `true` if the ack arrives in time. */
@@ -141,34 +144,34 @@ export class Prober {
 
   /** Handles a request for an indirect ping: pings the target on behalf of another member, and reports the result. */
   async relay({ sequence, name, target, nack, source }: IndirectPing, from: PeerAddress): Promise<void> {
-    if (this.#pending.size >= MAX_PENDING_PINGS) return;
-    const acked = await this.deliver([], { ...target, name });
-    if (acked || nack) this.#options.send([{ type: acked ? "ack" : "nack", sequence }], source ?? from);
+    if (this.#pendingPingsBySequence.size >= MAX_PENDING_PINGS) return;
+    const isAcked = await this.deliver([], { ...target, name });
+    if (isAcked || nack) this.#options.send([{ type: isAcked ? "ack" : "nack", sequence }], source ?? from);
   }
 
   /** Handles an ack or a nack. */
   answered(type: "ack" | "nack", sequence: number): void {
-    const pending = this.#pending.get(sequence);
-    if (type === "ack") pending?.finish(true);
-    else if (pending !== undefined) pending.nacks++;
+    const pendingPing = this.#pendingPingsBySequence.get(sequence);
+    if (type === "ack") pendingPing?.finish(true);
+    else if (pendingPing !== undefined) pendingPing.nacks++;
   }
 
   #createPendingPing(name: string, timeout: number, done: (acked: boolean) => void): PendingPing {
-    const sequence = this.#sequence = (this.#sequence + 1) >>> 0;
-    const timer = this.#after(timeout, () => pending.finish(false));
-    const pending: PendingPing = {
+    const sequence = this.#lastSequenceNumber = (this.#lastSequenceNumber + 1) >>> 0;
+    const timer = this.#startTimer(timeout, () => pendingPing.finish(false));
+    const pendingPing: PendingPing = {
       ping: { type: "ping", sequence, name, source: this.#options.self() },
       nacks: 0,
       finish: (acked) => {
         timer.cancel();
-        if (this.#pending.delete(sequence)) done(acked);
+        if (this.#pendingPingsBySequence.delete(sequence)) done(acked);
       },
     };
-    this.#pending.set(sequence, pending);
-    return pending;
+    this.#pendingPingsBySequence.set(sequence, pendingPing);
+    return pendingPing;
   }
 
-  #after(ms: number, callback: () => void): Timer {
+  #startTimer(ms: number, callback: () => void): Timer {
     const { clock, tuning } = this.#options;
     return afterWithReadGrace(clock, { ms, late: tuning.lateTimer, grace: PACKET_READ_GRACE }, callback);
   }

@@ -36,7 +36,7 @@ export class Suspicion {
     this.#accusers = new Set([options.from]);
     this.#startedAt = options.clock.now();
     this.#expectedConfirmations = options.size - 2 < LAN_CONFIG.confirmations ? 0 : LAN_CONFIG.confirmations;
-    this.#timer = this.#schedule();
+    this.#timer = this.#scheduleExpiry();
   }
 
   /** Records that another member confirms the suspicion. Returns whether the confirmation has shortened the timeout. */
@@ -44,7 +44,7 @@ export class Suspicion {
     if (this.#accusers.size > this.#expectedConfirmations || this.#accusers.has(from)) return false;
     this.#accusers.add(from);
     this.#timer.cancel();
-    this.#timer = this.#schedule();
+    this.#timer = this.#scheduleExpiry();
     return true;
   }
 
@@ -53,14 +53,17 @@ export class Suspicion {
     this.#timer.cancel();
   }
 
-  #schedule(): Timer {
+  #scheduleExpiry(): Timer {
     const { clock, size, late, expired } = this.#options;
-    const min = Math.round(LAN_CONFIG.suspicion * Math.max(1, Math.log10(size)));
-    const max = min * LAN_CONFIG.unconfirmedFactor;
+    const minTimeout = Math.round(LAN_CONFIG.suspicion * Math.max(1, Math.log10(size)));
+    const maxTimeout = minTimeout * LAN_CONFIG.unconfirmedFactor;
     const progress = this.#expectedConfirmations === 0
       ? 1
       : Math.log(this.#accusers.size) / Math.log(this.#expectedConfirmations + 1);
-    const ms = Math.max(0, this.#startedAt + Math.round(max - progress * (max - min)) - clock.now());
-    return afterWithReadGrace(clock, { ms, late, grace: min }, expired);
+    const remainingMs = Math.max(
+      0,
+      this.#startedAt + Math.round(maxTimeout - progress * (maxTimeout - minTimeout)) - clock.now(),
+    );
+    return afterWithReadGrace(clock, { ms: remainingMs, late, grace: minTimeout }, expired);
   }
 }

@@ -103,18 +103,18 @@ export class Swim implements MessageHandler {
       accuse: (accusation) => this.#handleAccusation(accusation),
     });
     let lastProbe = clock.now();
-    this.#every(() => LAN_CONFIG.probeInterval, () => {
+    this.#runPeriodically(() => LAN_CONFIG.probeInterval, () => {
       // Exchange member lists if this process was blocked or suspended, because the other members may have declared it
       // dead.
       if (clock.now() - lastProbe > LAN_CONFIG.suspicion) this.#pushPull();
       lastProbe = clock.now();
       this.#prober.probe();
     });
-    this.#every(
+    this.#runPeriodically(
       () => LAN_CONFIG.pushPullInterval * Math.max(1, Math.ceil(Math.log2(this.#liveCount)) - 4),
       () => this.#pushPull(),
     );
-    this.#every(() => RECONNECT.interval, () => {
+    this.#runPeriodically(() => RECONNECT.interval, () => {
       for (const { info } of this.members.removeEnded(clock.now() - LAN_CONFIG.gossipToTheDead)) {
         options.changed("removed", info);
       }
@@ -174,10 +174,10 @@ export class Swim implements MessageHandler {
   async update(meta: Uint8Array, data: Uint8Array): Promise<void> {
     this.#self = { ...this.#self, meta, incarnation: this.#self.incarnation + 1 };
     const messages = [{ type: "alive", info: this.#self }, { type: "user", data }] as const;
-    const delivered = this.#announce(messages, this.#options.takesUserMessages);
+    const pendingDelivery = this.#announce(messages, this.#options.takesUserMessages);
     this.#broadcast(messages[0]);
     this.spread(this.#self.name, data);
-    await delivered;
+    await pendingDelivery;
   }
 
   /** Changes this member's address or meta. */
@@ -238,13 +238,13 @@ export class Swim implements MessageHandler {
   /** Sends messages directly to a few members. Resolves after three acks, so that a single dead member causes no delay. */
   #announce(messages: readonly GossipMessage[], isWanted: (member: MemberInfo) => boolean): Promise<unknown> {
     const enoughAcks = Promise.withResolvers<void>();
-    let acks = 0;
+    let ackCount = 0;
     const deliveries = this.members.pick(DIRECT_FAN_OUT, (member) => isLive(member) && isWanted(member.info))
       .map(async ({ info }) => {
         // Fall back to TCP if there is no ack. Where UDP is blocked, the change would otherwise wait for the next
         // push/pull.
         if (!await this.#prober.deliver(messages, info)) await this.#pushStateOverTcp(info);
-        else if (++acks === LAN_CONFIG.fanOut) enoughAcks.resolve();
+        else if (++ackCount === LAN_CONFIG.fanOut) enoughAcks.resolve();
       });
     return Promise.race([enoughAcks.promise, Promise.all(deliveries)]);
   }
@@ -262,18 +262,23 @@ export class Swim implements MessageHandler {
     const { name, incarnation } = info;
     const self = this.#self;
     if (name === self.name) return incarnation > self.incarnation ? this.#refute(incarnation) : undefined;
-    const existing = this.members.get(name);
-    if (existing !== undefined) {
-      const step = incarnation - existing.info.incarnation;
-      if (step <= 0 && !isLive(existing)) return void this.#challenge(existing, info);
-      if (step <= 0 || step > MAX_INCARNATION_STEP) return;
+    const existingMember = this.members.get(name);
+    if (existingMember !== undefined) {
+      const incarnationDifference = incarnation - existingMember.info.incarnation;
+      if (incarnationDifference <= 0 && !isLive(existingMember)) {
+        return void this.#challenge(existingMember, info);
+      }
+      if (incarnationDifference <= 0 || incarnationDifference > MAX_INCARNATION_STEP) return;
       // If two live members have the same name, keep the first. The exception is a muon member: its name is unique, so
       // a new address means that the member has moved.
-      if (isLive(existing) && !sameAddress(existing.info, info) && !this.#options.takesUserMessages(info)) {
+      if (
+        isLive(existingMember) && !sameAddress(existingMember.info, info) &&
+        !this.#options.takesUserMessages(info)
+      ) {
         return;
       }
     }
-    const member = existing ?? { info, state: "dead", ended: 0, challenged: -Infinity };
+    const member = existingMember ?? { info, state: "dead", ended: 0, challenged: -Infinity };
     if (!this.members.add(member)) return this.#options.full?.(info);
     const hasJoined = !isLive(member);
     if (hasJoined) this.#liveCount++;
@@ -312,15 +317,21 @@ export class Swim implements MessageHandler {
     } else if (member.state === "alive") {
       member.state = "suspect";
       this.counts.suspicion++;
-      const expired = () => this.#handleAccusation(this.#accusation("dead", member));
+      const declareDead = () => this.#handleAccusation(this.#createAccusation("dead", member));
       this.#suspicions.set(
         member,
-        new Suspicion({ clock, size: this.#liveCount, from, late: this.#tuning.lateTimer, expired }),
+        new Suspicion({
+          clock,
+          size: this.#liveCount,
+          from,
+          late: this.#tuning.lateTimer,
+          expired: declareDead,
+        }),
       );
     }
   }
 
-  #accusation(type: Accusation["type"], { info: { name, incarnation } }: RingMember): Accusation {
+  #createAccusation(type: Accusation["type"], { info: { name, incarnation } }: RingMember): Accusation {
     return { type, name, incarnation, from: this.#self.name };
   }
 
@@ -330,9 +341,9 @@ export class Swim implements MessageHandler {
   }
 
   #refute(accusedIncarnation: number): void {
-    const step = accusedIncarnation - this.#self.incarnation;
-    if (this.#hasLeft || step > MAX_INCARNATION_STEP) return;
-    if (step >= 0) {
+    const incarnationDifference = accusedIncarnation - this.#self.incarnation;
+    if (this.#hasLeft || incarnationDifference > MAX_INCARNATION_STEP) return;
+    if (incarnationDifference >= 0) {
       this.#self = { ...this.#self, incarnation: accusedIncarnation + 1 };
       this.counts.refutation++;
       this.#prober.slowDown(1);
@@ -352,7 +363,7 @@ export class Swim implements MessageHandler {
     const now = this.#options.clock.now();
     if (now < member.challenged + LAN_CONFIG.probeInterval) return false;
     member.challenged = now;
-    return await this.#prober.deliver([this.#accusation("suspect", member)], address);
+    return await this.#prober.deliver([this.#createAccusation("suspect", member)], address);
   }
 
   /**
@@ -361,10 +372,10 @@ export class Swim implements MessageHandler {
    */
   async #reconnect(): Promise<void> {
     const { clock, random } = this.#options;
-    const since = clock.now() - this.#tuning.reconnectFor;
-    const dead = [...this.members.removed, ...this.members.ring]
-      .filter(({ state, ended }) => state === "dead" && ended > since).slice(-RECONNECT.latest);
-    const member = dead[below(random, dead.length)];
+    const earliestDeathAt = clock.now() - this.#tuning.reconnectFor;
+    const deadMembers = [...this.members.removed, ...this.members.ring]
+      .filter(({ state, ended }) => state === "dead" && ended > earliestDeathAt).slice(-RECONNECT.latest);
+    const member = deadMembers[below(random, deadMembers.length)];
     if (member !== undefined && await this.#challenge(member, member.info)) await this.join(member.info);
   }
 
@@ -432,7 +443,7 @@ export class Swim implements MessageHandler {
    * Runs `work` periodically. The first delay is random, so that members that start together do not all act at the same
    * time.
    */
-  #every(interval: () => number, work: () => void): void {
+  #runPeriodically(interval: () => number, work: () => void): void {
     const { clock, random } = this.#options;
     const run = () => {
       work();

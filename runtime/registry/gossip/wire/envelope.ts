@@ -96,7 +96,7 @@ export class Envelope {
       if (crc32(body.subarray(5)) !== uint32(body, 1)) throw new RangeError("the checksum is wrong");
       body = body.subarray(5);
     }
-    return unwrap(body, { depth: 0, budget: { bytes: MAX_DATAGRAM_BYTES } });
+    return unwrapDatagram(body, { depth: 0, budget: { bytes: MAX_DATAGRAM_BYTES } });
   }
 
   /** Returns the bytes of a message on a stream. */
@@ -144,26 +144,30 @@ export class Envelope {
     }
     if (!this.#isEncrypted) throw new RangeError("the message is encrypted: set --gossip_key");
     const length = yield* input.bytes(4);
-    const associated = concat([Uint8Array.of(type), length, this.#label]);
-    return parseComplete(this.#decrypt(yield* input.bytes(uint32(length, 0)), associated));
+    const associatedData = concat([Uint8Array.of(type), length, this.#label]);
+    return parseComplete(this.#decrypt(yield* input.bytes(uint32(length, 0)), associatedData));
   }
 
-  #encrypt(body: Uint8Array, associated: Uint8Array): Uint8Array[] {
+  #encrypt(body: Uint8Array, associatedData: Uint8Array): Uint8Array[] {
     const { keys, cipher, entropy } = this.#options;
     const nonce = entropy.fill(new Uint8Array(NONCE_BYTES));
-    return [Uint8Array.of(1), nonce, cipher.encrypt(body, { key: keys[0]!, nonce, associated })];
+    return [
+      Uint8Array.of(1),
+      nonce,
+      cipher.encrypt(body, { key: keys[0]!, nonce, associated: associatedData }),
+    ];
   }
 
   /** Accepts version 1 of the encryption. Version 0 belongs to memberlist's protocol 1, which is not supported. */
-  #decrypt(body: Uint8Array, associated: Uint8Array): Uint8Array {
+  #decrypt(body: Uint8Array, associatedData: Uint8Array): Uint8Array {
     const { keys, cipher } = this.#options;
     for (const key of body[0] === 1 && body.length > ENCRYPTION_OVERHEAD ? keys : []) {
-      const plain = cipher.decrypt(body.subarray(1 + NONCE_BYTES), {
+      const plaintext = cipher.decrypt(body.subarray(1 + NONCE_BYTES), {
         key,
         nonce: body.subarray(1, 1 + NONCE_BYTES),
-        associated,
+        associated: associatedData,
       });
-      if (plain !== undefined) return plain;
+      if (plaintext !== undefined) return plaintext;
     }
     throw new RangeError(
       "the message cannot be decrypted: all members need the same --gossip_key and --gossip_label",
@@ -184,24 +188,24 @@ function checkLabel(data: Uint8Array, header: Uint8Array): void {
  * Decompresses the body of a datagram, and splits it into messages. All compressed parts of a datagram share one size
  * budget.
  */
-function unwrap(
+function unwrapDatagram(
   body: Uint8Array,
   { depth, budget }: { depth: number; budget: { bytes: number } },
 ): GossipMessage[] {
   if (depth > MAX_NESTING) throw new RangeError("the messages are nested too deeply");
-  const inner = { depth: depth + 1, budget };
+  const innerOptions = { depth: depth + 1, budget };
   if (body[0] === GOSSIP_MESSAGE_TYPE.compressed) {
-    const plain = decompressFields(fieldsOf(body), budget.bytes);
-    budget.bytes -= plain.length;
-    return unwrap(plain, inner);
+    const decompressedBytes = decompressFields(fieldsOf(body), budget.bytes);
+    budget.bytes -= decompressedBytes.length;
+    return unwrapDatagram(decompressedBytes, innerOptions);
   }
   if (body[0] !== GOSSIP_MESSAGE_TYPE.compound) return [decodeFromDatagram(body)];
   const messages: GossipMessage[] = [];
-  const count = body[1] ?? 0;
-  for (let index = 0, at = 2 + 2 * count; index < count; index++) {
-    const part = body.subarray(at, at += body[2 + 2 * index]! << 8 | body[3 + 2 * index]!);
-    if (at > body.length) throw new RangeError("a message is incomplete");
-    for (const message of unwrap(part, inner)) messages.push(message);
+  const partCount = body[1] ?? 0;
+  for (let index = 0, offset = 2 + 2 * partCount; index < partCount; index++) {
+    const part = body.subarray(offset, offset += body[2 + 2 * index]! << 8 | body[3 + 2 * index]!);
+    if (offset > body.length) throw new RangeError("a message is incomplete");
+    for (const message of unwrapDatagram(part, innerOptions)) messages.push(message);
   }
   return messages;
 }
@@ -217,11 +221,11 @@ type Parser<T> = Generator<undefined, T>;
 function* parseMessage(type: number, input: InputBuffer): Parser<GossipMessage> {
   const fields = yield* input.struct();
   if (type === GOSSIP_MESSAGE_TYPE.compressed) {
-    const plain = decompressFields(fields, MAX_STREAM_BYTES);
-    if (plain[0] === GOSSIP_MESSAGE_TYPE.compressed) {
+    const decompressedBytes = decompressFields(fields, MAX_STREAM_BYTES);
+    if (decompressedBytes[0] === GOSSIP_MESSAGE_TYPE.compressed) {
       throw new RangeError("the messages are nested too deeply");
     }
-    return parseComplete(plain);
+    return parseComplete(decompressedBytes);
   }
   if (type === GOSSIP_MESSAGE_TYPE.user) {
     return { type: "user", data: yield* input.bytes(fields.integer("UserMsgLen")) };
@@ -245,7 +249,7 @@ function parseComplete(data: Uint8Array): GossipMessage {
 class InputBuffer {
   #buffer: Uint8Array;
   #length: number;
-  #at = 0;
+  #readOffset = 0;
 
   constructor(data: Uint8Array) {
     this.#buffer = data;
@@ -255,24 +259,26 @@ class InputBuffer {
   append(chunk: Uint8Array): void {
     const length = checkSize(this.#length + chunk.length);
     if (length > this.#buffer.length) {
-      const larger = new Uint8Array(Math.max(length, 2 * this.#length));
-      larger.set(this.#buffer);
-      this.#buffer = larger;
+      const largerBuffer = new Uint8Array(Math.max(length, 2 * this.#length));
+      largerBuffer.set(this.#buffer);
+      this.#buffer = largerBuffer;
     }
     this.#buffer.set(chunk, this.#length);
     this.#length = length;
   }
 
   *bytes(count: number): Parser<Uint8Array> {
-    const end = checkSize(this.#at + count);
+    const end = checkSize(this.#readOffset + count);
     while (this.#length < end) yield;
-    return this.#buffer.subarray(this.#at, this.#at = end);
+    return this.#buffer.subarray(this.#readOffset, this.#readOffset = end);
   }
 
   *struct(): Parser<MsgpackFields> {
     let fields;
-    while ((fields = readStruct(this.#buffer.subarray(0, this.#length), this.#at)) === undefined) yield;
-    this.#at = fields.end;
+    while ((fields = readStruct(this.#buffer.subarray(0, this.#length), this.#readOffset)) === undefined) {
+      yield;
+    }
+    this.#readOffset = fields.end;
     return fields;
   }
 }

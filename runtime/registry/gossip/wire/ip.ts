@@ -15,10 +15,14 @@ export function isIp(host: string): boolean {
 /** Returns the 4 or 16 bytes of a valid address. */
 export function ipBytes(ip: string): Uint8Array {
   if (!ip.includes(":")) return Uint8Array.from(ip.split("."), Number);
-  const [head = [], tail = []] = canonicalIp6(ip).split("::").map((part) =>
+  const [leadingGroups = [], trailingGroups = []] = canonicalIp6(ip).split("::").map((part) =>
     part === "" ? [] : part.split(":")
   );
-  const groups = [...head, ...Array<string>(8 - head.length - tail.length).fill("0"), ...tail];
+  const groups = [
+    ...leadingGroups,
+    ...Array<string>(8 - leadingGroups.length - trailingGroups.length).fill("0"),
+    ...trailingGroups,
+  ];
   return Uint8Array.from(groups.map((group) => parseInt(group, 16)).flatMap((value) => [value >> 8, value]));
 }
 

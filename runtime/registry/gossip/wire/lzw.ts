@@ -16,33 +16,33 @@ function widthOf(highestCode: number): number {
 
 /** Compresses bytes. */
 export function compress(data: Uint8Array): Uint8Array {
-  const out = new Uint8Array(2 * data.length + 8);
+  const output = new Uint8Array(2 * data.length + 8);
   const codes = new Map<number, number>();
   let [length, bits, bitCount, highestCode] = [0, 0, 0, END_CODE];
-  const write = (code: number) => {
+  const writeCode = (code: number) => {
     bits |= code << bitCount;
-    for (bitCount += widthOf(highestCode); bitCount >= 8; bitCount -= 8, bits >>>= 8) out[length++] = bits;
+    for (bitCount += widthOf(highestCode); bitCount >= 8; bitCount -= 8, bits >>>= 8) output[length++] = bits;
   };
-  write(CLEAR_CODE);
-  for (let at = 0; at < data.length;) {
-    let code = data[at++]!;
+  writeCode(CLEAR_CODE);
+  for (let inputOffset = 0; inputOffset < data.length;) {
+    let code = data[inputOffset++]!;
     for (
       let longerCode;
-      at < data.length && (longerCode = codes.get(code << 8 | data[at]!)) !== undefined;
-      at++
+      inputOffset < data.length && (longerCode = codes.get(code << 8 | data[inputOffset]!)) !== undefined;
+      inputOffset++
     ) {
       code = longerCode;
     }
-    write(code);
-    codes.set(code << 8 | (data[at] ?? 0), ++highestCode);
+    writeCode(code);
+    codes.set(code << 8 | (data[inputOffset] ?? 0), ++highestCode);
     if (highestCode < LAST_CODE) continue;
-    write(CLEAR_CODE);
+    writeCode(CLEAR_CODE);
     codes.clear();
     highestCode = END_CODE;
   }
-  write(END_CODE);
-  if (bitCount > 0) out[length++] = bits;
-  return out.slice(0, length);
+  writeCode(END_CODE);
+  if (bitCount > 0) output[length++] = bits;
+  return output.slice(0, length);
 }
 
 /**
@@ -52,22 +52,22 @@ export function compress(data: Uint8Array): Uint8Array {
  * @throws {RangeError} If the data is invalid, or the result is too large.
  */
 export function decompress(data: Uint8Array, limit: number): Uint8Array {
-  let out = new Uint8Array(Math.min(limit, 4 * data.length));
+  let output = new Uint8Array(Math.min(limit, 4 * data.length));
   // The offset in the output at which each code began. Code 258 + n repeats the output of the nth code, plus the byte
   // after it.
   let starts: number[] = [];
-  let [length, bits, bitCount, at] = [0, 0, 0, 0];
+  let [length, bits, bitCount, inputOffset] = [0, 0, 0, 0];
   while (true) {
     const highestCode = END_CODE + starts.length;
-    const width = widthOf(highestCode);
-    for (; bitCount < width; bitCount += 8) {
-      if (at === data.length) throw new RangeError("the compressed data is incomplete");
-      bits |= data[at++]! << bitCount;
+    const codeWidth = widthOf(highestCode);
+    for (; bitCount < codeWidth; bitCount += 8) {
+      if (inputOffset === data.length) throw new RangeError("the compressed data is incomplete");
+      bits |= data[inputOffset++]! << bitCount;
     }
-    const code = bits & (1 << width) - 1;
-    bits >>>= width;
-    bitCount -= width;
-    if (code === END_CODE) return out.subarray(0, length);
+    const code = bits & (1 << codeWidth) - 1;
+    bits >>>= codeWidth;
+    bitCount -= codeWidth;
+    if (code === END_CODE) return output.subarray(0, length);
     if (code > highestCode) throw new RangeError("the compressed data is invalid");
     if (code === CLEAR_CODE) {
       starts = [];
@@ -77,12 +77,12 @@ export function decompress(data: Uint8Array, limit: number): Uint8Array {
     let from = code < CLEAR_CODE ? 0 : starts[code - END_CODE - 1]!;
     const end = length + (code < CLEAR_CODE ? 1 : starts[code - END_CODE]! - from + 1);
     if (end > limit) throw new RangeError(`the compressed data expands to more than ${limit} bytes`);
-    if (end > out.length) {
-      const larger = new Uint8Array(Math.min(limit, 2 * end));
-      larger.set(out);
-      out = larger;
+    if (end > output.length) {
+      const largerOutput = new Uint8Array(Math.min(limit, 2 * end));
+      largerOutput.set(output);
+      output = largerOutput;
     }
-    if (code < CLEAR_CODE) out[length++] = code;
-    while (length < end) out[length++] = out[from++]!;
+    if (code < CLEAR_CODE) output[length++] = code;
+    while (length < end) output[length++] = output[from++]!;
   }
 }

@@ -77,10 +77,10 @@ const LENGTH_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
  */
 export function readStruct(data: Uint8Array, at: number): MsgpackFields | undefined {
   if (at >= data.length) return undefined;
-  const head = data[at++]!;
-  if (head >> 4 !== 8) throw new RangeError("a message is not a map");
+  const typeByte = data[at++]!;
+  if (typeByte >> 4 !== 8) throw new RangeError("a message is not a map");
   const values = new Map<string, Value>();
-  for (let fieldsLeft = head & 15; fieldsLeft > 0; fieldsLeft--) {
+  for (let fieldsLeft = typeByte & 15; fieldsLeft > 0; fieldsLeft--) {
     if (at >= data.length) return undefined;
     if (data[at]! >> 5 !== 5) throw new RangeError("the name of a field is not a short text");
     const end = (data[at++]! & 31) + at;

@@ -78,8 +78,8 @@ export class GossipPort implements GossipNetwork {
   /** Bytes sent and received, and messages rejected. */
   readonly counts = { sent: 0, received: 0, rejected: 0 };
   readonly #options: GossipPortOptions;
-  readonly #incoming = new Set<IncomingConnection>();
-  readonly #outgoing = new Set<(reply: Reply) => void>();
+  readonly #incomingConnections = new Set<IncomingConnection>();
+  readonly #finishRequestCallbacks = new Set<(reply: Reply) => void>();
   #port: PeerPort | undefined;
   #secondPort: PeerPort | undefined;
   #lastRejection: { readonly at: number; readonly text: string } | undefined;
@@ -138,28 +138,28 @@ export class GossipPort implements GossipNetwork {
     const { envelope, clock } = this.#options;
     return new Promise((resolve) => {
       if (this.#port === undefined) return resolve(errorReply("the registry is closed"));
-      const finish = (reply: Reply) => {
-        this.#outgoing.delete(finish);
+      const finishRequest = (reply: Reply) => {
+        this.#finishRequestCallbacks.delete(finishRequest);
         timer.cancel();
         connection.close();
         resolve(reply);
       };
-      const read = envelope.streamReader("response");
+      const readMessage = envelope.streamReader("response");
       const connection = this.#port.connect(to, {
         data: (chunk) => {
           this.counts.received += chunk.length;
           try {
-            const response = read(chunk);
-            if (response !== undefined) finish(response);
+            const response = readMessage(chunk);
+            if (response !== undefined) finishRequest(response);
           } catch (error) {
-            finish(errorReply(messageOf(error)));
+            finishRequest(errorReply(messageOf(error)));
           }
         },
         closed: (refused) =>
-          finish(refused ? { type: "refused" } : errorReply("the connection failed or was closed")),
+          finishRequest(refused ? { type: "refused" } : errorReply("the connection failed or was closed")),
       });
-      const timer = clock.after(timeout, () => finish(errorReply(`no response within ${timeout} ms`)));
-      this.#outgoing.add(finish);
+      const timer = clock.after(timeout, () => finishRequest(errorReply(`no response within ${timeout} ms`)));
+      this.#finishRequestCallbacks.add(finishRequest);
       connection.write(this.#countSent(envelope.stream(message, "request")));
     });
   }
@@ -167,11 +167,15 @@ export class GossipPort implements GossipNetwork {
   /** Counts a message that is rejected. Anyone can send invalid messages, so at most one rejection is logged per minute. */
   reject(error: unknown, from: PeerAddress): void {
     const { clock, log } = this.#options;
-    const total = ++this.counts.rejected;
+    const rejectedCount = ++this.counts.rejected;
     this.#lastRejection = { at: clock.now(), text: `from ${formatPeer(from)}: ${messageOf(error)}` };
     if (clock.now() < this.#warnedAt + WARN_INTERVAL) return;
     this.#warnedAt = clock.now();
-    log.warn("gossip message rejected", { from: formatPeer(from), reason: messageOf(error), total });
+    log.warn("gossip message rejected", {
+      from: formatPeer(from),
+      reason: messageOf(error),
+      total: rejectedCount,
+    });
   }
 
   /** Closes the port and all connections. */
@@ -179,28 +183,30 @@ export class GossipPort implements GossipNetwork {
     this.#port?.close();
     this.#secondPort?.close();
     this.#port = this.handler = undefined;
-    for (const incoming of this.#incoming) incoming.close();
-    for (const finish of this.#outgoing) finish(errorReply("the registry is closed"));
+    for (const incoming of this.#incomingConnections) incoming.close();
+    for (const finishRequest of this.#finishRequestCallbacks) {
+      finishRequest(errorReply("the registry is closed"));
+    }
   }
 
   /** Reads one request and responds. The peer then closes the connection. */
   #accept(connection: PeerConnection, from: PeerAddress): PeerConnectionEvents {
     const { envelope, clock } = this.#options;
-    let read: StreamReader | undefined = envelope.streamReader("request");
+    let readMessage: StreamReader | undefined = envelope.streamReader("request");
     const close = () => {
-      if (!this.#incoming.delete(incoming)) return;
+      if (!this.#incomingConnections.delete(incoming)) return;
       this.#bufferedBytes -= incoming.bytes;
-      read = undefined;
+      readMessage = undefined;
       timer.cancel();
       connection.close();
     };
     const incoming: IncomingConnection = { bytes: 0, close };
     const timer = clock.after(CONNECTION_TIMEOUT, close);
-    if (this.#incoming.add(incoming).size > INCOMING_LIMITS.count) {
-      this.#incoming.values().next().value!.close();
+    if (this.#incomingConnections.add(incoming).size > INCOMING_LIMITS.count) {
+      this.#incomingConnections.values().next().value!.close();
     }
     const respond = (response: GossipMessage | undefined) => {
-      read = undefined;
+      readMessage = undefined;
       if (response === undefined) return close();
       const bytes = this.#countSent(envelope.stream(response, "response"));
       connection.write(bytes);
@@ -212,7 +218,7 @@ export class GossipPort implements GossipNetwork {
         this.counts.received += chunk.length;
         this.#trackBufferedBytes(incoming, chunk.length);
         try {
-          const request = read?.(chunk);
+          const request = readMessage?.(chunk);
           if (request !== undefined) respond(this.handler?.respond(request));
         } catch (error) {
           this.reject(error, from);
@@ -226,7 +232,7 @@ export class GossipPort implements GossipNetwork {
     incoming.bytes += bytes;
     this.#bufferedBytes += bytes;
     if (this.#bufferedBytes > INCOMING_LIMITS.bytes) {
-      [...this.#incoming].reduce((a, b) => a.bytes >= b.bytes ? a : b).close();
+      [...this.#incomingConnections].reduce((a, b) => a.bytes >= b.bytes ? a : b).close();
     }
   }
 
