@@ -51,12 +51,14 @@ export class BunNativeHost extends NativeHost {
     allowLongHeads();
     this.#clock = clock;
     this.#sockets = new SiteSockets(options.native?.websocket ?? {}, options.maxMessage ?? LIMITS.maxMessage);
-    const settings = Object.entries(options.native?.bun ?? {}).filter(([, value]) => value !== undefined);
+    const nativeSettings = Object.entries(options.native?.bun ?? {}).filter(([, value]) =>
+      value !== undefined
+    );
     this.#server = listenWithBun(options, {
       // In development mode, Bun would show errors and their source code to clients.
       development: false,
-      ...Object.fromEntries(settings),
-      fetch: (request) => this.#fetch(request),
+      ...Object.fromEntries(nativeSettings),
+      fetch: (request) => this.#handleRequest(request),
       websocket: this.#sockets.handler,
     });
     this.#addBindings = createBindingsAdder(this.#server);
@@ -70,7 +72,7 @@ export class BunNativeHost extends NativeHost {
     return Promise.resolve();
   }
 
-  #fetch(request: Request): Promise<Response> {
+  #handleRequest(request: Request): Promise<Response> {
     const server = this.#server;
     // Turn off Bun's idle timeout for this request, because a running request may send nothing for longer than an idle
     // connection is allowed to.

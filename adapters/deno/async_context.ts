@@ -18,14 +18,14 @@ interface DenoCore {
 export function captureContext(): RunInContext {
   const { getAsyncContext: get, setAsyncContext: set } = coreOfDeno() ?? {};
   if (get === undefined || set === undefined) return captureWithNode();
-  const captured = get();
+  const capturedContext = get();
   return (callback, ...args) => {
-    const previous = get();
-    set(captured);
+    const previousContext = get();
+    set(capturedContext);
     try {
       return callback(...args);
     } finally {
-      set(previous);
+      set(previousContext);
     }
   };
 }
@@ -40,8 +40,8 @@ export function captureContext(): RunInContext {
  */
 export function contextResetter(keepsEmptyContext = false): (() => void) | undefined {
   const { getAsyncContext: get, setAsyncContext: set } = coreOfDeno() ?? {};
-  const captured = get?.();
-  return get && set && (() => keepsEmptyContext && get() === undefined ? undefined : set(captured));
+  const capturedContext = get?.();
+  return get && set && (() => keepsEmptyContext && get() === undefined ? undefined : set(capturedContext));
 }
 
 /** Returns Deno's context object as the only value. Deno replaces that object whenever a value in the context changes. */

@@ -107,9 +107,9 @@ export function createEndOfTurn(
       : SLOW_STRETCHES_FOR_BACKLOG_WITHOUT_PORT;
     if (slowStretches < stretchesForBacklog) return beginStretch();
     // Make the first pause long enough to serve whole requests, because they may have waited since the backlog began.
-    const polls = slowStretches === stretchesForBacklog ? MAX_POLLS_PER_REQUEST : 1;
+    const pollCount = slowStretches === stretchesForBacklog ? MAX_POLLS_PER_REQUEST : 1;
     heldCallbacks = [];
-    setImmediate(pause, polls * EMPTY_TURNS_PER_POLL - 1, clock.now() + LONGEST_PAUSE);
+    setImmediate(pause, pollCount * EMPTY_TURNS_PER_POLL - 1, clock.now() + LONGEST_PAUSE);
   }
 
   function pause(turns: number, deadline: number): void {
@@ -120,7 +120,7 @@ export function createEndOfTurn(
     for (const scheduleAgain of dueCallbacks) scheduleAgain();
   }
 
-  function schedule(callback: Callback, args: readonly unknown[]): void {
+  function scheduleCallback(callback: Callback, args: readonly unknown[]): void {
     scheduledCount++;
     setImmediate(run, callback, args);
   }
@@ -128,12 +128,12 @@ export function createEndOfTurn(
   function run(callback: Callback, args: readonly unknown[]): void {
     scheduledCount--;
     if (heldCallbacks === undefined) callback(...args);
-    else hold(callback, args);
+    else holdCallback(callback, args);
   }
 
-  function hold(callback: Callback, args: readonly unknown[]): void {
+  function holdCallback(callback: Callback, args: readonly unknown[]): void {
     const runInContext = captureContext();
-    heldCallbacks!.push(() => runInContext(schedule, callback, args));
+    heldCallbacks!.push(() => runInContext(scheduleCallback, callback, args));
   }
 
   return (callback, ...args) => {
@@ -141,8 +141,8 @@ export function createEndOfTurn(
     if (!isInChain) setImmediate(callback as Callback, ...args);
     // During a pause, keep the order: a new callback must not overtake the callbacks that are already scheduled and
     // will be held back.
-    else if (heldCallbacks === undefined || scheduledCount > 0) schedule(callback as Callback, args);
-    else hold(callback as Callback, args);
+    else if (heldCallbacks === undefined || scheduledCount > 0) scheduleCallback(callback as Callback, args);
+    else holdCallback(callback as Callback, args);
   };
 }
 

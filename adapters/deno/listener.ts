@@ -62,7 +62,7 @@ export class DenoListener implements AsyncDisposable {
     const { hostname = "127.0.0.1", port = 0 } = this.#options = options;
     this.#owner = owner;
     try {
-      this.#server = this.#listen(hostname, port);
+      this.#server = this.#startServer(hostname, port);
     } catch (error) {
       throw listenError(hostPort(hostname, port), error);
     }
@@ -82,7 +82,7 @@ export class DenoListener implements AsyncDisposable {
    * Starts a server, and restarts it on the same port if it fails. `Deno.serve` ends when it cannot accept a
    * connection, for example with too many open files.
    */
-  #listen(hostname: string, port: number): Deno.HttpServer<Deno.NetAddr> {
+  #startServer(hostname: string, port: number): Deno.HttpServer<Deno.NetAddr> {
     const { tls } = this.#options;
     const { clock } = this.#owner;
     const server = Deno.serve({
@@ -92,7 +92,7 @@ export class DenoListener implements AsyncDisposable {
       signal: this.#abortController.signal,
       onListen: () => {},
       ...(tls === undefined ? {} : { cert: tls.cert, key: tls.key }),
-    }, this.#handler());
+    }, this.#createHandler());
     server.finished.catch((error) => {
       if (this.#isClosed) return;
       reporter(this.#options)(`cannot accept connections on ${this.address}; trying again`, error);
@@ -101,7 +101,7 @@ export class DenoListener implements AsyncDisposable {
       const retryListen = (): void => {
         if (this.#isClosed) return;
         try {
-          this.#server = this.#listen(hostname, server.addr.port);
+          this.#server = this.#startServer(hostname, server.addr.port);
         } catch {
           scheduleRetry();
         }
@@ -115,16 +115,16 @@ export class DenoListener implements AsyncDisposable {
    * Returns the handler for `Deno.serve`. The handler drops the async context that comes with a request, except for the
    * span that `OTEL_DENO` has started.
    */
-  #handler(): ListenerOwner["answer"] {
+  #createHandler(): ListenerOwner["answer"] {
     const { answer } = this.#owner;
     if (!hasTelemetry()) {
       return (request, info) => (this.#resetContext?.(), this.#runInContext(answer, request, info));
     }
-    const contexts = Deno.telemetry.contextManager;
+    const contextManager = Deno.telemetry.contextManager;
     return (request, info) => {
-      const requestSpanContext = contexts.active();
-      this.#runInContext(() => contexts.with(requestSpanContext, () => contextResetter(true)))?.();
-      return this.#runInContext(() => contexts.with(requestSpanContext, () => answer(request, info)));
+      const requestSpanContext = contextManager.active();
+      this.#runInContext(() => contextManager.with(requestSpanContext, () => contextResetter(true)))?.();
+      return this.#runInContext(() => contextManager.with(requestSpanContext, () => answer(request, info)));
     };
   }
 
@@ -139,21 +139,21 @@ export class DenoListener implements AsyncDisposable {
     { subprotocol, text }: { readonly subprotocol: string; readonly text?: boolean },
     open: (socket: MessageSocket) => void,
   ): Response {
-    let upgraded: Deno.WebSocketUpgrade;
+    let upgradeResult: Deno.WebSocketUpgrade;
     try {
       // Do not pass `protocol`: Deno refuses a list of subprotocols that is joined without spaces, as npm `ws` sends
       // it. Turn off Deno's pings for muon.v1, which has its own.
-      upgraded = Deno.upgradeWebSocket(request, { idleTimeout: text ? DENO_IDLE_TIMEOUT : 0 });
+      upgradeResult = Deno.upgradeWebSocket(request, { idleTimeout: text ? DENO_IDLE_TIMEOUT : 0 });
     } catch (error) {
       return new Response(`Cannot upgrade to a WebSocket: ${(error as Error).message}`, { status: 400 });
     }
-    const { socket, response } = upgraded;
+    const { socket, response } = upgradeResult;
     if (subprotocol !== "") response.headers.set("sec-websocket-protocol", subprotocol);
     const removeSocket = (): void => {
-      this.sockets.delete(accepted);
+      this.sockets.delete(acceptedSocket);
       this.#owner.socketClosed?.();
     };
-    const accepted = new WebMessageSocket(socket, {
+    const acceptedSocket = new WebMessageSocket(socket, {
       protocol: subprotocol,
       text,
       maxMessage: this.#options.maxMessage ?? LIMITS.maxMessage,
@@ -165,8 +165,8 @@ export class DenoListener implements AsyncDisposable {
         removeSocket();
       },
     });
-    this.sockets.set(accepted, socket);
-    socket.addEventListener("open", () => open(accepted));
+    this.sockets.set(acceptedSocket, socket);
+    socket.addEventListener("open", () => open(acceptedSocket));
     socket.addEventListener("close", removeSocket);
     return response;
   }

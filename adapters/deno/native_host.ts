@@ -22,7 +22,8 @@ export class DenoNativeHost extends NativeHost {
     // Wait for uploads and WebSockets: Deno's shutdown would cut off unread request bodies and the calls on open
     // sockets.
     canClosePort: () => this.#uploads.isEmpty && !this.#listener.hasSocketsInUse,
-    // Close the port only in a pause between requests. Otherwise even the first requests could be waiting unnoticed.
+    // Close the port only in a pause between connections. Deno notices a connection only when its event loop sleeps, so
+    // it would reset the connections that it has not noticed yet.
     waitsForPause: true,
     closePort: () => void this.#listener.shutdown().catch(() => {}).then(() => this.#isIdle = true),
     isIdle: () => this.#isIdle,
@@ -37,7 +38,7 @@ export class DenoNativeHost extends NativeHost {
     this.#uploads = new Uploads(options.maxMessage ?? LIMITS.maxMessage);
     this.#listener = new DenoListener(options, {
       clock,
-      answer: (request, info) => this.#fetch(request, info),
+      answer: (request, info) => this.#handleRequest(request, info),
     });
     this.addresses = [this.#listener.address];
   }
@@ -46,7 +47,7 @@ export class DenoNativeHost extends NativeHost {
     return this.#listener[Symbol.asyncDispose]();
   }
 
-  #fetch(request: Request, info: Info): Promise<Response> {
+  #handleRequest(request: Request, info: Info): Promise<Response> {
     const { remoteAddr } = info;
     if (request.method !== "GET" && request.method !== "HEAD") {
       if (this.stop.hasBegun) this.#uploads.readAhead(request, info);
@@ -57,11 +58,11 @@ export class DenoNativeHost extends NativeHost {
         env.remoteAddr = remoteAddr;
         env.completed = new LazyCompletedPromise(info);
       },
-      upgrade: (acceptance) => this.#upgrade(request, acceptance),
+      upgrade: (acceptance) => this.#upgradeToWebSocket(request, acceptance),
     });
   }
 
-  #upgrade(request: Request, { headers, open }: SocketAcceptance): Response {
+  #upgradeToWebSocket(request: Request, { headers, open }: SocketAcceptance): Response {
     const subprotocol = headers.get("sec-websocket-protocol") ?? "";
     const response = this.#listener.upgrade(request, { subprotocol, text: true }, open);
     for (const [name, value] of headers) {

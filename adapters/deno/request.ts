@@ -21,24 +21,24 @@ let stateKey: symbol | null | undefined;
  * short, because Deno refuses a request with too many headers.
  */
 export class DenoRequest extends WebRequest {
-  readonly #names: string[] = [];
+  readonly #headerNames: string[] = [];
   readonly #values: string[] = [];
 
   constructor(request: Request) {
     super(request);
     for (const header of headerListOf(request)) {
       const name = header[0].toLowerCase();
-      const existingIndex = this.#names.indexOf(name);
+      const existingIndex = this.#headerNames.indexOf(name);
       if (existingIndex >= 0) this.#values[existingIndex] += `, ${header[1]}`;
       else {
-        this.#names.push(name);
+        this.#headerNames.push(name);
         this.#values.push(header[1]);
       }
     }
   }
 
   override header(name: string): string | null {
-    const index = this.#names.indexOf(name.toLowerCase());
+    const index = this.#headerNames.indexOf(name.toLowerCase());
     return index < 0 ? null : this.#values[index]!;
   }
 
@@ -47,7 +47,7 @@ export class DenoRequest extends WebRequest {
   }
 
   override forEach(callback: (value: string, name: string) => void): void {
-    this.#names.forEach((name, index) => callback(this.#values[index]!, name));
+    this.#headerNames.forEach((name, index) => callback(this.#values[index]!, name));
   }
 }
 
@@ -60,6 +60,6 @@ function headerListOf(request: Request): readonly Header[] {
     stateKey = Object.getOwnPropertySymbols(request).find(({ description }) => description === "request") ??
       null;
   }
-  const list: unknown = stateKey && Reflect.get(request, stateKey)?.headerList;
-  return Array.isArray(list) && Array.isArray(list[0]) ? list : [...request.headers];
+  const headerList: unknown = stateKey && Reflect.get(request, stateKey)?.headerList;
+  return Array.isArray(headerList) && Array.isArray(headerList[0]) ? headerList : [...request.headers];
 }

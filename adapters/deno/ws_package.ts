@@ -10,7 +10,7 @@ import { loadOnce } from "../../runtime/util/async.ts";
 /** Variables that `ws` reads when it is loaded. They disable its optional native packages. */
 const WS_ENV_VARIABLES = ["WS_NO_BUFFER_UTIL", "WS_NO_UTF_8_VALIDATE"];
 
-const loadWs = loadOnce(load);
+const loadWs = loadOnce(loadWsPackage);
 
 /**
  * Loads `ws` in advance if the program may not read the environment variables of `ws`, and pretends that they are set.
@@ -20,7 +20,7 @@ export function prepareWs(): Promise<unknown> {
   return loadWs();
 }
 
-async function load(): Promise<void> {
+async function loadWsPackage(): Promise<void> {
   const deniedVariables = WS_ENV_VARIABLES.filter((variable) =>
     Deno.permissions.querySync({ name: "env", variable }).state !== "granted"
   );

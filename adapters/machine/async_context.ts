@@ -13,9 +13,11 @@ let enterWithChangesResource: boolean | undefined;
 
 /** Captures the current context. Returns a function that runs callbacks in it. */
 export function captureContext(): RunInContext {
-  const captured = capture();
+  const capturedResource = createContextResource();
   enterWithChangesResource ??= changesResource();
-  const resourceForCall = enterWithChangesResource ? () => captured.runInAsyncScope(capture) : () => captured;
+  const resourceForCall = enterWithChangesResource
+    ? () => capturedResource.runInAsyncScope(createContextResource)
+    : () => capturedResource;
   return (callback, ...args) =>
     resourceForCall().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
 }
@@ -26,16 +28,16 @@ export function captureContext(): RunInContext {
  * each value under its own symbol.
  */
 export function contextValues(): readonly unknown[] {
-  const resource = capture();
+  const resource = createContextResource();
   return Object.getOwnPropertySymbols(resource).flatMap((key): unknown[] => {
-    const stored = Reflect.get(resource, key);
-    if (key.description === "context_frame") return [...stored?.values() ?? []];
-    return key.description === "kResourceStore" ? [stored] : [];
+    const storedValue = Reflect.get(resource, key);
+    if (key.description === "context_frame") return [...storedValue?.values() ?? []];
+    return key.description === "kResourceStore" ? [storedValue] : [];
   }).filter((value) => value !== undefined);
 }
 
 /** Creates a resource that holds the current context. `AsyncLocalStorage.snapshot` does the same but is much slower. */
-function capture(): AsyncResource {
+function createContextResource(): AsyncResource {
   // Load `node:async_hooks` only when first needed, because Deno uses its own functions instead.
   asyncHooks ??= process.getBuiltinModule("node:async_hooks");
   return new asyncHooks.AsyncResource("muon", { requireManualDestroy: true });
@@ -46,7 +48,7 @@ function capture(): AsyncResource {
  * in the same resource would then see the change.
  */
 export function changesResource(): boolean {
-  const resource = capture();
+  const resource = createContextResource();
   const storage = new asyncHooks!.AsyncLocalStorage<boolean>();
   resource.runInAsyncScope(() => storage.enterWith(true));
   const hasChanged = resource.runInAsyncScope(() => storage.getStore()) === true;

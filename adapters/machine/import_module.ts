@@ -47,9 +47,11 @@ export async function importModule(
 }
 
 function searchFolders(): Set<string> {
-  const [, main] = process.argv;
+  const [, mainFile] = process.argv;
   const { realpathSync } = process.getBuiltinModule("node:fs");
-  const mainFolder = main === undefined ? undefined : tryOrUndefined(() => dirname(realpathSync(main)));
+  const mainFolder = mainFile === undefined
+    ? undefined
+    : tryOrUndefined(() => dirname(realpathSync(mainFile)));
   return new Set([process.cwd(), ...(mainFolder === undefined ? [] : [mainFolder])]);
 }
 
@@ -106,13 +108,15 @@ function exportTargetOf(
 function resolveConditionalExport(target: unknown, conditions: ReadonlySet<string>): string | undefined {
   if (typeof target === "string") return target;
   if (Array.isArray(target)) {
-    return target.map((alternative) => resolveConditionalExport(alternative, conditions)).find((found) =>
-      found !== undefined
-    );
+    return target.map((alternative) => resolveConditionalExport(alternative, conditions)).find((
+      resolvedTarget,
+    ) => resolvedTarget !== undefined);
   }
   for (const [condition, inner] of Object.entries(target ?? {})) {
-    const found = conditions.has(condition) ? resolveConditionalExport(inner, conditions) : undefined;
-    if (found !== undefined) return found;
+    const resolvedTarget = conditions.has(condition)
+      ? resolveConditionalExport(inner, conditions)
+      : undefined;
+    if (resolvedTarget !== undefined) return resolvedTarget;
   }
   return undefined;
 }

@@ -38,9 +38,12 @@ export function machineInstallCommand(
   const { existsSync, realpathSync } = process.getBuiltinModule("node:fs");
   try {
     const [, file = ""] = process.argv;
-    const main = existsSync(file) && !/\$bunfs|~BUN/.test(file) ? realpathSync(file) : undefined;
-    const fallback = process.versions.bun === undefined ? "npm install" : "bun add";
-    return installCommandOf({ main, cwd: process.cwd(), fallback }, { packages, isDev });
+    const mainFile = existsSync(file) && !/\$bunfs|~BUN/.test(file) ? realpathSync(file) : undefined;
+    const fallbackCommand = process.versions.bun === undefined ? "npm install" : "bun add";
+    return installCommandOf({ main: mainFile, cwd: process.cwd(), fallback: fallbackCommand }, {
+      packages,
+      isDev,
+    });
   } catch {
     // Name no specific command: the project cannot be read, and a wrong command could damage it.
     return `the command of your project's installer that adds ${packages.join(" ")}`;

@@ -18,7 +18,7 @@ const UNFINISHED_LINE_TIMEOUT = 100;
  * The log files of this process by path. Loggers with the same path share an entry, so that they count lost lines
  * together.
  */
-const files = new Map<string, LogFile>();
+const logFilesByPath = new Map<string, LogFile>();
 
 /**
  * Returns a function that synchronously appends a line of JSON to the file. Lines that cannot be written are counted.
@@ -31,8 +31,8 @@ const files = new Map<string, LogFile>();
 export function logFileWriter(path: string, report: (line: string) => void): (line: string) => void {
   const absolutePath = resolve(path);
   process.getBuiltinModule("node:fs").closeSync(openForAppend(absolutePath));
-  const file = files.get(absolutePath) ?? new LogFile(absolutePath, report);
-  files.set(absolutePath, file);
+  const file = logFilesByPath.get(absolutePath) ?? new LogFile(absolutePath, report);
+  logFilesByPath.set(absolutePath, file);
   return (line) => file.write(line);
 }
 
@@ -43,11 +43,11 @@ export function logFileWriter(path: string, report: (line: string) => void): (li
 export function standardOutputAt(path: string): 1 | 2 | undefined {
   const { statSync } = process.getBuiltinModule("node:fs");
   try {
-    const target = statSync(path);
-    if (target.isFile()) return undefined;
+    const targetStats = statSync(path);
+    if (targetStats.isFile()) return undefined;
     return ([2, 1] as const).find((fd) => {
       const { dev, ino } = statSync(`/dev/fd/${fd}`);
-      return dev === target.dev && ino === target.ino;
+      return dev === targetStats.dev && ino === targetStats.ino;
     });
   } catch {
     // The caller then opens the path as a regular file, and that attempt reports what is wrong with the path.
@@ -80,7 +80,7 @@ class LogFile {
     try {
       // Write the notice about lost lines and the new line in one call. On a nearly full disk, the notice alone could
       // fit where lines do not, and would then be repeated.
-      this.#append(this.#lostLines === 0 ? line : lostLinesNotice(this.#lostLines, true) + line);
+      this.#appendText(this.#lostLines === 0 ? line : lostLinesNotice(this.#lostLines, true) + line);
       if (this.#lostLines > 0) process.off("exit", this.#reportLostLinesAtExit);
       this.#lostLines = 0;
     } catch (error) {
@@ -104,13 +104,15 @@ class LogFile {
    * Appends text, and reopens the file each time. So log rotation needs no signal, and no open descriptor keeps a
    * deleted file on the disk.
    */
-  #append(text: string): void {
+  #appendText(text: string): void {
     const { closeSync, fstatSync, writeSync } = process.getBuiltinModule("node:fs");
     const fd = openForAppend(this.#path);
     try {
       const { size } = fstatSync(fd);
       const bytes = utf8(this.#endsInTruncatedLine(fd, size) ? `\n${text}` : text);
-      for (let written = 0; written < bytes.length;) written += writeSync(fd, bytes.subarray(written));
+      for (let writtenBytes = 0; writtenBytes < bytes.length;) {
+        writtenBytes += writeSync(fd, bytes.subarray(writtenBytes));
+      }
       this.#sizeAfterLastLine = size + bytes.length;
     } finally {
       closeSync(fd);
@@ -131,7 +133,7 @@ class LogFile {
     // Wait to see whether the file grows. A file grows page by page during a write, so a line that another process is
     // still writing looks truncated, too.
     const sleepBuffer = new Int32Array(new SharedArrayBuffer(4));
-    for (let waited = 0; waited < UNFINISHED_LINE_TIMEOUT; waited++) {
+    for (let waitedMs = 0; waitedMs < UNFINISHED_LINE_TIMEOUT; waitedMs++) {
       if (fstatSync(fd).size !== size) return false;
       Atomics.wait(sleepBuffer, 0, 0, 1);
     }

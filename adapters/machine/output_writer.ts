@@ -51,7 +51,7 @@ export function outputWriter(fd: 1 | 2, options: OutputWriterOptions = {}): (tex
 
 class Output {
   readonly #fd: 1 | 2;
-  #write: ((bytes: Uint8Array) => number) | undefined;
+  #writeBytes: ((bytes: Uint8Array) => number) | undefined;
   #bytesUntilNonBlocking = PIPE_BUFFER_BYTES;
   #queue: Uint8Array[] = [];
   #queuedBytes = 0;
@@ -59,7 +59,7 @@ class Output {
 
   constructor(fd: 1 | 2, write: ((bytes: Uint8Array) => number) | undefined) {
     this.#fd = fd;
-    this.#write = write ?? ((bytes) => process.getBuiltinModule("node:fs").writeSync(fd, bytes));
+    this.#writeBytes = write ?? ((bytes) => process.getBuiltinModule("node:fs").writeSync(fd, bytes));
   }
 
   write(text: string): void {
@@ -71,24 +71,26 @@ class Output {
     }
     if (this.#lostLines > 0) {
       const notice = utf8(lostLinesNotice(this.#lostLines, isJson));
-      if (!this.#send(notice)) return void this.#lostLines++;
+      if (!this.#writeOrQueue(notice)) return void this.#lostLines++;
       this.#lostLines = 0;
     }
-    if (!this.#send(utf8(text))) this.#lostLines++;
+    if (!this.#writeOrQueue(utf8(text))) this.#lostLines++;
   }
 
   /** Writes bytes, or queues them if the output is full. Returns `false` if they are lost. */
-  #send(bytes: Uint8Array): boolean {
-    let rest = bytes;
+  #writeOrQueue(bytes: Uint8Array): boolean {
+    let unwrittenBytes = bytes;
     try {
-      while (rest.length > 0) rest = rest.subarray(this.#writer(rest.length)(rest));
+      while (unwrittenBytes.length > 0) {
+        unwrittenBytes = unwrittenBytes.subarray(this.#writer(unwrittenBytes.length)(unwrittenBytes));
+      }
     } catch (error) {
       if (!isWouldBlock(error)) return false;
       if (this.#queue.length === 0) {
         process.on("exit", this.#flushAtExit);
-        setTimeout(this.#flush, RETRY_DELAY).unref();
+        setTimeout(this.#flushQueue, RETRY_DELAY).unref();
       }
-      this.#enqueue(rest);
+      this.#enqueue(unwrittenBytes);
     }
     return true;
   }
@@ -103,29 +105,33 @@ class Output {
       const fd = openNonBlocking(this.#fd);
       const { writeSync } = process.getBuiltinModule("node:fs");
       // On Deno a socket cannot be made non-blocking without breaking `console.error`.
-      this.#write = (bytes) => writeSync(fd, bytes);
+      this.#writeBytes = (bytes) => writeSync(fd, bytes);
     }
-    return this.#write!;
+    return this.#writeBytes!;
   }
 
-  readonly #flush = (): void => {
+  readonly #flushQueue = (): void => {
     if (this.#queue.length === 0) return;
-    const queued = this.#queue;
+    const queuedChunks = this.#queue;
     this.#queue = [];
     this.#queuedBytes = 0;
     process.off("exit", this.#flushAtExit);
-    for (const [index, bytes] of queued.entries()) {
-      if (!this.#send(bytes)) this.#lostLines++;
+    for (const [index, bytes] of queuedChunks.entries()) {
+      if (!this.#writeOrQueue(bytes)) this.#lostLines++;
       if (this.#queue.length === 0) continue;
-      for (const remaining of queued.slice(index + 1)) this.#enqueue(remaining);
+      for (const remainingChunk of queuedChunks.slice(index + 1)) this.#enqueue(remainingChunk);
       return;
     }
   };
 
   readonly #flushAtExit = (): void => {
     const sleepBuffer = new Int32Array(new SharedArrayBuffer(4));
-    for (let waited = 0; waited < EXIT_FLUSH_TIMEOUT && this.#queue.length > 0; waited += RETRY_DELAY / 5) {
-      this.#flush();
+    for (
+      let waitedMs = 0;
+      waitedMs < EXIT_FLUSH_TIMEOUT && this.#queue.length > 0;
+      waitedMs += RETRY_DELAY / 5
+    ) {
+      this.#flushQueue();
       if (this.#queue.length > 0) Atomics.wait(sleepBuffer, 0, 0, RETRY_DELAY / 5);
     }
   };
@@ -173,8 +179,8 @@ export function warningLine(
 ): string {
   const time = new Date().toISOString();
   if (isJson) return `${JSON.stringify({ time, level: "warn", message, ...fields })}\n`;
-  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
-  return `${time.slice(11)} warn  ${message} ${pairs.join(" ")}\n`;
+  const fieldTexts = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+  return `${time.slice(11)} warn  ${message} ${fieldTexts.join(" ")}\n`;
 }
 
 /**

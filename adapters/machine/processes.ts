@@ -51,14 +51,17 @@ export function machineProcesses(proc: ProcFiles = nodeProcFiles): Processes {
       return ownIdentity()?.id;
     },
     hasEnded(id) {
-      const self = ownIdentity();
-      if (self === undefined || id === self.id || !id.startsWith(`${self.scope}/`)) return false;
-      const [pid, started] = id.slice(self.scope.length + 1).split("/");
+      const identityOfThisProcess = ownIdentity();
+      if (
+        identityOfThisProcess === undefined || id === identityOfThisProcess.id ||
+        !id.startsWith(`${identityOfThisProcess.scope}/`)
+      ) return false;
+      const [pid, startTime] = id.slice(identityOfThisProcess.scope.length + 1).split("/");
       if (!/^[1-9]\d*$/.test(pid!)) return false;
       try {
         if (process.platform !== "linux") return !process.kill(Number(pid), 0);
         const status = statusOf(proc, Number(pid));
-        return status.started !== started || status.dead;
+        return status.started !== startTime || status.dead;
       } catch (error) {
         const { code, name } = error as { code?: string; name?: string };
         return code === "ENOENT" || code === "ESRCH" || name === "NotFound";

@@ -58,7 +58,7 @@ function wrapStatement(statement: SqlStatement, path: string): SqlStatement {
   };
 }
 
-function flush(file: number): Promise<void> {
+function flushFile(file: number): Promise<void> {
   return new Promise((resolve, reject) => fdatasync(file, (error) => error ? reject(error) : resolve()));
 }
 
@@ -70,7 +70,7 @@ async function flushDirectory(path: string): Promise<void> {
   if (process.platform === "win32") return;
   const directory = openSync(path, constants.O_RDONLY);
   try {
-    await flush(directory);
+    await flushFile(directory);
   } finally {
     closeSync(directory);
   }
@@ -84,8 +84,8 @@ async function flushDirectory(path: string): Promise<void> {
 export function openSqlite(path: string): SqlDatabase {
   // Close other connections to this file whose write-ahead log was deleted or replaced. All connections of a process to
   // one file share the log's index, so the new connection would inherit a stale index.
-  for (const other of OPEN_CONNECTIONS) {
-    if (other.inode === inodeOf(path) && other.hasLostLog()) other.close();
+  for (const openConnection of OPEN_CONNECTIONS) {
+    if (openConnection.inode === inodeOf(path) && openConnection.hasLostLog()) openConnection.close();
   }
   const database = withOpenFailureCause(path, () => connect(path));
   const inode = inodeOf(path);
@@ -104,7 +104,7 @@ export function openSqlite(path: string): SqlDatabase {
   let wakeFd: number | undefined;
   let logFd: number | undefined;
   let isDirectoryFlushed = false;
-  const open = (file: string) => openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
+  const openOrCreateFile = (file: string) => openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
   const connection = { inode, hasLostLog, close };
   OPEN_CONNECTIONS.add(connection);
 
@@ -141,12 +141,12 @@ export function openSqlite(path: string): SqlDatabase {
         await flushDirectory(dirname(path));
         isDirectoryFlushed = true;
       }
-      await flush(logFd);
+      await flushFile(logFd);
     },
     checkpoint: () => checkpoints.run(),
     notify() {
       checkpoints.scheduleWhenIdle();
-      writeSync(wakeFd ??= open(wakePath), WAKE_BYTE, 0, 1, 0);
+      writeSync(wakeFd ??= openOrCreateFile(wakePath), WAKE_BYTE, 0, 1, 0);
       if (process.platform === "linux") return;
       // Close the file after each write, because Windows and macOS may report a write only when the file is closed.
       closeSync(wakeFd);
@@ -154,7 +154,7 @@ export function openSqlite(path: string): SqlDatabase {
     },
     watch(changed) {
       try {
-        wakeFd ??= open(wakePath);
+        wakeFd ??= openOrCreateFile(wakePath);
       } catch {
         // Ignore the error: the process may be out of file descriptors, and watchers also poll.
       }

@@ -38,7 +38,7 @@ parentPort.on("message", (inodes) => {
 /** Runs the checkpoints of one database file. The worker thread starts with the first checkpoint. */
 export class Checkpoints {
   readonly #path: string;
-  readonly #inodes: () => readonly (number | undefined)[];
+  readonly #getInodes: () => readonly (number | undefined)[];
   #worker: Worker | undefined;
   #runningCheckpoint: PromiseWithResolvers<void> | undefined;
   #workerIdleTimer: NodeJS.Timeout | undefined;
@@ -53,7 +53,7 @@ export class Checkpoints {
    */
   constructor(path: string, inodes: () => readonly (number | undefined)[]) {
     this.#path = path;
-    this.#inodes = inodes;
+    this.#getInodes = inodes;
   }
 
   /**
@@ -89,7 +89,7 @@ export class Checkpoints {
     try {
       const worker = this.#worker ??= this.#startWorker();
       worker.ref();
-      worker.postMessage(this.#inodes());
+      worker.postMessage(this.#getInodes());
       await this.#runningCheckpoint.promise;
       worker.unref();
       this.#workerIdleTimer = setTimeout(() => this.#endThread(), WORKER_IDLE_TIMEOUT).unref();
@@ -114,8 +114,8 @@ export class Checkpoints {
   }
 
   #startWorker(): Worker {
-    const threads = process.getBuiltinModule("node:worker_threads");
-    return new threads.Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData: this.#path })
+    const workerThreadsModule = process.getBuiltinModule("node:worker_threads");
+    return new workerThreadsModule.Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData: this.#path })
       .on("message", () => this.#runningCheckpoint?.resolve())
       .on("error", () => {
         this.#hasFailed = true;

@@ -16,10 +16,10 @@ export type Connection = Pick<SqlDatabase, "exec" | "prepare" | "close">;
 /** Wraps a connection, so that `close` finalizes its statements, even those that callers still hold. Needs Bun. */
 export function finalizingOnClose(connection: Connection): Connection {
   /** Maps each wrapper to Bun's statement. This map holds the only references to those statements. */
-  let statements = new WeakMap<SqlStatement, SqlStatement>();
+  let statementsByWrapper = new WeakMap<SqlStatement, SqlStatement>();
 
   function unwrap(wrapper: SqlStatement): SqlStatement {
-    const statement = statements.get(wrapper);
+    const statement = statementsByWrapper.get(wrapper);
     if (statement === undefined) throw new Error("database is not open");
     return statement;
   }
@@ -32,11 +32,11 @@ export function finalizingOnClose(connection: Connection): Connection {
         get: (...values) => unwrap(wrapper).get(...values),
         all: (...values) => unwrap(wrapper).all(...values),
       };
-      statements.set(wrapper, connection.prepare(sql));
+      statementsByWrapper.set(wrapper, connection.prepare(sql));
       return wrapper;
     },
     close() {
-      statements = new WeakMap();
+      statementsByWrapper = new WeakMap();
       Bun.gc(true);
       connection.close();
     },

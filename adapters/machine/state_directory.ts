@@ -28,29 +28,29 @@ const chosenDirectories = new Map<string, string>();
 export function stateDirectory(
   { env, writeError, isTerminal }: Pick<Platform, "env" | "writeError" | "isTerminal">,
 ): string {
-  const configured = env("XDG_STATE_HOME");
-  if (!configured) {
+  const configuredDirectory = env("XDG_STATE_HOME");
+  if (!configuredDirectory) {
     const defaultDirectory = systemDefaultDirectory(env);
     if (defaultDirectory !== undefined) return defaultDirectory;
     throw new Error("this user has no home directory: set XDG_STATE_HOME to a directory for muon's files");
   }
-  if (process.platform !== "win32" && process.platform !== "darwin") return configured;
-  if (!chosenDirectories.has(configured)) {
-    const legacyDirectory = hasState(configured) ? undefined : defaultDirectoryWithData(env);
-    chosenDirectories.set(configured, legacyDirectory ?? configured);
+  if (process.platform !== "win32" && process.platform !== "darwin") return configuredDirectory;
+  if (!chosenDirectories.has(configuredDirectory)) {
+    const legacyDirectory = hasState(configuredDirectory) ? undefined : defaultDirectoryWithData(env);
+    chosenDirectories.set(configuredDirectory, legacyDirectory ?? configuredDirectory);
     if (legacyDirectory !== undefined) {
       const message = "XDG_STATE_HOME is not used, because muon's data is in another folder; " +
         "to use the variable, stop all services and move that folder";
       writeError(
         warningLine(
           message,
-          { from: join(legacyDirectory, "muon"), to: join(configured, "muon") },
+          { from: join(legacyDirectory, "muon"), to: join(configuredDirectory, "muon") },
           !isTerminal,
         ),
       );
     }
   }
-  return chosenDirectories.get(configured)!;
+  return chosenDirectories.get(configuredDirectory)!;
 }
 
 /** Returns the operating system's default directory if muon has data there. */

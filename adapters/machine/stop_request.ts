@@ -44,10 +44,10 @@ export function acceptStopRequest(
     return writeError(warningLine(message, { error: messageOf(error) }, !isTerminal));
   }
   const { setTimeout } = process.getBuiltinModule("node:timers");
-  const poll = (): void =>
+  const pollStopFile = (): void =>
     stat(file, (error, stats) => {
-      if (error || stats.size === 0) setTimeout(poll, POLL_INTERVAL).unref();
+      if (error || stats.size === 0) setTimeout(pollStopFile, POLL_INTERVAL).unref();
       else if (!process.emit(terminationEvent() as "SIGTERM", "SIGTERM")) process.exit(SIGTERM_EXIT_CODE);
     });
-  poll();
+  pollStopFile();
 }

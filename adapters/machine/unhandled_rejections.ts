@@ -11,7 +11,7 @@ import { setImmediate } from "node:timers";
 import { isCutStream } from "../../runtime/model/endless.ts";
 import type { ContainedTurn } from "../../runtime/system/platform.ts";
 
-type Report = ContainedTurn["report"];
+type ReportRejection = ContainedTurn["report"];
 
 /**
  * Marks the rejection listener of every copy of muon in the process. Without the mark, each copy would take the other's
@@ -21,8 +21,8 @@ const MUON_LISTENER_MARK = Symbol.for("muon.rejectionListener");
 
 const ignoredErrors = new WeakSet<object>();
 let ignoredCount = 0;
-let reportStorage: AsyncLocalStorage<Report> | undefined;
-let latestReport: Report | undefined;
+let reportStorage: AsyncLocalStorage<ReportRejection> | undefined;
+let latestReport: ReportRejection | undefined;
 let activeContainments = 0;
 let ignoresCutStreams = false;
 let isListening = false;

@@ -73,18 +73,18 @@ export async function dialSocket(
 ): Promise<ByteSocket> {
   signal?.throwIfAborted();
   const net = process.getBuiltinModule("node:net");
-  const colon = address.lastIndexOf(":");
+  const colonIndex = address.lastIndexOf(":");
   const isUnix = address.startsWith(UNIX_SCHEME);
   const target = isUnix ? { host: "localhost", path: address.slice(UNIX_SCHEME.length) } : {
-    host: address.slice(0, colon).replace(/^\[|\]$/g, ""),
-    port: Number(address.slice(colon + 1)),
+    host: address.slice(0, colonIndex).replace(/^\[|\]$/g, ""),
+    port: Number(address.slice(colonIndex + 1)),
   };
   const socket = tls === undefined ? net.connect(target) : process.getBuiltinModule("node:tls").connect({
     ...target,
     ...nodeTlsOptions(target.host, tls),
     ...(alpn === undefined ? {} : { ALPNProtocols: [alpn] }),
   });
-  const connected = new Promise((resolve, reject) => {
+  const whenConnected = new Promise((resolve, reject) => {
     socket.once(tls === undefined ? "connect" : "secureConnect", resolve);
     socket.on(
       "error",
@@ -92,7 +92,7 @@ export async function dialSocket(
         reject(noConnection(isUnix ? address : `${tls === undefined ? "tcp" : "tls"}://${address}`, error)),
     );
   });
-  await untilAborted(connected, signal).catch((error) => {
+  await untilAborted(whenConnected, signal).catch((error) => {
     socket.destroy();
     throw error;
   });

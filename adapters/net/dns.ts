@@ -73,20 +73,20 @@ class DnsClient implements Dns {
   /** Queries the servers in turn, and returns the answer records of the first server that gives a usable response. */
   async #query(question: Question): Promise<readonly DnsRecord[]> {
     const { signal } = this.#abortController;
-    const rank = (server: string): number => Number(this.#isAvoided({ server, over: "udp" }));
-    const servers = new Set(this.#servers.toSorted((a, b) => rank(a) - rank(b)));
-    let failure: unknown;
+    const rankOf = (server: string): number => Number(this.#isAvoided({ server, over: "udp" }));
+    const servers = new Set(this.#servers.toSorted((a, b) => rankOf(a) - rankOf(b)));
+    let queryError: unknown;
     for (const timeout of ATTEMPT_TIMEOUTS) {
       for (const server of servers) {
         try {
           return await this.#queryServer(question, { server, timeout, signal });
         } catch (error) {
-          failure = error;
+          queryError = error;
           if (!isTimeout(error)) servers.delete(server);
         }
       }
     }
-    throw failure ?? dnsError("ENOSERVER");
+    throw queryError ?? dnsError("ENOSERVER");
   }
 
   /**
@@ -98,11 +98,11 @@ class DnsClient implements Dns {
     options: Omit<DnsQueryOptions, "over">,
   ): Promise<readonly DnsRecord[]> {
     const { answers, truncated } = await this.#exchange(question, { ...options, over: "udp" });
-    const tcp = { ...options, over: "tcp" } as const;
+    const tcpOptions = { ...options, over: "tcp" } as const;
     const isList = answers.length > (question.type === TYPE.SRV ? 0 : 1);
-    if (!truncated && (!isList || this.#isAvoided(tcp))) return answers;
+    if (!truncated && (!isList || this.#isAvoided(tcpOptions))) return answers;
     try {
-      const tcpResponse = await this.#exchange(question, tcp);
+      const tcpResponse = await this.#exchange(question, tcpOptions);
       if (tcpResponse.truncated) throw dnsError("EMSGSIZE");
       return tcpResponse.answers;
     } catch (error) {

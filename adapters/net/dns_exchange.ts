@@ -54,8 +54,8 @@ export async function sendDnsQuery(
   { server, over, timeout, signal }: DnsQueryOptions,
 ): Promise<DnsResponse> {
   signal.throwIfAborted();
-  const [, bracketed, plain, port = 53] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(server) ?? [];
-  const host = bracketed ?? plain ?? server;
+  const [, bracketedHost, plainHost, port = 53] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(server) ?? [];
+  const host = bracketedHost ?? plainHost ?? server;
   const id = randomInt(0x10000);
   const { promise, resolve, reject } = Promise.withResolvers<DnsResponse>();
   const matchesQuestion = ({ name, type }: Question): boolean =>
@@ -106,12 +106,12 @@ function sendUdp({ host, port, bytes, receive, fail }: Query): () => void {
  */
 function sendTcp({ host, port, bytes, receive, fail }: Query): () => void {
   const socket = connect({ host, port });
-  let received = Buffer.alloc(0);
+  let receivedBytes = Buffer.alloc(0);
   socket.on("error", fail).on("close", () => fail(dnsError("ECONNRESET")));
   socket.on("data", (chunk: Uint8Array) => {
-    received = Buffer.concat([received, chunk]);
-    if (received.length < 2 || received.length < 2 + received.readUInt16BE(0)) return;
-    receive(received.subarray(2));
+    receivedBytes = Buffer.concat([receivedBytes, chunk]);
+    if (receivedBytes.length < 2 || receivedBytes.length < 2 + receivedBytes.readUInt16BE(0)) return;
+    receive(receivedBytes.subarray(2));
     socket.destroy();
   });
   socket.write(Uint8Array.of(bytes.length >> 8, bytes.length & 0xff, ...bytes));

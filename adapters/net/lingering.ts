@@ -25,11 +25,11 @@ export function lingerAfter(response: ServerResponse, clock: Clock): void {
     socket.destroySoon = () => void socket.end();
     setImmediate(() => socket.destroySoon = destroySoon);
     const timer = clock.after(LINGER, () => socket.destroy());
-    const cancel = () => timer.cancel();
-    socket.once("close", cancel);
+    const cancelTimer = () => timer.cancel();
+    socket.once("close", cancelTimer);
     message.once("end", () => {
-      cancel();
-      socket.off("close", cancel);
+      cancelTimer();
+      socket.off("close", cancelTimer);
       if (socket.writableEnded) destroySoon.call(socket);
     });
   });

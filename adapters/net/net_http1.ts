@@ -121,9 +121,9 @@ export class NetHttp1 {
       leave: () => {
         connection.fastPath = undefined;
         if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
-        const http = this.#httpServer ??= this.#createHttpServer();
-        if (this.#options.inStartContext === undefined) http.emit("connection", socket);
-        else this.#options.inStartContext(() => http.emit("connection", socket));
+        const httpServer = this.#httpServer ??= this.#createHttpServer();
+        if (this.#options.inStartContext === undefined) httpServer.emit("connection", socket);
+        else this.#options.inStartContext(() => httpServer.emit("connection", socket));
       },
     });
     socket.emit("data", first);
@@ -150,7 +150,7 @@ export class NetHttp1 {
       continueUnlessRefused(response);
       onRequest(message, response);
     };
-    const http = isBunBefore("1.4.3")
+    const httpServer = isBunBefore("1.4.3")
       ? createOldBunServer(options, { request: onRequest, checkContinue })
       : process.getBuiltinModule("node:http").createServer(options, onRequest).on(
         "checkContinue",
@@ -158,13 +158,13 @@ export class NetHttp1 {
       );
     // Pretend that the server listens until it drains, because Deno's `node:http` otherwise closes each connection
     // after its response.
-    Object.defineProperty(http, "listening", { get: () => !this.#options.draining() });
-    http.on("upgrade", (message, socket, head) => {
+    Object.defineProperty(httpServer, "listening", { get: () => !this.#options.draining() });
+    httpServer.on("upgrade", (message, socket, head) => {
       const connection = this.#options.connections.get(socket);
       if (connection === undefined) socket.destroy();
       else this.#upgrades.serve(message, connection, head);
     });
-    return http;
+    return httpServer;
   }
 
   async #respond(message: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -195,13 +195,13 @@ export class NetHttp1 {
     const protocol = mounts.http(head);
     if (protocol === undefined) return sendRefusal(mounts.notFound(head), response);
     try {
-      const answer = await respondWithProtocol(protocol, request, connection.peer);
+      const protocolResponse = await respondWithProtocol(protocol, request, connection.peer);
       const isLast = isDraining() || leaving() || connection.aged;
-      await sendAnswer(isLast ? withConnectionClose(answer) : answer, response);
+      await sendAnswer(isLast ? withConnectionClose(protocolResponse) : protocolResponse, response);
     } catch (error) {
       if (response.destroyed) return;
-      const refusal = broken(error, { report, protocol, request: head });
-      if (!response.headersSent) return sendRefusal(refusal, response);
+      const errorResponse = broken(error, { report, protocol, request: head });
+      if (!response.headersSent) return sendRefusal(errorResponse, response);
       // Reset an HTTP/1.0 connection: without chunked encoding, a normal close would look like the end of the body. A
       // TLS socket cannot be reset.
       if (message.httpVersion !== "1.1" && !secure) connection.socket.resetAndDestroy();

@@ -13,10 +13,10 @@ import process from "node:process";
 /** The maximum number of pipelined requests that wait for a response. A connection with more is closed, to bound memory. */
 const MAX_PIPELINED = 1_024;
 
-type Listener = (message: IncomingMessage, response: ServerResponse) => void;
+type RequestListener = (message: IncomingMessage, response: ServerResponse) => void;
 
 /** The HTTP parser of a connection. Its callbacks are stored under numeric keys, which are static members of its class. */
-interface Parser {
+interface HttpParser {
   readonly constructor: Record<"kOnHeaders" | "kOnHeadersComplete" | "kOnMessageComplete", number>;
   [callback: number]: (...args: unknown[]) => unknown;
 }
@@ -24,12 +24,12 @@ interface Parser {
 /** Creates a server that passes the requests of a connection to the listeners, one request at a time. */
 export function createOldBunServer(
   options: ServerOptions,
-  { request, checkContinue }: { readonly request: Listener; readonly checkContinue: Listener },
+  { request, checkContinue }: { readonly request: RequestListener; readonly checkContinue: RequestListener },
 ): Server {
   const http = process.getBuiltinModule("node:http");
   const { AsyncLocalStorage } = process.getBuiltinModule("node:async_hooks");
   /** For each connection, the functions that start its requests. The first request is running. */
-  const queues = new WeakMap<Socket, (() => void)[]>();
+  const queuesBySocket = new WeakMap<Socket, (() => void)[]>();
 
   class HeaderJoiningMessage extends http.IncomingMessage {
     readonly joinDuplicateHeaders = options.joinDuplicateHeaders;
@@ -43,10 +43,10 @@ export function createOldBunServer(
     override assignSocket(): void {}
   }
 
-  const oneAtATime = (listener: Listener): Listener => (message, response) => {
+  const oneAtATime = (listener: RequestListener): RequestListener => (message, response) => {
     const { socket } = message;
-    const queue = queues.get(socket) ?? [];
-    queues.set(socket, queue);
+    const queue = queuesBySocket.get(socket) ?? [];
+    queuesBySocket.set(socket, queue);
     if (queue.length >= MAX_PIPELINED) return void socket.destroy();
     response.once("finish", () => {
       const hasCloseHeader = /\bclose\b/i.test(String(response.getHeader("connection")));
@@ -63,32 +63,42 @@ export function createOldBunServer(
     if (queue.length === 1) queue[0]!();
   };
 
-  const classes = { IncomingMessage: HeaderJoiningMessage, ServerResponse: QueuedResponse } as ServerOptions;
-  return http.createServer({ ...options, ...classes }, oneAtATime(request))
+  const messageClassOptions = {
+    IncomingMessage: HeaderJoiningMessage,
+    ServerResponse: QueuedResponse,
+  } as ServerOptions;
+  return http.createServer({ ...options, ...messageClassOptions }, oneAtATime(request))
     .on("checkContinue", oneAtATime(checkContinue))
-    .on("connection", (socket) => collectHeaders((socket as Socket & { parser: Parser }).parser));
+    .on("connection", (socket) => collectHeaders((socket as Socket & { parser: HttpParser }).parser));
 }
 
 /**
  * Collects the headers of a request with 32 or more headers. The parser passes those in parts, to a callback that Bun
  * does not set.
  */
-function collectHeaders(parser: Parser): void {
+function collectHeaders(parser: HttpParser): void {
   const { kOnHeaders, kOnHeadersComplete, kOnMessageComplete } = parser.constructor;
   const onHead = parser[kOnHeadersComplete]!;
   const onEnd = parser[kOnMessageComplete]!;
-  let collected = { headers: [] as string[], url: "" };
+  let collectedHead = { headers: [] as string[], url: "" };
   parser[kOnHeaders] = (headers, url) => {
-    collected.headers.push(...headers as string[]);
-    collected.url += url;
+    collectedHead.headers.push(...headers as string[]);
+    collectedHead.url += url;
   };
   parser[kOnHeadersComplete] = (...args) => {
-    const [major, minor, headers, method, url, ...rest] = args;
-    return onHead(major, minor, headers ?? collected.headers, method, url ?? collected.url, ...rest);
+    const [major, minor, headers, method, url, ...otherArgs] = args;
+    return onHead(
+      major,
+      minor,
+      headers ?? collectedHead.headers,
+      method,
+      url ?? collectedHead.url,
+      ...otherArgs,
+    );
   };
   parser[kOnMessageComplete] = () => {
     // Reset the collected headers: they also include trailers, which must not become headers of the next request.
-    collected = { headers: [], url: "" };
+    collectedHead = { headers: [], url: "" };
     return onEnd();
   };
 }

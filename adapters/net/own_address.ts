@@ -47,14 +47,14 @@ export function chooseAddress(
   addresses: readonly InterfaceAddress[],
   { listensOn, defaultRoute }: { readonly listensOn: string; readonly defaultRoute?: string | undefined },
 ): string | undefined {
-  const rank = ({ name, address, family }: InterfaceAddress) =>
+  const rankOf = ({ name, address, family }: InterfaceAddress) =>
     (family === "IPv6" ? 16 : 0) + (LINK_LOCAL.test(address) ? 8 : 0) +
     (BRIDGE_INTERFACE.test(name) ? 4 : 0) +
     (PRIVATE_ADDRESS.test(address) ? 0 : 2) + (name === defaultRoute ? 0 : 1);
-  const usable = addresses.filter(({ address, family, internal }) =>
+  const usableAddresses = addresses.filter(({ address, family, internal }) =>
     !internal && (family === "IPv4" || (listensOn === "::" && !LINK_LOCAL.test(address)))
   );
-  return usable.toSorted((a, b) => rank(a) - rank(b))[0]?.address;
+  return usableAddresses.toSorted((a, b) => rankOf(a) - rankOf(b))[0]?.address;
 }
 
 /**

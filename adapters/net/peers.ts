@@ -49,9 +49,9 @@ export const machinePeers: Peers = {
       if (data.length < AUTH_TAG_BYTES) return undefined;
       const cipher = createDecipheriv(algorithmOf(key), key, nonce).setAAD(associated);
       cipher.setAuthTag(data.subarray(-AUTH_TAG_BYTES));
-      const plain = cipher.update(data.subarray(0, -AUTH_TAG_BYTES));
+      const plaintext = cipher.update(data.subarray(0, -AUTH_TAG_BYTES));
       try {
-        return concat([plain, cipher.final()]);
+        return concat([plaintext, cipher.final()]);
       } catch {
         return undefined;
       }
@@ -66,19 +66,19 @@ function algorithmOf(key: Uint8Array): CipherGCMTypes {
 async function bind(options: PeerPortOptions): Promise<PeerPort> {
   const { ip } = options;
   const server = createServer((socket) => {
-    const from = { ip: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 };
-    toPeerConnection(socket, (connection) => options.accept(connection, from));
+    const remoteAddress = { ip: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 };
+    toPeerConnection(socket, (connection) => options.accept(connection, remoteAddress));
   });
   await once(server.listen({ host: ip, port: options.port, exclusive: true }), "listening");
   const { port } = server.address() as AddressInfo;
-  const udp = createSocket(ip.includes(":") ? "udp6" : "udp4");
+  const udpSocket = createSocket(ip.includes(":") ? "udp6" : "udp4");
   const close = () => {
     server.close();
-    udp.close();
+    udpSocket.close();
   };
   try {
     await new Promise<void>((resolve, reject) =>
-      udp.on("error", reject).bind({ address: ip, port, exclusive: true }, resolve)
+      udpSocket.on("error", reject).bind({ address: ip, port, exclusive: true }, resolve)
     );
   } catch (error) {
     close();
@@ -86,13 +86,17 @@ async function bind(options: PeerPortOptions): Promise<PeerPort> {
   }
   // Ignore accept errors: to the peer they look like packet loss, and it tries again.
   server.on("error", () => {}).unref();
-  udp.on("message", (data, from) => options.datagram(plainBytes(data), { ip: from.address, port: from.port }))
+  udpSocket.on(
+    "message",
+    (data, remoteAddress) =>
+      options.datagram(plainBytes(data), { ip: remoteAddress.address, port: remoteAddress.port }),
+  )
     .unref();
   return {
     port,
     send(data, to) {
       try {
-        udp.send(data, to.port, to.ip, () => {});
+        udpSocket.send(data, to.port, to.ip, () => {});
       } catch {
         // Drop the datagram: its target address is invalid, such as port 0 from a forged packet.
       }

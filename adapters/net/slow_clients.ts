@@ -49,25 +49,30 @@ export function watchSlowClients<C extends WatchedConnection>(
 ): Pick<Timer, "cancel"> {
   const interval = Math.min(MAX_CHECK_INTERVAL, headersTimeout / 4, bodyTimeout / 4);
   const snapshots = new WeakMap<C, ConnectionSnapshot>();
-  const check = (connection: C, now: number) => {
+  const checkConnection = (connection: C, now: number) => {
     const { socket, served, message } = connection;
     const bytes = socket.bytesRead;
-    const busy = isBusy(connection);
-    const previous = snapshots.get(connection);
-    const previousInSamePhase = previous?.served === served && previous.busy === busy ? previous : undefined;
-    const isWaitingForClient = busy
+    const isConnectionBusy = isBusy(connection);
+    const previousSnapshot = snapshots.get(connection);
+    const previousInSamePhase =
+      previousSnapshot?.served === served && previousSnapshot.busy === isConnectionBusy
+        ? previousSnapshot
+        : undefined;
+    const isWaitingForClient = isConnectionBusy
       // If received body data is still unread, the handler is slow and not the client.
       ? message?.complete === false && message.readableLength === 0 && previousInSamePhase?.bytes === bytes
       : served === 0 ||
         previousInSamePhase !== undefined &&
           (previousInSamePhase.since !== undefined || previousInSamePhase.bytes < bytes);
-    const since = isWaitingForClient ? previousInSamePhase?.since ?? now : undefined;
-    if (since !== undefined && now - since >= (busy ? bodyTimeout : headersTimeout)) socket.destroy();
-    else snapshots.set(connection, { served, bytes, busy, since });
+    const waitingSince = isWaitingForClient ? previousInSamePhase?.since ?? now : undefined;
+    if (
+      waitingSince !== undefined && now - waitingSince >= (isConnectionBusy ? bodyTimeout : headersTimeout)
+    ) socket.destroy();
+    else snapshots.set(connection, { served, bytes, busy: isConnectionBusy, since: waitingSince });
   };
   const checkAll = () => {
     const now = clock.now();
-    for (const connection of connections()) check(connection, now);
+    for (const connection of connections()) checkConnection(connection, now);
     timer = clock.after(interval, checkAll);
   };
   let timer = clock.after(interval, checkAll);

@@ -13,17 +13,17 @@ import type { Socket } from "node:net";
 export function patchDenoTlsWrites(socket: Socket): void {
   // Complete empty writes here, because Deno never completes them. `node:http` ends a streamed response of known length
   // with an empty write.
-  const write = socket._write;
+  const originalWrite = socket._write;
   socket._write = (chunk, encoding, done) =>
-    chunk.length === 0 ? done() : write.call(socket, chunk, encoding, done);
-  const writev = socket._writev;
-  if (writev === undefined) return;
+    chunk.length === 0 ? done() : originalWrite.call(socket, chunk, encoding, done);
+  const originalWritev = socket._writev;
+  if (originalWritev === undefined) return;
   socket._writev = (chunks, done) => {
     const bytes = chunks.map(({ chunk, encoding }) => ({
       chunk: typeof chunk === "string" ? Buffer.from(chunk, encoding) : chunk,
       encoding: "buffer" as BufferEncoding, // Node's streams use this encoding name for chunks that are bytes.
     }));
-    writev.call(socket, bytes, done);
+    originalWritev.call(socket, bytes, done);
   };
 }
 
@@ -32,9 +32,12 @@ export function patchDenoTlsWrites(socket: Socket): void {
  * metadata that is not ASCII would arrive encoded twice. Bodies are bytes already.
  */
 export function writeHeadsAsBytes(socket: Socket): void {
-  const write = socket.write.bind(socket) as (chunk: Uint8Array | string, ...rest: unknown[]) => boolean;
+  const originalWrite = socket.write.bind(socket) as (
+    chunk: Uint8Array | string,
+    ...rest: unknown[]
+  ) => boolean;
   socket.write = ((chunk: Uint8Array | string, ...rest: unknown[]) => {
-    if (typeof chunk !== "string") return write(chunk, ...rest);
-    return write(Buffer.from(chunk, "latin1"), ...rest.filter((arg) => typeof arg !== "string"));
+    if (typeof chunk !== "string") return originalWrite(chunk, ...rest);
+    return originalWrite(Buffer.from(chunk, "latin1"), ...rest.filter((arg) => typeof arg !== "string"));
   }) as typeof socket.write;
 }

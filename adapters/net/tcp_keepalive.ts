@@ -26,6 +26,11 @@ export function probeWithTcp(socket: Socket, times: ConnectionTimes = {}): void 
   const { keepaliveTime = TCP_KEEPALIVE.time, keepaliveTimeout = TCP_KEEPALIVE.timeout } = times;
   // Use an interval of whole seconds, because the operating system counts in seconds.
   const interval = keepaliveTimeout >= TCP_KEEPALIVE.timeout ? MAX_PROBE_INTERVAL : 1_000;
-  const probes = Math.min(Math.ceil(keepaliveTimeout / interval), LINUX_LIMITS.probes);
-  (socket.setKeepAlive as SetKeepAlive)(true, Math.min(keepaliveTime, LINUX_LIMITS.time), interval, probes);
+  const probeCount = Math.min(Math.ceil(keepaliveTimeout / interval), LINUX_LIMITS.probes);
+  (socket.setKeepAlive as SetKeepAlive)(
+    true,
+    Math.min(keepaliveTime, LINUX_LIMITS.time),
+    interval,
+    probeCount,
+  );
 }

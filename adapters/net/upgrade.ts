@@ -82,8 +82,8 @@ export class Upgrades {
       const protocol = mounts.http(request);
       if (protocol?.upgrade === undefined) return writeRefusal(route.refusal, socket);
       connection.detached = true;
-      const accept = (handshake: Handshake): void => this.#openSocket(message, socket, handshake);
-      const upgrade = { socket, head, protocol, peer: connection.peer, accept };
+      const acceptHandshake = (handshake: Handshake): void => this.#openSocket(message, socket, handshake);
+      const upgrade = { socket, head, protocol, peer: connection.peer, accept: acceptHandshake };
       return void serveUpgrade(message, upgrade).catch((error) =>
         writeRefusal(broken(error, { report, protocol, request }), socket)
       ).finally(() => connection.detached = false);
@@ -113,14 +113,14 @@ export class Upgrades {
       server.removeAllListeners("headers")
         .on("headers", (lines) => headers?.forEach((value, name) => lines.push(`${name}: ${value}`)));
       server.handleUpgrade(message, socket, head as Buffer, (accepted) => {
-        const wrapped = new WsSocket(accepted, { copies: false, maxMessage, text });
+        const messageSocket = new WsSocket(accepted, { copies: false, maxMessage, text });
         if (text) {
           // Count received chunks instead of frames as signs of life, because a large message on a slow network may
           // take minutes.
-          wrapped.received = 0;
-          socket.on("data", () => wrapped.received!++);
+          messageSocket.received = 0;
+          socket.on("data", () => messageSocket.received!++);
         }
-        opened(wrapped);
+        opened(messageSocket);
         socket.resume();
       });
     }, (error) => {
@@ -152,11 +152,11 @@ async function createWebSocketServer(maxMessage: number): Promise<WebSocketServe
 export function optionsIgnoringUnknownUpgrades(mounts: ProtocolRouter): ServerOptions {
   const http = process.getBuiltinModule("node:http");
   const shouldUpgradeCallback = (message: IncomingMessage): boolean => {
-    const offer = message.headers.upgrade?.toLowerCase();
+    const offeredProtocol = message.headers.upgrade?.toLowerCase();
     // A `CONNECT` request has no `Upgrade` header, but counts as an upgrade.
-    if (offer === undefined || offer === "websocket") return true;
+    if (offeredProtocol === undefined || offeredProtocol === "websocket") return true;
     const protocol: SiteProtocol | undefined = mounts.http(headOf(message));
-    return offer !== "h2c" && protocol?.upgrade !== undefined && !protocol.upgradesOnlySockets;
+    return offeredProtocol !== "h2c" && protocol?.upgrade !== undefined && !protocol.upgradesOnlySockets;
   };
   if ("shouldUpgradeCallback" in http.createServer()) return { shouldUpgradeCallback } as ServerOptions;
   // Node 22.18 and 24.2 lack `shouldUpgradeCallback`, and decide by the request's `upgrade` property. So override that
@@ -198,10 +198,10 @@ async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, 
   const { PassThrough, promises: { pipeline } } = process.getBuiltinModule("node:stream");
   const input = new PassThrough();
   const request = new NodeRequest(message);
-  const closed = new AbortController();
+  const closeController = new AbortController();
   socket.once("close", () => {
     request.abort();
-    closed.abort();
+    closeController.abort();
     input.end();
   });
   const disconnect = () => socket.destroy();
@@ -231,7 +231,9 @@ async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, 
   else socket.off("end", disconnect).setKeepAlive(true, TUNNEL_KEEP_ALIVE_DELAY);
   // Pass the signal so that a disconnect also cancels a response body that is not producing data.
   const output = tunnel?.(input) ??
-    new Response(body as BodyInit | null).body?.pipeThrough(new TransformStream(), { signal: closed.signal });
+    new Response(body as BodyInit | null).body?.pipeThrough(new TransformStream(), {
+      signal: closeController.signal,
+    });
   // An error means that one side has disconnected.
   await pipeline(output ?? [], socket).catch(disconnect);
 }

@@ -42,14 +42,14 @@ export class Arrivals {
   async whenNoneWaits(signal: AbortSignal, close: () => void): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.hold = promise;
-    const count = (): number => this.count;
-    await acceptWaitingConnections(count, signal);
+    const getCount = (): number => this.count;
+    await acceptWaitingConnections(getCount, signal);
     const mayHaveClients = this.#mayHaveClients();
     if (mayHaveClients) {
       // Also wait for a pause in real time: connections come in bursts, and Deno notices new connections only when its
       // event loop sleeps.
-      await lateRequests(count, { clock: machineClock, signal, most: MAX_WAIT_FOR_PAUSE });
-      await acceptWaitingConnections(count, signal);
+      await lateRequests(getCount, { clock: machineClock, signal, most: MAX_WAIT_FOR_PAUSE });
+      await acceptWaitingConnections(getCount, signal);
     }
     close();
     // Hold new work back a little longer: Deno closes the port in a later tick of the event loop, and the held work
@@ -83,7 +83,7 @@ export async function pollUntil(
 ): Promise<void> {
   // Add up the poll intervals instead of reading the clock, so that time in which the process did not run does not
   // count.
-  for (let waited = 0; !isDone() && !signal?.aborted && waited < longest; waited += POLL_INTERVAL) {
+  for (let waitedMs = 0; !isDone() && !signal?.aborted && waitedMs < longest; waitedMs += POLL_INTERVAL) {
     await sleep(machineClock, POLL_INTERVAL, { signal }).catch(() => {});
   }
 }

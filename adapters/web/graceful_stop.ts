@@ -79,7 +79,7 @@ export class GracefulStop {
    * connections, too.
    */
   async handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
-    this.#begin();
+    this.#beginStop();
     // Wait if any request has ever arrived: these servers do not report their number of connections, so any earlier
     // client may still be connected.
     await pollUntil(() => this.#arrivals.count === 0, {
@@ -95,7 +95,7 @@ export class GracefulStop {
 
   /** Implements `Host.drain`. */
   async drain(signal: AbortSignal): Promise<void> {
-    this.#begin();
+    this.#beginStop();
     this.#state = "draining";
     const mayClose = (): boolean => signal.aborted || this.#canClose();
     while (this.#isPortOpen) {
@@ -108,7 +108,7 @@ export class GracefulStop {
     await pollUntil(() => this.#server.isIdle(), { signal });
   }
 
-  #begin(): void {
+  #beginStop(): void {
     if (this.hasBegun) return;
     this.#state = "leaving";
     this.#server.prepare?.();

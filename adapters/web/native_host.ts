@@ -15,16 +15,16 @@ import { broken, type Report, reporter } from "./report.ts";
 export abstract class NativeHost implements Host {
   abstract readonly addresses: readonly string[];
   protected abstract readonly stop: GracefulStop;
-  readonly #mounts: ProtocolRouter;
-  readonly #report: Report;
+  readonly #protocolRouter: ProtocolRouter;
+  readonly #reportError: Report;
 
   constructor(options: HostOptions) {
-    this.#mounts = new ProtocolRouter(options);
-    this.#report = reporter(options);
+    this.#protocolRouter = new ProtocolRouter(options);
+    this.#reportError = reporter(options);
   }
 
   mount(protocol: Protocol): Disposable {
-    return this.#mounts.mount(protocol);
+    return this.#protocolRouter.mount(protocol);
   }
 
   handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
@@ -40,22 +40,22 @@ export abstract class NativeHost implements Host {
   /** Responds to a request of the runtime. */
   protected respond(request: Request, peer: Peer, connection: NativeConnection): Promise<Response> {
     const head = new LazyHead(request);
-    const serve = (): Promise<Response> =>
+    const serveRequest = (): Promise<Response> =>
       this.#serve(head, (protocol) => protocol.fetch!(request, peer, connection));
-    return this.stop.arrivesLate() ? this.stop.serveLate(head, serve) : serve();
+    return this.stop.arrivesLate() ? this.stop.serveLate(head, serveRequest) : serveRequest();
   }
 
   async #serve(
     head: RequestHead,
     fetch: (protocol: SiteProtocol) => Promise<Response> | Response,
   ): Promise<Response> {
-    const protocol: SiteProtocol | undefined = this.#mounts.http(head);
-    if (protocol === undefined) return toResponse(this.#mounts.notFound(head));
+    const protocol: SiteProtocol | undefined = this.#protocolRouter.http(head);
+    if (protocol === undefined) return toResponse(this.#protocolRouter.notFound(head));
     try {
       const response = await fetch(protocol);
       return this.stop.hasBegun ? withConnectionClose(response) : response;
     } catch (error) {
-      return toResponse(broken(error, { report: this.#report, protocol, request: head }));
+      return toResponse(broken(error, { report: this.#reportError, protocol, request: head }));
     }
   }
 }

@@ -48,8 +48,8 @@ export function upgradeOf(request: Request): ((options: WebSocketAcceptOptions) 
       idleTimeout: options.text ? DENO_IDLE_TIMEOUT : 0,
     });
     if (options.subprotocol !== "") response.headers.set("sec-websocket-protocol", options.subprotocol);
-    const wrapped = toMessageSocket(socket, options);
-    socket.addEventListener("open", () => options.open(wrapped));
+    const messageSocket = toMessageSocket(socket, options);
+    socket.addEventListener("open", () => options.open(messageSocket));
     return response;
   });
 }
@@ -62,13 +62,17 @@ export function dialWebSocket(
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
     const socket = protocol === "" ? new WebSocket(url) : new WebSocket(url, protocol);
-    const wrapped = toMessageSocket(socket, { subprotocol: protocol, maxMessage });
-    const fail = (): void => reject(new Error(`the WebSocket to ${new URL(url).host} was not opened`));
-    const abort = (): void => (wrapped.terminate(), reject(signal!.reason));
-    signal?.addEventListener("abort", abort);
-    socket.addEventListener("open", () => (signal?.removeEventListener("abort", abort), resolve(wrapped)));
-    socket.addEventListener("error", fail);
-    socket.addEventListener("close", fail);
+    const messageSocket = toMessageSocket(socket, { subprotocol: protocol, maxMessage });
+    const rejectAsNotOpened = (): void =>
+      reject(new Error(`the WebSocket to ${new URL(url).host} was not opened`));
+    const onAbort = (): void => (messageSocket.terminate(), reject(signal!.reason));
+    signal?.addEventListener("abort", onAbort);
+    socket.addEventListener(
+      "open",
+      () => (signal?.removeEventListener("abort", onAbort), resolve(messageSocket)),
+    );
+    socket.addEventListener("error", rejectAsNotOpened);
+    socket.addEventListener("close", rejectAsNotOpened);
   });
 }
 

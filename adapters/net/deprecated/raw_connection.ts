@@ -35,14 +35,14 @@ function peekHead(socket: Socket, done: (head: RequestHead | undefined) => void)
   const onData = (chunk: Uint8Array) => {
     chunks.push(chunk);
     const bytes = Buffer.concat(chunks);
-    const end = bytes.indexOf(HEAD_END);
+    const headEndIndex = bytes.indexOf(HEAD_END);
     // Keep reading only up to the maximum length of a head. `node:http` will refuse a longer head.
-    if (end < 0 && bytes.length < LONGEST_HEAD && looksLikeRequest(bytes)) return;
+    if (headEndIndex < 0 && bytes.length < LONGEST_HEAD && looksLikeRequest(bytes)) return;
     socket.off("data", onData);
     socket.off("end", onEarlyEnd);
     socket.pause();
     socket.unshift(bytes);
-    done(end < 0 ? undefined : parseHead(bytes.toString("latin1", 0, end)));
+    done(headEndIndex < 0 ? undefined : parseHead(bytes.toString("latin1", 0, headEndIndex)));
   };
   // The client closed its side before it sent a request.
   const onEarlyEnd = (): void => void socket.destroy();
@@ -65,12 +65,12 @@ function parseHead(text: string): RequestHead | undefined {
   if (!method || !path || !version?.startsWith("HTTP/")) return undefined;
   const headers = new Map<string, string>();
   for (const line of lines) {
-    const colon = line.indexOf(":");
-    if (colon <= 0) continue;
-    const name = line.slice(0, colon).toLowerCase();
-    const value = line.slice(colon + 1).trim();
-    const previous = headers.get(name);
-    headers.set(name, previous === undefined ? value : `${previous}, ${value}`);
+    const colonIndex = line.indexOf(":");
+    if (colonIndex <= 0) continue;
+    const name = line.slice(0, colonIndex).toLowerCase();
+    const value = line.slice(colonIndex + 1).trim();
+    const previousValue = headers.get(name);
+    headers.set(name, previousValue === undefined ? value : `${previousValue}, ${value}`);
   }
   return { method, path, header: (name) => headers.get(name) ?? null };
 }
@@ -88,15 +88,15 @@ function streamOf(socket: Socket): ByteStream {
         controller.enqueue(new Uint8Array(chunk.buffer as ArrayBuffer, chunk.byteOffset, chunk.length));
         if ((controller.desiredSize ?? 0) <= 0) socket.pause();
       });
-      const end = (error?: unknown) => {
+      const endStream = (error?: unknown) => {
         if (!isReadable) return;
         isReadable = false;
         if (error === undefined) controller.close();
         else controller.error(error);
       };
-      socket.on("end", () => end());
-      socket.on("error", end);
-      socket.on("close", () => end(new TypeError("The connection is closed")));
+      socket.on("end", () => endStream());
+      socket.on("error", endStream);
+      socket.on("close", () => endStream(new TypeError("The connection is closed")));
     },
     pull() {
       socket.resume();
