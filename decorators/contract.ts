@@ -77,21 +77,26 @@ export function contract(
   checkServiceName(name);
   checkNames(options, { names: ["handler", "workflows"], of: "contract" });
   const problems = new Problems();
-  const handler = options.handler === undefined ? handlerOf(name) : pascalCase(String(options.handler));
-  problems.try(() => checkHandlerName(handler, name, `contract("${name}", methods, { handler: "…" })`));
+  const handlerName = options.handler === undefined ? handlerOf(name) : pascalCase(String(options.handler));
+  problems.try(() => checkHandlerName(handlerName, name, `contract("${name}", methods, { handler: "…" })`));
   const endpoints: EndpointDefinition[] = [];
   for (const [member, method] of validEntriesOf(methods, "method", problems)) {
-    const at = `method "${member}"`;
-    checkCallable(member, { at, problems });
+    const problemLocation = `method "${member}"`;
+    checkCallable(member, { at: problemLocation, problems });
     if ("interceptors" in method) {
       problems.add(
-        `${at}: interceptors belong to the server: write @Intercept(…) above the method of the class`,
+        `${problemLocation}: interceptors belong to the server: write @Intercept(…) above the method of the class`,
       );
-    } else problems.try(() => checkNames(method, { names: METHOD_OPTIONS, of: at }));
-    endpoints.push(readMethod(method, { handler, member, way: RENAME_HINT, at, problems }));
+    } else problems.try(() => checkNames(method, { names: METHOD_OPTIONS, of: problemLocation }));
+    endpoints.push(
+      readMethod(method, { handler: handlerName, member, way: RENAME_HINT, at: problemLocation, problems }),
+    );
   }
   checkEndpointNames(endpoints, problems, RENAME_HINT);
-  return contractOf({ name, handler, endpoints, methods, workflows: options.workflows }, problems);
+  return contractOf(
+    { name, handler: handlerName, endpoints, methods, workflows: options.workflows },
+    problems,
+  );
 }
 
 // This empty export makes the compiler load the type names that users' declaration files need for inferred types.

@@ -35,14 +35,14 @@ export function contractOf(
   problems: Problems,
 ): ServiceDefinition {
   for (const [member, workflow] of validEntriesOf(workflows, "workflow", problems)) {
-    const at = `workflow "${member}"`;
-    problems.try(() => checkNames(workflow, { names: WORKFLOW_CONTRACT_OPTIONS, of: at }));
+    const problemLocation = `workflow "${member}"`;
+    problems.try(() => checkNames(workflow, { names: WORKFLOW_CONTRACT_OPTIONS, of: problemLocation }));
     problems.add(
       schemaProblem(workflow, "input") ?? schemaProblem(workflow, "output") ?? errorsProblem(workflow),
-      `${at}: `,
+      `${problemLocation}: `,
     );
     if (fields.endpoints.some((endpoint) => endpoint.member === member)) {
-      problems.add(`${at} has the name of a method: rename one`);
+      problems.add(`${problemLocation} has the name of a method: rename one`);
     }
   }
   problems.throwAny(`The contract of "${fields.type ?? fields.name}" is not valid`);

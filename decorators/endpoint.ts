@@ -37,13 +37,13 @@ export const CALL_OPTIONS = [
   "metadata",
 ] as const satisfies readonly (keyof MethodOptions)[];
 
-const KINDS: readonly unknown[] = ["unary", "server", "client", "bidi"];
+const METHOD_KINDS: readonly unknown[] = ["unary", "server", "client", "bidi"];
 
 /**
  * Checks all options of a method, including its name, schemas and kind, and returns the method's endpoint.
  *
- * @param place The method's names, and where to report mistakes. `way` is the hint in messages that tells the user how
- *   to rename the method.
+ * @param place The handler and the member that declare the method, and where to report mistakes. Its field `way` is the
+ *   sentence with which an error tells the user how to rename the method.
  */
 export function readMethod(
   options: MethodOptions,
@@ -54,7 +54,7 @@ export function readMethod(
   const method = pascalCase(String(name));
   problems.try(() => checkMethodName(method, member, renameHint));
   for (const field of ["input", "output"]) problems.add(schemaProblem(options, field), `${at}: `);
-  if (kind !== undefined && !KINDS.includes(kind)) {
+  if (kind !== undefined && !METHOD_KINDS.includes(kind)) {
     problems.add(`${at}: kind must be "unary", "server", "client" or "bidi": current value is "${kind}"`);
   }
   if (http !== undefined) problems.try(() => parseHttpRoute(http), `${at}: `);

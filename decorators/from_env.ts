@@ -64,8 +64,8 @@ export function scanLater(service: object): (environment: Environment) => Scanne
   };
   if (create !== undefined) return (environment) => scan(create(environment));
   if (typeof service === "function") checkTakesNoArguments(service as Class, name, ", or use fromEnv");
-  let scanned: Scanned<object> | undefined;
-  return () => scanned ??= scan(service);
+  let scanResult: Scanned<object> | undefined;
+  return () => scanResult ??= scan(service);
 }
 
 function throwTypeError(message: string): never {

@@ -35,14 +35,15 @@ export interface InterceptDecorator {
  */
 export function Intercept(...interceptors: readonly [Interceptor, ...Interceptor[]]): InterceptDecorator;
 export function Intercept(...interceptors: readonly Interceptor[]): unknown {
-  const decorator = "@Intercept";
+  const decoratorName = "@Intercept";
   // Detect `@Intercept` written without parentheses: the second argument is then the context of a standard decorator,
   // or the key of a legacy decorator.
   if (isStandard(interceptors[1]) || typeof interceptors[1] === "string") {
     return noteMember(interceptors, {
-      decorator,
+      decorator: decoratorName,
       note: "@Intercept lacks its list: write @Intercept(guard)",
     });
   }
-  return (...args: unknown[]) => noteMember(args, { decorator, note: { as: "intercept", interceptors } });
+  return (...args: unknown[]) =>
+    noteMember(args, { decorator: decoratorName, note: { as: "intercept", interceptors } });
 }

@@ -11,9 +11,12 @@ export type Class = Function;
 /** Returns a class and all its base classes, starting with the root of the hierarchy. */
 export function lineage(cls: Class): Class[] {
   const classes: Class[] = [];
-  for (let current: unknown = cls; typeof current === "function" && current !== Function.prototype;) {
-    classes.unshift(current);
-    current = Object.getPrototypeOf(current);
+  for (
+    let currentClass: unknown = cls;
+    typeof currentClass === "function" && currentClass !== Function.prototype;
+  ) {
+    classes.unshift(currentClass);
+    currentClass = Object.getPrototypeOf(currentClass);
   }
   return classes;
 }
@@ -21,11 +24,11 @@ export function lineage(cls: Class): Class[] {
 /** Finds the property descriptor of a member in an object or its prototypes, without running any getter. */
 export function descriptorOf(holder: object | null, member: string): PropertyDescriptor | undefined {
   for (
-    let current = holder;
-    current !== null && current !== undefined;
-    current = Object.getPrototypeOf(current)
+    let currentObject = holder;
+    currentObject !== null && currentObject !== undefined;
+    currentObject = Object.getPrototypeOf(currentObject)
   ) {
-    const descriptor = Object.getOwnPropertyDescriptor(current, member);
+    const descriptor = Object.getOwnPropertyDescriptor(currentObject, member);
     if (descriptor !== undefined) return descriptor;
   }
   return undefined;
