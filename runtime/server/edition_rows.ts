@@ -65,13 +65,15 @@ export function openRowsOf(service: string, served: readonly Handled[], process:
  */
 export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
   if (definitions.some((definition) => applies("knownOptions", definition))) warnOfAllNames();
-  const questions = definitions.flatMap((definition) =>
+  const editionConcerns = definitions.flatMap((definition) =>
     concernsOf(definition, {}).filter(({ row }) => EDITION_ROWS[row].asks && applies(row, definition))
       .map(({ row, at }) =>
         `\n  - ${definition.name}, ${at}: ${EDITION_ROWS[row].what} ${EDITION_ROWS[row].write}`
       )
   );
-  if (questions.length > 0) throw new TypeError(`With an edition, muon does not guess:${questions.join("")}`);
+  if (editionConcerns.length > 0) {
+    throw new TypeError(`With an edition, muon does not guess:${editionConcerns.join("")}`);
+  }
 }
 
 /**
@@ -114,25 +116,25 @@ export function warnOfMistakes(
 function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Concern[] {
   const { endpoints, subscriptions, jobs = [], uses = [], unknownOptions = [] } = definition;
   const concerns: Concern[] = [];
-  const add = (at: string, rows: readonly EditionRowName[] = []): void => {
-    for (const row of rows) concerns.push({ row, at });
+  const add = (memberLabel: string, rows: readonly EditionRowName[] = []): void => {
+    for (const row of rows) concerns.push({ row, at: memberLabel });
   };
   const rowsOf = (part: object | undefined): readonly EditionRowName[] | undefined =>
     (part as HasEditionRows)?.editionRows;
 
-  for (const { at, option, meant } of unknownOptions) {
-    add(`option "${option}" of ${at}${meant === undefined ? "" : ` (did you mean "${meant}"?)`}`, [
+  for (const { at: memberLabel, option, meant } of unknownOptions) {
+    add(`option "${option}" of ${memberLabel}${meant === undefined ? "" : ` (did you mean "${meant}"?)`}`, [
       "knownOptions",
     ]);
   }
   for (const endpoint of endpoints) {
-    const at = `member "${endpoint.member}"`;
-    for (const interceptor of interceptorsOf(endpoint)) add(at, rowsOf(interceptor));
-    if ((endpoint.timeout ?? 0) > CALL_POLICY.timeout) add(at, ["inheritedDeadline"]);
+    const memberLabel = `member "${endpoint.member}"`;
+    for (const interceptor of interceptorsOf(endpoint)) add(memberLabel, rowsOf(interceptor));
+    if ((endpoint.timeout ?? 0) > CALL_POLICY.timeout) add(memberLabel, ["inheritedDeadline"]);
     const isStream = (endpoint.kind ?? "unary") !== "unary";
     const takesTokens = endpoint.http !== undefined || [process, definition, endpoint].some(hasGuard);
     if (isStream && takesTokens && process.settings?.auth_expired_streams === undefined) {
-      add(at, ["expiringStream"]);
+      add(memberLabel, ["expiringStream"]);
     }
   }
   if (endpoints.some(({ input, output }) => typeOf(input) ?? typeOf(output))) {
@@ -144,9 +146,9 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
     add("OpenAPI", ["listedErrors"]);
   }
   for (const { topic, queue, everyNode = false, durable } of subscriptions) {
-    const at = `subscription to "${topic}"`;
-    if ((queue !== undefined) === everyNode) add(at, ["receivers"]);
-    if (queue !== undefined && durable === undefined) add(at, ["durableQueue"]);
+    const memberLabel = `subscription to "${topic}"`;
+    if ((queue !== undefined) === everyNode) add(memberLabel, ["receivers"]);
+    if (queue !== undefined && durable === undefined) add(memberLabel, ["durableQueue"]);
   }
   for (const { member, workflow } of jobs) add(`member "${member}"`, rowsOf(workflow));
   for (const resource of new Set([...uses, ...process.uses ?? []])) add("outbox", rowsOf(resource));

@@ -48,16 +48,19 @@ const JSON_TYPE = "application/json";
 export class EndpointLookup {
   readonly #codecs: Codecs;
   readonly #clock: Clock;
-  readonly #debug: DebugInfo;
+  readonly #debugInfo: DebugInfo;
   readonly #services = new Map<string, ServiceEntry>();
   /** Definitions as they were added, before they were merged. */
   readonly #definitions: ServiceDefinition[] = [];
   /** Endpoints by protobuf package, for services whose name is not their package. */
-  readonly #packages = new Map<string, ReadonlyMap<string, TableEntry>>();
+  readonly #endpointsByPackage = new Map<string, ReadonlyMap<string, TableEntry>>();
   /** Names of the handlers, by service and by protobuf package. */
-  readonly #handlers = new Map<string, ReadonlySet<string>>();
+  readonly #handlerNamesByService = new Map<string, ReadonlySet<string>>();
   /** Caches, for each endpoint, the codec of its last call. */
-  readonly #marshals = new Map<TableEntry, { readonly contentType: string; readonly marshal: Marshal }>();
+  readonly #lastMarshalByEntry = new Map<
+    TableEntry,
+    { readonly contentType: string; readonly marshal: Marshal }
+  >();
   /**
    * Caches the last result of a lookup. Connections pass the same header object for calls with equal headers, so
    * comparing identity is enough.
@@ -75,7 +78,7 @@ export class EndpointLookup {
     this.#codecs = codecs;
     this.#clock = clock;
     this.#log = log;
-    this.#debug = debug;
+    this.#debugInfo = debug;
   }
 
   /** The services, by name. */
@@ -93,17 +96,25 @@ export class EndpointLookup {
     checkMergeable(definition, this.#definitions);
     this.#definitions.push(definition);
     const endpoints = new Map([...this.#services.get(name)?.endpoints ?? [], ...addedEndpoints]);
-    const [merged] = mergeDefinitions(this.#definitions.filter((added) => added.name === name));
-    const service = { definition: merged!, endpoints, unknown };
-    for (const [endpoint, entry] of debugEntries(service, this.#debug)) endpoints.set(endpoint, entry);
+    const [mergedDefinition] = mergeDefinitions(this.#definitions.filter((added) => added.name === name));
+    const service = { definition: mergedDefinition!, endpoints, unknown };
+    for (const [endpoint, entry] of debugEntries(service, this.#debugInfo)) endpoints.set(endpoint, entry);
     this.#services.set(name, service);
     const packageName = packageOf(definition);
     if (packageName !== name) {
-      this.#packages.set(packageName, new Map([...this.#packages.get(packageName) ?? [], ...addedEndpoints]));
+      this.#endpointsByPackage.set(
+        packageName,
+        new Map([...this.#endpointsByPackage.get(packageName) ?? [], ...addedEndpoints]),
+      );
     }
-    const handlers = [...endpoints.keys()].map((endpoint) => endpoint.slice(0, endpoint.lastIndexOf(".")));
+    const handlerNames = [...endpoints.keys()].map((endpoint) =>
+      endpoint.slice(0, endpoint.lastIndexOf("."))
+    );
     for (const key of [name, packageName]) {
-      this.#handlers.set(key, new Set([...this.#handlers.get(key) ?? [], ...handlers]));
+      this.#handlerNamesByService.set(
+        key,
+        new Set([...this.#handlerNamesByService.get(key) ?? [], ...handlerNames]),
+      );
     }
     this.#lastFound = this.#protobuf = undefined;
   }
@@ -114,15 +125,16 @@ export class EndpointLookup {
     if (this.#protobuf !== undefined) return;
     this.#protobuf = new ProtobufServices(this.#definitions, {
       clock: this.#clock,
-      health: () => this.#debug.health(),
+      health: () => this.#debugInfo.health(),
       isReady: async () =>
-        await this.#debug.isReady?.() ?? Object.keys(await this.#debug.failing?.() ?? {}).length === 0,
+        await this.#debugInfo.isReady?.() ??
+          Object.keys(await this.#debugInfo.failing?.() ?? {}).length === 0,
     });
     for (const { definition, implementation } of this.#protobuf.standard) {
       // Skip a standard service that the program implements itself.
       if (this.#definitions.some(({ type }) => type === definition.type)) continue;
       const entries = [...serviceEntry(definition, implementation).endpoints];
-      this.#packages.set(
+      this.#endpointsByPackage.set(
         definition.name,
         new Map(entries.map(([name, entry]) => [name, { ...entry, internal: true }])),
       );
@@ -134,14 +146,15 @@ export class EndpointLookup {
    * that handler.
    */
   serves(service: string, handler?: string): boolean {
-    const handlers = this.#handlers.get(service);
-    return handlers !== undefined && (handler === undefined || handlers.has(handler)) ||
+    const handlerNames = this.#handlerNamesByService.get(service);
+    return handlerNames !== undefined && (handler === undefined || handlerNames.has(handler)) ||
       STANDARD_PACKAGES.has(service);
   }
 
   /** Returns an endpoint. `service` is the name of its service, or its protobuf package. */
   entry(service: string, endpoint: string): TableEntry | undefined {
-    return this.#services.get(service)?.endpoints.get(endpoint) ?? this.#packages.get(service)?.get(endpoint);
+    return this.#services.get(service)?.endpoints.get(endpoint) ??
+      this.#endpointsByPackage.get(service)?.get(endpoint);
   }
 
   /** Whether the input of an endpoint is a stream; `undefined` if there is no such endpoint. */
@@ -165,15 +178,19 @@ export class EndpointLookup {
    */
   find({ head, packing }: Pick<IncomingCall, "head" | "packing">): FoundEndpoint | undefined {
     const { packer } = this.#codecs;
-    if (packing === undefined || packer === undefined) return this.#find(head, head.contentType);
-    const found = this.#find(head, CBOR);
-    if (found === undefined) return undefined;
+    if (packing === undefined || packer === undefined) return this.#findEndpoint(head, head.contentType);
+    const foundEndpoint = this.#findEndpoint(head, CBOR);
+    if (foundEndpoint === undefined) return undefined;
     // Do not cache this marshal, because connections share header objects but each has its own limits.
-    const json = head.contentType === PACKED_CBOR_FOR_JSON ? "writes" : undefined;
-    return { head, entry: found.entry, marshal: packer.marshal(found.marshal, packing, json) };
+    const jsonMode = head.contentType === PACKED_CBOR_FOR_JSON ? "writes" : undefined;
+    return {
+      head,
+      entry: foundEndpoint.entry,
+      marshal: packer.marshal(foundEndpoint.marshal, packing, jsonMode),
+    };
   }
 
-  #find(head: RequestHeader, contentType: string): FoundEndpoint | undefined {
+  #findEndpoint(head: RequestHeader, contentType: string): FoundEndpoint | undefined {
     if (this.#lastFound?.head === head) return this.#lastFound;
     const service = head.service === "" ? this.serviceOf(head.endpoint) : head.service;
     const entry = this.entry(service, head.endpoint);
@@ -187,24 +204,28 @@ export class EndpointLookup {
   }
 
   #marshalFor(entry: TableEntry, contentType: string): Marshal | undefined {
-    const cached = this.#marshals.get(entry);
-    if (cached?.contentType === contentType) return cached.marshal;
+    const cachedMarshal = this.#lastMarshalByEntry.get(entry);
+    if (cachedMarshal?.contentType === contentType) return cachedMarshal.marshal;
     const { input, output } = entry.definition;
-    const report = onDroppedKey(entry.service, this.#log);
-    let marshal = this.#codecs.between(contentType, { reads: input, writes: output, report });
+    const reportDroppedKey = onDroppedKey(entry.service, this.#log);
+    let marshal = this.#codecs.between(contentType, {
+      reads: input,
+      writes: output,
+      report: reportDroppedKey,
+    });
     if (marshal === undefined) throw this.#codecs.unknown(contentType);
     const isProtobuf = this.#codecs.find(contentType) === this.#codecs.find(PROTOBUF);
     if (
       isProtobuf && [input, output].some((schema) => schema !== undefined && typeOf(schema) === undefined)
     ) {
       if (this.#protobuf === undefined) return undefined;
-      const derived = this.#protobuf.marshals(entry.service, entry.definition);
-      marshal = joinMarshals(derived.input ?? marshal, derived.output ?? marshal);
+      const protobufMarshals = this.#protobuf.marshals(entry.service, entry.definition);
+      marshal = joinMarshals(protobufMarshals.input ?? marshal, protobufMarshals.output ?? marshal);
     }
     if (this.#codecs.find(contentType) === this.#codecs.find(JSON_TYPE)) {
       marshal = readingNativeTypes(marshal, input, "input");
     }
-    this.#marshals.set(entry, { contentType, marshal });
+    this.#lastMarshalByEntry.set(entry, { contentType, marshal });
     return marshal;
   }
 
@@ -213,28 +234,34 @@ export class EndpointLookup {
    * service that has the endpoint, or else the only service that is served, or else an empty string.
    */
   serviceOf(endpoint: string): string {
-    const names = [...this.#services.keys()];
-    const servicesWithEndpoint = names.filter((name) => this.#services.get(name)!.endpoints.has(endpoint));
-    return (servicesWithEndpoint.length === 1 ? servicesWithEndpoint : names.length === 1 ? names : [])[0] ??
+    const serviceNames = [...this.#services.keys()];
+    const servicesWithEndpoint = serviceNames.filter((name) =>
+      this.#services.get(name)!.endpoints.has(endpoint)
+    );
+    return (servicesWithEndpoint.length === 1
+      ? servicesWithEndpoint
+      : serviceNames.length === 1
+      ? serviceNames
+      : [])[0] ??
       "";
   }
 
   #unknownEndpointError(service: string, endpoint: string): MuonError {
-    const endpoints = this.#services.get(service)?.endpoints ?? this.#packages.get(service);
+    const endpoints = this.#services.get(service)?.endpoints ?? this.#endpointsByPackage.get(service);
     if (endpoints === undefined) {
-      const names = [...this.#services.keys()];
+      const serviceNames = [...this.#services.keys()];
       return new MuonError(
         "unimplemented",
-        `This node does not serve "${service}"; it serves ${names.join(", ") || "nothing"}` +
-          didYouMean(service, names),
+        `This node does not serve "${service}"; it serves ${serviceNames.join(", ") || "nothing"}` +
+          didYouMean(service, serviceNames),
         { id: "muon.server", code: 404, notProcessed: true },
       );
     }
-    const names = [...endpoints.keys()].filter((name) => !isDebug(name));
+    const endpointNames = [...endpoints.keys()].filter((name) => !isDebug(name));
     return ownError(
       "unimplemented",
-      `Service "${service}" has no endpoint "${endpoint}"; it has ${names.join(", ") || "none"}` +
-        (this.#protoAdvice(service, endpoint) ?? (didYouMean(endpoint, names) ||
+      `Service "${service}" has no endpoint "${endpoint}"; it has ${endpointNames.join(", ") || "none"}` +
+        (this.#protoAdvice(service, endpoint) ?? (didYouMean(endpoint, endpointNames) ||
           ". A public method is an endpoint once it is decorated with @Method, or listed in its service's contract")),
       { id: service, code: 404, notProcessed: true },
     );

@@ -23,18 +23,20 @@ export function checkGuards(
   process: Intercepted & { readonly log: Logger },
 ): readonly AnyResource[] {
   const { endpoints, subscriptions } = definition;
-  const unguarded = endpoints.filter((endpoint) => ![process, definition, endpoint].some(hasGuard));
-  if (unguarded.length > 0 && unguarded.length < endpoints.length) {
+  const unguardedEndpoints = endpoints.filter((endpoint) => ![process, definition, endpoint].some(hasGuard));
+  if (unguardedEndpoints.length > 0 && unguardedEndpoints.length < endpoints.length) {
     process.log.warn("anyone can call these methods; add allow(…), or allowAnyone if that is intended", {
       service: definition.name,
-      methods: unguarded.map(({ member }) => member).join(", "),
+      methods: unguardedEndpoints.map(({ member }) => member).join(", "),
     });
   }
-  const overridden = endpoints.filter(ignoresToken);
-  if (overridden.length > 0 && [process, definition].flatMap(interceptorsOf).some(checksCredential)) {
+  const endpointsIgnoringToken = endpoints.filter(ignoresToken);
+  if (
+    endpointsIgnoringToken.length > 0 && [process, definition].flatMap(interceptorsOf).some(checksCredential)
+  ) {
     process.log.warn(
       "allowPublic has no effect, because a guard of the class or the process runs first; move that guard to the other methods",
-      { service: definition.name, methods: overridden.map(({ member }) => member).join(", ") },
+      { service: definition.name, methods: endpointsIgnoringToken.map(({ member }) => member).join(", ") },
     );
   }
   return [process, definition, ...endpoints, ...subscriptions].flatMap(resourcesOf);

@@ -75,18 +75,18 @@ export function repeatCheck(
 ): Pick<Timer, "cancel"> {
   let undecidedChecks = 0;
   let isOver = false;
-  const cancel = (): void => {
+  const stopChecking = (): void => {
     isOver = true;
     timer.cancel();
   };
-  const fail = (status: "unauthenticated" | "unavailable", detail: string): void => {
+  const failCall = (status: "unauthenticated" | "unavailable", detail: string): void => {
     if (isOver) return;
-    cancel();
+    stopChecking();
     end(new MuonError(status, detail, { id: ERROR_ID }));
   };
   const run = async (): Promise<void> => {
     if (++undecidedChecks * RECHECK_INTERVAL >= MAX_UNCHECKED_TIME) {
-      return fail("unavailable", "The caller's permission can no longer be checked");
+      return failCall("unavailable", "The caller's permission can no longer be checked");
     }
     // Schedule the next check first, because this check may hang.
     timer = clock.after(RECHECK_INTERVAL, run, { background: true, routine: true });
@@ -96,12 +96,12 @@ export function repeatCheck(
     } catch (error) {
       const { status, detail } = MuonError.from(error);
       if (status === "unauthenticated" || status === "permission_denied") {
-        fail("unauthenticated", `${PERMISSION_ENDED_MESSAGE}: ${detail}`);
+        failCall("unauthenticated", `${PERMISSION_ENDED_MESSAGE}: ${detail}`);
       }
     }
   };
   let timer = clock.after(RECHECK_INTERVAL, run, { background: true, routine: true });
-  return { cancel };
+  return { cancel: stopChecking };
 }
 
 /**

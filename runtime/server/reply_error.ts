@@ -82,14 +82,14 @@ export function asReply(
   }
   const error = MuonError.from(thrown);
   if (error.id !== "muon" && !error.notProcessed) return error;
-  const reply = new MuonError(error.status, error.detail, {
+  const replyError = new MuonError(error.status, error.detail, {
     id: error.id === "muon" ? service : error.id,
     code: error.code,
     where: error.where,
     cause: error,
     ...(error.details === undefined ? {} : { details: error.details }),
   });
-  return withReason(reply, givenReason(error));
+  return withReason(replyError, givenReason(error));
 }
 
 /** Lets transports send the details of an error as the messages that the endpoint's `.proto` files declare. */
@@ -162,6 +162,6 @@ function innerStatus(thrown: unknown, over: boolean): keyof typeof INNER_CALL_ME
     return over && (status === "deadline_exceeded" || status === "canceled") ? status : "internal";
   }
   if (!isError(thrown) || !("errors" in thrown) || !Array.isArray(thrown.errors)) return undefined;
-  const [first, ...others] = thrown.errors.map((error) => innerStatus(error, over));
-  return others.every((other) => other === first) ? first : "internal";
+  const [firstStatus, ...otherStatuses] = thrown.errors.map((error) => innerStatus(error, over));
+  return otherStatuses.every((other) => other === firstStatus) ? firstStatus : "internal";
 }

@@ -35,7 +35,7 @@ interface Call {
 export class RunningStreams {
   readonly #clock: Clock;
   readonly #log: Logger;
-  readonly #streams = new Map<Call, RunningStream>();
+  readonly #streamsByCall = new Map<Call, RunningStream>();
   #isStopping = false;
   /** Cancels the scheduled warning about open streams. */
   #cancelWarning: (() => void) | undefined;
@@ -48,12 +48,12 @@ export class RunningStreams {
   /** Adds the stream of a call, unless the call is already tracked. During shutdown, an endless stream is ended at once. */
   add(call: Call, stream: RunningStream): void {
     if (this.#isStopping && stream.end !== undefined) stream.end(endlessStreamStoppedError());
-    else if (!this.#streams.has(call)) this.#streams.set(call, stream);
+    else if (!this.#streamsByCall.has(call)) this.#streamsByCall.set(call, stream);
   }
 
   /** Removes a call, whether or not it has a stream. */
   delete(call: Call): void {
-    if (this.#streams.size > 0 && this.#streams.delete(call) && this.#streams.size === 0) {
+    if (this.#streamsByCall.size > 0 && this.#streamsByCall.delete(call) && this.#streamsByCall.size === 0) {
       this.#cancelWarning?.();
     }
   }
@@ -66,23 +66,23 @@ export class RunningStreams {
   stop(deadline: AbortSignal): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
-    for (const [call, { end }] of this.#streams) {
+    for (const [call, { end }] of this.#streamsByCall) {
       if (end === undefined) continue;
-      this.#streams.delete(call);
+      this.#streamsByCall.delete(call);
       end(endlessStreamStoppedError());
     }
-    if (this.#streams.size === 0 || deadline.aborted) return;
+    if (this.#streamsByCall.size === 0 || deadline.aborted) return;
     // Note now which calls are still open. At the deadline, the abort listeners of transports may end the calls before
     // the listener below runs.
-    const openStreams = [...this.#streams].filter(([call]) => call.over !== true);
+    const openStreams = [...this.#streamsByCall].filter(([call]) => call.over !== true);
     const warn = (streams: typeof openStreams): void => {
       this.#cancelWarning!();
-      this.#warn(streams.map(([, stream]) => stream));
+      this.#warnOfOpenStreams(streams.map(([, stream]) => stream));
     };
-    const warnAtDeadline = (): void => warn(openStreams.filter(([call]) => this.#streams.has(call)));
+    const warnAtDeadline = (): void => warn(openStreams.filter(([call]) => this.#streamsByCall.has(call)));
     const timer = this.#clock.after(
       WARNING_DELAY,
-      () => warn([...this.#streams].filter(([call]) => !call.over)),
+      () => warn([...this.#streamsByCall].filter(([call]) => !call.over)),
       {
         background: true,
       },
@@ -94,7 +94,7 @@ export class RunningStreams {
     };
   }
 
-  #warn(streams: readonly RunningStream[]): void {
+  #warnOfOpenStreams(streams: readonly RunningStream[]): void {
     if (streams.length === 0) return;
     this.#log.warn(
       "open streams delay the stop; if a stream never ends by itself, give its method the option endless: true",

@@ -55,22 +55,22 @@ export async function sendStream(
     if (signal.aborted) void closeStream();
     // Read the source of a `MappedStream` directly and transform the items here, which saves a promise for each item.
     // `closeStream` still closes the `MappedStream`.
-    const mapped = items instanceof MappedStream && !items.places
+    const mappedStream = items instanceof MappedStream && !items.places
       ? items as MappedStream<unknown, unknown>
       : undefined;
-    const source = mapped === undefined ? items : mapped.source;
+    const source = mappedStream === undefined ? items : mappedStream.source;
     let sentItems = 0;
     while (!isFinished) {
       runningIterator = source;
-      const next = source.next();
+      const nextResult = source.next();
       // Begin the response only now: a generator has run up to its first `await`, and may have set headers.
       if (sentItems === 0) call.begin?.(context.header);
-      const { done, value } = await next;
+      const { done, value } = await nextResult;
       runningIterator = undefined;
       if (done || call.over) break;
       let item = value;
-      if (mapped !== undefined) {
-        item = mapped.transform(value);
+      if (mappedStream !== undefined) {
+        item = mappedStream.transform(value);
         if (isPromise(item)) item = await item;
       }
       let body: Uint8Array;
@@ -80,11 +80,11 @@ export async function sendStream(
         throw unencodable(context.endpoint, error);
       }
       if (sentItems === 0) context.sendHeader(call);
-      const credit = call.send(body);
+      const pendingCredit = call.send(body);
       sentItems++;
-      if (credit !== undefined) {
+      if (pendingCredit !== undefined) {
         creditWait = Promise.withResolvers();
-        credit.then(creditWait.resolve, creditWait.reject);
+        pendingCredit.then(creditWait.resolve, creditWait.reject);
         if (signal.aborted) creditWait.resolve();
         await creditWait.promise;
         // After an abort, do not recycle the body's buffer, because the transport may still hold it.

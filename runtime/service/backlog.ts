@@ -30,14 +30,14 @@ const ABANDON_COUNT_AFTER = 60_000;
  */
 export class CachedCount<T> {
   readonly #clock: Clock;
-  readonly #read: () => Promise<T>;
+  readonly #readCount: () => Promise<T>;
   #lastResult: T | undefined;
   #isCounting = false;
   #currentCount: { readonly done: Promise<void>; readonly began: number; stale: number } | undefined;
 
   constructor(clock: Clock, read: () => Promise<T>) {
     this.#clock = clock;
-    this.#read = read;
+    this.#readCount = read;
   }
 
   /**
@@ -46,15 +46,15 @@ export class CachedCount<T> {
    */
   async get(): Promise<T | undefined> {
     const clock = this.#clock;
-    if (this.#currentCount === undefined || this.#currentCount.stale <= clock.now()) this.#begin();
+    if (this.#currentCount === undefined || this.#currentCount.stale <= clock.now()) this.#beginCount();
     const { done, began } = this.#currentCount!;
     using deadline = deadlineIn(clock, Math.max(0, began + COUNT_TIMEOUT - clock.now()));
     await until(deadline.signal, done).catch(() => {});
     return this.#lastResult;
   }
 
-  #begin(): void {
-    const began = this.#clock.now();
+  #beginCount(): void {
+    const beganAt = this.#clock.now();
     if (this.#isCounting) this.#lastResult = undefined;
     this.#isCounting = true;
     const onEnd = (result: T | undefined): void => {
@@ -62,15 +62,15 @@ export class CachedCount<T> {
       const now = this.#clock.now();
       const cacheTime = result === undefined
         ? 0
-        : Math.min(COUNT_CACHE_TIME.most, COUNT_CACHE_TIME.times * (now - began));
+        : Math.min(COUNT_CACHE_TIME.most, COUNT_CACHE_TIME.times * (now - beganAt));
       this.#isCounting = false;
       this.#lastResult = result;
       count.stale = now + Math.max(COUNT_CACHE_TIME.least, cacheTime);
     };
     const count = this.#currentCount = {
-      began,
-      stale: began + ABANDON_COUNT_AFTER,
-      done: this.#read().then(onEnd, () => onEnd(undefined)),
+      began: beganAt,
+      stale: beganAt + ABANDON_COUNT_AFTER,
+      done: this.#readCount().then(onEnd, () => onEnd(undefined)),
     };
   }
 }
@@ -86,7 +86,7 @@ export class Backlog {
   readonly #mesh: MeshCore;
   readonly #subscriptions: Subscriptions;
   readonly #brokerBacklog: CachedCount<BrokerBacklog>;
-  readonly #outboxes: CachedCount<readonly OutboxState[]>;
+  readonly #outboxStates: CachedCount<readonly OutboxState[]>;
 
   constructor(
     dependencies: { readonly clock: Clock; readonly mesh: MeshCore; readonly subscriptions: Subscriptions },
@@ -96,7 +96,7 @@ export class Backlog {
     this.#mesh = mesh;
     this.#subscriptions = dependencies.subscriptions;
     this.#brokerBacklog = new CachedCount(clock, () => readBrokerBacklog(this.#brokers));
-    this.#outboxes = new CachedCount(clock, async () => await mesh.use(outboxes).states());
+    this.#outboxStates = new CachedCount(clock, async () => await mesh.use(outboxes).states());
   }
 
   /**
@@ -112,7 +112,7 @@ export class Backlog {
       refused: 0,
       problem: "it is not counted yet",
     };
-    return { queues, outboxes: await this.#outboxes.get() ?? [notCountedYet] };
+    return { queues, outboxes: await this.#outboxStates.get() ?? [notCountedYet] };
   }
 
   /** The outboxes that have been unable to publish for a while, each with the reason. */
@@ -141,17 +141,17 @@ export class Backlog {
     const now = this.#clock.wall();
     const ageOf = (time: number | undefined) => Math.max(0, Math.round(now - (time ?? now))) / 1_000;
     const queueGauge = gaugeWriter(queues, ({ topic, queue }) => ({ topic, queue }));
-    const readable = localBacklog.outboxes.filter(({ problem }) => problem === undefined);
+    const readableOutboxes = localBacklog.outboxes.filter(({ problem }) => problem === undefined);
     // Merge the outboxes of all stores under one name, because the URL of a store must not be shown to everyone who
     // reads the metrics.
-    const byName = [...Map.groupBy(readable, ({ name }) => name)].map(([name, all]) => (
+    const byName = [...Map.groupBy(readableOutboxes, ({ name }) => name)].map(([name, all]) => (
       { name, lanes: all.flatMap(({ lanes }) => lanes), refused: sum(all, ({ refused }) => refused) }
     ));
     const outboxGauge = gaugeWriter(byName, ({ name }) => ({ outbox: name }));
     const sources = [
       ...canQueryBroker ? [{ source: "broker", up: brokerBacklog !== undefined }] : [],
       ...localBacklog.outboxes.length > 0
-        ? [{ source: "outbox", up: readable.length === localBacklog.outboxes.length }]
+        ? [{ source: "outbox", up: readableOutboxes.length === localBacklog.outboxes.length }]
         : [],
     ];
     return [
@@ -206,8 +206,8 @@ export class Backlog {
 
   /** The topics that this process subscribes or publishes to. */
   get #topics(): ReadonlySet<string> {
-    const subscribed = this.#subscriptions.stats.map(({ labels }) => labels);
-    return new Set([...subscribed, ...this.#mesh.traffic.published].map(({ topic }) => topic));
+    const subscriptionLabels = this.#subscriptions.stats.map(({ labels }) => labels);
+    return new Set([...subscriptionLabels, ...this.#mesh.traffic.published].map(({ topic }) => topic));
   }
 
   /**
@@ -228,12 +228,12 @@ export class Backlog {
 }
 
 async function readBrokerBacklog(brokers: readonly Broker[]): Promise<BrokerBacklog> {
-  const all = await Promise.all(
+  const backlogsOfBrokers = await Promise.all(
     brokers.map((broker) => Promise.all([broker.queues?.(), broker.scheduled?.()])),
   );
   return {
-    queues: all.flatMap(([queues = []]) => queues),
-    scheduled: all.flatMap(([, scheduled = []]) => scheduled),
+    queues: backlogsOfBrokers.flatMap(([queues = []]) => queues),
+    scheduled: backlogsOfBrokers.flatMap(([, scheduled = []]) => scheduled),
   };
 }
 

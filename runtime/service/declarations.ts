@@ -103,7 +103,7 @@ export function subscribedOf(
   if (problem !== undefined) throw new TypeError(`subscribe to "${name}": ${problem}`);
   const { queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } =
     options;
-  const input = typeof topic === "string" ? options.input : topic.schema;
-  const delivery = { queue, everyNode, timeout, durable, concurrency, retry, from };
-  return { topic: name, handler, input, ...delivery, tombstones, raw, interceptors };
+  const inputSchema = typeof topic === "string" ? options.input : topic.schema;
+  const deliveryOptions = { queue, everyNode, timeout, durable, concurrency, retry, from };
+  return { topic: name, handler, input: inputSchema, ...deliveryOptions, tombstones, raw, interceptors };
 }

@@ -43,8 +43,8 @@ export class FetchDoor {
   readonly #options: FetchDoorOptions;
   readonly #router: ProtocolRouter;
   /** How many requests have no response yet. */
-  #pending = 0;
-  #idle: PromiseWithResolvers<void> | undefined;
+  #pendingRequestCount = 0;
+  #whenIdle: PromiseWithResolvers<void> | undefined;
   #hasWarned = false;
 
   constructor(options: FetchDoorOptions) {
@@ -70,14 +70,14 @@ export class FetchDoor {
     const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
     const protocol = this.#router.http(head);
     if (protocol === undefined) return toResponse(this.#router.notFound(head));
-    this.#pending++;
+    this.#pendingRequestCount++;
     try {
       return await respondInOwnContext(() => protocol.fetch(request, peer), this.#options.platform);
     } catch (error) {
       this.#options.log.error("protocol failed", { protocol: protocol.name, error });
       return toResponse(failed(head, protocol));
     } finally {
-      if (--this.#pending === 0) this.#idle?.resolve();
+      if (--this.#pendingRequestCount === 0) this.#whenIdle?.resolve();
     }
   }
 
@@ -86,8 +86,8 @@ export class FetchDoor {
    * after `stopping` is aborted.
    */
   async drain(signal: AbortSignal): Promise<void> {
-    if (this.#pending > 0) {
-      await until(signal, (this.#idle ??= Promise.withResolvers()).promise).catch(() => {});
+    if (this.#pendingRequestCount > 0) {
+      await until(signal, (this.#whenIdle ??= Promise.withResolvers()).promise).catch(() => {});
     }
   }
 

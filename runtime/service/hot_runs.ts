@@ -43,15 +43,15 @@ export function warnOfHeldChanges({ clock }: System, log: Logger): void {
 /** Stops the runs that a new run replaces. */
 export async function replaceEarlierRuns({ clock, platform }: System, run: HotRun): Promise<void> {
   const runs = sharedBy(clock, "hot runs", () => new Set<HotRun>());
-  const earlier = [...runs].filter(({ evaluation, services }) =>
+  const earlierRuns = [...runs].filter(({ evaluation, services }) =>
     evaluation !== run.evaluation && services.some((name) => run.services.includes(name))
   );
   runs.add(run);
-  for (const replaced of earlier) replaced.isReplaced = true;
+  for (const earlierRun of earlierRuns) earlierRun.isReplaced = true;
   // Leave the earlier runs in the set while they stop, so that the run of yet another save also waits for their ports.
-  await Promise.all(earlier.map(({ stop }) => stop()));
+  await Promise.all(earlierRuns.map(({ stop }) => stop()));
   // Exit if a signal has stopped the earlier run. Bun delays a reload until a top-level `await run` has ended, so this
   // run may be starting only because of that signal.
-  if (earlier.some(({ isInterrupted }) => isInterrupted())) platform.exit();
-  for (const replaced of earlier) runs.delete(replaced);
+  if (earlierRuns.some(({ isInterrupted }) => isInterrupted())) platform.exit();
+  for (const earlierRun of earlierRuns) runs.delete(earlierRun);
 }

@@ -44,20 +44,20 @@ export interface LifecycleOptions {
 export class Lifecycle {
   readonly #options: LifecycleOptions;
   readonly #cancelStart = new AbortController();
-  readonly #ended = Promise.withResolvers<void>();
+  readonly #whenEnded = Promise.withResolvers<void>();
   #state: State = "idle";
-  #parts: ServiceRuntime | undefined;
+  #runtime: ServiceRuntime | undefined;
   /** The options with the settings of flags and variables applied. */
   #effectiveOptions: ServiceOptions = {};
-  #starting: Promise<void> | undefined;
+  #startPromise: Promise<void> | undefined;
   /** Set while the `afterStart` hooks run. The service is registered by then, and can be stopped. */
   #afterStart: Promise<void> | undefined;
-  #stopping: Promise<void> | undefined;
+  #stopPromise: Promise<void> | undefined;
   #unreadVariables: Disposable | undefined;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
-    this.#ended.promise.catch(() => {}); // Prevent an unhandled rejection: `stop` and `run` throw the same error.
+    this.#whenEnded.promise.catch(() => {}); // Prevent an unhandled rejection: `stop` and `run` throw the same error.
   }
 
   /** State of the service. */
@@ -70,12 +70,12 @@ export class Lifecycle {
    * stop.
    */
   get parts(): ServiceRuntime | undefined {
-    return this.#parts;
+    return this.#runtime;
   }
 
   /** Whether the service can make calls. */
   get isOpen(): boolean {
-    return this.#parts !== undefined && this.#state !== "stopped";
+    return this.#runtime !== undefined && this.#state !== "stopped";
   }
 
   /** Whether a stop has canceled the start. */
@@ -85,7 +85,7 @@ export class Lifecycle {
 
   /** Resolves when the service has stopped. Rejects with the errors of the stop. */
   get ended(): Promise<void> {
-    return this.#ended.promise;
+    return this.#whenEnded.promise;
   }
 
   /** Returns the plugins that the service may use. */
@@ -108,7 +108,7 @@ export class Lifecycle {
       });
     }
     this.#state = "starting";
-    return this.#starting = this.#start(commandLineSettings).catch((error) => {
+    return this.#startPromise = this.#start(commandLineSettings).catch((error) => {
       if (this.#state === "starting") this.#state = "stopped";
       rethrowWithPermissionAdvice(error);
     });
@@ -116,10 +116,10 @@ export class Lifecycle {
 
   /** Stops the service. Further calls return the same promise. */
   stop(): Promise<void> {
-    return this.#stopping ??= this.#stop().then(
-      () => this.#ended.resolve(),
+    return this.#stopPromise ??= this.#stop().then(
+      () => this.#whenEnded.resolve(),
       (error) => {
-        this.#ended.reject(error);
+        this.#whenEnded.reject(error);
         throw error;
       },
     );
@@ -142,7 +142,7 @@ export class Lifecycle {
       system,
       service: handled[0]?.definition.name,
       advertised: {
-        address: () => this.#parts?.address,
+        address: () => this.#runtime?.address,
         secure: tls !== undefined,
         cors: options.cors ?? [],
       },
@@ -151,9 +151,9 @@ export class Lifecycle {
       signal: cancelSignal,
       withScope: options.withScope,
     });
-    let parts: ServiceRuntime;
+    let runtime: ServiceRuntime;
     try {
-      parts = new ServiceRuntime({
+      runtime = new ServiceRuntime({
         ...partsOptions,
         system,
         components: { ...components, resources: settings.resources },
@@ -166,9 +166,9 @@ export class Lifecycle {
       }
       throw error;
     }
-    this.#parts = parts;
+    this.#runtime = runtime;
     this.#effectiveOptions = options;
-    const { log } = parts.components;
+    const { log } = runtime.components;
     for (const note of settings.notes) log.info(note);
     for (const warning of warnings) log.warn(warning);
     const declaredImplementations = new Set(declared.handled.map(({ implementation }) => implementation));
@@ -182,18 +182,18 @@ export class Lifecycle {
     }
     const phases = new Phases({ clock: system.clock, log });
     try {
-      const { mesh, components: { log } } = parts;
+      const { mesh, components: { log } } = runtime;
       await warnOfProject(system.platform, { options, settings, log });
       await waitForServices(options, { mesh, clock: system.clock, log, signal: cancelSignal });
-      await parts.open(cancelSignal);
+      await runtime.open(cancelSignal);
       await phases.do(
         "beforeStart",
         () => until(cancelSignal, runStartHooks("beforeStart", { service, options, signal: cancelSignal })),
       );
-      await parts.start(cancelSignal);
+      await runtime.start(cancelSignal);
       cancelSignal.throwIfAborted();
     } catch (error) {
-      for (const cleanupError of await parts.close()) {
+      for (const cleanupError of await runtime.close()) {
         log.warn("failed while closing", { error: cleanupError });
       }
       throw error;
@@ -205,10 +205,10 @@ export class Lifecycle {
     this.#state = "running";
     try {
       // Start the hooks in a microtask, so that `#afterStart` is already set if a hook stops the service.
-      const hooks = this.#afterStart = Promise.resolve().then(() =>
+      const afterStartPromise = this.#afterStart = Promise.resolve().then(() =>
         runStartHooks("afterStart", { service, options, signal: cancelSignal })
       );
-      await phases.do("afterStart", () => until(cancelSignal, hooks));
+      await phases.do("afterStart", () => until(cancelSignal, afterStartPromise));
       cancelSignal.throwIfAborted();
       this.#afterStart = undefined;
     } catch (error) {
@@ -218,21 +218,21 @@ export class Lifecycle {
       throw error;
     }
     // Run the failing readiness checks again at once: a check may depend on something that `afterStart` has opened.
-    if (options.afterStart !== undefined && parts.readiness.failing !== undefined) {
-      void parts.readiness.check();
+    if (options.afterStart !== undefined && runtime.readiness.failing !== undefined) {
+      void runtime.readiness.check();
     }
     const hasBanner = commandLineSettings !== undefined &&
       formatFor(system.platform, options.logFormat) === "text";
     phases.done("started", {
       services: [...new Set(handled.map(({ definition: { name, version } }) => `${name} ${version}`))],
-      address: parts.address,
+      address: runtime.address,
       ...(options.namespace === undefined ? {} : { namespace: options.namespace }),
-      ...(parts.publicAddress === undefined ? {} : { public: parts.publicAddress }),
-      ...(parts.publicAddress === undefined || hasBanner ? {} : { paths: parts.publicPaths }),
+      ...(runtime.publicAddress === undefined ? {} : { public: runtime.publicAddress }),
+      ...(runtime.publicAddress === undefined || hasBanner ? {} : { paths: runtime.publicPaths }),
     });
     // The banner is only for people. With JSON logs it is left out, because the log line above has the same
     // information.
-    if (hasBanner) system.platform.writeError(bannerOf(parts, options));
+    if (hasBanner) system.platform.writeError(bannerOf(runtime, options));
   }
 
   async #stop(): Promise<void> {
@@ -240,26 +240,26 @@ export class Lifecycle {
       this.#cancelStart.abort(
         new MuonError("canceled", "The service was stopped while it started", { id: "muon.service" }),
       );
-      await this.#starting?.catch(() => {});
+      await this.#startPromise?.catch(() => {});
     }
     if (this.#state !== "running") {
       this.#state = "stopped";
       return;
     }
     this.#state = "stopping";
-    const parts = this.#parts!;
+    const runtime = this.#runtime!;
     const options = this.#effectiveOptions;
     const { service } = this.#options;
-    const { log, system } = parts.components;
+    const { log, system } = runtime.components;
     this.#unreadVariables?.[Symbol.dispose]();
-    parts.beginStop();
+    runtime.beginStop();
     const stopTimeout = options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
     // Let queued calls start before `beforeStop` runs: the node has already accepted them, and they need what
     // `beforeStop` closes. This wait does not count towards `stopTimeout`.
-    await parts.caughtUp(stopTimeout);
+    await runtime.caughtUp(stopTimeout);
     const phases = new Phases({ clock: system.clock, log });
     const errors: unknown[] = [];
-    const hooks = (hookName: "beforeStop" | "afterStop", deadline: Deadline) =>
+    const runHooks = (hookName: "beforeStop" | "afterStop", deadline: Deadline) =>
       phases.do(hookName, () => runStopHooks(hookName, { service, options, deadline, errors }));
 
     using deadline = deadlineIn(system.clock, stopTimeout);
@@ -272,12 +272,12 @@ export class Lifecycle {
         else if (error !== this.#cancelStart.signal.reason) errors.push(error);
       });
     }
-    await hooks("beforeStop", deadline);
-    errors.push(...await parts.stop(deadline.signal));
+    await runHooks("beforeStop", deadline);
+    errors.push(...await runtime.stop(deadline.signal));
     this.#state = "stopped";
     // `afterStop` has its own timeout, so that slow calls do not keep it from closing a database.
     using afterStopDeadline = deadlineIn(system.clock, stopTimeout);
-    await hooks("afterStop", afterStopDeadline);
+    await runHooks("afterStop", afterStopDeadline);
     if (deadline.signal.aborted) {
       log.warn("stopped before everything was finished", { after: `${stopTimeout} ms` });
     }

@@ -32,11 +32,11 @@ export async function warnOfMesh(
 ): Promise<void> {
   for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES_WARNING, { service: name });
   // Ignore a failure of the registry here, because the components that need the registry log it.
-  const registered = await readRegisteredServices(registry, signal).catch((): ServiceRecord[] => []);
-  for (const service of servicesWithSeparateStores([...own, ...registered])) {
+  const registeredServices = await readRegisteredServices(registry, signal).catch((): ServiceRecord[] => []);
+  for (const service of servicesWithSeparateStores([...own, ...registeredServices])) {
     if (own.some(({ name }) => name === service)) log.warn(SEPARATE_STORES_WARNING, { service });
   }
-  for (const [other, services] of servicesWithOtherBrokers(registered, broker)) {
+  for (const [other, services] of servicesWithOtherBrokers(registeredServices, broker)) {
     log.warn(
       "other services use another broker: events do not pass between them and this one; start all with the same --broker",
       {
@@ -57,9 +57,9 @@ export function servicesWithOtherBrokers(
   for (const { name, nodes } of records) {
     for (const { metadata } of nodes) {
       // Look only at muon's servers: subscriptions of the http broker are in the registry, too, but are not services.
-      const other = metadata?.server === "muon" ? metadata.broker : undefined;
-      if (other !== undefined && other !== broker) {
-        servicesByBroker.set(other, (servicesByBroker.get(other) ?? new Set()).add(name));
+      const nodeBroker = metadata?.server === "muon" ? metadata.broker : undefined;
+      if (nodeBroker !== undefined && nodeBroker !== broker) {
+        servicesByBroker.set(nodeBroker, (servicesByBroker.get(nodeBroker) ?? new Set()).add(name));
       }
     }
   }

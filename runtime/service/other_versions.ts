@@ -45,7 +45,7 @@ export function otherVersionsOf(
     readonly handled: readonly Handled[];
   },
 ): () => Promise<boolean> {
-  let cached: { readonly until: number; readonly answer: Promise<boolean> } | undefined;
+  let cachedResult: { readonly until: number; readonly answer: Promise<boolean> } | undefined;
   const queryRegistry = async (): Promise<boolean> => {
     using deadline = deadlineIn(clock, LOOKUP_TTL);
     const ownSchemaHash = queueSchemas(definition.name, handled).muon_event_schemas;
@@ -57,9 +57,9 @@ export function otherVersionsOf(
     );
   };
   return () => {
-    if (cached === undefined || cached.until <= clock.now()) {
-      cached = { until: clock.now() + LOOKUP_TTL, answer: queryRegistry().catch(() => true) };
+    if (cachedResult === undefined || cachedResult.until <= clock.now()) {
+      cachedResult = { until: clock.now() + LOOKUP_TTL, answer: queryRegistry().catch(() => true) };
     }
-    return cached.answer;
+    return cachedResult.answer;
   };
 }

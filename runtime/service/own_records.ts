@@ -88,7 +88,7 @@ export class OwnRecords {
       secure: String(tls !== undefined),
       ...(publicUrl === undefined ? {} : { public: publicUrl }),
     };
-    const process = { how: this.#runtimeOptions, opened };
+    const processInfo = { how: this.#runtimeOptions, opened };
     this.records = server.services.map(({ definition }) =>
       recordOf(definition, {
         id,
@@ -100,7 +100,7 @@ export class OwnRecords {
             : {},
         metadata: {
           ...queueSchemas(definition.name, this.#runtimeOptions.handled),
-          ...oneHostMetadata(definition, process),
+          ...oneHostMetadata(definition, processInfo),
           ...metadata,
         },
       })
@@ -113,7 +113,7 @@ export class OwnRecords {
       random,
       log,
     });
-    const registering = registration.start().catch((error) => {
+    const pendingRegistration = registration.start().catch((error) => {
       const isRejected = error instanceof TypeError || error instanceof RangeError;
       throw isRejected && SETTINGS_IN_RECORD.some((setting) => origins.has(setting))
         ? origins.wrong(SETTINGS_IN_RECORD, error.message)
@@ -121,15 +121,15 @@ export class OwnRecords {
     });
     // If the registry rejects a record, or the start is canceled, other records may already be registered. Remove those
     // as soon as the registry has responded.
-    const undo = {
+    const registrationDisposer = {
       [Symbol.asyncDispose]: async () => {
         using deadline = deadlineIn(clock, options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout);
         await registration.stop(deadline.signal);
       },
     };
-    closing.push(undo);
-    await until(signal, registering);
-    closing.splice(closing.indexOf(undo), 1);
+    closing.push(registrationDisposer);
+    await until(signal, pendingRegistration);
+    closing.splice(closing.indexOf(registrationDisposer), 1);
     this.registration = registration;
     this.update();
   }
@@ -158,13 +158,16 @@ export function addressCheck(
 ): Readonly<Record<string, () => void>> {
   const isChosenByMuon = options.advertise === undefined && (listensOn === "0.0.0.0" || listensOn === "::");
   if (!isChosenByMuon || platform.ownAddress === undefined) return {};
-  const check = (): void => {
+  const checkAddress = (): void => {
     // A transport with an address of its own, such as NATS, has no IP address here.
-    const chosen = /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address() ?? "")?.slice(1).join("");
-    if (!chosen || isLoopback(chosen) || currentAddress(platform, { chosen, listensOn }) === chosen) return;
+    const chosenIp = /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address() ?? "")?.slice(1).join("");
+    if (
+      !chosenIp || isLoopback(chosenIp) ||
+      currentAddress(platform, { chosen: chosenIp, listensOn }) === chosenIp
+    ) return;
     throw new Error(
-      `this machine has lost the address ${chosen}, or its link: if it has a new address, restart the service`,
+      `this machine has lost the address ${chosenIp}, or its link: if it has a new address, restart the service`,
     );
   };
-  return { "own address": check };
+  return { "own address": checkAddress };
 }

@@ -76,9 +76,9 @@ export class Ports {
   readonly #protocols: ServedProtocol[] = [];
   /** The entry points that turn the requests of the public port and of `fetchHandler` into method calls. */
   readonly #entryPoints: ServedProtocol[] = [];
-  #web: LocalDoor | undefined;
+  #webEntryPoint: LocalDoor | undefined;
   #publicPaths: readonly string[] = [];
-  readonly #started = Promise.withResolvers<void>();
+  readonly #whenStarted = Promise.withResolvers<void>();
   #host: Host | undefined;
   #publicHost: StoppingHost | undefined;
   #address: string | undefined;
@@ -164,7 +164,7 @@ export class Ports {
     // The broker comes first: it matches requests by their path alone, while transports also look at the headers.
     // gRPC comes before Connect, which has the same paths.
     const http2 = this.#protocols.filter(needsHttp2);
-    const mounted = [
+    const mountedProtocols = [
       brokerProtocol ?? [],
       switchedOff,
       http2,
@@ -172,37 +172,40 @@ export class Ports {
     ].flat();
     let app: RoutesProtocol | undefined;
     if (onlySite !== undefined) {
-      if (mounted.length > 0 || routes.length > 0) {
+      if (mountedProtocols.length > 0 || routes.length > 0) {
         throw new StartError(
           "The site is the only listener, so the broker http and service.app have no port: " +
             "choose another broker, and move routes to the app of web",
         );
       }
-    } else if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
-      if (options.ops !== false) mounted.push(createOps(ops()));
+    } else if (mountedProtocols.length > 0 || routes.length > 0 || open !== undefined) {
+      if (options.ops !== false) mountedProtocols.push(createOps(ops()));
       const declaredRoutes = open === undefined
         ? undefined
         : await this.#declaredRoutes(isLoopback(open.hostname));
       app = routes.length === 0 ? undefined : await createRoutes(routes, {
         log,
         stopping,
-        before: [mounted, declaredRoutes ?? []].flat(),
+        before: [mountedProtocols, declaredRoutes ?? []].flat(),
         uncovered: routesOf(this.#services),
         stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
       });
       this.appRoutes = app?.paths ?? [];
-      if (app !== undefined) mounted.push(app);
+      if (app !== undefined) mountedProtocols.push(app);
       if (open !== undefined) {
         await this.listenPublic(signal, this.#publicProtocols(declaredRoutes, app, { hasProbe: true }));
       }
       const serve = platform.serve({
         ...listen,
-        started: this.#started.promise,
+        started: this.#whenStarted.promise,
         http2: http2.length > 0,
         limits: limitsOf(options.limits),
         connectionTimes: connectionTimesOf(options),
-        maxMessage: Math.max(LIMITS.maxMessage, ...mounted.map((protocol) => protocol.maxMessage ?? 0)),
+        maxMessage: Math.max(
+          LIMITS.maxMessage,
+          ...mountedProtocols.map((protocol) => protocol.maxMessage ?? 0),
+        ),
         report: (message, error) => log.error(message, { error }),
         onUnserved: notFoundLogger(log),
         ...(tls === undefined ? {} : { tls }),
@@ -210,7 +213,7 @@ export class Ports {
       this.#host = await until(signal, serve, dispose);
       closeLater(this.#host);
       if ((this.#host as RuntimeHost).hasServeAddress) log.warn(EXPOSED_PORT_WARNING);
-      for (const protocol of mounted.flatMap((candidate) => routesFirst(candidate, app))) {
+      for (const protocol of mountedProtocols.flatMap((candidate) => routesFirst(candidate, app))) {
         this.#host.mount(protocol);
       }
     }
@@ -244,14 +247,14 @@ export class Ports {
     const { accept, how: runtimeOptions } = this.#options;
     const { system, components: { log, recorder } } = runtimeOptions;
     const { cors = [], limits, reconnectStreams, interceptors } = runtimeOptions.options;
-    const advertised = (): string | undefined => this.#address;
+    const getAdvertisedAddress = (): string | undefined => this.#address;
     return {
       clock: system.clock,
       log,
       limits: limitsOf(limits),
       accept,
       origins: cors,
-      advertised,
+      advertised: getAdvertisedAddress,
       reconnectStreams,
       interceptors,
       requests: recorder?.payloads && new RequestRecorder(system, (request) => recorder.request(request)),
@@ -271,10 +274,16 @@ export class Ports {
     keepContextForImports(platform);
     const { FetchDoor } = await import("./fetch_door.ts");
     // Do not treat the routes as local: only the other server knows who can reach it, and by which host names.
-    const protocols = this.#web === undefined
+    const protocols = this.#webEntryPoint === undefined
       ? this.#publicProtocols(await this.#declaredRoutes(false), app)
       : [];
-    return new FetchDoor({ served: this.#web ?? protocols, log, platform, stopping, inScope: inScope?.here });
+    return new FetchDoor({
+      served: this.#webEntryPoint ?? protocols,
+      log,
+      platform,
+      stopping,
+      inScope: inScope?.here,
+    });
   }
 
   #publicProtocols(
@@ -289,11 +298,13 @@ export class Ports {
     const isReady = hasProbe && this.#options.how.options.ops !== false ? this.#options.isReady : undefined;
     if (web === undefined) {
       this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
-      const rest = declaredRoutes === undefined
+      const fallbackProtocols = declaredRoutes === undefined
         ? [app ?? []].flat()
         : routesOr(declaredRoutes.otherMethods, app);
-      const probe = isReady === undefined ? [] : routesOr(readinessProtocol(isReady), app).slice(0, 1);
-      return [declaredRoutes ?? [], probe, rest].flat();
+      const readinessProtocols = isReady === undefined
+        ? []
+        : routesOr(readinessProtocol(isReady), app).slice(0, 1);
+      return [declaredRoutes ?? [], readinessProtocols, fallbackProtocols].flat();
     }
     if (app !== undefined) {
       log.warn(
@@ -311,15 +322,15 @@ export class Ports {
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
     };
-    const site: SiteEntryPoint = this.#web = web[OPEN_ENTRY_POINT](this.#services, options);
+    const site: SiteEntryPoint = this.#webEntryPoint = web[OPEN_ENTRY_POINT](this.#services, options);
     this.#entryPoints.push(site);
     this.#publicPaths = site.paths;
     // Derive the scope from the current async context, because the server's tracer has started the request's span
     // there.
-    const answer = site.hasApp ? { answer: scoped(inScope?.here, site.answer!) } : {};
+    const answerOption = site.hasApp ? { answer: scoped(inScope?.here, site.answer!) } : {};
     return [{
       ...site,
-      ...answer,
+      ...answerOption,
       fetch: scoped(inScope?.here, site.fetch!),
       upgrade: scoped(inScope, site.upgrade!),
     }];
@@ -327,7 +338,7 @@ export class Ports {
 
   /** Reports that the service has started. Call this method as soon as clients may know the address. */
   started(): void {
-    this.#started.resolve();
+    this.#whenStarted.resolve();
     this.#host?.started?.();
   }
 

@@ -69,24 +69,24 @@ export class Readiness {
    * in the async context of that call.
    */
   readonly #runInOwnContext: RunInContext;
-  #failing: Readonly<Record<string, string>> | undefined;
+  #failureReasonsByCheck: Readonly<Record<string, string>> | undefined;
   #passesNeeded = 0;
   #wasReady = false;
   #hadWork = true;
   #lastWorkAt = 0;
   #isIdle = false;
-  #stopped = false;
-  #round: Promise<void> | undefined;
+  #isStopped = false;
+  #currentRound: Promise<void> | undefined;
   #timer: Timer | undefined;
 
   constructor(options: ReadinessOptions) {
     const checks = Object.entries(options.checks);
-    const running = new RunningChecks<string, unknown>(options.system.clock);
+    const runningChecks = new RunningChecks<string, unknown>(options.system.clock);
     this.#options = options;
     this.#runInOwnContext = captureContext(options.system.platform);
     this.hasChecks = checks.length > 0;
     this.#checks = Object.fromEntries(
-      checks.map(([name, check]) => [name, () => running.run(name, async () => await check())]),
+      checks.map(([name, check]) => [name, () => runningChecks.run(name, async () => await check())]),
     );
   }
 
@@ -95,7 +95,9 @@ export class Readiness {
    * caller.
    */
   get failing(): Readonly<Record<string, string>> | undefined {
-    return this.#failing !== undefined && this.#options.hidden ? HIDDEN_FAILURES : this.#failing;
+    return this.#failureReasonsByCheck !== undefined && this.#options.hidden
+      ? HIDDEN_FAILURES
+      : this.#failureReasonsByCheck;
   }
 
   /** The names of the failing checks as one string, or `undefined` if the node is ready. */
@@ -125,10 +127,10 @@ export class Readiness {
 
   /** Runs the checks now, and from then on in the background. Never rejects. */
   check(): Promise<void> {
-    if (!this.hasChecks || this.#stopped) return Promise.resolve();
+    if (!this.hasChecks || this.#isStopped) return Promise.resolve();
     this.#timer?.cancel();
     this.#isIdle = false;
-    return this.#round ??= this.#runInOwnContext(() => this.#runRound());
+    return this.#currentRound ??= this.#runInOwnContext(() => this.#runRound());
   }
 
   /** Records that the node has handled a call or an event. A node that was idle runs its checks at once. */
@@ -148,36 +150,36 @@ export class Readiness {
    */
   async probe(): Promise<boolean> {
     this.noteWork();
-    if (this.#failing === undefined) await this.#round;
-    return this.#failing === undefined;
+    if (this.#failureReasonsByCheck === undefined) await this.#currentRound;
+    return this.#failureReasonsByCheck === undefined;
   }
 
   /** Stops running the checks. */
   stop(): void {
-    this.#stopped = true;
+    this.#isStopped = true;
     this.#timer?.cancel();
   }
 
   async #runRound(): Promise<void> {
     const { system: { clock }, checked } = this.#options;
-    const checking = runChecks(this.#checks, clock, this.#options.timeout);
-    clock.track?.(checking);
-    const failing = await checking;
-    this.#round = undefined;
-    if (this.#stopped) return;
-    const hasFailed = Object.keys(failing).length > 0;
-    if (hasFailed) this.#recordFailure(failing);
+    const pendingChecks = runChecks(this.#checks, clock, this.#options.timeout);
+    clock.track?.(pendingChecks);
+    const failingChecks = await pendingChecks;
+    this.#currentRound = undefined;
+    if (this.#isStopped) return;
+    const hasFailed = Object.keys(failingChecks).length > 0;
+    if (hasFailed) this.#recordFailure(failingChecks);
     else this.#recordPass();
-    const isSavingCosts = this.#failing === undefined && savesStatements(clock);
+    const isSavingCosts = this.#failureReasonsByCheck === undefined && savesStatements(clock);
     const pause = isSavingCosts ? COST_SAVING_INTERVAL : this.#nextPause();
     this.#isIdle = !isSavingCosts && pause > CHECK_INTERVAL.ready;
-    const isRecovering = !hasFailed && this.#failing !== undefined;
+    const isRecovering = !hasFailed && this.#failureReasonsByCheck !== undefined;
     this.#timer = clock.after(pause, () => void this.check(), { routine: !isRecovering });
     checked();
   }
 
   #recordFailure(failing: Readonly<Record<string, string>>): void {
-    if (this.#failing === undefined) {
+    if (this.#failureReasonsByCheck === undefined) {
       const reasons = Object.entries(failing).map((
         [name, reason],
       ) => [name, redactError(readableCheckReason(reason))]);
@@ -185,24 +187,26 @@ export class Readiness {
         failing: Object.fromEntries(reasons),
       });
     }
-    this.#failing = failing;
+    this.#failureReasonsByCheck = failing;
     this.#passesNeeded = this.#wasReady ? PASSES_TO_RECOVER : 1;
   }
 
   #recordPass(): void {
-    if (this.#failing !== undefined) {
+    if (this.#failureReasonsByCheck !== undefined) {
       if (--this.#passesNeeded > 0) return;
       this.#options.log.info("this node is ready");
     }
-    this.#failing = undefined;
+    this.#failureReasonsByCheck = undefined;
     this.#wasReady = true;
   }
 
   #nextPause(): number {
     const { system: { clock }, seesAllWork } = this.#options;
-    if (this.#hadWork || !seesAllWork || this.#failing !== undefined) this.#lastWorkAt = clock.now();
+    if (this.#hadWork || !seesAllWork || this.#failureReasonsByCheck !== undefined) {
+      this.#lastWorkAt = clock.now();
+    }
     this.#hadWork = false;
-    if (this.#failing !== undefined) return CHECK_INTERVAL.unready;
+    if (this.#failureReasonsByCheck !== undefined) return CHECK_INTERVAL.unready;
     const idlePause = Math.round((clock.now() - this.#lastWorkAt) * IDLE_INTERVAL_FRACTION);
     return Math.min(CHECK_INTERVAL.longest, Math.max(CHECK_INTERVAL.ready, idlePause));
   }

@@ -22,14 +22,16 @@ export function respondInOwnContext(
   platform: ContextPlatform,
 ): Response | Promise<Response> {
   return captureContext(platform)(() => {
-    const before = platform.contextValues?.() ?? [];
-    const pending = respond();
-    const after = platform.contextValues?.() ?? [];
-    const isUnchanged = before.length === after.length &&
-      before.every((value, index) => Object.is(value, after[index]));
-    if (isUnchanged) return pending;
+    const valuesBefore = platform.contextValues?.() ?? [];
+    const pendingResponse = respond();
+    const valuesAfter = platform.contextValues?.() ?? [];
+    const isUnchanged = valuesBefore.length === valuesAfter.length &&
+      valuesBefore.every((value, index) => Object.is(value, valuesAfter[index]));
+    if (isUnchanged) return pendingResponse;
     const run = captureContext(platform);
-    return Promise.resolve(pending).then((response) => withBodyReadInContext(run, response, platform));
+    return Promise.resolve(pendingResponse).then((response) =>
+      withBodyReadInContext(run, response, platform)
+    );
   });
 }
 
@@ -42,22 +44,22 @@ async function withBodyReadInContext(
   // content encoding that the body no longer has.
   if (response.body === null || response.url) return response;
   const reader = response.body.getReader();
-  const read = (): ReturnType<typeof reader.read> => run(() => reader.read());
+  const readChunk = (): ReturnType<typeof reader.read> => run(() => reader.read());
   // Read ahead to detect a body of text or bytes, which must keep its `Content-Length`. A `Response` does not reveal
   // the type of its body, but such a body ends within this tick of the event loop, after at most one chunk.
   const endOfTick = new Promise<undefined>((resolve) => platform.endOfTurn(resolve, undefined));
-  const prefetched: ReturnType<typeof read>[] = [];
+  const prefetchedReads: ReturnType<typeof readChunk>[] = [];
   let completeBody: BodyInit = new Uint8Array(0);
-  while (prefetched.length < 2) {
-    prefetched.push(read());
-    const result = await Promise.race([prefetched.at(-1), endOfTick]).catch((): undefined => undefined);
+  while (prefetchedReads.length < 2) {
+    prefetchedReads.push(readChunk());
+    const result = await Promise.race([prefetchedReads.at(-1), endOfTick]).catch((): undefined => undefined);
     if (result === undefined) break;
     if (result.done) return new Response(completeBody, response);
     completeBody = result.value;
   }
   const body = new ReadableStream<Uint8Array>({
     async pull(controller): Promise<void> {
-      const { done, value } = await (prefetched.shift() ?? read());
+      const { done, value } = await (prefetchedReads.shift() ?? readChunk());
       if (done) controller.close();
       else controller.enqueue(value);
     },

@@ -33,40 +33,44 @@ export async function reportResources(
   },
 ): Promise<readonly ResourceReport[]> {
   using deadline = deadlineIn(clock, timeout);
-  const actual = listed.map((resource) => resources.actual(resource));
-  const selected = [...new Set([...actual, ...resources.opened.filter(({ report }) => report !== undefined)])]
+  const actualResources = listed.map((resource) => resources.actual(resource));
+  const selectedResources = [
+    ...new Set([...actualResources, ...resources.opened.filter(({ report }) => report !== undefined)]),
+  ]
     .filter(({ name }) => only.some((prefix) => name.startsWith(prefix)));
   const reports = await Promise.all(
-    selected.slice(0, REPORT_LIMITS.resources).map(async (resource): Promise<ResourceReport> => {
+    selectedResources.slice(0, REPORT_LIMITS.resources).map(async (resource): Promise<ResourceReport> => {
       // Collect the details even if the check fails, because they may explain the failure, for example by showing the
       // resource's address.
-      const [ready, facts] = await Promise.allSettled([
+      const [checkResult, facts] = await Promise.allSettled([
         until(deadline.signal, resources.check(resource)),
         until(deadline.signal, factsOf(resource, resources)),
       ]);
       const report = { name: resource.name, facts: facts.status === "fulfilled" ? facts.value : [] };
-      const failed = [ready, facts].find((result) => result.status === "rejected");
-      if (failed === undefined) return report;
-      const isTimeout = deadline.signal.aborted && failed.reason === deadline.signal.reason;
+      const rejectedResult = [checkResult, facts].find((result) => result.status === "rejected");
+      if (rejectedResult === undefined) return report;
+      const isTimeout = deadline.signal.aborted && rejectedResult.reason === deadline.signal.reason;
       return {
         ...report,
-        problem: isTimeout ? `no response within ${timeout} ms` : redactAndTruncate(reasonOf(failed.reason)),
+        problem: isTimeout
+          ? `no response within ${timeout} ms`
+          : redactAndTruncate(reasonOf(rejectedResult.reason)),
       };
     }),
   );
-  const omittedCount = selected.length - reports.length;
+  const omittedCount = selectedResources.length - reports.length;
   return omittedCount === 0 ? reports : [...reports, { name: `${omittedCount} more`, facts: [] }];
 }
 
 async function factsOf(resource: AnyResource, resources: Resources): Promise<readonly ResourceFact[]> {
-  const reported = await resource.report?.(await resources.use(resource)) ?? [];
-  if (!Array.isArray(reported)) throw new TypeError("report must return an array of { name, value }");
-  const facts = reported.slice(0, REPORT_LIMITS.facts).map(({ name, value, note }) => ({
+  const reportedFacts = await resource.report?.(await resources.use(resource)) ?? [];
+  if (!Array.isArray(reportedFacts)) throw new TypeError("report must return an array of { name, value }");
+  const facts = reportedFacts.slice(0, REPORT_LIMITS.facts).map(({ name, value, note }) => ({
     name: redactAndTruncate(name),
     value: isSecret(textOf(name)) ? REDACTED : redactAndTruncate(value),
     ...(note === undefined ? {} : { note: redactAndTruncate(note) }),
   }));
-  const omittedCount = reported.length - facts.length;
+  const omittedCount = reportedFacts.length - facts.length;
   return omittedCount === 0 ? facts : [...facts, { name: "…", value: `${omittedCount} more` }];
 }
 

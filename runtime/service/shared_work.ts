@@ -82,23 +82,23 @@ export async function takenByOthers(
   work: readonly SharedWork[],
   access: PeerAccess,
 ): Promise<ReadonlySet<SharedWork>> {
-  const taken = new Set<SharedWork>();
+  const takenWork = new Set<SharedWork>();
   await Promise.all([...Map.groupBy(work, ({ service }) => service)].map(async ([service, serviceWork]) => {
     const peers = await peersOf(service, access);
-    const isComplete = (): boolean => serviceWork.every((item) => taken.has(item));
-    const completed = Promise.withResolvers<void>();
+    const isComplete = (): boolean => serviceWork.every((item) => takenWork.has(item));
+    const whenCompleted = Promise.withResolvers<void>();
     const queryPeer = async (peer: Candidate): Promise<void> => {
-      for (const item of await takenBy(peer, serviceWork, access)) taken.add(item);
-      if (isComplete()) completed.resolve();
+      for (const item of await takenBy(peer, serviceWork, access)) takenWork.add(item);
+      if (isComplete()) whenCompleted.resolve();
     };
     for (let offset = 0; offset < peers.length && !isComplete(); offset += CONCURRENT_PEER_QUERIES) {
       await Promise.race([
         Promise.allSettled(peers.slice(offset, offset + CONCURRENT_PEER_QUERIES).map(queryPeer)),
-        completed.promise,
+        whenCompleted.promise,
       ]);
     }
   }));
-  return taken;
+  return takenWork;
 }
 
 /**

@@ -96,16 +96,16 @@ export function startOptions(
 ): StartOptions {
   const { origins } = settings;
   const options = withSettings(declared.options, settings);
-  const listen = parseAddress(options.address ?? "");
+  const listenAddress = parseAddress(options.address ?? "");
   const readTls = tlsReader(settings.readTls, options);
   const listenerTls = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
   const tls = listenerTls === undefined || readTls === undefined
     ? listenerTls
     : { ...listenerTls, renewable: true };
-  checkExposure(listen.hostname, { tls, options, origins });
+  checkExposure(listenAddress.hostname, { tls, options, origins });
   const hasRoutes = options.web !== undefined || declared.routes.length > 0 ||
     hasHttpRoutes(declared.handled.map(({ definition }) => definition));
-  const open = publicPort(options, { tls, hasRoutes, origins });
+  const publicPortOptions = publicPort(options, { tls, hasRoutes, origins });
   const hasFetchHandler = declared.hasFetchHandler?.() === true;
   if (hasFetchHandler && !hasRoutes) {
     throw new TypeError(
@@ -121,8 +121,8 @@ export function startOptions(
     parts: {
       options,
       origins,
-      listen,
-      ...(open === undefined ? {} : { open }),
+      listen: listenAddress,
+      ...(publicPortOptions === undefined ? {} : { open: publicPortOptions }),
       tls,
       ...(readTls === undefined ? {} : { readTls }),
       handled,

@@ -29,34 +29,34 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   // Hand over a shared port before the node deregisters, because the last requests may call other services of this
   // process.
   if (runtimeOptions.open?.reusePort) await handOver(parts, signal);
-  const deregistered = parts.own.registration?.stop(signal);
+  const whenDeregistered = parts.own.registration?.stop(signal);
   try {
     // The order matters. The node deregisters first, so that no new caller finds it. It then accepts calls until all
     // connected callers know that it is stopping. Subscriptions are removed from the registry, too, so ending them may
     // have to wait for the registry.
-    await phases.do("deregistered", () => waitForDeregistration(parts, deregistered));
+    await phases.do("deregistered", () => waitForDeregistration(parts, whenDeregistered));
     // Skip the handover on a virtual clock, because a test must not wait for real time.
     if (runtimeOptions.open !== undefined && !runtimeOptions.open.reusePort && !clock.virtual) {
       await handOver(parts, signal);
     }
     // When the time is up, refuse the calls that are still queued, while their connections are still open.
     signal.addEventListener("abort", () => parts.queue?.close(), { once: true });
-    const drained = ports.drainCalls(signal);
+    const whenCallsDrained = ports.drainCalls(signal);
     // End the streams only now: connected callers know by this point that the node is stopping, so they retry on
     // another node.
     parts.streams.stop(signal);
     parts.announceStop();
-    const calls = phases.do("calls finished", async () => {
-      await drained;
+    const whenCallsFinished = phases.do("calls finished", async () => {
+      await whenCallsDrained;
       await until(signal, parts.jobs).catch(() => {});
       await mesh.waited(signal);
     });
-    const routes = ports.drainPublic(signal);
-    await untilHandlersDone(parts, Promise.all([calls, routes]), signal);
+    const whenRoutesDrained = ports.drainPublic(signal);
+    await untilHandlersDone(parts, Promise.all([whenCallsFinished, whenRoutesDrained]), signal);
     await Promise.all([
-      calls,
+      whenCallsFinished,
       phases.do("events handled", () => parts.subscriptions.drain(signal)),
-      routes,
+      whenRoutesDrained,
     ]);
     await mesh.waited(signal);
     await parts.neighbour?.finished("events", signal);
@@ -69,7 +69,7 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   } catch (error) {
     errors.push(error);
   }
-  await deregistered;
+  await whenDeregistered;
   return errors;
 }
 
@@ -104,8 +104,11 @@ async function waitForDeregistration(
   deregistered: Promise<void> | undefined,
 ): Promise<void> {
   if (deregistered === undefined) return;
-  const time = Math.min(DEREGISTER_WAIT.most, Math.max(DEREGISTER_WAIT.least, stopTimeoutOf(parts) / 4));
-  using partialDeadline = deadlineIn(parts.how.system.clock, time);
+  const waitDuration = Math.min(
+    DEREGISTER_WAIT.most,
+    Math.max(DEREGISTER_WAIT.least, stopTimeoutOf(parts) / 4),
+  );
+  using partialDeadline = deadlineIn(parts.how.system.clock, waitDuration);
   const { log, registry } = parts.components;
   await until(partialDeadline.signal, deregistered).catch(() => {
     log.warn("the registry does not respond; the stop goes on without it", { registry: registry.name });

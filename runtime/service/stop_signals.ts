@@ -34,7 +34,7 @@ export class StopSignals implements Disposable {
   constructor(options: StopSignalsOptions) {
     this.#options = options;
     this.#listeners = (["SIGINT", "SIGTERM", "SIGHUP"] as const).map((signal) =>
-      options.system.platform.onSignal(signal, () => this.#receive(signal))
+      options.system.platform.onSignal(signal, () => this.#handleSignal(signal))
     );
   }
 
@@ -43,7 +43,7 @@ export class StopSignals implements Disposable {
     return this.#firstSignalAt !== undefined;
   }
 
-  #receive(signal: StopSignal): void {
+  #handleSignal(signal: StopSignal): void {
     const { system: { clock, platform }, stop } = this.#options;
     const now = clock.now();
     if (this.#firstSignalAt === undefined) {
@@ -56,11 +56,11 @@ export class StopSignals implements Disposable {
   }
 
   #explainWait(): void {
-    const calls = this.#options.calls();
-    if (calls === 0) return;
+    const callCount = this.#options.calls();
+    if (callCount === 0) return;
     this.#options.system.platform.writeError(
       `muon: waiting for ${
-        calls === 1 ? "1 call" : `${calls} calls`
+        callCount === 1 ? "1 call" : `${callCount} calls`
       } to finish; press Ctrl-C again to end at once\n`,
     );
   }

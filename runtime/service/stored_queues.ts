@@ -26,8 +26,8 @@ const PAUSED_MESSAGE = "a subscription pauses while a ready node takes its event
 export class StoredQueues {
   readonly #leftToOthers: LeftToOthers;
   readonly #log: Logger;
-  readonly #queues = new Map<StoredQueue, PausableSubscription>();
-  #updating = false;
+  readonly #subscriptionsByQueue = new Map<StoredQueue, PausableSubscription>();
+  #isUpdating = false;
 
   constructor(leftToOthers: LeftToOthers, log: Logger) {
     this.#leftToOthers = leftToOthers;
@@ -40,16 +40,16 @@ export class StoredQueues {
     const leftWork = await this.#leftToOthers([queue.work]);
     if (leftWork.has(queue.work)) this.#log.info(PAUSED_MESSAGE, queue.labels);
     else await subscription.resume();
-    this.#queues.set(queue, subscription);
-    void subscription.closed.then(() => this.#queues.delete(queue));
+    this.#subscriptionsByQueue.set(queue, subscription);
+    void subscription.closed.then(() => this.#subscriptionsByQueue.delete(queue));
     return subscription;
   }
 
   /** Pauses the queues that are left to other nodes, and resumes the rest. Never rejects. */
   async update(): Promise<void> {
-    if (this.#updating || this.#queues.size === 0) return;
-    this.#updating = true;
-    const queues = [...this.#queues];
+    if (this.#isUpdating || this.#subscriptionsByQueue.size === 0) return;
+    this.#isUpdating = true;
+    const queues = [...this.#subscriptionsByQueue];
     const leftWork = await this.#leftToOthers(queues.map(([{ work }]) => work));
     // Ignore a failure to resume: the subscription reports it as its problem, and the next update tries again.
     await Promise.allSettled(queues.map(async ([{ work, labels }, subscription]) => {
@@ -61,6 +61,6 @@ export class StoredQueues {
         if (!subscription.paused) this.#log.info("a subscription resumes", labels);
       }
     }));
-    this.#updating = false;
+    this.#isUpdating = false;
   }
 }

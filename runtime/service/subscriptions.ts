@@ -74,7 +74,7 @@ export class Subscriptions {
   readonly #options: SubscriptionsOptions;
   readonly #openSubscriptions: OpenSubscription[] = [];
   readonly #stats: SubscriptionStats[] = [];
-  readonly #handling = new Set<Promise<unknown>>();
+  readonly #runningHandlers = new Set<Promise<unknown>>();
   #timer: Timer | undefined;
 
   constructor(options: SubscriptionsOptions) {
@@ -88,7 +88,7 @@ export class Subscriptions {
 
   /** The event handlers in progress. */
   get handling(): ReadonlySet<Promise<unknown>> {
-    return this.#handling;
+    return this.#runningHandlers;
   }
 
   /** The subscriptions that cannot receive events, by name, each with the reason. The result may be shown to any caller. */
@@ -160,74 +160,79 @@ export class Subscriptions {
     const queues = new Map<string, string>();
     const noteKey = keyedTopicsWatcher(log);
     // Prepare all subscriptions first, so that an invalid subscription throws before any queue is joined.
-    const joins = Array.from(groupMethodsByQueue(handled), (methods): () => Promise<OpenSubscription> => {
-      const { definition } = methods[0]!;
-      const shared = mergeSubscriptionOptions(methods.map(({ subscription }) => subscription));
-      const { topic, queue } = shared;
-      const otherService = queues.get(`${topic} ${queue}`);
-      if (queue !== undefined && otherService !== undefined) {
-        log.warn("two services share a queue, so each gets only some of its events", {
-          topic,
-          queue,
-          services: `${otherService}, ${definition.name}`,
+    const queueJoiners = Array.from(
+      groupMethodsByQueue(handled),
+      (methods): () => Promise<OpenSubscription> => {
+        const { definition } = methods[0]!;
+        const sharedOptions = mergeSubscriptionOptions(methods.map(({ subscription }) => subscription));
+        const { topic, queue } = sharedOptions;
+        const otherService = queues.get(`${topic} ${queue}`);
+        if (queue !== undefined && otherService !== undefined) {
+          log.warn("two services share a queue, so each gets only some of its events", {
+            topic,
+            queue,
+            services: `${otherService}, ${definition.name}`,
+          });
+        }
+        queues.set(`${topic} ${queue}`, definition.name);
+        const stats = this.#statsFor(definition, sharedOptions);
+        const othersMayRead = queue === undefined
+          ? undefined
+          // A process with only a site cannot see other nodes, not even during a deployment, so it assumes that another
+          // node may read the event.
+          : onlySite !== undefined
+          ? (): Promise<boolean> => Promise.resolve(true)
+          : otherVersionsOf(definition, { registry, clock: system.clock, handled });
+        const handlers = methods.map((method, index) => {
+          const subscription = { ...method.subscription };
+          if (index > 0) ADDITIONAL_QUEUE_METHODS.add(subscription);
+          const interceptors = options.interceptors ?? [];
+          const handler = eventHandler({
+            ...method,
+            subscription,
+            codecs,
+            host,
+            recorder,
+            stats,
+            othersMayRead,
+            interceptors,
+          });
+          return scoped(components.inScope, handler);
         });
-      }
-      queues.set(`${topic} ${queue}`, definition.name);
-      const stats = this.#statsFor(definition, shared);
-      const othersMayRead = queue === undefined
-        ? undefined
-        // A process with only a site cannot see other nodes, not even during a deployment, so it assumes that another
-        // node may read the event.
-        : onlySite !== undefined
-        ? (): Promise<boolean> => Promise.resolve(true)
-        : otherVersionsOf(definition, { registry, clock: system.clock, handled });
-      const handlers = methods.map((method, index) => {
-        const subscription = { ...method.subscription };
-        if (index > 0) ADDITIONAL_QUEUE_METHODS.add(subscription);
-        const interceptors = options.interceptors ?? [];
-        const handler = eventHandler({
-          ...method,
-          subscription,
-          codecs,
-          host,
-          recorder,
-          stats,
-          othersMayRead,
-          interceptors,
-        });
-        return scoped(components.inScope, handler);
-      });
-      const handleAll = combineHandlers(handlers, run);
-      const { can } = brokerOf(broker, topic);
-      const handle = can.postpone ? handleAll : withoutPostponing(handleAll, log);
-      const subscribe = (): Promise<Subscription> =>
-        broker.subscribe(
-          topic,
-          (delivery) => {
-            if (queue !== undefined) noteKey(queue, delivery);
-            // Run the handler in the service's own async context, because the broker may deliver inside the context of
-            // another event or of the publisher.
-            return this.#trackHandler(run(handle, delivery));
-          },
-          deliveryOptionsOf(shared, options.eventRetry),
-        );
-      const isStored = queue !== undefined && (can.keepsQueues ?? can.durable);
-      const work = isStored ? queueWork({ service: definition.name, topic, queue }, components) : undefined;
-      return async () => {
-        const subscribing = work !== undefined && readiness.hasChecks
-          ? storedQueues.add({ work, labels: stats.labels }, subscribe)
-          : subscribe();
-        const made = await until(signal, subscribing, lateDrain);
-        closeLater(made);
-        return { made, stats, work };
-      };
-    });
-    const results = await Promise.allSettled(joins.map((join) => join()));
-    for (const result of results) if (result.status === "fulfilled") this.#watch(result.value);
+        const handleAll = combineHandlers(handlers, run);
+        const { can } = brokerOf(broker, topic);
+        const handle = can.postpone ? handleAll : withoutPostponing(handleAll, log);
+        const subscribe = (): Promise<Subscription> =>
+          broker.subscribe(
+            topic,
+            (delivery) => {
+              if (queue !== undefined) noteKey(queue, delivery);
+              // Run the handler in the service's own async context, because the broker may deliver inside the context of
+              // another event or of the publisher.
+              return this.#trackHandler(run(handle, delivery));
+            },
+            deliveryOptionsOf(sharedOptions, options.eventRetry),
+          );
+        const isStored = queue !== undefined && (can.keepsQueues ?? can.durable);
+        const sharedWork = isStored
+          ? queueWork({ service: definition.name, topic, queue }, components)
+          : undefined;
+        return async () => {
+          const pendingSubscription = sharedWork !== undefined && readiness.hasChecks
+            ? storedQueues.add({ work: sharedWork, labels: stats.labels }, subscribe)
+            : subscribe();
+          const brokerSubscription = await until(signal, pendingSubscription, lateDrain);
+          closeLater(brokerSubscription);
+          return { made: brokerSubscription, stats, work: sharedWork };
+        };
+      },
+    );
+    const results = await Promise.allSettled(queueJoiners.map((join) => join()));
+    for (const result of results) if (result.status === "fulfilled") this.#watchSubscription(result.value);
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
-  #watch(entry: OpenSubscription): void {
+  #watchSubscription(entry: OpenSubscription): void {
     const { made } = entry;
     this.#openSubscriptions.push(entry);
     this.#logWarnings(entry);
@@ -243,11 +248,11 @@ export class Subscriptions {
     { name: service }: ServiceDefinition,
     { topic, queue = "" }: SubscriptionDefinition,
   ): SubscriptionStats {
-    const existing = this.#stats.find(({ labels }) =>
+    const existingStats = this.#stats.find(({ labels }) =>
       labels.service === service && labels.topic === topic && labels.queue === queue
     );
-    if (existing === undefined) this.#stats.push(new SubscriptionStats({ service, topic, queue }));
-    return existing ?? this.#stats.at(-1)!;
+    if (existingStats === undefined) this.#stats.push(new SubscriptionStats({ service, topic, queue }));
+    return existingStats ?? this.#stats.at(-1)!;
   }
 
   #schedulePoll(): Timer {
@@ -283,8 +288,8 @@ export class Subscriptions {
 
   /** Tracks an event handler while it is running. */
   #trackHandler(handling: Promise<DeliveryResult>): Promise<DeliveryResult> {
-    const untrack = (): void => void this.#handling.delete(handling);
-    this.#handling.add(handling);
+    const untrack = (): void => void this.#runningHandlers.delete(handling);
+    this.#runningHandlers.add(handling);
     this.#options.how.system.clock.track?.(handling);
     this.#options.readiness.noteWork();
     handling.then(untrack, untrack);

@@ -61,15 +61,18 @@ export function renewTls(options: RenewalOptions): AsyncDisposable {
   const fields = ["cert", "key", "ca", "clientCa"] as const;
   let isDisposed = false;
   const reload = async () => {
-    const next = await read();
-    if (isDisposed || fields.every((field) => next[field] === undefined || next[field] === tls[field])) {
+    const renewedTls = await read();
+    if (
+      isDisposed ||
+      fields.every((field) => renewedTls[field] === undefined || renewedTls[field] === tls[field])
+    ) {
       return;
     }
-    const merged = { ...tls, ...next };
-    for (const warning of checkTls(system, { tls: merged, origins })) log.warn(warning);
-    const listenerTls = listenTls(merged, { origins });
+    const mergedTls = { ...tls, ...renewedTls };
+    for (const warning of checkTls(system, { tls: mergedTls, origins })) log.warn(warning);
+    const listenerTls = listenTls(mergedTls, { origins });
     if (listenerTls !== undefined) { for (const host of hosts()) host.renew?.(listenerTls); }
-    Object.assign(tls, next);
+    Object.assign(tls, renewedTls);
     log.info("the certificates are renewed");
   };
   const scheduleReload = () =>

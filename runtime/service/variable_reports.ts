@@ -27,13 +27,13 @@ export function listUnreadLater(
   variables: TrackedVariables,
   { log, clock }: { readonly log: Logger; readonly clock: Clock },
 ): Disposable {
-  const list = (): void => {
+  const logUnreadVariables = (): void => {
     timer.cancel();
-    const unread = variables.takeUnread();
-    if (unread.length > 0) {
-      log.info("this process has not read these variables so far", { variables: unread });
+    const unreadVariables = variables.takeUnread();
+    if (unreadVariables.length > 0) {
+      log.info("this process has not read these variables so far", { variables: unreadVariables });
     }
   };
-  const timer = clock.after(UNREAD_REPORT_DELAY, list);
-  return { [Symbol.dispose]: list };
+  const timer = clock.after(UNREAD_REPORT_DELAY, logUnreadVariables);
+  return { [Symbol.dispose]: logUnreadVariables };
 }

@@ -42,10 +42,10 @@ export function checkWaiting({ waitFor, waitTimeout }: MeshOptions): void {
     );
   }
   for (const name of waitFor ?? []) checkServiceName(name);
-  const time = waitTimeout ?? WAIT_TIMEOUT;
-  if (time !== Infinity && !(time >= 0 && time <= MAX_DURATION)) {
+  const timeout = waitTimeout ?? WAIT_TIMEOUT;
+  if (timeout !== Infinity && !(timeout >= 0 && timeout <= MAX_DURATION)) {
     throw new RangeError(
-      `waitTimeout must be from 0 to ${MAX_DURATION} ms, or Infinity: current value is ${textOf(time)}`,
+      `waitTimeout must be from 0 to ${MAX_DURATION} ms, or Infinity: current value is ${textOf(timeout)}`,
     );
   }
 }
@@ -63,8 +63,8 @@ export function checkNotWaitingForSelf(
 ): void {
   const ownService = waitFor.find((name) => services.includes(name));
   if (ownService === undefined) return;
-  const setting = origins.nameOf("waitFor");
-  throw origins.wrong(["waitFor"], `${setting} names "${ownService}", which this process serves itself`);
+  const settingName = origins.nameOf("waitFor");
+  throw origins.wrong(["waitFor"], `${settingName} names "${ownService}", which this process serves itself`);
 }
 
 /**
@@ -89,7 +89,7 @@ export async function waitForServices(
   if (waitFor.length === 0) return;
   const { mesh, clock, log, signal } = dependencies;
   const names = [...new Set(waitFor)];
-  const missing = new Map<string, MuonError | undefined>(
+  const errorsByMissingService = new Map<string, MuonError | undefined>(
     names.map((name): [string, undefined] => [name, undefined]),
   );
   const deadline = clock.now() + waitTimeout;
@@ -106,14 +106,14 @@ export async function waitForServices(
       if (error === undefined) break;
       // Keep the previous error instead of a timeout: the last call may have had very little time, so its timeout is
       // less informative.
-      if (missing.get(service) === undefined || error.status !== "deadline_exceeded") {
-        missing.set(service, error);
+      if (errorsByMissingService.get(service) === undefined || error.status !== "deadline_exceeded") {
+        errorsByMissingService.set(service, error);
       }
-      const remaining = deadline - clock.now();
-      if (remaining <= 0) return;
-      await sleep(clock, Math.min(pause, remaining), { signal });
+      const remainingTime = deadline - clock.now();
+      if (remainingTime <= 0) return;
+      await sleep(clock, Math.min(pause, remainingTime), { signal });
     }
-    missing.delete(service);
+    errorsByMissingService.delete(service);
   };
   const phases = new Phases({ clock, log });
   await phases.do(
@@ -121,7 +121,9 @@ export async function waitForServices(
     () => Promise.all(names.map(waitForService)),
     `services: ${names.join(", ")}`,
   );
-  if (missing.size > 0) throw missingServicesError(missing, { mesh, waitTimeout });
+  if (errorsByMissingService.size > 0) {
+    throw missingServicesError(errorsByMissingService, { mesh, waitTimeout });
+  }
 }
 
 /** Awaits a health call, and returns why the service cannot be called yet, or `undefined` if it can. */

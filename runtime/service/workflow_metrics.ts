@@ -44,7 +44,7 @@ export async function workflowMetrics(
 }
 
 function formatMetrics(rows: readonly WorkflowSample[]): string {
-  const counted = rows.flatMap(({ labels, backlog }) =>
+  const labeledBacklogs = rows.flatMap(({ labels, backlog }) =>
     backlog === undefined ? [] : [{ labels, ...backlog }]
   );
   return [
@@ -56,14 +56,14 @@ function formatMetrics(rows: readonly WorkflowSample[]): string {
     ),
     gauge(
       { name: "muon_workflow_blocked_runs", help: "Blocked runs in the store, up to 1000." },
-      counted.map(({ labels, blocked }) => ({ labels, value: blocked })),
+      labeledBacklogs.map(({ labels, blocked }) => ({ labels, value: blocked })),
     ),
     gauge(
       {
         name: "muon_workflow_oldest_due_run_age_seconds",
         help: "For how long the oldest due run has waited for a node.",
       },
-      counted.map(({ labels, overdue }) => ({ labels, value: overdue / 1_000 })),
+      labeledBacklogs.map(({ labels, overdue }) => ({ labels, value: overdue / 1_000 })),
     ),
     gauge(
       { name: "muon_workflow_store_readable", help: "1 if the runs in the store could be counted." },

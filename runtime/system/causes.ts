@@ -29,9 +29,9 @@ export function withCauses(text: string, error: unknown): string {
     // Ignore a getter of the error that throws. The causes that were collected before are still useful.
   }
   if (messages.length === 1) return text;
-  const shown = messages.length > 3 ? [...messages.slice(0, 2), messages.at(-1)!] : messages;
+  const shownMessages = messages.length > 3 ? [...messages.slice(0, 2), messages.at(-1)!] : messages;
   // Redact before shortening, because a truncated secret may no longer be recognized.
-  return shown.map((message) => truncate(redactError(message))).join("; caused by: ");
+  return shownMessages.map((message) => truncate(redactError(message))).join("; caused by: ");
 }
 
 /**

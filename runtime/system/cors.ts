@@ -82,11 +82,11 @@ const HEADER_NAMES = /^[\w!#$%&'*+.^`|~, \t-]{1,4096}$/;
  */
 export function parseOrigin(text: string, from = "cors"): string {
   if (text === WILDCARD) return WILDCARD;
-  const normalized = String(text).trim().replace(/\/$/, "").toLowerCase();
+  const normalizedOrigin = String(text).trim().replace(/\/$/, "").toLowerCase();
   // Browser extensions and apps have their own schemes, such as `capacitor://localhost`.
-  if (/^[a-z][a-z\d+.-]*:\/\/[^/?#@*\s,]+$/.test(normalized)) {
-    if (!/^https?:/.test(normalized)) return normalized;
-    if (URL.canParse(normalized)) return new URL(normalized).origin;
+  if (/^[a-z][a-z\d+.-]*:\/\/[^/?#@*\s,]+$/.test(normalizedOrigin)) {
+    if (!/^https?:/.test(normalizedOrigin)) return normalizedOrigin;
+    if (URL.canParse(normalizedOrigin)) return new URL(normalizedOrigin).origin;
   }
   throw new TypeError(
     `${from} must be origins, as https://app.example, or *: current value is ${JSON.stringify(text)}`,
@@ -105,11 +105,11 @@ export function parseOrigin(text: string, from = "cors"): string {
  */
 export class Cors {
   readonly #allowedOrigins: ReadonlySet<string>;
-  readonly #advertised: () => string | undefined;
+  readonly #getAdvertisedAddress: () => string | undefined;
   readonly #hosts: readonly string[];
   readonly #routesByHost: boolean;
   readonly #servesAnyHost: boolean;
-  readonly #setting: string;
+  readonly #settingName: string;
   readonly #methods: string;
   /**
    * The last `Host` value that was found to name this server. Most requests have the same value, so the cache saves
@@ -132,10 +132,10 @@ export class Cors {
     this.#servesAnyHost = servesAnyHost;
     this.#routesByHost = routesByHost;
     this.#hosts = hosts.filter((name) => name !== WILDCARD).map((name) => name.toLowerCase());
-    this.#setting = setting;
+    this.#settingName = setting;
     this.#methods = methods;
     this.#allowedOrigins = new Set(origins.map((origin) => parseOrigin(origin)));
-    this.#advertised = advertised;
+    this.#getAdvertisedAddress = advertised;
   }
 
   /**
@@ -143,14 +143,14 @@ export class Cors {
    * and WebSockets.
    */
   pageOf(method: string, headers: PageHeaders, origin: string | null = headers.get("origin")): Page {
-    const site = headers.get("sec-fetch-site");
+    const fetchSiteHeader = headers.get("sec-fetch-site");
     // Browsers send no `Origin` for images, links and most requests that only read.
     const referrer = origin === null ? headers.get("referer") : null;
-    if (origin === null && site === null && referrer === null) return "unknown";
+    if (origin === null && fetchSiteHeader === null && referrer === null) return "unknown";
     const url = (origin ?? referrer) === null ? null : URL.parse(origin ?? referrer!);
-    const isSameOrigin = site === "same-origin" || site === "none" && origin === null;
+    const isSameOrigin = fetchSiteHeader === "same-origin" || fetchSiteHeader === "none" && origin === null;
     if (this.#isOwnPage(url, { host: headers.get("host"), isSameOrigin })) return "own";
-    const isFromOtherSite = site !== null && !isSameOrigin;
+    const isFromOtherSite = fetchSiteHeader !== null && !isSameOrigin;
     if (!isFromOtherSite && this.#servesAnyHost && isPageOfHost(url, { headers, isSameOrigin })) return "own";
     if (origin === null && isFromOtherSite && method !== "GET" && method !== "HEAD") return "embedding";
     if (this.#isConfiguredOrigin(origin ?? `${url?.protocol}//${url?.host}`)) return "allowed";
@@ -190,16 +190,16 @@ export class Cors {
 
   /** Returns the error for a page that may not call. */
   refusal(headers: PageHeaders, id: string): MuonError {
-    const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "unknown";
+    const pageOrigin = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "unknown";
     const hint = headers.get("sec-fetch-site") === "same-origin"
       ? ". If it is your own page, name its host, and let your proxy pass on the header Host"
       : headers.get("sec-fetch-dest") === "image"
       ? ". To let any site show this image, give the method the option crossSite"
       : "";
-    const quotedPage = JSON.stringify(page.slice(0, 200));
+    const quotedPage = JSON.stringify(pageOrigin.slice(0, 200));
     return new MuonError(
       "permission_denied",
-      `pages of ${quotedPage} may not call this service: name the origin with ${this.#setting}${hint}`,
+      `pages of ${quotedPage} may not call this service: name the origin with ${this.#settingName}${hint}`,
       { id, notProcessed: true },
     );
   }
@@ -260,7 +260,7 @@ export class Cors {
   #isTrustedHostname(hostname: string): boolean {
     if (this.#routesByHost) return true;
     if (hostname === "localhost" || hostname.startsWith("[") || /^[\d.]+$/.test(hostname)) return true;
-    const name = this.#advertised()?.replace(/:\d+$/, "").toLowerCase();
+    const name = this.#getAdvertisedAddress()?.replace(/:\d+$/, "").toLowerCase();
     return name === hostname ||
       this.#hosts.some((ownHost) =>
         ownHost.startsWith("*.") ? hostname.endsWith(ownHost.slice(1)) : ownHost === hostname

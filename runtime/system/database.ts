@@ -102,11 +102,11 @@ export function createTables(
  * EXISTS` statement for each expected table.
  */
 export function missingTables(database: SqlRunner, create: string): string[] {
-  const existing = database.prepare("SELECT name FROM sqlite_master WHERE type='table'").all().map((
+  const existingTables = database.prepare("SELECT name FROM sqlite_master WHERE type='table'").all().map((
     { name },
   ) => name);
-  const wanted = Array.from(create.matchAll(/CREATE TABLE IF NOT EXISTS (\w+)/g), (match) => match[1]!);
-  return wanted.filter((name) => !existing.includes(name));
+  const wantedTables = Array.from(create.matchAll(/CREATE TABLE IF NOT EXISTS (\w+)/g), (match) => match[1]!);
+  return wantedTables.filter((name) => !existingTables.includes(name));
 }
 
 /**
@@ -120,11 +120,11 @@ export function writeAtomically(database: SqlRunner, write: () => void): void {
   if (!SAVEPOINTS.has(database)) {
     SAVEPOINTS.set(database, [database.prepare("SAVEPOINT muon"), database.prepare("RELEASE muon")]);
   }
-  const [begin, release] = SAVEPOINTS.get(database)!;
-  begin.run();
+  const [beginStatement, releaseStatement] = SAVEPOINTS.get(database)!;
+  beginStatement.run();
   try {
     write();
-    release.run();
+    releaseStatement.run();
   } catch (error) {
     try {
       database.exec("ROLLBACK TO muon; RELEASE muon");

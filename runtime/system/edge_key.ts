@@ -45,7 +45,7 @@ export class EdgeKey {
   /** Returns a signature that does not expire. */
   async sign(text: string): Promise<string> {
     const key = await keyOf(this.#secrets[0]!);
-    return toBase64Url(new Uint8Array(await subtle().sign(HMAC, key, bytesOf(text))));
+    return toBase64Url(new Uint8Array(await subtleCrypto().sign(HMAC, key, bytesOf(text))));
   }
 
   /** Whether a signature is valid for a text under any of the secrets. */
@@ -53,39 +53,39 @@ export class EdgeKey {
     if (!/^[\w-]{43}$/.test(signature)) return false;
     const signatureBytes = fromBase64Url(signature) as Uint8Array<ArrayBuffer>;
     for (const secret of this.#secrets) {
-      if (await subtle().verify(HMAC, await keyOf(secret), signatureBytes, bytesOf(text))) return true;
+      if (await subtleCrypto().verify(HMAC, await keyOf(secret), signatureBytes, bytesOf(text))) return true;
     }
     return false;
   }
 
   /** Returns the proof for a request to `host:port`. */
   async proofFor(address: string): Promise<string> {
-    const time = Math.floor(this.#clock.wall());
-    return `${time}.${await this.sign(signedTextOf(address, time))}`;
+    const signedAt = Math.floor(this.#clock.wall());
+    return `${signedAt}.${await this.sign(signedTextOf(address, signedAt))}`;
   }
 
   /** Returns why a proof is invalid for a request to `host:port`, or `undefined` if it is valid. */
   async problemOf(proof: string, address: string): Promise<string | undefined> {
-    const [, time, signature] = /^(\d{1,15})\.(.*)$/.exec(proof) ?? [];
-    if (signature === undefined || !await this.verify(signedTextOf(address, Number(time)), signature)) {
+    const [, signedAt, signature] = /^(\d{1,15})\.(.*)$/.exec(proof) ?? [];
+    if (signature === undefined || !await this.verify(signedTextOf(address, Number(signedAt)), signature)) {
       return `its proof is of another MUON_EDGE_SECRET, or for another address than ${address}`;
     }
-    const isExpired = Math.abs(this.#clock.wall() - Number(time)) > MAX_PROOF_AGE;
+    const isExpired = Math.abs(this.#clock.wall() - Number(signedAt)) > MAX_PROOF_AGE;
     return isExpired ? "its proof has expired: check the clocks" : undefined;
   }
 }
 
-function subtle(): SubtleCrypto {
+function subtleCrypto(): SubtleCrypto {
   // deno-lint-ignore muon/globals -- An HMAC has no chance in it.
   return crypto.subtle;
 }
 
-function signedTextOf(address: string, time: number): string {
-  return `request ${address.toLowerCase()} ${time}`;
+function signedTextOf(address: string, signedAt: number): string {
+  return `request ${address.toLowerCase()} ${signedAt}`;
 }
 
 function keyOf(secret: string): Promise<CryptoKey> {
-  return subtle().importKey("raw", bytesOf(secret), HMAC, false, ["sign", "verify"]);
+  return subtleCrypto().importKey("raw", bytesOf(secret), HMAC, false, ["sign", "verify"]);
 }
 
 function bytesOf(text: string): Uint8Array<ArrayBuffer> {

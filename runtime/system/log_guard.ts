@@ -56,7 +56,7 @@ export function guardLogger(
    * @param fields `extra`: fields that the user's `with` method failed to add, so that this wrapper adds them to each
    *   line. `all`: all fields that were passed to `with`.
    */
-  const wrap = (target: Logger, { extra, all }: { extra?: LogFields; all?: LogFields }): OwnLogger => {
+  const wrapLogger = (target: Logger, { extra, all }: { extra?: LogFields; all?: LogFields }): OwnLogger => {
     const methodFor = (name: LogLevel) => {
       if (LOG_LEVELS.indexOf(name) < minLevelIndex) return () => {};
       return (...args: LogArguments) => {
@@ -82,15 +82,15 @@ export function guardLogger(
       warn: methodFor("warn"),
       error: methodFor("error"),
       with(fields) {
-        const inner = tryOrReport(() => target.with(fields));
+        const childLogger = tryOrReport(() => target.with(fields));
         const allFields = mergeFields(all, fields);
-        return typeof inner?.error === "function"
-          ? wrap(inner, { extra, all: allFields })
-          : wrap(target, { extra: mergeFields(extra, fields), all: allFields });
+        return typeof childLogger?.error === "function"
+          ? wrapLogger(childLogger, { extra, all: allFields })
+          : wrapLogger(target, { extra: mergeFields(extra, fields), all: allFields });
       },
       enabled: (name) => tryOrReport(() => target.enabled?.(name)) !== false,
       least: minLevelIndex,
     });
   };
-  return wrap(log, {});
+  return wrapLogger(log, {});
 }

@@ -21,7 +21,7 @@ const PROOF_CACHE_TTL = 5_000;
 export function createOwnerProver(
   { system, log }: { readonly system: System; readonly log: Logger },
 ): (service: string, address: string) => Promise<string | undefined> {
-  const proofs = new Map<string, Promise<string | undefined>>();
+  const proofsBySubject = new Map<string, Promise<string | undefined>>();
   let cacheClearedAt = 0;
   const prove = async (subject: string) => {
     return await new UserKey(system, "owner").proofFor(subject).catch((error): undefined => {
@@ -34,9 +34,9 @@ export function createOwnerProver(
     const subject = subjectOf(service, address);
     if (Math.abs(system.clock.wall() - cacheClearedAt) > PROOF_CACHE_TTL) {
       cacheClearedAt = system.clock.wall();
-      proofs.clear();
+      proofsBySubject.clear();
     }
-    if (!proofs.has(subject)) proofs.set(subject, prove(subject));
-    return proofs.get(subject)!;
+    if (!proofsBySubject.has(subject)) proofsBySubject.set(subject, prove(subject));
+    return proofsBySubject.get(subject)!;
   };
 }

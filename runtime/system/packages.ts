@@ -60,8 +60,8 @@ const providedModules = new Map<string, object>();
  * @throws {TypeError} If muon does not use a package of that name, or a value is not a module.
  */
 export function providePackages(packages: Packages = {}): void {
-  const unknown = unknownName(packages, { names: PACKAGE_NAMES, of: 'the option "packages"' });
-  if (unknown !== undefined) throw new TypeError(`Unknown package ${unknown}`);
+  const unknownNameProblem = unknownName(packages, { names: PACKAGE_NAMES, of: 'the option "packages"' });
+  if (unknownNameProblem !== undefined) throw new TypeError(`Unknown package ${unknownNameProblem}`);
   for (const [name, module] of Object.entries<unknown>(packages)) {
     if (module === undefined) continue;
     if (Object(module) !== module) {

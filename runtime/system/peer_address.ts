@@ -22,8 +22,8 @@ const ADDRESS_WITH_PORT = /^(?:\[(.+)\]|([^:]+)):\d+$/;
  * ```
  */
 export function ipOf({ address }: Pick<Peer, "address">): string {
-  const [, inBrackets, plain] = ADDRESS_WITH_PORT.exec(address) ?? [];
-  return inBrackets ?? plain ?? address;
+  const [, inBrackets, withoutBrackets] = ADDRESS_WITH_PORT.exec(address) ?? [];
+  return inBrackets ?? withoutBrackets ?? address;
 }
 
 /**

@@ -43,13 +43,14 @@ const QUERY_SECRET = /([?&;]([\w.~%[\]-]+)=)[^\s&;#"'<>]+/g;
 const FIRST_FORM_FIELD = /(?<![^\s"'<>(:])(([\w.~%[\]-]+)=)[^\s&;#"'<>]+(?=(&[\w.~%[\]-]+=|&$)|)/g;
 const JSON_SECRET = /("([\w.~-]+)"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 const JSON_PAIR = /((?:\[|\],)\["([\w.~-]+)",)"(?:[^"\\]|\\.)*"(?=\])/g;
-const COOKIES = /(\bcookie: *)[\w.-]+=[^\r\n]*/gi;
+const COOKIE_HEADER_PATTERN = /(\bcookie: *)[\w.-]+=[^\r\n]*/gi;
 /**
  * Matches a header with its value. The name must contain a hyphen, because nothing else distinguishes a header from a
  * sentence such as "invalid token: expired".
  */
-const HEADER = /(?<![\w-])((x-[\w-]+|api-(?:key|token|secret)): *["']?)[\w.~+/=-]+(?::[\w.~+/=-]+)*/gi;
-const CREDENTIALS = /\b(Bearer|Basic)\s+[\w.~+/=-]{8,}/gi;
+const SECRET_HEADER_PATTERN =
+  /(?<![\w-])((x-[\w-]+|api-(?:key|token|secret)): *["']?)[\w.~+/=-]+(?::[\w.~+/=-]+)*/gi;
+const CREDENTIALS_PATTERN = /\b(Bearer|Basic)\s+[\w.~+/=-]{8,}/gi;
 // Short credentials can look like normal text. They are recognized by `authorization` before them, by the capital
 // letter of the scheme, or by characters that normal words do not have. TOKEN and KEY are placeholders in advice.
 const SHORT_CREDENTIALS =
@@ -99,8 +100,11 @@ export { REDACTED };
  * ```
  */
 export function redact(text: string): string {
-  const rest = hideStatementParameters(text);
-  return withoutSecrets(rest, () => replaceFields(replaceSecrets(rest, () => false)));
+  const textWithoutParameters = hideStatementParameters(text);
+  return withoutSecrets(
+    textWithoutParameters,
+    () => replaceFields(replaceSecrets(textWithoutParameters, () => false)),
+  );
 }
 
 /**
@@ -166,7 +170,7 @@ function replaceSecrets(text: string, isProse: IsProse): string {
     .replaceAll(QUERY_SECRET, redactUnquotedValue)
     .replaceAll(JSON_SECRET, redactQuotedValue)
     .replaceAll(
-      CREDENTIALS,
+      CREDENTIALS_PATTERN,
       (match, scheme, at, fullText) => isProse(fullText, at) ? match : `${scheme} ${REDACTED}`,
     )
     .replaceAll(OTHER_SCHEME, `$1${REDACTED}`)
@@ -192,8 +196,8 @@ function replaceFields(text: string): string {
       (match, before, name, next) => next ? redactUnquotedValue(match, before, name) : match,
     )
     .replaceAll(JSON_PAIR, redactQuotedValue)
-    .replaceAll(COOKIES, `$1${REDACTED}`)
-    .replaceAll(HEADER, redactUnquotedValue);
+    .replaceAll(COOKIE_HEADER_PATTERN, `$1${REDACTED}`)
+    .replaceAll(SECRET_HEADER_PATTERN, redactUnquotedValue);
 }
 
 /** Removes the login and other secrets from a text that is meant as an address, but may be malformed. */

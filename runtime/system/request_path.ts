@@ -40,10 +40,10 @@ export function withoutQuery(path: string): string {
 /** Returns the part of a URL after the host. A proxy may leave out the path, as in `http://host?query`. */
 function pathAfterHost(url: string): string {
   const hostStart = url.indexOf("://") + 3;
-  const slash = url.indexOf("/", hostStart);
+  const slashIndex = url.indexOf("/", hostStart);
   const query = url.indexOf("?", hostStart);
-  if (query >= 0 && (slash < 0 || query < slash)) return `/${url.slice(query)}`;
-  return slash < 0 ? "/" : url.slice(slash);
+  if (query >= 0 && (slashIndex < 0 || query < slashIndex)) return `/${url.slice(query)}`;
+  return slashIndex < 0 ? "/" : url.slice(slashIndex);
 }
 
 /**

@@ -8,9 +8,9 @@ import type { BareAnswer } from "./host.ts";
 
 /** Returns the headers of a response as name-value pairs, with a separate `set-cookie` header for each cookie. */
 export function headerList({ headers, cookies = [] }: BareAnswer): [string, string][] {
-  const list = Object.entries(headers);
-  for (const cookie of cookies) list.push(["set-cookie", cookie]);
-  return list;
+  const headerEntries = Object.entries(headers);
+  for (const cookie of cookies) headerEntries.push(["set-cookie", cookie]);
+  return headerEntries;
 }
 
 /** Converts a bare response to a web `Response`. */

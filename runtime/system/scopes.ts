@@ -58,9 +58,10 @@ export function createScopeRunner(
     if ("error" in outcome) throw outcome.error;
     return outcome.value;
   };
-  const here: RunInContext = (work, ...args) => run(() => work(...args));
-  const inCapturedContext: RunInContext = (work, ...args) => runInCapturedContext(() => here(work, ...args));
-  return Object.assign(inCapturedContext, { here });
+  const runHere: RunInContext = (work, ...args) => run(() => work(...args));
+  const inCapturedContext: RunInContext = (work, ...args) =>
+    runInCapturedContext(() => runHere(work, ...args));
+  return Object.assign(inCapturedContext, { here: runHere });
 }
 
 /** Returns a function that runs `work` in a new scope each time. If `inScope` is `undefined`, returns `work` itself. */

@@ -110,10 +110,10 @@ export class BodyReader {
    * is needed because a `Response` does not reveal whether its body is already complete.
    */
   async whole(): Promise<Uint8Array | undefined> {
-    const first = await this.#readSoon();
-    if (first === undefined) return undefined;
-    if (first.done) return EMPTY;
-    const bytes = this.#bytesOf(first.value);
+    const firstRead = await this.#readSoon();
+    if (firstRead === undefined) return undefined;
+    if (firstRead.done) return EMPTY;
+    const bytes = this.#bytesOf(firstRead.value);
     return (await this.#readSoon())?.done ? bytes : undefined;
   }
 
@@ -129,7 +129,7 @@ export class BodyReader {
    * @throws {TypeError} If a chunk is neither bytes nor text, or the stream does not have the expected length.
    */
   async read(clock: Clock): Promise<Uint8Array | undefined> {
-    const chunk = await (this.#readAfterLastByte ?? this.#next());
+    const chunk = await (this.#readAfterLastByte ?? this.#readNextChunk());
     const length = this.#expectedLength;
     if (length === undefined) return chunk;
     if (chunk !== undefined && this.#bytesRead === length) await this.#waitForEnd(clock);
@@ -152,13 +152,13 @@ export class BodyReader {
    */
   async #waitForEnd(clock: Clock): Promise<void> {
     let isSettled = false;
-    this.#readAfterLastByte = this.#next().finally(() => isSettled = true);
+    this.#readAfterLastByte = this.#readNextChunk().finally(() => isSettled = true);
     for (let step = 0; step < END_WAIT.steps && !isSettled; step++) {
       await waitAtMost(clock, END_WAIT.ms, this.#readAfterLastByte);
     }
   }
 
-  async #next(): Promise<Uint8Array | undefined> {
+  async #readNextChunk(): Promise<Uint8Array | undefined> {
     for (;;) {
       const { done, value } = await (this.#startedReads.shift() ?? this.#reader.read());
       if (done) return undefined;
@@ -170,10 +170,10 @@ export class BodyReader {
 
   /** Starts a read, and returns its result if the result arrives within a few microtasks. */
   async #readSoon(): Promise<Awaited<PendingRead> | undefined> {
-    const read = this.#reader.read();
-    this.#startedReads.push(read);
+    const pendingRead = this.#reader.read();
+    this.#startedReads.push(pendingRead);
     let result: Awaited<PendingRead> | undefined;
-    read.then((readResult) => result = readResult, () => {});
+    pendingRead.then((readResult) => result = readResult, () => {});
     for (let i = 0; i < 8 && result === undefined; i++) await undefined;
     return result;
   }

@@ -43,7 +43,7 @@ export class TokenSource {
     const now = this.#context.system.clock.now();
     const { current } = this.#holder;
     if (now >= this.#nextRequestAt && (current === undefined || now >= current.renewAt)) {
-      this.#latestRenewal = this.#renew(now);
+      this.#latestRenewal = this.#renewToken(now);
       this.#latestRenewal.catch((error) =>
         this.#context.log.warn("cannot get a token for this process", { error })
       );
@@ -62,7 +62,7 @@ export class TokenSource {
     this.#holder.current &&= { ...this.#holder.current, renewAt: -Infinity };
   }
 
-  async #renew(now: number): Promise<string> {
+  async #renewToken(now: number): Promise<string> {
     this.#nextRequestAt = Infinity;
     try {
       const { token, ttl } = await this.#request();

@@ -56,12 +56,12 @@ export class UserKey {
    * @throws {MuonError} `failed_precondition`, if the key file cannot be used.
    */
   async proofFor(node: string): Promise<string> {
-    const time = String(Math.round(this.#system.clock.wall()));
-    const key = await this.#read() ?? await this.#create();
-    const message = messageOfProof(this.#purpose, node, time);
-    const signing = importHmacKey(key).then((key) => subtle().sign("HMAC", key, message));
-    const mac = await outsideOfTime(this.#system.clock, signing);
-    return `${time}.${toBase64(new Uint8Array(mac))}`;
+    const signedAt = String(Math.round(this.#system.clock.wall()));
+    const key = await this.#readKey() ?? await this.#createKey();
+    const message = messageOfProof(this.#purpose, node, signedAt);
+    const pendingSignature = importHmacKey(key).then((key) => subtleCrypto().sign("HMAC", key, message));
+    const mac = await outsideOfTime(this.#system.clock, pendingSignature);
+    return `${signedAt}.${toBase64(new Uint8Array(mac))}`;
   }
 
   /**
@@ -70,15 +70,17 @@ export class UserKey {
    * @returns Why the proof is invalid; `undefined` if it is valid.
    */
   async problemOf(proof: string, node: string): Promise<string | undefined> {
-    const [, time, mac] = PROOF_FORMAT.exec(proof) ?? [];
-    if (time === undefined || mac === undefined) return "the proof is malformed";
-    const key = await this.#read();
+    const [, signedAt, mac] = PROOF_FORMAT.exec(proof) ?? [];
+    if (signedAt === undefined || mac === undefined) return "the proof is malformed";
+    const key = await this.#readKey();
     if (key === undefined) return "the user who runs this node has no key file";
-    const message = messageOfProof(this.#purpose, node, time);
-    const verifying = importHmacKey(key).then((key) => subtle().verify("HMAC", key, bytesOf(mac), message));
-    const isValid = await outsideOfTime(this.#system.clock, verifying);
+    const message = messageOfProof(this.#purpose, node, signedAt);
+    const pendingVerification = importHmacKey(key).then((key) =>
+      subtleCrypto().verify("HMAC", key, bytesOf(mac), message)
+    );
+    const isValid = await outsideOfTime(this.#system.clock, pendingVerification);
     if (!isValid) return "the proof was made with another key, or for another node";
-    const clockDifference = Math.abs(this.#system.clock.wall() - Number(time));
+    const clockDifference = Math.abs(this.#system.clock.wall() - Number(signedAt));
     return clockDifference <= PROOF_TTL
       ? undefined
       : `the clocks of both machines differ by ${Math.round(clockDifference / 1_000)} s`;
@@ -94,16 +96,16 @@ export class UserKey {
    * Reads the key; returns `undefined` if there is no key file. The result is not cached, because another process may
    * create the file.
    */
-  async #read(): Promise<Uint8Array<ArrayBuffer> | undefined> {
+  async #readKey(): Promise<Uint8Array<ArrayBuffer> | undefined> {
     const path = this.#path;
     const { files, uid } = this.#system.platform;
     try {
-      const info = await files!.stat(path);
-      if (info === undefined) return undefined;
-      if (uid !== undefined && info.owner !== undefined && info.owner !== uid) {
-        const isLinkOfRoot = info.kind === "other" && info.owner === ROOT_UID;
-        checkMounted(path, isLinkOfRoot ? await (files as FollowsLinks).statTarget?.(path) : info);
-      } else if (info.kind === "file" && info.mode !== undefined && (info.mode & 0o077) !== 0) {
+      const fileInfo = await files!.stat(path);
+      if (fileInfo === undefined) return undefined;
+      if (uid !== undefined && fileInfo.owner !== undefined && fileInfo.owner !== uid) {
+        const isLinkOfRoot = fileInfo.kind === "other" && fileInfo.owner === ROOT_UID;
+        checkMounted(path, isLinkOfRoot ? await (files as FollowsLinks).statTarget?.(path) : fileInfo);
+      } else if (fileInfo.kind === "file" && fileInfo.mode !== undefined && (fileInfo.mode & 0o077) !== 0) {
         // Only a regular file's mode is checked, because a symbolic link has no mode of its own.
         throw unusableKeyError(`other users may read ${path}`, "remove it, and a new one is created");
       }
@@ -119,7 +121,7 @@ export class UserKey {
     }
   }
 
-  async #create(): Promise<Uint8Array<ArrayBuffer>> {
+  async #createKey(): Promise<Uint8Array<ArrayBuffer>> {
     const path = this.#path;
     const { entropy, platform: { files } } = this.#system;
     try {
@@ -134,7 +136,7 @@ export class UserKey {
       );
     }
     // Read the key back, because another process may have written a different key first.
-    return (await this.#read())!;
+    return (await this.#readKey())!;
   }
 }
 
@@ -158,21 +160,21 @@ function checkMounted(path: string, file: FileInfo | undefined): void {
  * Returns `crypto.subtle`. This is a function instead of a constant, because Node loads the implementation when the
  * property is first read.
  */
-function subtle(): SubtleCrypto {
+function subtleCrypto(): SubtleCrypto {
   // deno-lint-ignore muon/globals -- hashes only, no random numbers
   return crypto.subtle;
 }
 
 function importHmacKey(key: Uint8Array<ArrayBuffer>): Promise<CryptoKey> {
-  return subtle().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign", "verify"]);
+  return subtleCrypto().importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign", "verify"]);
 }
 
 function bytesOf(encoded: string): Uint8Array<ArrayBuffer> {
   return new Uint8Array(fromBase64(encoded));
 }
 
-function messageOfProof(purpose: string, node: string, time: string): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(utf8(`${purpose} ${time} ${node}`));
+function messageOfProof(purpose: string, node: string, signedAt: string): Uint8Array<ArrayBuffer> {
+  return new Uint8Array(utf8(`${purpose} ${signedAt} ${node}`));
 }
 
 function unusableKeyError(reason: string, advice: string, cause?: unknown): MuonError {

@@ -36,11 +36,11 @@ export async function respondWithProtocol(
   request: HostRequest,
   peer: Peer,
 ): Promise<SettledAnswer> {
-  const answer = protocol.answer === undefined
+  const response = protocol.answer === undefined
     ? answerOf(await protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer))
     : await protocol.answer(request, peer);
   const { hasApp = protocol.answer === undefined } = protocol;
-  return settle(hasApp ? withDefaultContentType(answer) : answer, request.method);
+  return settle(hasApp ? withDefaultContentType(response) : response, request.method);
 }
 
 /**

@@ -163,11 +163,11 @@ export class OpenTelemetry {
     const startIn = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS[spanStart.kind], attributes }, parent);
     const isIncoming = spanStart.kind === "server" || spanStart.kind === "consumer";
-    const extracted: string[] = [];
+    const extractedKeys: string[] = [];
     const parentContext = this.#parentOf(carried, {
       arrives: isIncoming,
       startIn,
-      read: extracted,
+      read: extractedKeys,
       isInRequest: spanStart.isInRequest,
     });
     const span = startIn(parentContext);
@@ -176,15 +176,15 @@ export class OpenTelemetry {
     return {
       traceparent: `00-${traceId}-${spanId}-0${traceFlags & 3}`,
       parent: trace.getSpanContext(parentContext)?.spanId,
-      propagated: isIncoming || spanStart.store ? undefined : this.#inject(spanContext),
-      extracted,
+      propagated: isIncoming || spanStart.store ? undefined : this.#propagatedMetadataOf(spanContext),
+      extracted: extractedKeys,
       within: (work) => context.with(spanContext, work),
       end: (spanEnd, readStack) => {
         const finalStart = spanEnd.grpc === undefined ? spanStart : { ...spanStart, grpc: spanEnd.grpc };
         if (finalStart.grpc?.method !== spanStart.grpc?.method) {
-          const renamed = this.#conventions.begin(finalStart);
-          span.updateName(renamed.name);
-          span.setAttributes(renamed.attributes);
+          const conventionalStart = this.#conventions.begin(finalStart);
+          span.updateName(conventionalStart.name);
+          span.setAttributes(conventionalStart.attributes);
         }
         const { attributes, error } = this.#conventions.end(finalStart, spanEnd);
         span.setAttributes(attributes);
@@ -231,31 +231,33 @@ export class OpenTelemetry {
     },
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
-    let active = context.active();
-    if (isIncoming) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
-    if (trace.getSpanContext(active) !== undefined) return active;
+    let activeContext = context.active();
+    if (isIncoming) activeContext = this.#hasScopes ? trace.deleteSpan(activeContext) : ROOT_CONTEXT;
+    if (trace.getSpanContext(activeContext) !== undefined) return activeContext;
     const hasSamplingDecision = traceparent !== undefined && !isSyntheticTrace(traceparent);
     const headers = metadata.bare.without(TRACEPARENT).toJSON();
     if (hasSamplingDecision) headers[TRACEPARENT] = traceparent;
-    const extracted = propagation.extract(active, headers, {
+    const extractedContext = propagation.extract(activeContext, headers, {
       keys: Object.keys,
       get: (_, key) => (read?.push(key), headers[key]),
     });
-    const caller = trace.getSpanContext(extracted);
+    const callerSpanContext = trace.getSpanContext(extractedContext);
     // Do not use the request's span as the parent if the trace is synthetic, because that span mistakes a synthetic
     // trace for a trace that is not sampled.
     const request = isInRequest && (hasSamplingDecision || traceparent === undefined)
-      ? this.#requestSpan(caller?.traceId ?? traceIdOf(traceparent))
+      ? this.#requestSpan(callerSpanContext?.traceId ?? traceIdOf(traceparent))
       : undefined;
-    if (request !== undefined) return trace.setSpan(extracted, request);
-    if (traceparent === undefined || caller !== undefined) return extracted;
+    if (request !== undefined) return trace.setSpan(extractedContext, request);
+    if (traceparent === undefined || callerSpanContext !== undefined) return extractedContext;
     const ids = idsOf(traceparent);
     // For a synthetic trace, keep the trace id, which is already in the callers' logs, but let the sampler decide as
     // for a new trace. The API consults the sampler only when a span starts, so start a throwaway span. It is never
     // ended, and so never exported.
-    const traceFlags = hasSamplingDecision ? ids.traceFlags : startIn(extracted).spanContext().traceFlags & 1;
+    const traceFlags = hasSamplingDecision
+      ? ids.traceFlags
+      : startIn(extractedContext).spanContext().traceFlags & 1;
     const traceState = headers.tracestate ? this.#api.createTraceState?.(headers.tracestate) : undefined;
-    return trace.setSpanContext(extracted, { ...ids, traceFlags, traceState, isRemote: isIncoming });
+    return trace.setSpanContext(extractedContext, { ...ids, traceFlags, traceState, isRemote: isIncoming });
   }
 
   /**
@@ -270,14 +272,14 @@ export class OpenTelemetry {
     return trace.isSpanContextValid(ids) && ids.traceId === (sentTrace ?? ids.traceId) ? span : undefined;
   }
 
-  #inject(spanContext: object): TelemetrySpan["propagated"] {
+  #propagatedMetadataOf(spanContext: object): TelemetrySpan["propagated"] {
     const { context, propagation, ROOT_CONTEXT } = this.#api;
     const headers: Record<string, string> = {};
-    // Make the context active before injecting it, because Sentry 11 accepts only the active context, which is its own
+    // Inject the active context, because Sentry 11 copies a context when it becomes active, and accepts only that
     // copy. Without a context manager no context becomes active, so `spanContext` is used directly.
     context.with(spanContext, () => {
-      const active = context.active();
-      propagation.inject(active === ROOT_CONTEXT ? spanContext : active, headers);
+      const activeContext = context.active();
+      propagation.inject(activeContext === ROOT_CONTEXT ? spanContext : activeContext, headers);
     });
     // Return early in the common case: most calls have no baggage and no trace state, so the propagator has written
     // only the `traceparent`.

@@ -7,7 +7,7 @@
 import { isSecret, isSecretField, redact, REDACTED } from "../system/redact.ts";
 
 const MAX_DEPTH = 32;
-const JWT = /\beyJ[\w-]{8,}\.[\w.-]*/g;
+const JWT_PATTERN = /\beyJ[\w-]{8,}\.[\w.-]*/g;
 /** The fields that may hold the name of a sibling field `value`, as in a list of headers or in protobuf's `oneof`. */
 const NAME_FIELDS = ["name", "key", "case"];
 
@@ -29,19 +29,19 @@ export class PayloadText {
     if (value === undefined) return;
     try {
       if (this.text !== "") this.#append("\n");
-      this.#write(value, 0);
+      this.#writeValue(value, 0);
     } catch {
       this.isCut = true;
     }
   }
 
   #append(part: string): void {
-    const remaining = this.#maxLength - this.text.length;
-    this.text += part.slice(0, remaining).toWellFormed();
-    if (part.length > remaining) throw new RangeError("The text is full");
+    const remainingLength = this.#maxLength - this.text.length;
+    this.text += part.slice(0, remainingLength).toWellFormed();
+    if (part.length > remainingLength) throw new RangeError("The text is full");
   }
 
-  #write(value: unknown, depth: number): void {
+  #writeValue(value: unknown, depth: number): void {
     if (depth > MAX_DEPTH) throw new RangeError("The value is too deep");
     if (typeof value === "string") return this.#writeString(value);
     if (typeof value === "bigint") return this.#append(String(value));
@@ -52,7 +52,7 @@ export class PayloadText {
       return this.#writeString(`[${value.byteLength} bytes]`);
     }
     if ("toJSON" in value && typeof value.toJSON === "function") {
-      return this.#write(value.toJSON(), depth + 1);
+      return this.#writeValue(value.toJSON(), depth + 1);
     }
     if (Array.isArray(value) || value instanceof Set) return this.#writeList(value, depth);
     this.#writeObject(
@@ -66,7 +66,7 @@ export class PayloadText {
     // unredacted.
     const start = value.slice(0, 2 * this.#maxLength);
     if (start.length < value.length) this.isCut = true;
-    this.#append(JSON.stringify(redact(start).replaceAll(JWT, REDACTED)));
+    this.#append(JSON.stringify(redact(start).replaceAll(JWT_PATTERN, REDACTED)));
   }
 
   #writeList(items: Iterable<unknown>, depth: number): void {
@@ -75,7 +75,7 @@ export class PayloadText {
     for (const item of items) {
       this.#append(separator);
       const isSecretPair = Array.isArray(item) && item.length === 2 && isSecretName(item[0]);
-      this.#write(isSecretPair ? [item[0], REDACTED] : item, depth + 1);
+      this.#writeValue(isSecretPair ? [item[0], REDACTED] : item, depth + 1);
       separator = ",";
     }
     this.#append("]");
@@ -91,7 +91,7 @@ export class PayloadText {
       this.#append(":");
       const isHidden = isSecretField(key, member) ||
         key === "value" && NAME_FIELDS.some((name) => isSecretName(members[name]));
-      this.#write(isHidden ? REDACTED : member, depth + 1);
+      this.#writeValue(isHidden ? REDACTED : member, depth + 1);
       separator = ",";
     }
     this.#append("}");

@@ -94,7 +94,7 @@ export class Recorder implements SpanRecorder {
   #spanIdPrefix = "";
   /** A buffer of random hex digits for trace ids. Generating many digits at once is cheaper. */
   #randomDigits = "";
-  #changed: PromiseWithResolvers<void> | undefined;
+  #whenChanged: PromiseWithResolvers<void> | undefined;
   #telemetry: OpenTelemetry | undefined;
 
   constructor(system: RecorderSystem, payloads?: Payloads) {
@@ -121,16 +121,16 @@ export class Recorder implements SpanRecorder {
   }
 
   open(spanStart: SpanStart, traceparent: string | undefined, metadata?: Metadata): OpenSpan {
-    const telemetry = this.#telemetry?.start(spanStart, { traceparent, metadata });
-    if (telemetry !== undefined) return this.#wrapTelemetrySpan(telemetry, spanStart);
+    const telemetrySpan = this.#telemetry?.start(spanStart, { traceparent, metadata });
+    if (telemetrySpan !== undefined) return this.#wrapTelemetrySpan(telemetrySpan, spanStart);
     const id = this.#newSpanId();
-    const trace = traceparent === undefined ? this.#newTraceId() : traceparent.slice(3, 35);
-    const ownTraceparent = `00-${trace}-${id}-01`;
-    const end = this.#startRecording(spanStart, {
+    const traceId = traceparent === undefined ? this.#newTraceId() : traceparent.slice(3, 35);
+    const ownTraceparent = `00-${traceId}-${id}-01`;
+    const endSpan = this.#startRecording(spanStart, {
       traceparent: ownTraceparent,
       parent: traceparent?.slice(36, 52),
     });
-    return { traceparent: ownTraceparent, end, child: (start) => this.open(start, ownTraceparent) };
+    return { traceparent: ownTraceparent, end: endSpan, child: (start) => this.open(start, ownTraceparent) };
   }
 
   /**
@@ -142,7 +142,7 @@ export class Recorder implements SpanRecorder {
     const { clock } = this.#system;
     const endRecording = isSampled(traceparent) ? this.#startRecording(spanStart, telemetry) : undefined;
     const startedAt = endRecording === undefined ? clock.now() : 0;
-    let ended = false;
+    let hasEnded = false;
     return {
       traceparent,
       propagated,
@@ -150,14 +150,16 @@ export class Recorder implements SpanRecorder {
       within,
       child: (start) => this.open(start, traceparent),
       end: (spanEnd = {}, thrown) => {
-        if (ended) return;
-        ended = true;
+        if (hasEnded) return;
+        hasEnded = true;
         telemetry.end(withRedactedDetail(spanEnd), () => redactedStackOf(thrown));
         if (endRecording !== undefined) return endRecording(spanEnd);
-        const ms = clock.now() - startedAt;
+        const durationMs = clock.now() - startedAt;
         // Skip client spans, because the client records its own failed and slow calls.
-        if (spanStart.kind === "client" || (spanEnd.status === undefined && ms <= SLOW_THRESHOLD)) return;
-        this.keep({ ...spanStart, ...spanEnd, ms }, traceparent);
+        if (spanStart.kind === "client" || (spanEnd.status === undefined && durationMs <= SLOW_THRESHOLD)) {
+          return;
+        }
+        this.keep({ ...spanStart, ...spanEnd, ms: durationMs }, traceparent);
       },
     };
   }
@@ -170,23 +172,23 @@ export class Recorder implements SpanRecorder {
     const { clock } = this.#system;
     const start = clock.wall();
     const startedAt = clock.now();
-    let ended = false;
+    let hasEnded = false;
     return (spanEnd) => {
-      if (ended) return;
-      ended = true;
+      if (hasEnded) return;
+      hasEnded = true;
       const span: EndedSpan = {
         begun: spanStart,
         traceparent,
         parent,
         start,
-        ms: round(clock.now() - startedAt),
+        ms: roundToMicroseconds(clock.now() - startedAt),
         spanEnd: spanEnd && withRedactedDetail(spanEnd),
       };
       if ((spanEnd !== undefined && "status" in spanEnd) || span.ms > SLOW_THRESHOLD) {
         return this.add(toSpan(span));
       }
       this.#rings.spans.add(span);
-      this.#wake();
+      this.#wakeWaitingStreams();
     };
   }
 
@@ -194,18 +196,18 @@ export class Recorder implements SpanRecorder {
   add(span: Span): void {
     if (span.id !== undefined) this.#rings.spans.add(span);
     if (span.status !== "ok" || span.ms > SLOW_THRESHOLD) this.#rings.calls.add(span);
-    this.#wake();
+    this.#wakeWaitingStreams();
   }
 
   /** Returns the spans and calls that were recorded since this method was last called. */
   take(): readonly Span[] {
     const { spans, calls } = this.#rings;
-    const taken = new Set([
+    const takenSpans = new Set([
       ...spans.since(this.#takenCounts.spans).map(toSpan),
       ...calls.since(this.#takenCounts.calls),
     ]);
     this.#takenCounts = { spans: spans.added, calls: calls.added };
-    return [...taken];
+    return [...takenSpans];
   }
 
   keep(
@@ -217,26 +219,26 @@ export class Recorder implements SpanRecorder {
       ...withRedactedDetail(call),
       trace: traceIdOf(traceparent) ?? "",
       start: this.#system.clock.wall() - ms,
-      ms: round(ms),
+      ms: roundToMicroseconds(ms),
     });
-    this.#wake();
+    this.#wakeWaitingStreams();
   }
 
   /** Records a log line. */
   line(line: LogLine): void {
     // Convert the message to a string: readers expect one, but a program without types may log any value.
-    const normalized = typeof line.message === "string"
+    const normalizedLine = typeof line.message === "string"
       ? line
       : { ...line, message: messageText(line.message) };
-    const text = jsonLine(normalized, { now: () => this.#system.clock.wall() });
+    const text = jsonLine(normalizedLine, { now: () => this.#system.clock.wall() });
     this.#rings.lines.add(text.length > MAX_LENGTH.line ? shortenedLine(text) : text);
-    this.#wake();
+    this.#wakeWaitingStreams();
   }
 
   /** Records a request to the site of this process. */
   request(request: RecordedRequest): void {
     this.#rings.requests.add(request);
-    this.#wake();
+    this.#wakeWaitingStreams();
   }
 
   /**
@@ -257,23 +259,25 @@ export class Recorder implements SpanRecorder {
   ): AsyncGenerator<Recent, void> {
     const { calls, spans, lines, requests } = this.#rings;
     const firstIndexOf = (ring: RingBuffer<unknown>) => Math.max(0, ring.added - latest);
-    const seen = {
+    const seenCounts = {
       calls: firstIndexOf(calls),
       spans: firstIndexOf(spans),
       lines: firstIndexOf(lines),
       requests: firstIndexOf(requests),
     };
-    const takeNew = <T>(kind: keyof typeof seen, ring: RingBuffer<T>): readonly T[] => {
-      const items = (kind === "requests" ? payloads : what.includes(kind)) ? ring.since(seen[kind]) : [];
-      seen[kind] = ring.added;
+    const takeNew = <T>(kind: keyof typeof seenCounts, ring: RingBuffer<T>): readonly T[] => {
+      const items = (kind === "requests" ? payloads : what.includes(kind))
+        ? ring.since(seenCounts[kind])
+        : [];
+      seenCounts[kind] = ring.added;
       return items;
     };
     const ofTrace = (item: Span | RecordedLine | RecordedRequest) =>
       trace === undefined || item.trace === trace;
     let isFirst = true;
     for (;;) {
-      this.#changed ??= Promise.withResolvers();
-      const { promise } = this.#changed;
+      this.#whenChanged ??= Promise.withResolvers();
+      const { promise } = this.#whenChanged;
       const newRecords = {
         calls: takeNew("calls", calls).filter(ofTrace),
         spans: takeNew("spans", spans).map(toSpan).filter(ofTrace),
@@ -304,9 +308,9 @@ export class Recorder implements SpanRecorder {
   }
 
   /** Wakes the streams that wait for new records. */
-  #wake(): void {
-    this.#changed?.resolve();
-    this.#changed = undefined;
+  #wakeWaitingStreams(): void {
+    this.#whenChanged?.resolve();
+    this.#whenChanged = undefined;
   }
 
   /** Returns a random number of traces until the next sampled trace, distributed so that each trace has the same chance. */
@@ -407,6 +411,6 @@ function redactedStackOf(thrown: unknown): string | undefined {
   return stack.length > MAX_LENGTH.line ? shortenedStack(stack) : stack;
 }
 
-function round(ms: number): number {
+function roundToMicroseconds(ms: number): number {
   return Math.round(ms * 1_000) / 1_000;
 }

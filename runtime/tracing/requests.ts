@@ -46,10 +46,10 @@ export class RequestRecorder {
     respond: () => T | Promise<T>,
   ): Promise<T> {
     const { clock } = this.#system;
-    const [start, began] = [clock.wall(), clock.now()];
+    const [startWallTime, startSteadyTime] = [clock.wall(), clock.now()];
     // Read the method and the path now, because on Deno a request cannot be read after a route has upgraded it to a
     // WebSocket.
-    const verb = truncate(request.method);
+    const httpMethod = truncate(request.method);
     const path = truncate((request.path ?? pathOfUrl(request.url)).split(/[?#]/, 1)[0]!);
     const details: RequestDetails = {};
     this.#inProgress.set(peer, details);
@@ -61,9 +61,9 @@ export class RequestRecorder {
     } finally {
       this.#onRecorded({
         id: this.#randomHex(8),
-        start,
-        ms: clock.now() - began,
-        verb,
+        start: startWallTime,
+        ms: clock.now() - startSteadyTime,
+        verb: httpMethod,
         path,
         status,
         ...details,

@@ -68,10 +68,10 @@ export class SpanConventions {
       // Use the service's name as the address, because it stands for all nodes of the service.
       "server.address": service,
     };
-    const server = grpc?.address === undefined ? null : HOST_AND_PORT.exec(grpc.address);
-    if (server !== null) {
-      attributes["server.address"] = server[1]!;
-      attributes["server.port"] = Number(server[2]);
+    const serverAddressMatch = grpc?.address === undefined ? null : HOST_AND_PORT.exec(grpc.address);
+    if (serverAddressMatch !== null) {
+      attributes["server.address"] = serverAddressMatch[1]!;
+      attributes["server.port"] = Number(serverAddressMatch[2]);
     }
     const address = peer === undefined ? null : HOST_AND_PORT.exec(peer);
     if (address !== null) {

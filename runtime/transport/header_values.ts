@@ -8,16 +8,16 @@ import { isValue } from "../model/metadata.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 
 const APPLICATION_PREFIX = "application/";
-const PROTOBUF = "application/protobuf";
+const PROTOBUF_CONTENT_TYPE = "application/protobuf";
 
 /** Returns muon's content type for the name of a codec in Connect and gRPC, such as `json` or `proto`. */
 export function contentTypeOfCodec(name: string): string {
-  return name === "proto" ? PROTOBUF : APPLICATION_PREFIX + name;
+  return name === "proto" ? PROTOBUF_CONTENT_TYPE : APPLICATION_PREFIX + name;
 }
 
 /** Returns the name of a content type's codec in Connect and gRPC, or `undefined` if it has none. */
 export function codecName(contentType: string): string | undefined {
-  if (contentType === PROTOBUF) return "proto";
+  if (contentType === PROTOBUF_CONTENT_TYPE) return "proto";
   return contentType.startsWith(APPLICATION_PREFIX)
     ? contentType.slice(APPLICATION_PREFIX.length)
     : undefined;
@@ -48,11 +48,11 @@ export function encodeValue(value: string): string {
  * Decodes a header value. Returns it unchanged if it is not an encoded word, or if the result is not valid metadata.
  */
 export function decodeValue(value: string): string {
-  const encoded = value.startsWith("=?") ? ENCODED_WORD.exec(value) : null;
-  if (encoded === null) return value;
+  const encodedWordMatch = value.startsWith("=?") ? ENCODED_WORD.exec(value) : null;
+  if (encodedWordMatch === null) return value;
   try {
-    const decoded = text(fromBase64(encoded[1]!));
-    return isValue(decoded) ? decoded : value;
+    const decodedText = text(fromBase64(encodedWordMatch[1]!));
+    return isValue(decodedText) ? decodedText : value;
   } catch {
     return value;
   }

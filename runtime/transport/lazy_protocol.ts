@@ -28,18 +28,18 @@ export class LazyProtocol implements HttpProtocol {
   readonly name: string;
   readonly matches: (head: RequestHead) => boolean;
   readonly yields?: (head: RequestHead) => boolean;
-  readonly #load: () => Promise<HttpProtocol>;
+  readonly #loadServer: () => Promise<HttpProtocol>;
   #server: Promise<HttpProtocol> | undefined;
 
   constructor({ name, matches, yields, load }: LazyProtocolOptions) {
     this.name = name;
     this.matches = matches;
     if (yields !== undefined) this.yields = yields;
-    this.#load = load;
+    this.#loadServer = load;
   }
 
   async fetch(request: Request, peer: Peer): Promise<Response> {
-    const server = await (this.#server ??= this.#load().catch((error) => {
+    const server = await (this.#server ??= this.#loadServer().catch((error) => {
       this.#server = undefined;
       throw error;
     }));

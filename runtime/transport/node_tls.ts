@@ -19,6 +19,6 @@ export function tlsFor(node: Node, tls: DialTlsOptions | undefined): PeerTlsOpti
   // Accept only a certificate for the name, and none for the IP address. An attacker who forges a DNS response may well
   // have a certificate for the address in that response.
   if (name !== undefined) return withServerNames(tls, [name], { only: true });
-  const names = node.metadata[SERVER_NAMES];
-  return withNodeName(tls) ?? (names ? withServerNames(tls, names.split(",")) : tls);
+  const serverNames = node.metadata[SERVER_NAMES];
+  return withNodeName(tls) ?? (serverNames ? withServerNames(tls, serverNames.split(",")) : tls);
 }

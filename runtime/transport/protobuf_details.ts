@@ -109,10 +109,10 @@ function integerField(number: number, value: unknown): Uint8Array {
  * message.
  */
 function durationField(number: number, value: unknown): Uint8Array {
-  const parts = typeof value === "string" ? /^(\d+)(?:\.(\d{1,9}))?s$/.exec(value) : null;
-  const { seconds, nanos = 0 } = parts === null
+  const match = typeof value === "string" ? /^(\d+)(?:\.(\d{1,9}))?s$/.exec(value) : null;
+  const { seconds, nanos = 0 } = match === null
     ? Object(value)
-    : { seconds: parts[1], nanos: (parts[2] ?? "").padEnd(9, "0") };
+    : { seconds: match[1], nanos: (match[2] ?? "").padEnd(9, "0") };
   return lengthDelimitedField(
     number,
     concat([varintField(1 << 3, Number(seconds)), varintField(2 << 3, Number(nanos))]),

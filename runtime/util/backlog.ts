@@ -58,15 +58,15 @@ export class Backlog {
   makeRoom(bytes: number, now: number): boolean {
     if (this.bytes + bytes <= this.limit) return true;
     if (now < this.#searchAgainAt) return false;
-    const stalled = [...this.sources].flatMap((holders) => [...holders()])
+    const stalledHolders = [...this.sources].flatMap((holders) => [...holders()])
       .filter(({ stalledSince }) => now - stalledSince >= STALL_TIMEOUT)
       .sort((a, b) => a.stalledSince - b.stalledSince);
     const targetBytes = this.limit * (1 - EXTRA_FREED_FRACTION) - bytes;
-    for (const holder of stalled) {
+    for (const holder of stalledHolders) {
       if (this.bytes <= targetBytes) break;
       holder.shed();
     }
-    if (stalled.length === 0) this.#searchAgainAt = now + SEARCH_PAUSE;
+    if (stalledHolders.length === 0) this.#searchAgainAt = now + SEARCH_PAUSE;
     return this.bytes + bytes <= this.limit;
   }
 }

@@ -31,17 +31,17 @@ export async function decompress(
 ): Promise<Uint8Array | undefined> {
   const reader = streamInChunks(bytes, COMPRESSED_CHUNK_BYTES).pipeThrough(new DecompressionStream(format))
     .getReader();
-  const parts: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let size = 0;
   for (;;) {
     const { done, value } = await reader.read();
-    if (done) return concat(parts);
+    if (done) return concat(chunks);
     size += value.length;
     if (size > limit) {
       await reader.cancel().catch(() => {});
       return undefined;
     }
-    parts.push(value);
+    chunks.push(value);
   }
 }
 
@@ -68,11 +68,11 @@ export async function gunzip(message: Uint8Array, reading: Reading): Promise<Uin
 }
 
 function streamInChunks(bytes: Uint8Array, size: number): ReadableStream<Uint8Array<ArrayBuffer>> {
-  let at = 0;
+  let offset = 0;
   return new ReadableStream({
     pull(controller) {
-      if (at >= bytes.length) controller.close();
-      else controller.enqueue(bytes.subarray(at, at += size) as Uint8Array<ArrayBuffer>);
+      if (offset >= bytes.length) controller.close();
+      else controller.enqueue(bytes.subarray(offset, offset += size) as Uint8Array<ArrayBuffer>);
     },
   }, { highWaterMark: 0 });
 }

@@ -9,14 +9,14 @@
 import type { Shape } from "../model/schema/json_shape.ts";
 import { concat, isBytes, text, utf8 } from "./bytes.ts";
 
-const DOUBLE = 0x01;
-const STRING = 0x02;
-const DOCUMENT = 0x03;
-const ARRAY = 0x04;
-const BINARY = 0x05;
-const BOOLEAN = 0x08;
-const DATE = 0x09;
-const NULL = 0x0a;
+const DOUBLE_TYPE = 0x01;
+const STRING_TYPE = 0x02;
+const DOCUMENT_TYPE = 0x03;
+const ARRAY_TYPE = 0x04;
+const BINARY_TYPE = 0x05;
+const BOOLEAN_TYPE = 0x08;
+const DATE_TYPE = 0x09;
+const NULL_TYPE = 0x0a;
 const INT32 = 0x10;
 const INT64 = 0x12;
 const UINT64 = 0x3f;
@@ -36,64 +36,66 @@ export function readDocument(
   maxDepth: number,
 ): { readonly fields: BsonFields; readonly rest: Uint8Array } {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  let at = 0;
+  let offset = 0;
   /** Advances by `length` bytes, and returns the position before the advance. */
-  const skip = (length: number): number => {
-    if (length < 0 || at + length > bytes.length) throw new RangeError(`it is cut at byte ${at}`);
-    return (at += length) - length;
+  const skipBytes = (length: number): number => {
+    if (length < 0 || offset + length > bytes.length) throw new RangeError(`it is cut at byte ${offset}`);
+    return (offset += length) - length;
   };
-  const take = (length: number) => bytes.subarray(skip(length), at);
-  const int32 = () => view.getInt32(skip(4), true);
+  const takeBytes = (length: number) => bytes.subarray(skipBytes(length), offset);
+  const int32 = () => view.getInt32(skipBytes(4), true);
   const readTerminatedText = (length: number): string => {
-    const read = text(take(length));
-    if (bytes[skip(1)] !== 0) throw new RangeError(`a text does not end at byte ${at}`);
-    return read;
+    const decodedText = text(takeBytes(length));
+    if (bytes[skipBytes(1)] !== 0) throw new RangeError(`a text does not end at byte ${offset}`);
+    return decodedText;
   };
   const readEntries = (depthLeft: number): [string, unknown][] => {
     if (depthLeft === 0) throw new RangeError("it is nested too deep");
-    const end = at + int32();
-    const pairs: [string, unknown][] = [];
-    for (let type = bytes[skip(1)]!; type !== 0; type = bytes[skip(1)]!) {
-      const key = readTerminatedText(bytes.indexOf(0, at) - at);
+    const endOffset = offset + int32();
+    const fieldEntries: [string, unknown][] = [];
+    for (let type = bytes[skipBytes(1)]!; type !== 0; type = bytes[skipBytes(1)]!) {
+      const key = readTerminatedText(bytes.indexOf(0, offset) - offset);
       if (key === "__proto__") throw new RangeError('the key "__proto__" is not allowed');
-      pairs.push([key, readValue(type, depthLeft - 1)]);
+      fieldEntries.push([key, readValue(type, depthLeft - 1)]);
     }
-    if (at !== end) throw new RangeError(`a document ends at byte ${at}, and its length says ${end}`);
-    return pairs;
+    if (offset !== endOffset) {
+      throw new RangeError(`a document ends at byte ${offset}, and its length says ${endOffset}`);
+    }
+    return fieldEntries;
   };
   const readValue = (type: number, depthLeft: number): unknown => {
     switch (type) {
-      case DOUBLE:
-        return view.getFloat64(skip(8), true);
-      case STRING:
+      case DOUBLE_TYPE:
+        return view.getFloat64(skipBytes(8), true);
+      case STRING_TYPE:
         return readTerminatedText(int32() - 1);
-      case DOCUMENT:
+      case DOCUMENT_TYPE:
         return Object.fromEntries(readEntries(depthLeft));
-      case ARRAY:
+      case ARRAY_TYPE:
         return readEntries(depthLeft).map(([, item]) => item);
-      case BINARY: {
+      case BINARY_TYPE: {
         const length = int32();
-        skip(1);
-        return textOrBytes(take(length));
+        skipBytes(1);
+        return textOrBytes(takeBytes(length));
       }
-      case BOOLEAN:
-        return bytes[skip(1)] !== 0;
-      case DATE:
-        return new Date(Number(view.getBigInt64(skip(8), true)));
-      case NULL:
+      case BOOLEAN_TYPE:
+        return bytes[skipBytes(1)] !== 0;
+      case DATE_TYPE:
+        return new Date(Number(view.getBigInt64(skipBytes(8), true)));
+      case NULL_TYPE:
         return null;
       case INT32:
         return int32();
       case INT64:
-        return toNumberIfSafe(view.getBigInt64(skip(8), true));
+        return toNumberIfSafe(view.getBigInt64(skipBytes(8), true));
       case UINT64:
-        return toNumberIfSafe(view.getBigUint64(skip(8), true));
+        return toNumberIfSafe(view.getBigUint64(skipBytes(8), true));
       default:
-        throw new RangeError(`the type ${type} before byte ${at} is not supported`);
+        throw new RangeError(`the type ${type} before byte ${offset} is not supported`);
     }
   };
   const fields = Object.fromEntries(readEntries(maxDepth));
-  return { fields, rest: bytes.subarray(at) };
+  return { fields, rest: bytes.subarray(offset) };
 }
 
 function textOrBytes(bytes: Uint8Array): string | Uint8Array {
@@ -117,7 +119,7 @@ function toNumberIfSafe(integer: bigint): number | bigint {
  */
 export function writeDocument(fields: object, shape?: Shape): Uint8Array {
   const documentShape = shape?.narrowed(fields);
-  const parts: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   for (const [key, item] of Object.entries(fields)) {
     if (item === undefined) continue;
     if (key.includes("\0")) throw new TypeError(`BSON cannot write the key ${JSON.stringify(key)}`);
@@ -125,34 +127,34 @@ export function writeDocument(fields: object, shape?: Shape): Uint8Array {
       ? documentShape?.item(Number(key))
       : documentShape?.field(key) ?? documentShape?.others;
     const [type, ...data] = encodeElement(item, itemShape);
-    parts.push(Uint8Array.of(type), utf8(`${key}\0`), ...data);
+    chunks.push(Uint8Array.of(type), utf8(`${key}\0`), ...data);
   }
-  const content = concat(parts);
+  const content = concat(chunks);
   return concat([int32Of(content.length + 5), content, Uint8Array.of(0)]);
 }
 
 function encodeElement(value: unknown, shape: Shape | undefined): readonly [number, ...Uint8Array[]] {
-  if (value === null) return [NULL];
-  if (isBytes(value)) return [BINARY, int32Of(value.length), Uint8Array.of(0), value];
+  if (value === null) return [NULL_TYPE];
+  if (isBytes(value)) return [BINARY_TYPE, int32Of(value.length), Uint8Array.of(0), value];
   switch (typeof value) {
     case "string": {
       const bytes = utf8(`${value}\0`);
-      return [STRING, int32Of(bytes.length), bytes];
+      return [STRING_TYPE, int32Of(bytes.length), bytes];
     }
     case "boolean":
-      return [BOOLEAN, Uint8Array.of(Number(value))];
+      return [BOOLEAN_TYPE, Uint8Array.of(Number(value))];
     case "bigint":
       return [value < 2n ** 63n ? INT64 : UINT64, int64Of(value)];
     case "number":
       if (!Number.isSafeInteger(value) || Object.is(value, -0) || shape?.types.has("number")) {
-        return [DOUBLE, bytesFilledBy(8, (view) => view.setFloat64(0, value, true))];
+        return [DOUBLE_TYPE, bytesFilledBy(8, (view) => view.setFloat64(0, value, true))];
       }
       return (value | 0) === value ? [INT32, int32Of(value)] : [INT64, int64Of(BigInt(value))];
   }
   if (Object.prototype.toString.call(value) === "[object Date]") {
-    return [DATE, int64Of(BigInt(Number(value)))];
+    return [DATE_TYPE, int64Of(BigInt(Number(value)))];
   }
-  return [Array.isArray(value) ? ARRAY : DOCUMENT, writeDocument(value as object, shape)];
+  return [Array.isArray(value) ? ARRAY_TYPE : DOCUMENT_TYPE, writeDocument(value as object, shape)];
 }
 
 function int32Of(value: number): Uint8Array {

@@ -42,18 +42,18 @@ export function writeJson(value: unknown, maxDepth: number): string | undefined 
   return text === undefined ? undefined : withoutLoneSurrogates(text);
 }
 
-const SURROGATE = /\\u[dD][89a-fA-F]/;
+const ESCAPED_SURROGATE_PATTERN = /\\u[dD][89a-fA-F]/;
 /**
  * Matches an escaped surrogate pair, an escaped lone surrogate, or an escaped backslash. The backslash is matched so
  * that the text after it is not mistaken for an escape.
  */
-const ESCAPE =
+const ESCAPE_PATTERN =
   /\\(?:u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|u[dD][89a-fA-F][\da-fA-F]{2}|\\)/g;
 
 /** Replaces the escapes of lone surrogates in JSON with U+FFFD. */
 export function withoutLoneSurrogates(json: string): string {
-  if (!json.includes("\\u") || !SURROGATE.test(json)) return json;
-  return json.replace(ESCAPE, (escape) => escape.length === 6 ? "\ufffd" : escape);
+  if (!json.includes("\\u") || !ESCAPED_SURROGATE_PATTERN.test(json)) return json;
+  return json.replace(ESCAPE_PATTERN, (escape) => escape.length === 6 ? "\ufffd" : escape);
 }
 
 /**
@@ -207,9 +207,9 @@ function hasLongInteger(text: string): boolean {
     while (start > i - MIN_UNSAFE_DIGITS && isDigit(text.charCodeAt(start - 1))) start--;
     // Skip a run that also covers the previous checked position, because it was checked there.
     if (start === i - MIN_UNSAFE_DIGITS || !isBoundary(text.charCodeAt(start - 1))) continue;
-    let end = i + 1;
-    while (isDigit(text.charCodeAt(end))) end++;
-    if (end - start >= MIN_UNSAFE_DIGITS && isBoundary(text.charCodeAt(end))) return true;
+    let endIndex = i + 1;
+    while (isDigit(text.charCodeAt(endIndex))) endIndex++;
+    if (endIndex - start >= MIN_UNSAFE_DIGITS && isBoundary(text.charCodeAt(endIndex))) return true;
   }
   return false;
 }

@@ -41,31 +41,31 @@ export class LinkedList<T> {
 
   /** Adds a value at the end. Keep the result for {@link LinkedList.delete}. */
   add(value: T): ListNode<T> {
-    const link: ListNode<T> = { value, previous: this.#last, next: undefined };
-    if (this.#last === undefined) this.#first = link;
-    else this.#last.next = link;
-    this.#last = link;
+    const node: ListNode<T> = { value, previous: this.#last, next: undefined };
+    if (this.#last === undefined) this.#first = node;
+    else this.#last.next = node;
+    this.#last = node;
     this.#size++;
-    return link;
+    return node;
   }
 
   /** Removes a node, unless it was already removed. */
-  delete(link: ListNode<T>): void {
-    const { previous, next } = link;
-    if (previous === undefined && this.#first !== link) return;
+  delete(node: ListNode<T>): void {
+    const { previous, next } = node;
+    if (previous === undefined && this.#first !== node) return;
     if (previous === undefined) this.#first = next;
     else previous.next = next;
     if (next === undefined) this.#last = previous;
     else next.previous = previous;
-    link.previous = undefined;
-    link.next = undefined;
+    node.previous = undefined;
+    node.next = undefined;
     this.#size--;
   }
 
   /** Returns a copy of the values, from the oldest to the newest. */
   values(): T[] {
     const values: T[] = [];
-    for (let link = this.#first; link !== undefined; link = link.next) values.push(link.value);
+    for (let node = this.#first; node !== undefined; node = node.next) values.push(node.value);
     return values;
   }
 }

@@ -75,8 +75,8 @@ export function histogram(
  * create too many series, so the alerts in `docs/alerts.yml` detect the first call with another status themselves.
  */
 export function byStatus(labels: Labels, { ok, failed }: Pick<CallStats, "ok" | "failed">): Sample[] {
-  const counts = new Map<string, number>([["ok", ok], ["internal", 0], ...failed]);
-  return Array.from(counts, ([status, value]) => ({ labels: { ...labels, status }, value }));
+  const countsByStatus = new Map<string, number>([["ok", ok], ["internal", 0], ...failed]);
+  return Array.from(countsByStatus, ([status, value]) => ({ labels: { ...labels, status }, value }));
 }
 
 function formatFamily({ name, help }: Metric, type: string, lines: readonly string[]): string {
@@ -84,8 +84,10 @@ function formatFamily({ name, help }: Metric, type: string, lines: readonly stri
 }
 
 function formatSample(name: string, labels: Labels, value: number): string {
-  const pairs = Object.entries(labels).map(([key, text]) => `${key}="${escape(text)}"`);
-  return `${name}${pairs.length === 0 ? "" : `{${pairs.join(",")}}`} ${formatNumber(value)}\n`;
+  const formattedLabels = Object.entries(labels).map(([key, text]) => `${key}="${escapeLabelValue(text)}"`);
+  return `${name}${formattedLabels.length === 0 ? "" : `{${formattedLabels.join(",")}}`} ${
+    formatNumber(value)
+  }\n`;
 }
 
 function formatNumber(value: number): string {
@@ -93,6 +95,6 @@ function formatNumber(value: number): string {
 }
 
 /** Escapes backslashes, quotation marks and line feeds in a label's value. */
-function escape(value: string): string {
+function escapeLabelValue(value: string): string {
   return value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
 }

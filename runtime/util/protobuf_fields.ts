@@ -9,11 +9,11 @@ import { concat } from "./bytes.ts";
 
 /** Encodes a length-delimited field. `key` is `number << 3 | 2`, for field numbers up to 15. */
 export function bytesField(key: number, value: Uint8Array): Uint8Array {
-  const head = [key];
-  let rest = value.length;
-  for (; rest > 0x7f; rest >>>= 7) head.push(rest & 0x7f | 0x80);
-  head.push(rest);
-  return concat([Uint8Array.from(head), value]);
+  const prefixBytes = [key];
+  let remainingBits = value.length;
+  for (; remainingBits > 0x7f; remainingBits >>>= 7) prefixBytes.push(remainingBits & 0x7f | 0x80);
+  prefixBytes.push(remainingBits);
+  return concat([Uint8Array.from(prefixBytes), value]);
 }
 
 /**
@@ -26,9 +26,11 @@ export function varintField(key: number, value: number): Uint8Array {
     throw new RangeError(`A varint must be a whole number from 0: current value is ${value}`);
   }
   const bytes = [key];
-  let rest = value;
-  for (; rest > 0x7f; rest = Math.floor(rest / 128)) bytes.push(rest % 128 | 0x80);
-  return Uint8Array.from([...bytes, rest]);
+  let remainingBits = value;
+  for (; remainingBits > 0x7f; remainingBits = Math.floor(remainingBits / 128)) {
+    bytes.push(remainingBits % 128 | 0x80);
+  }
+  return Uint8Array.from([...bytes, remainingBits]);
 }
 
 /**
@@ -38,28 +40,28 @@ export function varintField(key: number, value: number): Uint8Array {
  * @throws {RangeError} If the message is malformed.
  */
 export function* fieldsOf(message: Uint8Array, name: string): Generator<[number, Uint8Array], void> {
-  let at = 0;
-  const take = (length: number): Uint8Array => {
-    if (at + length > message.length) throw new RangeError(`${name} is cut`);
-    return message.subarray(at, at += length);
+  let offset = 0;
+  const takeBytes = (length: number): Uint8Array => {
+    if (offset + length > message.length) throw new RangeError(`${name} is cut`);
+    return message.subarray(offset, offset += length);
   };
-  const varint = (): number => {
+  const readVarint = (): number => {
     let value = 0;
     for (let scale = 1;; scale *= 128) {
-      const byte = take(1)[0]!;
+      const byte = takeBytes(1)[0]!;
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
       // A varint has at most ten bytes.
       if (scale >= 128 ** 9) throw new RangeError(`a number of ${name} has no end`);
     }
   };
-  while (at < message.length) {
-    const key = varint();
+  while (offset < message.length) {
+    const key = readVarint();
     const type = key & 7;
-    if (type === 0) varint();
-    else if (type === 1) yield [key, take(8)];
-    else if (type === 2) yield [key, take(varint())];
-    else if (type === 5) yield [key, take(4)];
+    if (type === 0) readVarint();
+    else if (type === 1) yield [key, takeBytes(8)];
+    else if (type === 2) yield [key, takeBytes(readVarint())];
+    else if (type === 5) yield [key, takeBytes(4)];
     else throw new RangeError(`${name} has a field of wire type ${type}`);
   }
 }

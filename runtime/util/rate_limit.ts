@@ -61,15 +61,15 @@ export class RateLimit {
     const { requests, period, burst = requests } = this.#rate;
     const now = this.#clock.now();
     const nextFullAt = Math.max(this.#fullAt.get(client) ?? 0, now) + period / requests;
-    const wait = nextFullAt - now - burst * period / requests;
+    const waitMs = nextFullAt - now - burst * period / requests;
     // Allow a small tolerance, because rounding errors add up over a burst, and grow with the clock's value.
-    if (wait > Math.min(0.1, period / requests / 2)) {
+    if (waitMs > Math.min(0.1, period / requests / 2)) {
       const error = new MuonError(
         "resource_exhausted",
         `more than ${requests} requests in ${period / 1_000} s`,
         {
           id: this.#id,
-          details: [retryInfo(wait)],
+          details: [retryInfo(waitMs)],
         },
       );
       throw withReason(error, this.#reason);

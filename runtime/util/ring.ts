@@ -39,7 +39,10 @@ export class RingBuffer<T> {
    * left out.
    */
   since(count: number): T[] {
-    const from = Math.max(count, this.added - this.#capacity);
-    return Array.from({ length: this.added - from }, (_, at) => this.#items[(from + at) % this.#capacity]!);
+    const startIndex = Math.max(count, this.added - this.#capacity);
+    return Array.from(
+      { length: this.added - startIndex },
+      (_, at) => this.#items[(startIndex + at) % this.#capacity]!,
+    );
   }
 }

@@ -130,8 +130,8 @@ class ValueConverter {
   }
 
   #convertObject(value: object, depthLeft: number, key: string, calledToJson: unknown): unknown {
-    const cached = this.#cache?.get(value);
-    if (cached?.key === key) return cached.data;
+    const cachedResult = this.#cache?.get(value);
+    if (cachedResult?.key === key) return cachedResult.data;
     const prototype = Object.getPrototypeOf(value);
     const { toJSON } = value as { toJSON?: unknown };
     const shouldCallToJson = typeof toJSON === "function" && toJSON !== calledToJson;
@@ -200,21 +200,21 @@ class ValueConverter {
     const fields = value as Readonly<Record<string, unknown>>;
     const keys = Object.keys(fields);
     this.#checkLimits(depthLeft, keys.length);
-    const empty = () => (this.#isJson ? Object.create(null) : {}) as Record<string, unknown>;
-    let copy = isInstance ? empty() : undefined;
-    const at = this.path.push("") - 1;
+    const createEmptyRecord = () => (this.#isJson ? Object.create(null) : {}) as Record<string, unknown>;
+    let copy = isInstance ? createEmptyRecord() : undefined;
+    const pathIndex = this.path.push("") - 1;
     for (let i = 0; i < keys.length; i++) {
-      const key = this.path[at] = keys[i]!;
+      const key = this.path[pathIndex] = keys[i]!;
       const item = fields[key];
       if (isInstance && isMethod(item)) continue;
       if (!this.#isJson && key === "__proto__") throw new Refusal('the key "__proto__" is not allowed');
-      const data = this.convert(item, depthLeft - 1, key);
+      const convertedValue = this.convert(item, depthLeft - 1, key);
       const name = key.isWellFormed() ? key : key.toWellFormed();
-      if (copy === undefined && (data !== item || name !== key)) {
-        copy = empty();
-        for (const before of keys.slice(0, i)) copy[before] = fields[before];
+      if (copy === undefined && (convertedValue !== item || name !== key)) {
+        copy = createEmptyRecord();
+        for (const earlierKey of keys.slice(0, i)) copy[earlierKey] = fields[earlierKey];
       }
-      if (copy !== undefined) copy[name] = data;
+      if (copy !== undefined) copy[name] = convertedValue;
     }
     this.path.pop();
     return copy ?? value;
@@ -224,16 +224,16 @@ class ValueConverter {
     const { length } = value;
     this.#checkLimits(depthLeft, length);
     let copy: unknown[] | undefined;
-    const at = this.path.push(0) - 1;
+    const pathIndex = this.path.push(0) - 1;
     for (let i = 0; i < length; i++) {
-      this.path[at] = i;
+      this.path[pathIndex] = i;
       const item = value[i];
-      const data = this.convert(item, depthLeft - 1, `${i}`);
-      if (data === undefined && this.#format !== "CBOR") {
+      const convertedItem = this.convert(item, depthLeft - 1, `${i}`);
+      if (convertedItem === undefined && this.#format !== "CBOR") {
         throw new Refusal(`it is undefined, which a list in ${this.#format} cannot have. Send null`);
       }
-      if (copy === undefined && data !== item) copy = value.slice(0, i);
-      if (copy !== undefined) copy[i] = data;
+      if (copy === undefined && convertedItem !== item) copy = value.slice(0, i);
+      if (copy !== undefined) copy[i] = convertedItem;
     }
     this.path.pop();
     return copy ?? value;
@@ -247,10 +247,14 @@ class ValueConverter {
   /** Converts the types that CBOR has tags for: `Map`, `Set` and typed arrays. */
   #convertCollection(value: object, depthLeft: number, kind: string): unknown {
     if (ArrayBuffer.isView(value)) {
-      const Type = TYPED_ARRAYS[kind as keyof typeof TYPED_ARRAYS];
-      if (Type === undefined) throw new Refusal(`it is a ${kind}. Send a Float32Array or a list`);
-      if (value instanceof Type) return value;
-      return new Type(value.buffer as ArrayBuffer, value.byteOffset, (value as Uint16Array).length);
+      const TypedArrayClass = TYPED_ARRAYS[kind as keyof typeof TYPED_ARRAYS];
+      if (TypedArrayClass === undefined) throw new Refusal(`it is a ${kind}. Send a Float32Array or a list`);
+      if (value instanceof TypedArrayClass) return value;
+      return new TypedArrayClass(
+        value.buffer as ArrayBuffer,
+        value.byteOffset,
+        (value as Uint16Array).length,
+      );
     }
     if (value instanceof Set || kind === "Set") {
       return new Set(this.#convertList([...value as Set<unknown>], depthLeft) as unknown[]);
@@ -258,9 +262,9 @@ class ValueConverter {
     const map = value as Map<unknown, unknown>;
     this.#checkLimits(depthLeft, map.size);
     const copy = new Map<unknown, unknown>();
-    const at = this.path.push("") - 1;
+    const pathIndex = this.path.push("") - 1;
     for (const [key, item] of map) {
-      const name = this.path[at] = typeof key === "object" ? "(a key)" : String(key);
+      const name = this.path[pathIndex] = typeof key === "object" ? "(a key)" : String(key);
       copy.set(this.convert(key, depthLeft - 1, name), this.convert(item, depthLeft - 1, name));
     }
     this.path.pop();

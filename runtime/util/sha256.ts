@@ -7,14 +7,14 @@
  */
 
 /** Computes SHA-256's constants: the first 32 bits of the fractional parts of the roots of the first `count` primes. */
-function constants(count: number, root: (prime: number) => number): Int32Array {
+function computeConstants(count: number, root: (prime: number) => number): Int32Array {
   const primes: number[] = [];
   for (let n = 2; primes.length < count; n++) if (primes.every((prime) => n % prime !== 0)) primes.push(n);
   return Int32Array.from(primes, (prime) => root(prime) % 1 * 2 ** 32);
 }
 
-const INITIAL_STATE = /* @__PURE__ */ constants(8, Math.sqrt);
-const ROUND_CONSTANTS = /* @__PURE__ */ constants(64, Math.cbrt);
+const INITIAL_STATE = /* @__PURE__ */ computeConstants(8, Math.sqrt);
+const ROUND_CONSTANTS = /* @__PURE__ */ computeConstants(64, Math.cbrt);
 const MESSAGE_SCHEDULE = /* @__PURE__ */ new Int32Array(64);
 
 /** Returns the 32-byte SHA-256 hash of some bytes. */
@@ -25,24 +25,25 @@ export function sha256(bytes: Uint8Array): Uint8Array {
   padded[bytes.length] = 0x80;
   view.setBigUint64(padded.length - 8, BigInt(bytes.length) * 8n);
   const state = INITIAL_STATE.slice();
-  for (let at = 0; at < padded.length; at += 64) compress(state, view, at);
-  state.forEach((word, at) => view.setInt32(4 * at, word));
+  for (let offset = 0; offset < padded.length; offset += 64) compress(state, view, offset);
+  state.forEach((word, offset) => view.setInt32(4 * offset, word));
   return padded.slice(0, 32);
 }
 
-function compress(state: Int32Array, view: DataView, at: number): void {
+function compress(state: Int32Array, view: DataView, offset: number): void {
   const w = MESSAGE_SCHEDULE;
-  for (let i = 0; i < 16; i++) w[i] = view.getInt32(at + 4 * i);
+  for (let i = 0; i < 16; i++) w[i] = view.getInt32(offset + 4 * i);
   for (let i = 16; i < 64; i++) {
     const x = w[i - 15]!, y = w[i - 2]!;
-    w[i] = w[i - 16]! + (rotate(x, 7) ^ rotate(x, 18) ^ x >>> 3) + w[i - 7]! +
-      (rotate(y, 17) ^ rotate(y, 19) ^ y >>> 10);
+    w[i] = w[i - 16]! + (rotateRight(x, 7) ^ rotateRight(x, 18) ^ x >>> 3) + w[i - 7]! +
+      (rotateRight(y, 17) ^ rotateRight(y, 19) ^ y >>> 10);
   }
   let [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0, g = 0, h = 0] = state;
   for (let i = 0; i < 64; i++) {
-    const t1 = h + (rotate(e, 6) ^ rotate(e, 11) ^ rotate(e, 25)) + (e & f ^ ~e & g) + ROUND_CONSTANTS[i]! +
+    const t1 = h + (rotateRight(e, 6) ^ rotateRight(e, 11) ^ rotateRight(e, 25)) + (e & f ^ ~e & g) +
+      ROUND_CONSTANTS[i]! +
       w[i]!;
-    const t2 = (rotate(a, 2) ^ rotate(a, 13) ^ rotate(a, 22)) + (a & b ^ a & c ^ b & c);
+    const t2 = (rotateRight(a, 2) ^ rotateRight(a, 13) ^ rotateRight(a, 22)) + (a & b ^ a & c ^ b & c);
     h = g;
     g = f;
     f = e;
@@ -55,6 +56,6 @@ function compress(state: Int32Array, view: DataView, at: number): void {
   [a, b, c, d, e, f, g, h].forEach((word, i) => state[i]! += word);
 }
 
-function rotate(word: number, bits: number): number {
+function rotateRight(word: number, bits: number): number {
   return word >>> bits | word << 32 - bits;
 }

@@ -32,8 +32,8 @@ export function fileText(bytes: Uint8Array): string {
   try {
     return decode(bytes, { fatal: true });
   } catch {
-    const loose = looseFileText(bytes);
-    const line = lineAt(loose, loose.indexOf("\ufffd"));
+    const looseText = looseFileText(bytes);
+    const line = lineAt(looseText, looseText.indexOf("\ufffd"));
     throw new SyntaxError(`line ${line} is not ${encoding.slice(0, 6).toUpperCase()}`);
   }
 }
@@ -92,10 +92,11 @@ export function describePasteArtifact(text: string): string | undefined {
     : undefined;
 }
 
-const STRING = String.raw`"[^"\\\0-\x1f]*(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})[^"\\\0-\x1f]*)*"`;
-const SCALAR = String.raw`(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.])`;
+const JSON_STRING_PATTERN = String.raw`"[^"\\\0-\x1f]*(?:\\(?:["\\/bfnrt]|u[\da-fA-F]{4})[^"\\\0-\x1f]*)*"`;
+const JSON_SCALAR_PATTERN = String
+  .raw`(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.])`;
 /** Matches one JSON token: a string, another scalar, or a single character. */
-const TOKEN = new RegExp(`(${STRING})|(${SCALAR})|[^ \\t\\r\\n]`, "g");
+const JSON_TOKEN_PATTERN = new RegExp(`(${JSON_STRING_PATTERN})|(${JSON_SCALAR_PATTERN})|[^ \\t\\r\\n]`, "g");
 
 /**
  * Common mistakes in hand-written JSON. Each pattern matches the text at the position of the error, and is paired with
@@ -121,34 +122,36 @@ const MESSAGE_BY_EXPECTED_TOKEN = {
 
 /** Finds the first mistake in a text that is not JSON. */
 function jsonProblem(text: string, firstLine: number): string | undefined {
-  const closers: string[] = [];
-  let expected: keyof typeof MESSAGE_BY_EXPECTED_TOKEN = "value";
+  const closingBrackets: string[] = [];
+  let expectedToken: keyof typeof MESSAGE_BY_EXPECTED_TOKEN = "value";
   let lastToken = "";
-  const afterValue = () => closers.length === 0 ? "end" : "comma";
-  for (const { 0: token, 1: string, 2: scalar, index } of text.matchAll(TOKEN)) {
-    const isClosingBracket = token === closers.at(-1);
-    if (isClosingBracket && (expected === "comma" || lastToken === "{" || lastToken === "[")) {
-      closers.pop();
-      expected = afterValue();
-    } else if (expected === "value" && (token === "{" || token === "[")) {
-      closers.push(token === "{" ? "}" : "]");
-      expected = token === "{" ? "name" : "value";
-    } else if (expected === "value" && (string ?? scalar) !== undefined) expected = afterValue();
-    else if (expected === "name" && string !== undefined) expected = "colon";
-    else if (expected === "colon" && token === ":") expected = "value";
-    else if (expected === "comma" && token === ",") expected = closers.at(-1) === "}" ? "name" : "value";
-    else {
-      const rest = (string ?? scalar) === undefined ? text.slice(index, index + 1_000) : "";
+  const afterValue = () => closingBrackets.length === 0 ? "end" : "comma";
+  for (const { 0: token, 1: string, 2: scalar, index } of text.matchAll(JSON_TOKEN_PATTERN)) {
+    const isClosingBracket = token === closingBrackets.at(-1);
+    if (isClosingBracket && (expectedToken === "comma" || lastToken === "{" || lastToken === "[")) {
+      closingBrackets.pop();
+      expectedToken = afterValue();
+    } else if (expectedToken === "value" && (token === "{" || token === "[")) {
+      closingBrackets.push(token === "{" ? "}" : "]");
+      expectedToken = token === "{" ? "name" : "value";
+    } else if (expectedToken === "value" && (string ?? scalar) !== undefined) expectedToken = afterValue();
+    else if (expectedToken === "name" && string !== undefined) expectedToken = "colon";
+    else if (expectedToken === "colon" && token === ":") expectedToken = "value";
+    else if (expectedToken === "comma" && token === ",") {
+      expectedToken = closingBrackets.at(-1) === "}" ? "name" : "value";
+    } else {
+      const remainingText = (string ?? scalar) === undefined ? text.slice(index, index + 1_000) : "";
       const mistake = isClosingBracket && lastToken === ","
         ? "a comma before a closing bracket"
-        : describePasteArtifact(rest.slice(0, rest.startsWith("`") ? 3 : 1)) ??
-          COMMON_MISTAKES.find(([pattern]) => pattern.test(rest))?.[1] ?? MESSAGE_BY_EXPECTED_TOKEN[expected];
+        : describePasteArtifact(remainingText.slice(0, remainingText.startsWith("`") ? 3 : 1)) ??
+          COMMON_MISTAKES.find(([pattern]) => pattern.test(remainingText))?.[1] ??
+          MESSAGE_BY_EXPECTED_TOKEN[expectedToken];
       const column = index - text.lastIndexOf("\n", index);
       return `line ${firstLine - 1 + lineAt(text, index)}, column ${column} has ${mistake}`;
     }
     lastToken = token;
   }
-  return expected === "end"
+  return expectedToken === "end"
     ? undefined
     : lastToken === ""
     ? "it is empty"
@@ -157,6 +160,10 @@ function jsonProblem(text: string, firstLine: number): string | undefined {
 
 function lineAt(text: string, index: number): number {
   let line = 1;
-  for (let at = text.indexOf("\n"); at !== -1 && at < index; at = text.indexOf("\n", at + 1)) line++;
+  for (
+    let newlineIndex = text.indexOf("\n");
+    newlineIndex !== -1 && newlineIndex < index;
+    newlineIndex = text.indexOf("\n", newlineIndex + 1)
+  ) line++;
   return line;
 }

@@ -36,8 +36,8 @@ export class TimerHeap<T extends HeapTimer> {
   /** Removes a timer, if it is still in the heap. */
   remove(timer: T): void {
     if (timer.index < 0) return;
-    const last = this.#timers.pop()!;
-    if (last !== timer) this.#siftIntoPlace(last, timer.index);
+    const lastTimer = this.#timers.pop()!;
+    if (lastTimer !== timer) this.#siftIntoPlace(lastTimer, timer.index);
     timer.index = -1;
   }
 
@@ -45,17 +45,19 @@ export class TimerHeap<T extends HeapTimer> {
   #siftIntoPlace(timer: T, freeIndex: number): void {
     const timers = this.#timers;
     while (freeIndex > 0 && isDueBefore(timer, timers[(freeIndex - 1) >> 1]!)) {
-      freeIndex = this.#move((freeIndex - 1) >> 1, freeIndex);
+      freeIndex = this.#moveTimer((freeIndex - 1) >> 1, freeIndex);
     }
-    for (let child = 2 * freeIndex + 1; child < timers.length; child = 2 * freeIndex + 1) {
-      if (child + 1 < timers.length && isDueBefore(timers[child + 1]!, timers[child]!)) child++;
-      if (!isDueBefore(timers[child]!, timer)) break;
-      freeIndex = this.#move(child, freeIndex);
+    for (let childIndex = 2 * freeIndex + 1; childIndex < timers.length; childIndex = 2 * freeIndex + 1) {
+      if (childIndex + 1 < timers.length && isDueBefore(timers[childIndex + 1]!, timers[childIndex]!)) {
+        childIndex++;
+      }
+      if (!isDueBefore(timers[childIndex]!, timer)) break;
+      freeIndex = this.#moveTimer(childIndex, freeIndex);
     }
     timers[timer.index = freeIndex] = timer;
   }
 
-  #move(from: number, to: number): number {
+  #moveTimer(from: number, to: number): number {
     (this.#timers[to] = this.#timers[from]!).index = to;
     return from;
   }

@@ -67,7 +67,7 @@ export class CallQueue implements SlicedWork {
   readonly #platform: CallQueueOptions["platform"];
   readonly #loopWatch: LoopWatch<Lane>;
   readonly #slices: Slices;
-  readonly #lanes = new Map<QueuedMethod, Lane>();
+  readonly #lanesByMethod = new Map<QueuedMethod, Lane>();
   /** The lanes that have waiting calls other than orphans. */
   readonly #lanesWithCalls = new Set<Lane>();
   /** The lanes that have orphans. */
@@ -93,7 +93,7 @@ export class CallQueue implements SlicedWork {
   constructor(options: CallQueueOptions) {
     this.#clock = options.clock;
     this.#platform = options.platform;
-    this.#loopWatch = new LoopWatch(clockInContext(options), (sample) => this.#observe(sample));
+    this.#loopWatch = new LoopWatch(clockInContext(options), (sample) => this.#passSampleToPacers(sample));
     this.#slices = new Slices(this, options);
   }
 
@@ -105,7 +105,7 @@ export class CallQueue implements SlicedWork {
    */
   submit(call: QueuedCall, method: QueuedMethod, proceed: WaitingCall["proceed"]): void {
     if (this.#isClosed) return proceed();
-    const lane = this.#lanes.get(method) ?? this.#addLane(method);
+    const lane = this.#lanesByMethod.get(method) ?? this.#addLane(method);
     const now = this.#lastArrivalAt = this.#clock.now();
     const mustWait = this.#slices.arrived(now, this.#loopWatch.delay(now)) || lane.waiting.isOverloaded;
     lane.pacer.arrived(call.head.timeout);
@@ -132,7 +132,7 @@ export class CallQueue implements SlicedWork {
 
   /** Reports that a handler has ended. */
   ended(method: QueuedMethod): void {
-    const lane = this.#lanes.get(method);
+    const lane = this.#lanesByMethod.get(method);
     if (lane === undefined) return;
     lane.pacer.ended();
     // Skip the measurement if the handler ends right after its start, because reading the clock is a noticeable part of
@@ -212,13 +212,13 @@ export class CallQueue implements SlicedWork {
 
   #addLane(method: QueuedMethod): Lane {
     const lane: Lane = {
-      waiting: new WaitingCalls((waiting, refusal) => this.#release(lane, waiting, refusal)),
+      waiting: new WaitingCalls((waiting, refusal) => this.#releaseWaitingCall(lane, waiting, refusal)),
       orphans: new LinkedList(),
       order: method.readOnly ? undefined : new CallOrder(),
       pacer: new Pacer(method),
       served: 0,
     };
-    this.#lanes.set(method, lane);
+    this.#lanesByMethod.set(method, lane);
     return lane;
   }
 
@@ -245,21 +245,23 @@ export class CallQueue implements SlicedWork {
     this.#slices.wake();
   }
 
-  #release(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
+  #releaseWaitingCall(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
     if (lane.waiting.size === 0) this.#lanesWithCalls.delete(lane);
     this.#sharesThreadFairly = this.#lanesWithCalls.size > 0 &&
       (this.#sharesThreadFairly || refusal !== undefined);
-    if (refusal === undefined) return this.#proceed(lane, waiting, undefined);
+    if (refusal === undefined) return this.#startOrRefuseCall(lane, waiting, undefined);
     // Drop all orphans if a call that arrived after the shutdown began is refused. The overload then continues, so the
     // orphans would never get to run.
     if (waiting.number > (this.#catchUpWaiters[0]?.number ?? Infinity)) this.#orphanDeadline = -Infinity;
-    if (!this.#mayKeepAsOrphan(waiting, this.#clock.now())) return this.#proceed(lane, waiting, refusal);
+    if (!this.#mayKeepAsOrphan(waiting, this.#clock.now())) {
+      return this.#startOrRefuseCall(lane, waiting, refusal);
+    }
     waiting.queueLink = lane.orphans.add(waiting);
     waiting.isOrphan = true;
     this.#lanesWithOrphans.add(lane);
   }
 
-  #proceed(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
+  #startOrRefuseCall(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
     this.#waitingBytes -= waiting.bytes;
     this.size--;
     lane.order?.delete(waiting, refusal === undefined);
@@ -270,11 +272,11 @@ export class CallQueue implements SlicedWork {
 
   #resolveCatchUpWaiters(): void {
     if (this.#catchUpWaiters.length === 0) return;
-    const oldest = Math.min(
+    const oldestCallNumber = Math.min(
       this.#laneOfOldestCall()?.waiting.oldest?.number ?? Infinity,
       this.#laneOfOldestOrphan()?.orphans.first?.value.number ?? Infinity,
     );
-    while (this.#catchUpWaiters.length > 0 && this.#catchUpWaiters[0]!.number < oldest) {
+    while (this.#catchUpWaiters.length > 0 && this.#catchUpWaiters[0]!.number < oldestCallNumber) {
       this.#orphanDeadline = -Infinity;
       this.#catchUpWaiters.shift()!.reached();
     }
@@ -296,8 +298,8 @@ export class CallQueue implements SlicedWork {
     this.#isStarting = true;
     // Start the oldest call of the orphan's connection, because calls need not be canceled in the order in which they
     // were sent.
-    const first = lane.orphans.first!.value;
-    const orphan = lane.order?.firstBefore(first) ?? first;
+    const oldestOrphan = lane.orphans.first!.value;
+    const orphan = lane.order?.firstBefore(oldestOrphan) ?? oldestOrphan;
     this.#releaseOrphan(lane, orphan, this.#mayKeepAsOrphan(orphan, now));
     return true;
   }
@@ -308,13 +310,13 @@ export class CallQueue implements SlicedWork {
    */
   #sweepOrphans(now: number, scope: "all" | "oldest"): void {
     for (const lane of this.#lanesWithOrphans) {
-      for (let link = lane.orphans.first; link !== undefined;) {
-        const { next } = link;
-        if (!this.#mayKeepAsOrphan(link.value, now)) this.#releaseOrphan(lane, link.value, false);
+      for (let listNode = lane.orphans.first; listNode !== undefined;) {
+        const { next } = listNode;
+        if (!this.#mayKeepAsOrphan(listNode.value, now)) this.#releaseOrphan(lane, listNode.value, false);
         else if (scope === "oldest") break;
         // Restart from the first orphan if `next` is no longer in the list. Ending an orphan may let its connection
         // submit another call, which can evict orphans, starting with the oldest.
-        link = next === undefined || next.previous !== undefined ? next : lane.orphans.first;
+        listNode = next === undefined || next.previous !== undefined ? next : lane.orphans.first;
       }
     }
   }
@@ -322,17 +324,17 @@ export class CallQueue implements SlicedWork {
   #releaseOrphan(lane: Lane, orphan: WaitingCall, shouldRun: boolean): void {
     lane.orphans.delete(orphan.queueLink!);
     if (lane.orphans.size === 0) this.#lanesWithOrphans.delete(lane);
-    this.#proceed(lane, orphan, shouldRun ? undefined : endErrorOf(orphan.call));
+    this.#startOrRefuseCall(lane, orphan, shouldRun ? undefined : endErrorOf(orphan.call));
   }
 
   /** Returns the lane of the orphan that has waited longest. */
   #laneOfOldestOrphan(): Lane | undefined {
-    let first: Lane | undefined;
+    let oldestLane: Lane | undefined;
     for (const lane of this.#lanesWithOrphans) {
       const { number } = lane.orphans.first!.value;
-      if (first === undefined || number < first.orphans.first!.value.number) first = lane;
+      if (oldestLane === undefined || number < oldestLane.orphans.first!.value.number) oldestLane = lane;
     }
-    return first;
+    return oldestLane;
   }
 
   /**
@@ -351,9 +353,9 @@ export class CallQueue implements SlicedWork {
   }
 
   /** Passes a sample of the event loop to the pacers. Returns whether the event loop should still be monitored. */
-  #observe(sample: LoopSample<Lane>): boolean {
+  #passSampleToPacers(sample: LoopSample<Lane>): boolean {
     let isRunning = false;
-    for (const [method, lane] of this.#lanes) {
+    for (const [method, lane] of this.#lanesByMethod) {
       const { size, isOverloaded } = lane.waiting;
       lane.pacer.observe(sample(lane), { size: size + lane.orphans.size, isOverloaded });
       isRunning ||= method.inflight > 0;
@@ -364,29 +366,35 @@ export class CallQueue implements SlicedWork {
 
   /** Among the lanes whose calls may start, returns the lane that has used the least thread time. */
   #leastServedLane(now: number): Lane | undefined {
-    let least: Lane | undefined;
+    let bestLane: Lane | undefined;
     for (const lane of this.#lanesWithCalls) {
-      if (lane.pacer.admits(now) && (least === undefined || lane.served < least.served)) least = lane;
+      if (lane.pacer.admits(now) && (bestLane === undefined || lane.served < bestLane.served)) {
+        bestLane = lane;
+      }
     }
-    return least;
+    return bestLane;
   }
 
   /** Returns the lane of the call that has waited longest, unless a call with an earlier deadline is running out of time. */
   #oldestOrUrgentLane(now: number): Lane | undefined {
-    let chosen = this.#laneOfOldestCall();
+    let chosenLane = this.#laneOfOldestCall();
     for (const lane of this.#lanesWithCalls) {
-      if (lane.waiting.deadline < chosen!.waiting.deadline && lane.waiting.isUrgent(now)) chosen = lane;
+      if (lane.waiting.deadline < chosenLane!.waiting.deadline && lane.waiting.isUrgent(now)) {
+        chosenLane = lane;
+      }
     }
-    return chosen;
+    return chosenLane;
   }
 
   /** Returns the lane of the call that has waited longest. */
   #laneOfOldestCall(): Lane | undefined {
-    let first: Lane | undefined;
+    let oldestLane: Lane | undefined;
     for (const lane of this.#lanesWithCalls) {
-      if (first === undefined || lane.waiting.oldest!.number < first.waiting.oldest!.number) first = lane;
+      if (oldestLane === undefined || lane.waiting.oldest!.number < oldestLane.waiting.oldest!.number) {
+        oldestLane = lane;
+      }
     }
-    return first;
+    return oldestLane;
   }
 }
 

@@ -37,7 +37,7 @@ interface HandlerGaps {
 export class LoopWatch<Method> {
   readonly #clock: Clock;
   readonly #onSample: (sample: LoopSample<Method>) => boolean;
-  readonly #gaps = new Map<Method, HandlerGaps>();
+  readonly #gapsByMethod = new Map<Method, HandlerGaps>();
   #timer: Timer | undefined;
   /** When the timer is due, or, if no timer is set, when sampling stopped. */
   #dueAt: number;
@@ -60,9 +60,9 @@ export class LoopWatch<Method> {
   /** Returns how long the event loop has been blocked, now or just before. Starts sampling if it is not running. */
   delay(now: number): number {
     if (this.#timer === undefined) {
-      const idle = now - this.#dueAt;
-      this.#onSample(() => ({ blocked: 0, certain: 0, idle }));
-      if (idle > LOOP_SAMPLE_INTERVAL) this.#lastDelay = 0;
+      const idleTime = now - this.#dueAt;
+      this.#onSample(() => ({ blocked: 0, certain: 0, idle: idleTime }));
+      if (idleTime > LOOP_SAMPLE_INTERVAL) this.#lastDelay = 0;
       this.#scheduleSample(now);
     }
     return Math.max(now - this.#dueAt, this.#lastDelay);
@@ -92,10 +92,10 @@ export class LoopWatch<Method> {
     const gap = now - Math.max(this.#dueAt, this.#accountedUntil);
     this.#accountedUntil = now;
     if (gap <= 0 || this.#timer === undefined) return;
-    const gaps = this.#gaps.get(method) ?? { sum: 0, longest: 0 };
+    const gaps = this.#gapsByMethod.get(method) ?? { sum: 0, longest: 0 };
     gaps.sum += gap;
     gaps.longest = Math.max(gaps.longest, gap);
-    this.#gaps.set(method, gaps);
+    this.#gapsByMethod.set(method, gaps);
   }
 
   /** Stops sampling. */
@@ -112,13 +112,13 @@ export class LoopWatch<Method> {
   #takeSample(): void {
     const now = this.#clock.now();
     this.#lastDelay = now - this.#dueAt;
-    let unexplained = this.#lastDelay - this.#excusedTime;
-    for (const gaps of this.#gaps.values()) unexplained -= certainBlockedTime(gaps);
+    let unexplainedDelay = this.#lastDelay - this.#excusedTime;
+    for (const gaps of this.#gapsByMethod.values()) unexplainedDelay -= certainBlockedTime(gaps);
     const shouldContinue = this.#onSample((method) => {
-      const certain = certainBlockedTime(this.#gaps.get(method));
-      return { blocked: unexplained + certain, certain, idle: LOOP_SAMPLE_INTERVAL };
+      const certainTime = certainBlockedTime(this.#gapsByMethod.get(method));
+      return { blocked: unexplainedDelay + certainTime, certain: certainTime, idle: LOOP_SAMPLE_INTERVAL };
     });
-    this.#gaps.clear();
+    this.#gapsByMethod.clear();
     this.#excusedTime = 0;
     this.#timer = undefined;
     this.#dueAt = now;

@@ -40,7 +40,7 @@ export class Pacer {
    * The number of calls that have started in the current period and in the previous period, and the age of the current
    * period.
    */
-  readonly #starts = { now: 0, before: 0, age: 0 };
+  readonly #startCounts = { now: 0, before: 0, age: 0 };
   /**
    * When the thread is expected to finish the work of the calls that have started; `undefined` while calls are not
    * paced.
@@ -69,7 +69,7 @@ export class Pacer {
    * pacing could avoid.
    */
   get #recentRunningCalls(): number {
-    return Math.min(this.#method.inflight, this.#starts.now + this.#starts.before);
+    return Math.min(this.#method.inflight, this.#startCounts.now + this.#startCounts.before);
   }
 
   /**
@@ -101,7 +101,7 @@ export class Pacer {
   /** Reports that a handler has started. */
   started(now: number): void {
     this.#startedCalls++;
-    this.#starts.now++;
+    this.#startCounts.now++;
     this.#peakRunning = Math.max(this.#peakRunning, this.#recentRunningCalls);
     if (this.#workDoneAt !== undefined) {
       this.#workDoneAt = Math.max(now, this.#workDoneAt) + this.#cost.perCall;
@@ -139,10 +139,10 @@ export class Pacer {
       isOverloaded: waiting.size > 0 && waiting.isOverloaded,
     });
     if (!this.#cost.isKnown || waiting.size === 0) this.#workDoneAt = undefined;
-    const starts = this.#starts;
-    starts.age += Math.max(0, loop.blocked) + loop.idle;
-    if (starts.age >= RECENT_CALL_TIMEOUT_FRACTION * this.#timeout) {
-      Object.assign(starts, { now: 0, before: starts.now, age: 0 });
+    const startCounts = this.#startCounts;
+    startCounts.age += Math.max(0, loop.blocked) + loop.idle;
+    if (startCounts.age >= RECENT_CALL_TIMEOUT_FRACTION * this.#timeout) {
+      Object.assign(startCounts, { now: 0, before: startCounts.now, age: 0 });
     }
     this.#batchLimit = Math.max(MIN_BATCH_SIZE, 2 * Math.max(this.#peakRunning, this.#method.inflight));
     this.#peakRunning = this.#recentRunningCalls;

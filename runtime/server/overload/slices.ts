@@ -96,11 +96,11 @@ export class Slices {
 
   /** Lets the event loop read its sockets for the given number of ticks. Ticks in which calls arrive do not count. */
   #yieldToSockets(ticks: number, until: number): void {
-    const arrivals = this.#arrivalCount;
+    const arrivalCountBefore = this.#arrivalCount;
     this.#state = "reading";
     this.#platform.endOfTurn(() => {
       const now = this.#clock.now();
-      const ticksLeft = this.#arrivalCount > arrivals ? ticks : ticks - 1;
+      const ticksLeft = this.#arrivalCount > arrivalCountBefore ? ticks : ticks - 1;
       if (this.#measureOtherWork(now) < SLICE_DURATION && ticksLeft > 0 && now < until) {
         this.#yieldToSockets(ticksLeft, until);
       } else this.#scheduleTick();
@@ -162,8 +162,8 @@ export class Slices {
     const hasMore = size > 0 && !isBlocked;
     if (hasMore ? now >= this.#sliceEndsAt : isProbe && now - began! >= BACKLOG_PROBE_TIMES.costly) {
       this.#pause = { turnEnded: now, otherWork: 0 };
-      const slices = Math.max(1, Math.floor(Math.min(now - began!, MAX_SLICE_DURATION) / SLICE_DURATION));
-      this.#yieldToSockets(slices * SOCKET_READING_TICKS, now + MAX_SOCKET_READING_TIME);
+      const sliceCount = Math.max(1, Math.floor(Math.min(now - began!, MAX_SLICE_DURATION) / SLICE_DURATION));
+      this.#yieldToSockets(sliceCount * SOCKET_READING_TICKS, now + MAX_SOCKET_READING_TIME);
     } else if (hasMore) {
       this.#scheduleTick();
     } else {

@@ -102,27 +102,27 @@ export class ThreadCost {
       : running === 0
       ? totalBlocked
       : Math.min(this.#otherWorkTime, totalBlocked);
-    const blocked = totalBlocked - this.#otherWorkTime;
-    const isLong = blocked >= LONG_TICK_THRESHOLD;
+    const blockedTime = totalBlocked - this.#otherWorkTime;
+    const isLong = blockedTime >= LONG_TICK_THRESHOLD;
     this.#isCertain ||= isLong && isCertain;
     this.started += started;
     this.#endedSinceLongTick += ended;
     this.#timeWithoutLongTick = isLong || running === 0 ? 0 : this.#timeWithoutLongTick + idle;
-    this.unprovenTime = isLong && !this.#isCertain ? this.unprovenTime + blocked + idle : 0;
+    this.unprovenTime = isLong && !this.#isCertain ? this.unprovenTime + blockedTime + idle : 0;
 
-    const work = isLong ? blocked : 0;
-    const decay = 2 ** (-(work + idle) / COST_HALF_LIFE);
-    this.#recentBlockedTime = this.#recentBlockedTime * decay + work;
+    const workTime = isLong ? blockedTime : 0;
+    const decay = 2 ** (-(workTime + idle) / COST_HALF_LIFE);
+    this.#recentBlockedTime = this.#recentBlockedTime * decay + workTime;
     this.#recentEndedCalls = this.#recentEndedCalls * decay + ended;
     // Without proof that the method is the cause, count started calls too. Most calls may only be waiting, and dividing
     // by the few that ended would make each call look costly.
     this.#recentCalls = this.#recentCalls * decay + (this.#isCertain ? ended : Math.max(started, ended));
 
-    if (isLong) return this.#recordLongTick(blocked, isCertain ? ended : undefined, running);
+    if (isLong) return this.#recordLongTick(blockedTime, isCertain ? ended : undefined, running);
     const isCausedByOtherWork = running === 0 && totalBlocked >= LONG_TICK_THRESHOLD;
     const isCheap = this.#timeWithoutLongTick >= COST_RESET_TIMEOUT_FRACTION * sample.timeout &&
       !sample.isOverloaded;
-    if (idle >= this.#idleTimeUntilReset || isCausedByOtherWork || isCheap) return this.#reset();
+    if (idle >= this.#idleTimeUntilReset || isCausedByOtherWork || isCheap) return this.#resetEstimate();
     // Lower the average, because the thread has idle time, so the average may be too high.
     this.#recentBlockedTime *= 2 ** (-idle / this.#idleTimeUntilReset);
     this.#idleTimeUntilReset -= idle;
@@ -133,12 +133,12 @@ export class ThreadCost {
     const previousTick = this.lastLongTick;
     // Count at most the running calls among those that ended. If more calls have ended than were running, the others
     // did their work in an earlier tick.
-    const calls = provenCalls ?? Math.max(this.started, Math.min(this.#endedSinceLongTick, running), 1);
+    const callCount = provenCalls ?? Math.max(this.started, Math.min(this.#endedSinceLongTick, running), 1);
     const previousBound = previousTick === undefined ? 0 : previousTick.blocked / previousTick.calls;
     this.#maxCostPerCall = provenCalls === undefined
-      ? Math.min(blocked / calls, previousBound)
-      : blocked / calls;
-    this.lastLongTick = { blocked, calls };
+      ? Math.min(blocked / callCount, previousBound)
+      : blocked / callCount;
+    this.lastLongTick = { blocked, calls: callCount };
     this.started = this.#endedSinceLongTick = 0;
     this.#idleTimeUntilReset = Math.min(
       LONG_TICK_RETENTION.most,
@@ -146,7 +146,7 @@ export class ThreadCost {
     );
   }
 
-  #reset(): void {
+  #resetEstimate(): void {
     this.lastLongTick = undefined;
     this.#isCertain = false;
     this.started =

@@ -161,7 +161,7 @@ export const MIN_ENDED_CALLS_RATIO = 1 / 4;
  * rare, because each leaves the thread idle.
  */
 export const UNPROVEN_TIME_BEFORE_PAUSE = 500;
-/** Time after which a measurement of a call's cost has half of its weight. It spans several long ticks. */
+/** After this time in ms, a measurement of a call's cost counts half. It covers several slow ticks of the event loop. */
 export const COST_HALF_LIFE = 500;
 /**
  * Long ticks are remembered until the event loop has been idle for the fraction `share` of their length, but for at

@@ -68,7 +68,7 @@ export type ReleaseWaitingCall = (waiting: WaitingCall, refusal: MuonError | und
 /** The waiting calls of one method. All times are in ms on the steady clock. */
 export class WaitingCalls {
   readonly #calls = new LinkedList<WaitingCall>();
-  readonly #release: ReleaseWaitingCall;
+  readonly #onRelease: ReleaseWaitingCall;
   /** The longest timeout of a call that has missed its deadline, in ms; 0 if the method is not overloaded. */
   #missedTimeout = 0;
   #newestFirstCount = 0;
@@ -76,7 +76,7 @@ export class WaitingCalls {
   #lastReturnedAt = -Infinity;
 
   constructor(release: ReleaseWaitingCall) {
-    this.#release = release;
+    this.#onRelease = release;
   }
 
   /** Number of calls. */
@@ -131,10 +131,10 @@ export class WaitingCalls {
 
   /** Removes a call that is due to start, and passes it on, with an error if it must not run. */
   release(waiting: WaitingCall, now: number): void {
-    const link = waiting.queueLink!;
-    const refusal = this.#refusalFor(link, now);
-    this.#lastReleased = refusal === undefined ? link.value : undefined;
-    this.#remove(link, refusal);
+    const listNode = waiting.queueLink!;
+    const refusal = this.#refusalFor(listNode, now);
+    this.#lastReleased = refusal === undefined ? listNode.value : undefined;
+    this.#removeCall(listNode, refusal);
   }
 
   /**
@@ -154,9 +154,12 @@ export class WaitingCalls {
 
   /** Releases the oldest call to free memory. Under overload, the call is refused if it has a deadline. */
   releaseOldest(now: number): void {
-    const link = this.#calls.first!;
-    const wouldMissDeadline = this.isOverloaded && link.value.call.deadline !== undefined;
-    this.#remove(link, this.#refusalFor(link, now) ?? (wouldMissDeadline ? overloadedError() : undefined));
+    const listNode = this.#calls.first!;
+    const wouldMissDeadline = this.isOverloaded && listNode.value.call.deadline !== undefined;
+    this.#removeCall(
+      listNode,
+      this.#refusalFor(listNode, now) ?? (wouldMissDeadline ? overloadedError() : undefined),
+    );
   }
 
   /**
@@ -164,23 +167,23 @@ export class WaitingCalls {
    * still start.
    */
   sweep(now: number, scope: "all" | "oldest"): void {
-    for (let link = this.#calls.first; link !== undefined;) {
-      const { next } = link;
-      const refusal = this.#refusalFor(link, now);
-      if (refusal !== undefined) this.#remove(link, refusal);
+    for (let listNode = this.#calls.first; listNode !== undefined;) {
+      const { next } = listNode;
+      const refusal = this.#refusalFor(listNode, now);
+      if (refusal !== undefined) this.#removeCall(listNode, refusal);
       else if (scope === "oldest") return;
-      link = next;
+      listNode = next;
     }
   }
 
   /** Refuses all calls. */
   refuseAll(refusal: MuonError): void {
-    while (this.#calls.first !== undefined) this.#remove(this.#calls.first, refusal);
+    while (this.#calls.first !== undefined) this.#removeCall(this.#calls.first, refusal);
   }
 
   /** Returns the error with which a call must be refused, or `undefined` if it may start. */
-  #refusalFor(link: ListNode<WaitingCall>, now: number): MuonError | undefined {
-    const { call, arrived } = link.value;
+  #refusalFor(listNode: ListNode<WaitingCall>, now: number): MuonError | undefined {
+    const { call, arrived } = listNode.value;
     const isPastCheckDelay = now - arrived > CANCELLATION_CHECK_DELAY;
     if (!isPastCheckDelay && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
@@ -195,7 +198,7 @@ export class WaitingCalls {
     }
     // Let the newest calls start first whenever the oldest call is refused, even without a missed deadline. This also
     // helps callers that send no deadline and disconnect after their own timeout, as HTTP clients do.
-    if (link === this.#calls.first) {
+    if (listNode === this.#calls.first) {
       this.#newestFirstCount = Math.min(
         MAX_OVERTAKING_CALLS,
         this.#newestFirstCount + OVERTAKING_CALLS_PER_REFUSAL,
@@ -204,9 +207,9 @@ export class WaitingCalls {
     return endError ?? overloadedError();
   }
 
-  #remove(link: ListNode<WaitingCall>, refusal: MuonError | undefined): void {
-    this.#calls.delete(link);
-    this.#release(link.value, refusal);
+  #removeCall(listNode: ListNode<WaitingCall>, refusal: MuonError | undefined): void {
+    this.#calls.delete(listNode);
+    this.#onRelease(listNode.value, refusal);
   }
 }
 

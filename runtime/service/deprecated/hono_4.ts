@@ -23,12 +23,12 @@ const REPLACEMENT_MODULES: readonly string[] = ["hono/mount", "hono/route"];
 /** Adds `mount` and `fire` to a new application of Hono 5, and `routePath` and `matchedRoutes` to its requests. */
 export async function keepHono4Members<E extends Env>(app: Hono<E>): Promise<void> {
   if (Reflect.has(app, "mount")) return;
-  const loading = REPLACEMENT_MODULES.map((name) =>
+  const pendingImports = REPLACEMENT_MODULES.map((name) =>
     import(/* webpackIgnore: true */ /* @vite-ignore */ name)
   );
   // Ignore a failed import: a bundle lacks these modules, and routes that were written for Hono 5 must still work
   // there.
-  const modules = await Promise.all(loading).catch((): undefined => undefined);
+  const modules = await Promise.all(pendingImports).catch((): undefined => undefined);
   if (modules === undefined) return;
   const replacements: Replacements = Object.assign({}, ...modules);
   addToApplication(app, replacements);

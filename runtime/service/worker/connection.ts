@@ -130,19 +130,21 @@ export class WorkerConnection {
   }
 
   async #outputOf(response: Response): Promise<unknown> {
-    const code = response.status;
+    const httpStatus = response.status;
     if (!response.headers.has(ADMIN_RESPONSE)) {
       await response.body?.cancel();
-      throw code >= 500 || code === 429
-        ? this.#error("unavailable", `responds with HTTP ${code}: see its log`)
+      throw httpStatus >= 500 || httpStatus === 429
+        ? this.#error("unavailable", `responds with HTTP ${httpStatus}: see its log`)
         : this.#error(
           "failed_precondition",
-          `responds with HTTP ${code}: check the URL, and that it exports withAdmin(app). ${OWN_HOST_ADVICE}`,
+          `responds with HTTP ${httpStatus}: check the URL, and that it exports withAdmin(app). ${OWN_HOST_ADVICE}`,
         );
     }
     const body = await readBody(response, RESPONSE_READ_OPTIONS);
-    if (code === 403) throw this.#error("permission_denied", `refuses. ${JSON.parse(text(body)).message}`);
-    if (code === 200) return this.#marshal.decode(body);
+    if (httpStatus === 403) {
+      throw this.#error("permission_denied", `refuses. ${JSON.parse(text(body)).message}`);
+    }
+    if (httpStatus === 200) return this.#marshal.decode(body);
     const { status, detail, id, details } = this.#marshal.decode(body) as MuonError;
     throw ownError(status, detail, { id, ...details && { details } });
   }

@@ -42,10 +42,10 @@ export class GrpcConnection implements Connection, CallCarrier {
   readonly #isMuon: boolean;
   readonly #socket: ByteSocket;
   readonly #http2: ClientConnection;
-  readonly #requests: RequestWriter;
+  readonly #requestWriter: RequestWriter;
   readonly #waitingCalls = new Set<OutboundCall>();
-  readonly #ready = new LazyPromise<void>();
-  readonly #closed = new LazyPromise<MuonError | undefined>();
+  readonly #whenReady = new LazyPromise<void>();
+  readonly #whenClosed = new LazyPromise<MuonError | undefined>();
   readonly #silentTimeouts = new SilentTimeouts();
   /**
    * The keepalive interval for this connection, in ms: the user's setting, or a longer interval if the server has
@@ -56,7 +56,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   #isSilent = false;
   #handshakeTimer: Timer | undefined;
   /** Resolves when no call is in flight. It is created when the connection begins to drain. */
-  #idle: LazyPromise<void> | undefined;
+  #whenIdle: LazyPromise<void> | undefined;
   #isStartScheduled = false;
 
   constructor(
@@ -72,7 +72,7 @@ export class GrpcConnection implements Connection, CallCarrier {
       connectionTimes?.keepaliveTime;
     this.peer = { address: node.address };
     this.reader = new MessageReader("output", limits.maxMessage);
-    this.#requests = new RequestWriter(node, limits.maxMetadata);
+    this.#requestWriter = new RequestWriter(node, limits.maxMetadata);
     this.#isMuon = node.metadata.server === "muon";
     this.#socket = socket;
     this.#handshakeTimer = clock.after(
@@ -94,11 +94,11 @@ export class GrpcConnection implements Connection, CallCarrier {
 
   /** Resolves when the server has sent its settings. */
   get ready(): Promise<void> {
-    return this.#ready.promise;
+    return this.#whenReady.promise;
   }
 
   get closed(): Promise<MuonError | undefined> {
-    return this.#closed.promise;
+    return this.#whenClosed.promise;
   }
 
   get load(): number {
@@ -115,7 +115,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   get accepting(): boolean {
-    return this.#idle === undefined && this.#http2.accepting;
+    return this.#whenIdle === undefined && this.#http2.accepting;
   }
 
   get peerIsMuon(): boolean {
@@ -163,7 +163,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   #start(call: OutboundCall, timeout: number): void {
     const { maxHeaders } = this.#http2;
     try {
-      const fields = this.#requests.fields(call, timeout, this.traceSeed);
+      const fields = this.#requestWriter.fields(call, timeout, this.traceSeed);
       if (sizeOfList(fields) <= maxHeaders) return call.start(this.#http2.open(fields));
       const detail = `the headers have ${
         sizeOfList(fields)
@@ -188,7 +188,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   finished(call: OutboundCall): void {
     if (--this.inflight === 0) {
       this.#socket.hold?.(false);
-      this.#idle?.resolve();
+      this.#whenIdle?.resolve();
     }
     if (this.#waitingCalls.size === 0 || this.#waitingCalls.delete(call) || this.#isStartScheduled) return;
     // Start the waiting calls at the end of the tick instead of at once, because they may be about to be canceled too.
@@ -210,7 +210,7 @@ export class GrpcConnection implements Connection, CallCarrier {
         const seed = toHex(this.context.entropy.fill(new Uint8Array(8)));
         this.traceSeed = indexedField(TRACE_SEED, this.#http2.peerMixesTraces ? seed + MIXED : seed);
       }
-      this.#ready.resolve();
+      this.#whenReady.resolve();
     }
     this.#startWaiting();
   }
@@ -233,19 +233,21 @@ export class GrpcConnection implements Connection, CallCarrier {
       this.#handshakeTimer.cancel();
       const detail = `cannot start HTTP/2 with ${this.peer.address}: ${reason}. ` +
         "Check that it serves gRPC (in muon, --enable_grpc), and whether it needs TLS (grpcs://)";
-      this.#ready.reject(new MuonError("unavailable", detail, { ...options, notProcessed: true }));
+      this.#whenReady.reject(new MuonError("unavailable", detail, { ...options, notProcessed: true }));
     }
     // Double the keepalive interval if the server has complained about too many pings, as gRPC's own clients do.
     if (this.#http2.pingedTooOften && this.#keepaliveTime !== undefined) {
       this.context.slowerPings?.set(this.peer.address, 2 * this.#keepaliveTime);
     }
     this.#startWaiting();
-    this.#closed.resolve(reason === undefined ? undefined : new MuonError("unavailable", reason, options));
+    this.#whenClosed.resolve(
+      reason === undefined ? undefined : new MuonError("unavailable", reason, options),
+    );
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
-    this.#idle ??= new LazyPromise();
-    if (this.inflight > 0) await untilAborted(this.#idle.promise, signal).catch(() => {});
+    this.#whenIdle ??= new LazyPromise();
+    if (this.inflight > 0) await untilAborted(this.#whenIdle.promise, signal).catch(() => {});
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -22,7 +22,7 @@ import type { GrpcServer } from "./server.ts";
 import { loadOnce } from "../../util/async.ts";
 
 /** Name of the transport, and of the protocol in a node's record. */
-const NAME = "grpc";
+const TRANSPORT_NAME = "grpc";
 const CONTENT_TYPE = /^application\/grpc(?:$|[+; ])/i;
 
 // Cache the imports, because a repeated `import()` takes real time, which a simulation does not wait for.
@@ -78,8 +78,8 @@ export function createGrpcTransport(options: GrpcOptions): Transport {
       wheel: new TimerWheel(clock),
     };
   return {
-    name: NAME,
-    speaks,
+    name: TRANSPORT_NAME,
+    speaks: acceptsGrpc,
     dialsFreely: true,
     dial: async (node, options = {}) => (await loadClient()).dialGrpc(node, context(), options),
     protocol: (accept) =>
@@ -91,20 +91,22 @@ export function createGrpcTransport(options: GrpcOptions): Transport {
  * Whether a node accepts this transport. Go Micro's nodes say `protocol=grpc` for its gRPC server, and `transport=grpc`
  * for its gRPC transport.
  */
-function speaks(node: Node): boolean {
+function acceptsGrpc(node: Node): boolean {
   const { muon, protocol, transport } = node.metadata;
-  return muon === undefined ? protocol === NAME || transport === NAME : speaksOf(node, NAME);
+  return muon === undefined
+    ? protocol === TRANSPORT_NAME || transport === TRANSPORT_NAME
+    : speaksOf(node, TRANSPORT_NAME);
 }
 
 class GrpcProtocol implements ServedProtocol {
-  readonly name = NAME;
-  readonly #load: () => Promise<GrpcServer>;
-  #loading: Promise<GrpcServer> | undefined;
+  readonly name = TRANSPORT_NAME;
+  readonly #loadServer: () => Promise<GrpcServer>;
+  #serverPromise: Promise<GrpcServer> | undefined;
   #server: GrpcServer | undefined;
   #drainSignal: AbortSignal | undefined;
 
   constructor(load: () => Promise<GrpcServer>) {
-    this.#load = loadOnce(load);
+    this.#loadServer = loadOnce(load);
   }
 
   matches(head: RequestHead): boolean {
@@ -115,7 +117,7 @@ class GrpcProtocol implements ServedProtocol {
   stream(stream: HttpStream, peer: Peer): Promise<void> | undefined {
     if (this.#server !== undefined) return void this.#server.serve(stream, peer);
     const drainSignal = this.#drainSignal;
-    return (this.#loading = this.#load()).then((server) => {
+    return (this.#serverPromise = this.#loadServer()).then((server) => {
       this.#server = server;
       if (drainSignal !== undefined) void server.drain(drainSignal);
       if (!stream.closed) server.serve(stream, peer);
@@ -139,14 +141,14 @@ class GrpcProtocol implements ServedProtocol {
 
   async drain(signal: AbortSignal): Promise<void> {
     this.#drainSignal = signal;
-    await (await this.#loading?.catch((): undefined => undefined))?.drain(signal);
+    await (await this.#serverPromise?.catch((): undefined => undefined))?.drain(signal);
   }
 }
 
 /** The plugin for `--transport grpc`. */
 export default definePlugin({
   kind: "transport",
-  name: NAME,
+  name: TRANSPORT_NAME,
   takesAddress: false,
   async create({ system, limits, connectionTimes, tls, chosen }) {
     if (chosen) await Promise.all([loadClient(), loadServer()]);

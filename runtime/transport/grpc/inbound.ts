@@ -183,7 +183,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     if (!this.#canSend(trailer)) return;
     this.#sendHeaders(this.head.format.value);
     void this.#writer.send(body);
-    this.#finish(withFields(OK_TRAILERS, trailer));
+    this.#finishCall(withFields(OK_TRAILERS, trailer));
   }
 
   begin(): void {
@@ -211,7 +211,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
   end(trailer: Metadata = Metadata.EMPTY): void {
     if (!this.#canSend(trailer)) return;
     this.#sendHeaders(this.head.format.stream);
-    this.#finish(withFields(OK_TRAILERS, trailer));
+    this.#finishCall(withFields(OK_TRAILERS, trailer));
   }
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
@@ -227,7 +227,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     if (this.#header.size > 0) this.#sendHeaders(plain);
     const fields = appendPairs(this.#headersSent ? [] : [...plain], status);
     // Leave out a trailer that cannot be sent, so that the caller still gets the original error.
-    this.#finish(this.#metadataError(trailer) === undefined ? withFields(fields, trailer) : fields);
+    this.#finishCall(this.#metadataError(trailer) === undefined ? withFields(fields, trailer) : fields);
   }
 
   /** Ends the call early: the caller gets the error, and the handler's signal is aborted. */
@@ -291,7 +291,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     this.#stream.writeHeaders(withFields(gzip ? [...fields, GZIP] : fields, this.#header), false);
   }
 
-  #finish(trailers: readonly HeaderField[]): void {
+  #finishCall(trailers: readonly HeaderField[]): void {
     if (this.over) return;
     this.over = true;
     const owner = this.#owner;

@@ -31,7 +31,7 @@ export class MessageReader {
    * The last decompression. Messages are decompressed one at a time, so that many small messages cannot all expand to
    * the size limit at once.
    */
-  #decompressing: Promise<unknown> = Promise.resolve();
+  #lastDecompression: Promise<unknown> = Promise.resolve();
 
   /** @param limit Maximum size of a message, in bytes. */
   constructor(direction: "input" | "output", limit: number) {
@@ -52,7 +52,7 @@ export class MessageReader {
     }
     if (length > this.#readOptions.limit) throw tooLarge(length, this.#readOptions);
     if (stream.ended && available > 0 && available < MESSAGE_PREFIX_SIZE + length) {
-      throw this.#malformed("ends within a message");
+      throw this.#malformedMessageError("ends within a message");
     }
     return MESSAGE_PREFIX_SIZE + length;
   }
@@ -67,17 +67,19 @@ export class MessageReader {
     if (stream.available === 0) return undefined;
     const size = this.sizeOfNext(stream);
     if (stream.available < size) return void stream.want(size);
-    const flag = stream.peek(0);
+    const compressionFlag = stream.peek(0);
     const content = stream.read(size - MESSAGE_PREFIX_SIZE, MESSAGE_PREFIX_SIZE);
-    if (flag === 0) return content;
-    if (flag !== 1) throw this.#malformed(`has a message with the unknown flag ${flag}`);
-    if (!compressed) throw this.#malformed("has a compressed message, but no grpc-encoding");
-    const message = this.#decompressing.then(() => gunzip(content, this.#readOptions));
-    this.#decompressing = message.then(() => {}, () => {});
+    if (compressionFlag === 0) return content;
+    if (compressionFlag !== 1) {
+      throw this.#malformedMessageError(`has a message with the unknown flag ${compressionFlag}`);
+    }
+    if (!compressed) throw this.#malformedMessageError("has a compressed message, but no grpc-encoding");
+    const message = this.#lastDecompression.then(() => gunzip(content, this.#readOptions));
+    this.#lastDecompression = message.then(() => {}, () => {});
     return message;
   }
 
-  #malformed(problem: string): MuonError {
+  #malformedMessageError(problem: string): MuonError {
     return new MuonError("internal", `the ${this.#readOptions.what} ${problem}`, { id: GRPC_ERROR_ID });
   }
 }
@@ -147,41 +149,41 @@ const prefixBuffer = new Uint8Array(MESSAGE_PREFIX_SIZE);
 export class MessageWriter {
   readonly #stream: HttpStream;
   /** The last write, which the next write must wait for; `undefined` if messages are not compressed. */
-  #compressing: Promise<void> | undefined;
-  #writable: LazyPromise<void> | undefined;
+  #lastWrite: Promise<void> | undefined;
+  #whenWritable: LazyPromise<void> | undefined;
 
   constructor(stream: HttpStream, compress: boolean) {
     this.#stream = stream;
-    this.#compressing = compress ? Promise.resolve() : undefined;
+    this.#lastWrite = compress ? Promise.resolve() : undefined;
   }
 
   /** Sends a message. If a promise is returned, the message's bytes must not change until it resolves. */
   send(message: Uint8Array, end = false): Promise<void> | undefined {
-    if (this.#compressing === undefined) return this.#write(message, 0, end);
-    const sent = this.#compressing.then(async () => {
+    if (this.#lastWrite === undefined) return this.#writeMessage(message, 0, end);
+    const whenSent = this.#lastWrite.then(async () => {
       await (message.length < MIN_SIZE_TO_COMPRESS
-        ? this.#write(message, 0, end)
-        : this.#write(await gzip(message), 1, end));
+        ? this.#writeMessage(message, 0, end)
+        : this.#writeMessage(await gzip(message), 1, end));
     });
-    this.#compressing = sent.catch(() => {});
-    return sent;
+    this.#lastWrite = whenSent.catch(() => {});
+    return whenSent;
   }
 
-  #write(content: Uint8Array, flag: number, end: boolean): Promise<void> | undefined {
+  #writeMessage(content: Uint8Array, flag: number, end: boolean): Promise<void> | undefined {
     prefixBuffer[0] = flag;
     writeUint32(prefixBuffer, 1, content.length);
     return this.#stream.write(content, end, prefixBuffer)
       ? undefined
-      : (this.#writable ??= new LazyPromise()).promise;
+      : (this.#whenWritable ??= new LazyPromise()).promise;
   }
 
   /** Ends this side of the stream, after the messages. */
   end(trailers?: readonly HeaderField[]): void {
-    if (this.#compressing === undefined) this.#end(trailers);
-    else void this.#compressing.then(() => this.#end(trailers));
+    if (this.#lastWrite === undefined) this.#endStream(trailers);
+    else void this.#lastWrite.then(() => this.#endStream(trailers));
   }
 
-  #end(trailers: readonly HeaderField[] | undefined): void {
+  #endStream(trailers: readonly HeaderField[] | undefined): void {
     if (trailers === undefined) this.#stream.write(EMPTY, true);
     else this.#stream.writeHeaders(trailers, true);
   }
@@ -191,8 +193,8 @@ export class MessageWriter {
    * over.
    */
   release(error?: MuonError): void {
-    if (error === undefined) this.#writable?.resolve();
-    else this.#writable?.reject(error);
-    this.#writable = undefined;
+    if (error === undefined) this.#whenWritable?.resolve();
+    else this.#whenWritable?.reject(error);
+    this.#whenWritable = undefined;
   }
 }

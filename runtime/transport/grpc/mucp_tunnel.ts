@@ -48,39 +48,39 @@ export class TunnelServer implements CallOwner {
   readonly reader: MessageReader;
   readonly streaming: Set<InboundCall> = new Set();
   readonly accept: CallHandler = (call) => {
-    this.#serve(call).catch((error) =>
+    this.#serveCall(call).catch((error) =>
       call.fail(MuonError.from(error, { status: "invalid_argument", id: GRPC_ERROR_ID }))
     );
   };
-  readonly #mucp: MucpServer;
+  readonly #mucpServer: MucpServer;
 
   constructor({ context, reader, accept }: CallOwner) {
     this.context = context;
     this.reader = reader;
-    this.#mucp = new MucpServer({ ...context, accept });
+    this.#mucpServer = new MucpServer({ ...context, accept });
   }
 
   finished(): void {}
 
-  async #serve(call: IncomingCall): Promise<void> {
+  async #serveCall(call: IncomingCall): Promise<void> {
     for await (const message of call.messages) {
       // Give each request its own signal, because each request would leave a listener on the stream's signal.
       const controller = new AbortController();
       call.watcher = { ended: () => controller.abort() };
       const request = new Request("http://localhost/", {
         method: "POST",
-        ...decode(message),
+        ...decodeTunnelMessage(message),
         signal: controller.signal,
       });
-      const response = await this.#mucp.fetch(request, call.peer);
-      await call.send(encode(response.headers, await response.bytes()));
+      const response = await this.#mucpServer.fetch(request, call.peer);
+      await call.send(encodeTunnelMessage(response.headers, await response.bytes()));
     }
     call.end();
   }
 
   /** Waits until no more calls arrive, or until the signal is aborted. Then ends the tunnel streams. */
   async drain(signal: AbortSignal): Promise<void> {
-    await this.#mucp.drain(signal);
+    await this.#mucpServer.drain(signal);
     for (const call of this.streaming) {
       call.stop(new MuonError("unavailable", "the service stops", { id: GRPC_ERROR_ID }));
     }
@@ -91,7 +91,7 @@ export class TunnelServer implements CallOwner {
 export function tunnelFetch(connection: Connection): typeof globalThis.fetch {
   return async (url, init) => {
     const request = new Request(url, init);
-    const message = encode(request.headers, await request.bytes());
+    const message = encodeTunnelMessage(request.headers, await request.bytes());
     const stream = connection.open(TUNNEL_REQUEST_HEADER, init?.signal ?? undefined);
     await stream.send(message);
     const response = await stream.messages[Symbol.asyncIterator]().next();
@@ -99,12 +99,12 @@ export function tunnelFetch(connection: Connection): typeof globalThis.fetch {
     if (response.done) {
       throw new MuonError("unavailable", "the stream ended without a response", { id: GRPC_ERROR_ID });
     }
-    const { headers, body } = decode(response.value);
+    const { headers, body } = decodeTunnelMessage(response.value);
     return new Response(body, { headers });
   };
 }
 
-function encode(headers: Headers, body: Uint8Array): Uint8Array {
+function encodeTunnelMessage(headers: Headers, body: Uint8Array): Uint8Array {
   const bytesOf = (text: string) => Uint8Array.from(text, (character) => character.charCodeAt(0));
   const entries = Array.from(headers, ([name, value]) => {
     // Capitalize the header name as Go Micro does, because its lookups are case-sensitive.
@@ -119,7 +119,9 @@ function encode(headers: Headers, body: Uint8Array): Uint8Array {
   return concat([...entries, bytesField(BODY_TAG, body)]);
 }
 
-function decode(message: Uint8Array): { readonly headers: Headers; readonly body: Uint8Array<ArrayBuffer> } {
+function decodeTunnelMessage(
+  message: Uint8Array,
+): { readonly headers: Headers; readonly body: Uint8Array<ArrayBuffer> } {
   // As in HTTP, each byte is one character, and line breaks become spaces.
   const textOf = (bytes = EMPTY) =>
     Array.from(bytes, (byte) => String.fromCharCode(Math.max(byte, 0x20))).join("");

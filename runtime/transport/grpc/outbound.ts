@@ -167,9 +167,9 @@ export class OutboundCall extends WheelTimer
       return rejected(this.#error ?? new MuonError("canceled", "the call is over", { id: GRPC_ERROR_ID }));
     }
     if (this.#writer !== undefined) return this.#writer.send(body);
-    const sent = this.#results!.started.promise.then(() => this.send(body));
-    sent.catch(() => {});
-    return sent;
+    const whenSent = this.#results!.started.promise.then(() => this.send(body));
+    whenSent.catch(() => {});
+    return whenSent;
   }
 
   end(): void {
@@ -220,7 +220,7 @@ export class OutboundCall extends WheelTimer
       if (this.#response === undefined) {
         // A response without messages may have its status in the headers.
         if (stream.ended && headerOf(stream.headers, "grpc-status") !== null) {
-          return this.#end(readOutcome(stream.headers));
+          return this.#endWithOutcome(readOutcome(stream.headers));
         }
         const carrier = this.#carrier;
         this.#response = carrier.lastResponse = readResponseHead(
@@ -234,7 +234,7 @@ export class OutboundCall extends WheelTimer
         if (this.#expectsStream === true && !stream.ended && !carrier.peerIsMuon) this.#beginStream();
       }
       if (!this.#isStreaming && stream.available > 0) this.#readFirstMessage(stream);
-      if (stream.ended) this.#end(readOutcome(stream.trailers ?? []));
+      if (stream.ended) this.#endWithOutcome(readOutcome(stream.trailers ?? []));
       this.#results?.messages.wake();
     } catch (error) {
       this.cancel(MuonError.from(error));
@@ -277,7 +277,7 @@ export class OutboundCall extends WheelTimer
     sink?.reply(undefined, Metadata.EMPTY, this);
   }
 
-  #end({ error, trailer }: Outcome): void {
+  #endWithOutcome({ error, trailer }: Outcome): void {
     if (error !== undefined) return this.#fail(error, trailer);
     const firstMessage = this.#firstMessage;
     if (this.#isStreaming || firstMessage instanceof Uint8Array) return this.#succeed(trailer);

@@ -44,9 +44,14 @@ const formatCache = new Map<string, Format>();
 function formatOf(header: string): Format {
   let format = formatCache.get(header);
   if (format !== undefined) return format;
-  const plain = [STATUS_OK, indexedField("content-type", header), ACCEPT_GZIP];
+  const plainHeaders = [STATUS_OK, indexedField("content-type", header), ACCEPT_GZIP];
   const contentType = parseContentType(header)?.contentType ?? header;
-  format = { contentType, plain, value: [...plain, OUTPUT_VALUE], stream: [...plain, OUTPUT_STREAM] };
+  format = {
+    contentType,
+    plain: plainHeaders,
+    value: [...plainHeaders, OUTPUT_VALUE],
+    stream: [...plainHeaders, OUTPUT_STREAM],
+  };
   if (formatCache.size >= MAX_FORMATS) formatCache.clear();
   formatCache.set(header, format);
   return format;
@@ -152,10 +157,10 @@ export class GrpcRequest implements RequestHeader {
 
 function checkedMetadata(pairs: readonly string[], limit: number): Metadata {
   const metadata = readMetadata(pairs);
-  let characters = 0;
-  for (const text of pairs) characters += text.length;
+  let characterCount = 0;
+  for (const text of pairs) characterCount += text.length;
   // A character of a header has at most two bytes in UTF-8, so most metadata need not be measured.
-  if (2 * characters <= limit || countedBytes(metadata) <= limit) return metadata;
+  if (2 * characterCount <= limit || countedBytes(metadata) <= limit) return metadata;
   throw tooMuchMetadata(countedBytes(metadata), { limit, id: GRPC_ERROR_ID, notProcessed: true });
 }
 

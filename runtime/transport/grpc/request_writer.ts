@@ -26,7 +26,7 @@ import {
 } from "./headers.ts";
 import { formatContentType, formatTimeout, metadataFields } from "./wire.ts";
 
-const POST = indexedField(":method", "POST");
+const POST_METHOD_FIELD = indexedField(":method", "POST");
 const TE_TRAILERS = indexedField("te", "trailers");
 /**
  * Maximum number of endpoints whose headers are cached. The limit is needed because a gateway may be asked for any
@@ -56,12 +56,16 @@ export class RequestWriter {
   readonly #originFields: readonly HeaderField[];
   readonly #maxMetadata: number;
   #namespacesField: HeaderField | undefined;
-  readonly #templates = new Map<string, HeaderTemplate>();
+  readonly #templatesByEndpoint = new Map<string, HeaderTemplate>();
 
   constructor({ address, metadata }: Node, maxMetadata: number) {
     const scheme = metadata.secure === "true" ? "https" : "http";
     const authority = metadata[AUTHORITY] ?? address;
-    this.#originFields = [POST, indexedField(":scheme", scheme), indexedField(":authority", authority)];
+    this.#originFields = [
+      POST_METHOD_FIELD,
+      indexedField(":scheme", scheme),
+      indexedField(":authority", authority),
+    ];
     this.#maxMetadata = maxMetadata;
   }
 
@@ -105,9 +109,12 @@ export class RequestWriter {
 
   #templateFor(head: RequestHeader): HeaderTemplate {
     const { service, endpoint, contentType, kind } = head;
-    const cached = this.#templates.get(endpoint);
-    if (cached?.service === service && cached.contentType === contentType && cached.kind === kind) {
-      return cached;
+    const cachedTemplate = this.#templatesByEndpoint.get(endpoint);
+    if (
+      cachedTemplate?.service === service && cachedTemplate.contentType === contentType &&
+      cachedTemplate.kind === kind
+    ) {
+      return cachedTemplate;
     }
     // Remove the suffix `+proto`, because some servers accept protobuf only as the default `application/grpc`.
     const type = formatContentType(contentType)?.replace(/\+proto$/, "");
@@ -127,8 +134,8 @@ export class RequestWriter {
       timeout: 0,
       timeoutField: undefined,
     };
-    if (this.#templates.size >= MAX_ENDPOINTS) this.#templates.clear();
-    this.#templates.set(endpoint, template);
+    if (this.#templatesByEndpoint.size >= MAX_ENDPOINTS) this.#templatesByEndpoint.clear();
+    this.#templatesByEndpoint.set(endpoint, template);
     return template;
   }
 }

@@ -45,28 +45,34 @@ export function readResponseHead(
   if (previous?.contentType === contentType && sameFields(previous.fields, fields)) return previous;
   const status = Number(headerOf(fields, ":status"));
   const type = headerOf(fields, "content-type") ?? "";
-  const parsed = parseContentType(type);
-  if (status !== 200 || parsed?.web !== false) {
+  const parsedContentType = parseContentType(type);
+  if (status !== 200 || parsedContentType?.web !== false) {
     const detail = `the response is not gRPC: HTTP ${status}, content type ${
       JSON.stringify(type.slice(0, 100))
     }`;
     throw new MuonError(statusOfHttp(status), detail, { id: GRPC_ERROR_ID });
   }
   // Also accept protobuf as the content type, because grpc-js and others report it whatever the codec is.
-  if (parsed.contentType !== contentType && parsed.contentType !== "application/protobuf") {
-    throw new MuonError("internal", `the response is ${parsed.contentType} instead of ${contentType}`, {
-      id: GRPC_ERROR_ID,
-    });
+  if (
+    parsedContentType.contentType !== contentType && parsedContentType.contentType !== "application/protobuf"
+  ) {
+    throw new MuonError(
+      "internal",
+      `the response is ${parsedContentType.contentType} instead of ${contentType}`,
+      {
+        id: GRPC_ERROR_ID,
+      },
+    );
   }
   const encoding = headerOf(fields, "grpc-encoding") ?? "identity";
   if (encoding !== "identity" && encoding !== "gzip") {
     const detail = `the response has the unsupported grpc-encoding ${JSON.stringify(encoding.slice(0, 40))}`;
     throw new MuonError("internal", detail, { id: GRPC_ERROR_ID });
   }
-  const output = headerOf(fields, OUTPUT_STREAM.name);
+  const outputStreamHeader = headerOf(fields, OUTPUT_STREAM.name);
   const metadata = readMetadata(pairsOf(fields));
-  const streaming = output === null ? undefined : output === OUTPUT_STREAM.value;
-  return { fields, contentType, metadata, gzip: encoding === "gzip", streaming };
+  const isStreaming = outputStreamHeader === null ? undefined : outputStreamHeader === OUTPUT_STREAM.value;
+  return { fields, contentType, metadata, gzip: encoding === "gzip", streaming: isStreaming };
 }
 
 /** How a call ended. */
@@ -88,13 +94,13 @@ export function readOutcome(trailers: readonly HeaderField[]): Outcome {
       return SUCCESS;
     }
   }
-  const pairs = pairsOf(trailers);
-  let error = readStatus(pairs, {});
+  const trailerEntries = pairsOf(trailers);
+  let error = readStatus(trailerEntries, {});
   // deno-lint-ignore muon/texts -- the text is Go Micro's
   if (error !== undefined && GO_MICRO_ERROR.test(error.detail) && headerOf(trailers, MUON_ERROR) === null) {
     error = readError(error.detail, { id: GRPC_ERROR_ID, answered: true });
   }
-  return { error, trailer: readMetadata(pairs) };
+  return { error, trailer: readMetadata(trailerEntries) };
 }
 
 /**

@@ -31,7 +31,7 @@ export class GrpcServer implements CallOwner {
   #lastRequest: GrpcRequest | undefined;
   #tunnelServer: TunnelServer | undefined;
   /** Resolves when no call is running. It is created when the server begins to drain. */
-  #idle: PromiseWithResolvers<void> | undefined;
+  #whenIdle: PromiseWithResolvers<void> | undefined;
 
   constructor(context: GrpcContext, accept: CallHandler) {
     this.context = context;
@@ -43,7 +43,7 @@ export class GrpcServer implements CallOwner {
   serve(stream: HttpStream, peer: Peer): void {
     // Refuse the stream while draining. Clients retry a refused stream on another node, even if the call is not
     // idempotent.
-    if (this.#idle !== undefined) return stream.reset(ErrorCode.REFUSED_STREAM);
+    if (this.#whenIdle !== undefined) return stream.reset(ErrorCode.REFUSED_STREAM);
     const head = this.#lastRequest !== undefined && sameFields(this.#lastRequest.fields, stream.headers)
       ? this.#lastRequest
       : this.#lastRequest = new GrpcRequest(stream.headers, this.context.limits.maxMetadata);
@@ -54,15 +54,15 @@ export class GrpcServer implements CallOwner {
   }
 
   finished(): void {
-    if (--this.#runningCalls === 0) this.#idle?.resolve();
+    if (--this.#runningCalls === 0) this.#whenIdle?.resolve();
   }
 
   /** Refuses new calls, and waits for running calls. When the signal is aborted, ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
-    this.#idle ??= Promise.withResolvers();
-    if (this.#runningCalls === 0) this.#idle.resolve();
+    this.#whenIdle ??= Promise.withResolvers();
+    if (this.#runningCalls === 0) this.#whenIdle.resolve();
     await Promise.all([
-      untilAborted(this.#idle.promise, signal).catch(() => {}),
+      untilAborted(this.#whenIdle.promise, signal).catch(() => {}),
       this.#tunnelServer?.drain(signal),
     ]);
     for (const call of this.streaming) {

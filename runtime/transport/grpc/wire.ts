@@ -41,9 +41,9 @@ const ERROR_ID = "muon.grpc";
 export function parseContentType(
   header: string,
 ): { readonly contentType: string; readonly web: boolean } | undefined {
-  const parts = /^application\/grpc(-web)?(?:\+([a-z0-9._-]+))?\s*(?:;|$)/.exec(header.toLowerCase());
-  if (parts === null) return undefined;
-  return { contentType: contentTypeOfCodec(parts[2] ?? "proto"), web: parts[1] !== undefined };
+  const match = /^application\/grpc(-web)?(?:\+([a-z0-9._-]+))?\s*(?:;|$)/.exec(header.toLowerCase());
+  if (match === null) return undefined;
+  return { contentType: contentTypeOfCodec(match[2] ?? "proto"), web: match[1] !== undefined };
 }
 
 /** Returns gRPC's `content-type` for messages of a content type, or `undefined` if gRPC has none. */
@@ -69,8 +69,8 @@ const MAX_TIMEOUT_VALUE = 99_999_999;
  * @throws {MuonError} `invalid_argument` if it is malformed.
  */
 export function parseTimeout(header: string): number {
-  const parts = /^(\d{1,8})([HMSmun])$/.exec(header);
-  if (parts !== null) return Math.max(1, Math.round(Number(parts[1]) * TIMEOUT_UNITS[parts[2]!]!));
+  const match = /^(\d{1,8})([HMSmun])$/.exec(header);
+  if (match !== null) return Math.max(1, Math.round(Number(match[1]) * TIMEOUT_UNITS[match[2]!]!));
   throw new MuonError(
     "invalid_argument",
     `grpc-timeout must be at most eight digits and a unit, such as 500m: current value is ${
@@ -265,8 +265,11 @@ function writeStatus(code: number, message: string, details: readonly ErrorDetai
       const [prefix, bytes] = isBytes(value)
         ? [PROTOBUF_TYPE_URL_PREFIX, value]
         : [JSON_TYPE_URL_PREFIX, utf8(detailJson(value))];
-      const any = concat([bytesField(ANY_TYPE_TAG, utf8(prefix + type)), bytesField(ANY_VALUE_TAG, bytes)]);
-      return bytesField(STATUS_DETAIL_TAG, any);
+      const anyMessage = concat([
+        bytesField(ANY_TYPE_TAG, utf8(prefix + type)),
+        bytesField(ANY_VALUE_TAG, bytes),
+      ]);
+      return bytesField(STATUS_DETAIL_TAG, anyMessage);
     }),
   ]);
 }
@@ -274,9 +277,9 @@ function writeStatus(code: number, message: string, details: readonly ErrorDetai
 function readDetails(status: Uint8Array): ErrorDetail[] {
   return [...fieldsOf(status, "the status")].filter(([key]) => key === STATUS_DETAIL_TAG).map(
     ([, detail]) => {
-      const any = new Map(fieldsOf(detail, "a detail"));
-      const url = text(any.get(ANY_TYPE_TAG) ?? EMPTY);
-      const value = any.get(ANY_VALUE_TAG) ?? EMPTY;
+      const anyFieldsByTag = new Map(fieldsOf(detail, "a detail"));
+      const url = text(anyFieldsByTag.get(ANY_TYPE_TAG) ?? EMPTY);
+      const value = anyFieldsByTag.get(ANY_VALUE_TAG) ?? EMPTY;
       return url.startsWith(JSON_TYPE_URL_PREFIX)
         ? { type: url.slice(JSON_TYPE_URL_PREFIX.length), value: readJson(text(value)) }
         : { type: url.slice(url.lastIndexOf("/") + 1), value };

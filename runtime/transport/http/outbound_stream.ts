@@ -22,7 +22,7 @@ import { GRPC_WEB, type StreamEnd } from "./stream_protocol.ts";
 export class HttpStream extends Outbound implements ClientStream {
   readonly #header = new LazyPromise<Metadata>();
   readonly #trailer = new LazyPromise<Metadata>();
-  readonly #streaming = new LazyPromise<boolean>();
+  readonly #isStreamingPromise = new LazyPromise<boolean>();
   readonly #responseMessages = new LazyPromise<ResponseMessages>();
   #writer: EnvelopeWriter | undefined;
   #isInputEnded = false;
@@ -51,7 +51,7 @@ export class HttpStream extends Outbound implements ClientStream {
   }
 
   get streaming(): Promise<boolean> {
-    return this.#streaming.promise;
+    return this.#isStreamingPromise.promise;
   }
 
   get messages(): AsyncIterable<Uint8Array> {
@@ -76,7 +76,7 @@ export class HttpStream extends Outbound implements ClientStream {
    * envelope has arrived.
    */
   answered(response: Response): Promise<void> {
-    return this.#begin(response, true);
+    return this.#beginResponse(response, true);
   }
 
   send(body: Uint8Array): Promise<void> | undefined {
@@ -125,13 +125,13 @@ export class HttpStream extends Outbound implements ClientStream {
       const response = await this.connection.send(this.head, request, this.abort.signal);
       const format = await this.formOf(response);
       if (this.over) return;
-      await this.#begin(response, format === "enveloped");
+      await this.#beginResponse(response, format === "enveloped");
     } catch (thrown) {
       if (!this.over) this.stop(this.errorOf(thrown));
     }
   }
 
-  async #begin(response: Response, enveloped: boolean): Promise<void> {
+  async #beginResponse(response: Response, enveloped: boolean): Promise<void> {
     const { connection, head } = this;
     const { protocol, limits: { maxMessage } } = connection;
     const { headers } = response;
@@ -139,13 +139,13 @@ export class HttpStream extends Outbound implements ClientStream {
     this.#header.resolve(this.#responseHeader = header);
     let responseMessages: ResponseMessages;
     if (enveloped) {
-      const gzip = isGzip(headers.get(protocol.encodingHeader), "output");
+      const usesGzip = isGzip(headers.get(protocol.encodingHeader), "output");
       const body = response.body ?? new Blob().stream();
       responseMessages = new EnvelopeReader(body, {
         maxMessage,
         what: "output",
         endFlag: protocol.endFlag,
-        gzip,
+        gzip: usesGzip,
       });
       if (protocol === GRPC_WEB) {
         this.#endInHeaders = endOfTrailers([...headers].flat(), connection.where(head));
@@ -159,32 +159,32 @@ export class HttpStream extends Outbound implements ClientStream {
     await (this.#firstMessage = responseMessages.next()).catch(() => {});
     this.timer?.cancel();
     this.#responseMessages.resolve(responseMessages);
-    this.#streaming.resolve(enveloped && !hasOneOutput(head, connection));
+    this.#isStreamingPromise.resolve(enveloped && !hasOneOutput(head, connection));
   }
 
   async *#messages(): AsyncGenerator<Uint8Array, void> {
-    let done = false;
+    let isDone = false;
     try {
       const responseMessages = await this.#responseMessages.promise;
       for (;;) {
-        const item = await this.#next(responseMessages);
+        const item = await this.#readNextMessage(responseMessages);
         if (item === undefined) {
-          done = true;
+          isDone = true;
           return;
         }
         yield item;
       }
     } catch (thrown) {
-      done = true;
+      isDone = true;
       throw thrown;
     } finally {
       // Cancel the call if the reader has left its loop early.
-      if (!done) this.cancel();
+      if (!isDone) this.cancel();
     }
   }
 
   /** Returns the next message, or `undefined` after the last one. */
-  async #next(responseMessages: ResponseMessages): Promise<Uint8Array | undefined> {
+  async #readNextMessage(responseMessages: ResponseMessages): Promise<Uint8Array | undefined> {
     if (this.#error !== undefined) throw this.#error;
     try {
       const item = await (this.#firstMessage ?? responseMessages.next());
@@ -216,11 +216,11 @@ export class HttpStream extends Outbound implements ClientStream {
     const { protocol } = connection;
     // gRPC-Web has the status in its headers only if the body is empty.
     const inHeaders = protocol === GRPC_WEB && this.#messageCount > 0 ? undefined : this.#endInHeaders;
-    const end = finalEnvelope === undefined
+    const streamEnd = finalEnvelope === undefined
       ? inHeaders
       : readEnd(protocol, finalEnvelope, connection.where(head));
-    if (end === undefined) throw new TypeError("the stream was cut off");
-    const { error, trailer } = end;
+    if (streamEnd === undefined) throw new TypeError("the stream was cut off");
+    const { error, trailer } = streamEnd;
     if (error !== undefined) {
       connection.failed(error);
       return this.#fail(withMetadata(error, { trailer }));
@@ -240,7 +240,7 @@ export class HttpStream extends Outbound implements ClientStream {
     if (this.over) return;
     const error = this.#error = withMetadata(failure, { header: this.#responseHeader });
     this.#header.reject(error);
-    this.#streaming.reject(error);
+    this.#isStreamingPromise.reject(error);
     this.#trailer.reject(error);
     this.#responseMessages.reject(error);
     this.#cleanUp();

@@ -42,7 +42,7 @@ export class UnaryCall extends Outbound implements CallHandle {
 
   async #run(body: Uint8Array): Promise<void> {
     try {
-      const response = await this.#post(body);
+      const response = await this.#postRequest(body);
       if (await this.formOf(response) === "enveloped") {
         const stream = new HttpStream(this.connection, this.head, this.abort);
         await stream.answered(response);
@@ -53,7 +53,7 @@ export class UnaryCall extends Outbound implements CallHandle {
       }
       const { limits } = this.connection;
       const output = await readBody(response, { limit: limits.maxMessage, what: "output", id: "muon.http" });
-      this.#reply(output, answerMetadata(response.headers));
+      this.#deliverReply(output, answerMetadata(response.headers));
     } catch (thrown) {
       if (!this.over) this.stop(this.errorOf(thrown));
     }
@@ -64,32 +64,34 @@ export class UnaryCall extends Outbound implements CallHandle {
    * value. They refuse other inputs with HTTP 415, without reading them. The request is then sent again with an
    * envelope, so that callers need not know which endpoints stream.
    */
-  async #post(body: Uint8Array): Promise<Response> {
+  async #postRequest(body: Uint8Array): Promise<Response> {
     const { connection, head } = this;
     const streamContentType = envelopedType(head.contentType, connection.protocol);
     const isStream = streamContentType !== undefined && head.kind !== undefined && head.kind !== "unary";
-    const enveloped = connection.protocol === GRPC_WEB || (isStream && !connection.isMuon);
-    const response = await this.#send(body, enveloped);
-    if (response.status !== 415 || connection.isMuon || enveloped || head.kind !== undefined) return response;
+    const isEnveloped = connection.protocol === GRPC_WEB || (isStream && !connection.isMuon);
+    const response = await this.#send(body, isEnveloped);
+    if (response.status !== 415 || connection.isMuon || isEnveloped || head.kind !== undefined) {
+      return response;
+    }
     const acceptedTypes = response.headers.get("accept-post") ?? streamContentType ?? null;
     if (!accepts(acceptedTypes, streamContentType) || this.over) return response;
     await readBody(response, ERROR_BODY);
     return await this.#send(body, true);
   }
 
-  async #send(input: Uint8Array, enveloped: boolean): Promise<Response> {
+  async #send(input: Uint8Array, isEnveloped: boolean): Promise<Response> {
     const { connection, head } = this;
-    const request = await singleRequest(head, { input, enveloped, server: connection });
+    const request = await singleRequest(head, { input, enveloped: isEnveloped, server: connection });
     return await connection.send(head, request, this.abort.signal);
   }
 
   /** Reads a single value that comes in an envelope. */
   async #readSingleOutput(stream: HttpStream): Promise<void> {
     const [output] = await Array.fromAsync(stream.messages);
-    this.#reply(output!, { header: await stream.header, trailer: await stream.trailer });
+    this.#deliverReply(output!, { header: await stream.header, trailer: await stream.trailer });
   }
 
-  #reply(output: Uint8Array, { header, trailer }: ResponseMetadata): void {
+  #deliverReply(output: Uint8Array, { header, trailer }: ResponseMetadata): void {
     if (this.over) return;
     this.leave();
     this.#sink.header = header;

@@ -51,7 +51,7 @@ export function inputOfQuery(
         `?message=${encodeURIComponent('{"name":"John"}')}`,
     );
   }
-  const compressed = isGzip(query.get("compression"), "input");
+  const isCompressed = isGzip(query.get("compression"), "input");
   const version = query.get("connect") ?? "v1";
   if (version !== "v1") {
     throw invalidQueryError(`connect must be v1: current value is ${JSON.stringify(version)}`);
@@ -71,7 +71,7 @@ export function inputOfQuery(
     );
     throw withReason(error, "input_too_large");
   }
-  return { contentType: contentTypeOfCodec(query.get("encoding") ?? "json"), body, compressed };
+  return { contentType: contentTypeOfCodec(query.get("encoding") ?? "json"), body, compressed: isCompressed };
 }
 
 /** Returns the query string for an input, including `?`; `undefined` if Connect has no name for the input's codec. */
@@ -79,8 +79,10 @@ export function queryOfInput({ contentType, body, compressed }: QueryInput): str
   const codec = codecName(contentType);
   if (codec === undefined) return undefined;
   const message = toBase64Url(body);
-  const compression = compressed ? "&compression=gzip" : "";
-  return `?connect=v1&base64=1${compression}&encoding=${encodeURIComponent(codec)}&message=${message}`;
+  const compressionParameter = compressed ? "&compression=gzip" : "";
+  return `?connect=v1&base64=1${compressionParameter}&encoding=${
+    encodeURIComponent(codec)
+  }&message=${message}`;
 }
 
 function invalidQueryError(detail: string): MuonError {

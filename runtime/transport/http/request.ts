@@ -43,19 +43,19 @@ export async function singleRequest(
     readonly enveloped: boolean;
   },
 ): Promise<HttpRequest> {
-  const compressed = head.compression === "gzip";
-  const body = compressed ? await gzip(input) : input;
+  const isCompressed = head.compression === "gzip";
+  const body = isCompressed ? await gzip(input) : input;
   if (enveloped) {
-    return { headers: envelopeHeaders(head, server), body: envelope(body, compressed ? COMPRESSED : 0) };
+    return { headers: envelopeHeaders(head, server), body: envelope(body, isCompressed ? COMPRESSED : 0) };
   }
   const headers = commonHeaders(head, server, head.timeout);
   headers["accept-encoding"] = head.compression ?? "identity";
   if (head.idempotentOnly === true && body.length <= MAX_QUERY_LENGTH) {
-    const query = queryOfInput({ contentType: head.contentType, body, compressed });
+    const query = queryOfInput({ contentType: head.contentType, body, compressed: isCompressed });
     if (query !== undefined && query.length <= MAX_QUERY_LENGTH) return { headers, query, body: null };
   }
   headers["content-type"] = plainType(head.contentType);
-  if (compressed) headers["content-encoding"] = "gzip";
+  if (isCompressed) headers["content-encoding"] = "gzip";
   return { headers, body };
 }
 

@@ -45,14 +45,16 @@ export function knownType(header: string): KnownType | undefined {
   const type = mediaType(header);
   if (type === undefined) return undefined;
   const { name, contentType, protocol } = type;
-  const form: AnswerForm = protocol === undefined
+  const responseFormat: AnswerForm = protocol === undefined
     ? {
       plain: { "content-type": name },
       stream: contentType === "application/json" ? textStreamOf(null) : undefined,
     }
     : { plain: undefined, stream: envelopeFormat(protocol, type) };
   const streamContentType = envelopedType(contentType, CONNECT_STREAM);
-  if (protocol === GRPC_WEB || streamContentType === undefined) return { ...type, form, other: undefined };
+  if (protocol === GRPC_WEB || streamContentType === undefined) {
+    return { ...type, form: responseFormat, other: undefined };
+  }
   const plain = plainType(contentType);
   const valueOrStream: AnswerForm = {
     plain: { "content-type": plain },
@@ -61,7 +63,7 @@ export function knownType(header: string): KnownType | undefined {
   };
   return {
     ...type,
-    form,
+    form: responseFormat,
     other: { name: protocol === undefined ? streamContentType : plain, form: valueOrStream },
   };
 }

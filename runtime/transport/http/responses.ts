@@ -36,23 +36,25 @@ export function responseHeaders(
   { headers, header = Metadata.EMPTY, trailer = Metadata.EMPTY }: ResponseParts,
 ): HeaderRecord {
   if (headers === undefined && header.size + trailer.size === 0) return format;
-  const merged: Record<string, string> = { ...headers, ...format };
+  const mergedHeaders: Record<string, string> = { ...headers, ...format };
   for (const [key, value] of header) {
     // Merge a handler's `vary` with the server's instead of replacing it, because caches must still keep the responses
     // for different origins apart.
-    merged[key] = key === "vary" ? joinVary(merged.vary, encodeValue(value)) : encodeValue(value);
+    mergedHeaders[key] = key === "vary"
+      ? joinVary(mergedHeaders.vary, encodeValue(value))
+      : encodeValue(value);
   }
-  writeTrailer(trailer, merged);
-  exposeHeaders(merged);
-  return merged;
+  writeTrailer(trailer, mergedHeaders);
+  exposeHeaders(mergedHeaders);
+  return mergedHeaders;
 }
 
 /** Splits the cookies that a handler has set, so that each cookie gets its own `Set-Cookie` header. */
 export function withCookies(response: BareAnswer, header: Metadata): BareAnswer {
   const joinedCookies = header.size === 0 ? undefined : header.get(SET_COOKIE);
   if (joinedCookies?.includes(NEXT_COOKIE) !== true) return response;
-  const [first, ...cookies] = joinedCookies.split(NEXT_COOKIE).map(encodeValue);
-  return { ...response, headers: { ...response.headers, [SET_COOKIE]: first! }, cookies };
+  const [firstCookie, ...cookies] = joinedCookies.split(NEXT_COOKIE).map(encodeValue);
+  return { ...response, headers: { ...response.headers, [SET_COOKIE]: firstCookie! }, cookies };
 }
 
 /** How to respond with an error. */
@@ -78,7 +80,7 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
     return { status, headers, body: form.errorText(error), error };
   }
   const isText = PLAIN_TEXT_ERRORS.has(status);
-  const format = {
+  const formatHeaders = {
     ...errorHeaders(error),
     "content-type": isText ? "text/plain; charset=utf-8" : "application/json",
     [MUON_ERROR]: writeErrorFields(error),
@@ -86,7 +88,7 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
   };
   return {
     status,
-    headers: responseHeaders(format, options),
+    headers: responseHeaders(formatHeaders, options),
     body: isText ? `${error.detail}\n` : connectError(error),
   };
 }
@@ -99,8 +101,8 @@ export function errorHeaders({ status, id, notProcessed, details = [] }: MuonErr
   const retryInfo = details.find((detail) => detail?.type === RETRY_INFO)?.value as
     | { retryDelay?: unknown }
     | undefined;
-  const seconds = Number.parseFloat(String(retryInfo?.retryDelay));
-  return seconds >= 0 ? { "retry-after": String(Math.ceil(seconds)) } : {};
+  const retryDelaySeconds = Number.parseFloat(String(retryInfo?.retryDelay));
+  return retryDelaySeconds >= 0 ? { "retry-after": String(Math.ceil(retryDelaySeconds)) } : {};
 }
 
 /** Converts a response to a standard `Response` of the Fetch API. */

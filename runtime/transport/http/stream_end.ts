@@ -25,9 +25,9 @@ export function endOfTrailers(fields: HeaderFields, where: Where): StreamEnd {
 }
 
 function endOfConnect(body: Uint8Array, where: Where): StreamEnd {
-  let end: { readonly error?: unknown; readonly metadata?: unknown };
+  let endMessage: { readonly error?: unknown; readonly metadata?: unknown };
   try {
-    end = Object(readJson(text(body)));
+    endMessage = Object(readJson(text(body)));
   } catch (cause) {
     const error = new MuonError("internal", "cannot read how the stream ended", {
       id: "muon.http",
@@ -36,20 +36,22 @@ function endOfConnect(body: Uint8Array, where: Where): StreamEnd {
     });
     return { error, trailer: Metadata.EMPTY };
   }
-  const entries = readTrailerRecord(end.metadata);
-  const fields = errorFieldsOf(entries.get(MUON_ERROR), end.error);
+  const entries = readTrailerRecord(endMessage.metadata);
+  const fields = errorFieldsOf(entries.get(MUON_ERROR), endMessage.error);
   entries.delete(MUON_ERROR);
   const trailer = Metadata.trusted(entries);
-  if (end.error === undefined || end.error === null) return { error: undefined, trailer };
-  const error = errorOf(end.error, "unknown", { ...fields, where }) ??
+  if (endMessage.error === undefined || endMessage.error === null) return { error: undefined, trailer };
+  const error = errorOf(endMessage.error, "unknown", { ...fields, where }) ??
     new MuonError("unknown", "the stream ended with an error without a text", { id: "muon.http", where });
   return { error, trailer };
 }
 
 function endOfGrpcWeb(body: Uint8Array, where: Where): StreamEnd {
   const fields = looseText(body).split("\n").flatMap((line) => {
-    const colon = line.indexOf(":");
-    return colon < 0 ? [] : [line.slice(0, colon).trim().toLowerCase(), line.slice(colon + 1).trim()];
+    const colonIndex = line.indexOf(":");
+    return colonIndex < 0
+      ? []
+      : [line.slice(0, colonIndex).trim().toLowerCase(), line.slice(colonIndex + 1).trim()];
   });
   return endOfTrailers(fields, where);
 }

@@ -36,13 +36,13 @@ export function envelopeFormat(
   protocol: StreamProtocol,
   { name, base64 }: { readonly name: string; readonly base64: boolean },
 ): StreamFormat {
-  const write = base64
+  const encodeEnvelope = base64
     ? (body: Uint8Array, flags: number) => utf8(toBase64(envelope(body, flags)))
     : envelope;
   return {
     headers: { "content-type": name },
     protocol,
-    item: (message, compressed) => write(message, compressed ? COMPRESSED : 0),
-    end: (end, errorText) => write(protocol.writeEnd(end, errorText), protocol.endFlag),
+    item: (message, compressed) => encodeEnvelope(message, compressed ? COMPRESSED : 0),
+    end: (end, errorText) => encodeEnvelope(protocol.writeEnd(end, errorText), protocol.endFlag),
   };
 }

@@ -23,7 +23,7 @@ export const BSON_RPC: RpcEnvelope = {
   payload: BSON_RPC_TYPE,
 
   readCall(body) {
-    const { fields: { ServiceMethod: method, Seq: seq }, rest } = read(body, "call");
+    const { fields: { ServiceMethod: method, Seq: seq }, rest } = readRpcMessage(body, "call");
     if (typeof method !== "string" || method === "") {
       throw unreadableError("call", new TypeError("it names no method"));
     }
@@ -36,15 +36,18 @@ export const BSON_RPC: RpcEnvelope = {
   },
 
   writeResult: ({ endpoint = "", id }, output) =>
-    write({ ServiceMethod: endpoint, Seq: seqOf(id), Error: "" }, output),
+    writeRpcMessage({ ServiceMethod: endpoint, Seq: seqOf(id), Error: "" }, output),
 
   writeFailure: (call, error) =>
-    write({ ServiceMethod: call?.endpoint ?? "", Seq: seqOf(call?.id ?? '""'), Error: error }, EMPTY),
+    writeRpcMessage(
+      { ServiceMethod: call?.endpoint ?? "", Seq: seqOf(call?.id ?? '""'), Error: error },
+      EMPTY,
+    ),
 
-  writeCall: ({ endpoint, id, input }) => write({ ServiceMethod: endpoint, Seq: id }, input),
+  writeCall: ({ endpoint, id, input }) => writeRpcMessage({ ServiceMethod: endpoint, Seq: id }, input),
 
   readAnswer(body) {
-    const { fields: { Error: error }, rest } = read(body, "answer");
+    const { fields: { Error: error }, rest } = readRpcMessage(body, "answer");
     const errorText = error instanceof Uint8Array ? looseText(error) : error;
     return errorText ? { output: EMPTY, error: String(errorText) } : { output: rest, error: undefined };
   },
@@ -60,11 +63,11 @@ function seqOf(id: string): string | bigint {
   return id.startsWith('"') ? JSON.parse(id) : BigInt(id);
 }
 
-function write(header: BsonFields, payload: Uint8Array): Uint8Array {
+function writeRpcMessage(header: BsonFields, payload: Uint8Array): Uint8Array {
   return concat([writeDocument(header), payload.length === 0 ? EMPTY_DOCUMENT : payload]);
 }
 
-function read(body: Uint8Array, messageKind: "call" | "answer"): ReturnType<typeof readDocument> {
+function readRpcMessage(body: Uint8Array, messageKind: "call" | "answer"): ReturnType<typeof readDocument> {
   try {
     return readDocument(body, 1);
   } catch (cause) {

@@ -53,24 +53,27 @@ export function serveJsonRpc2(body: Uint8Array, host: JsonRpcHost): Promise<Uint
   const refuse = (code: number, detail: string) =>
     Promise.resolve(utf8(refusalResponse(host, { id: "null", code, why: detail })));
   let json: string;
-  let parsed: unknown;
+  let parsedBody: unknown;
   try {
     json = text(withoutBom(body));
-    parsed = readRawJson(json);
+    parsedBody = readRawJson(json);
   } catch (error) {
     return refuse(PARSE_ERROR, `cannot read JSON: ${messageOf(error)}`);
   }
-  if (!Array.isArray(parsed)) {
-    const { jsonrpc } = Object(parsed);
+  if (!Array.isArray(parsedBody)) {
+    const { jsonrpc } = Object(parsedBody);
     const isVersion1 = /^\s*\{/.test(json) && (jsonrpc === undefined || jsonrpc === "1.0");
     if (isVersion1 && host.takesVersion1) return undefined;
-    return respond(parsed, host, new ResultWriter(Infinity)).then((response) => utf8(response ?? ""));
+    return respond(parsedBody, host, new ResultWriter(Infinity)).then((response) => utf8(response ?? ""));
   }
-  if (parsed.length === 0 || parsed.length > MAX_BATCH) {
-    return refuse(INVALID_REQUEST, `a batch must have 1 to ${MAX_BATCH} requests, and has ${parsed.length}`);
+  if (parsedBody.length === 0 || parsedBody.length > MAX_BATCH) {
+    return refuse(
+      INVALID_REQUEST,
+      `a batch must have 1 to ${MAX_BATCH} requests, and has ${parsedBody.length}`,
+    );
   }
   const writer = new ResultWriter(host.maxMessage);
-  return Promise.all(parsed.map((request) => respond(request, host, writer))).then((results) => {
+  return Promise.all(parsedBody.map((request) => respond(request, host, writer))).then((results) => {
     const responses = results.filter((response) => response !== undefined);
     return responses.length === 0 ? EMPTY : utf8(`[${responses.join(",")}]`);
   });

@@ -45,16 +45,16 @@ export class Abandoned {
   /** Counts a handler that has been abandoned. */
   add(head: RequestHeader): void {
     const group = this.groupOf(head);
-    const groups = this.#countsByGroup ??= new Map<string, number>();
-    groups.set(group, (groups.get(group) ?? 0) + 1);
+    const countsByGroup = this.#countsByGroup ??= new Map<string, number>();
+    countsByGroup.set(group, (countsByGroup.get(group) ?? 0) + 1);
     this.size++;
   }
 
   /** Removes a handler that has returned. */
   remove(head: RequestHeader): void {
     const group = this.groupOf(head);
-    const remaining = this.#countsByGroup!.get(group)! - 1;
-    if (remaining > 0) this.#countsByGroup!.set(group, remaining);
+    const remainingCount = this.#countsByGroup!.get(group)! - 1;
+    if (remainingCount > 0) this.#countsByGroup!.set(group, remainingCount);
     else this.#countsByGroup!.delete(group);
     this.size--;
   }

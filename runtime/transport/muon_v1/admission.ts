@@ -36,59 +36,61 @@ export const OVERTAKING_MESSAGES: { readonly each: number; readonly most: number
  */
 class Lane {
   capacity = 0;
-  readonly #waiting = new LinkedList<WaitingMessage>();
-  readonly #links = new Map<Large, ListNode<WaitingMessage>>();
+  readonly #waitingMessages = new LinkedList<WaitingMessage>();
+  readonly #listNodesByMessage = new Map<Large, ListNode<WaitingMessage>>();
   /** The messages that are being sent, and that had waited and were the oldest in the queue when they started. */
   readonly #startedInOrder = new Set<Large>();
   #newestFirstCount = 0;
   #usedBytes = 0;
 
   enter(message: Large, bytes: number): boolean {
-    if (this.#waiting.size === 0) {
+    if (this.#waitingMessages.size === 0) {
       this.#newestFirstCount = 0;
       if (this.#usedBytes + bytes <= this.capacity) {
         this.#usedBytes += bytes;
         return true;
       }
     }
-    this.#links.set(message, this.#waiting.add({ message, bytes }));
+    this.#listNodesByMessage.set(message, this.#waitingMessages.add({ message, bytes }));
     return false;
   }
 
   leave(message: Large, bytes: number, isLate: boolean): void {
-    const link = this.#links.get(message);
+    const listNode = this.#listNodesByMessage.get(message);
     // Only a late message that was the oldest lets newer messages go first, so that a message without a deadline is not
     // overtaken forever.
-    const wasOldest = link === undefined
+    const wasOldest = listNode === undefined
       ? this.#startedInOrder.delete(message)
-      : link === this.#waiting.first;
+      : listNode === this.#waitingMessages.first;
     if (isLate && wasOldest) {
       this.#newestFirstCount = Math.min(
         OVERTAKING_MESSAGES.most,
         this.#newestFirstCount + OVERTAKING_MESSAGES.each,
       );
     }
-    if (link === undefined) this.#usedBytes -= bytes;
-    else this.#remove(link);
+    if (listNode === undefined) this.#usedBytes -= bytes;
+    else this.#removeWaitingMessage(listNode);
     this.#startWhatFits();
   }
 
   #startWhatFits(): void {
-    while (this.#waiting.size > 0) {
-      const link = this.#newestFirstCount > 0 ? this.#waiting.last! : this.#waiting.first!;
-      const { message, bytes } = link.value;
+    while (this.#waitingMessages.size > 0) {
+      const listNode = this.#newestFirstCount > 0
+        ? this.#waitingMessages.last!
+        : this.#waitingMessages.first!;
+      const { message, bytes } = listNode.value;
       if (this.#usedBytes + bytes > this.capacity) return;
       if (this.#newestFirstCount > 0) this.#newestFirstCount--;
       else this.#startedInOrder.add(message);
-      this.#remove(link);
+      this.#removeWaitingMessage(listNode);
       this.#usedBytes += bytes;
       message.admitted();
     }
   }
 
-  #remove(link: ListNode<WaitingMessage>): void {
-    this.#links.delete(link.value.message);
-    this.#waiting.delete(link);
+  #removeWaitingMessage(listNode: ListNode<WaitingMessage>): void {
+    this.#listNodesByMessage.delete(listNode.value.message);
+    this.#waitingMessages.delete(listNode);
   }
 }
 

@@ -45,14 +45,19 @@ export class Progress {
   /** Handles a received PROGRESS frame: a query or a response. */
   read(kind: number, reader: Reader): void {
     if ((kind & ANSWER) !== 0) {
-      const messages = reader.varint();
-      return this.#pendingResponse?.resolve(messages);
+      const messageCount = reader.varint();
+      return this.#pendingResponse?.resolve(messageCount);
     }
     const trace = toHex(readPing(reader));
-    const queried = this.#queriedConnection ??= { trace, connection: this.#findConnection?.(trace) };
+    const queriedConnection = this.#queriedConnection ??= {
+      trace,
+      connection: this.#findConnection?.(trace),
+    };
     // Send no response to a peer that does not read, as with PONG.
     if (this.#sender.congested) return;
-    this.#sender.answerProgress(queried.trace === trace ? queried.connection?.received ?? 0 : 0);
+    this.#sender.answerProgress(
+      queriedConnection.trace === trace ? queriedConnection.connection?.received ?? 0 : 0,
+    );
   }
 
   /** Called when the connection is over. */

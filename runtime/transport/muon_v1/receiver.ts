@@ -43,7 +43,7 @@ export class Receiver {
   /** Id of the last CALL received. */
   lastCall = 0;
   readonly #session: ReceivingSession;
-  readonly #served: Serving;
+  readonly #serving: Serving;
   readonly #keepalive: Keepalive;
   // The tables of routes and metadata keys are created on first use, because a process may have thousands of idle
   // connections.
@@ -55,7 +55,7 @@ export class Receiver {
     dependencies: { readonly served: Serving; readonly keepalive: Keepalive },
   ) {
     this.#session = session;
-    this.#served = dependencies.served;
+    this.#serving = dependencies.served;
     this.#keepalive = dependencies.keepalive;
   }
 
@@ -67,7 +67,7 @@ export class Receiver {
   read(reader: Reader, size: number): void {
     const { bytes, at } = reader;
     if (at + 5 > size) throw new ProtocolError("a frame's head is cut short");
-    const kind = bytes[at]!;
+    const frameKind = bytes[at]!;
     const length = (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
     const { fragment, maxMetadata } = this.#session.options;
     const maxLength = fragment + maxMetadata + SLACK;
@@ -76,17 +76,17 @@ export class Receiver {
     reader.at = at + 4;
     reader.end = at + 4 + length;
     const id = reader.varint();
-    const type = kind & 15;
+    const type = frameKind & 15;
     if (!this.#session.greeted && type !== frames.HELLO) {
       throw new ProtocolError("the first frame is no HELLO");
     }
     switch (type) {
       case frames.CALL:
-        return this.#onCall(id, kind, reader);
+        return this.#onCall(id, frameKind, reader);
       case frames.REPLY:
-        return this.#onReply(id, kind, reader);
+        return this.#onReply(id, frameKind, reader);
       case frames.DATA:
-        return this.#findCall(id)?.onData(reader.rest(), (kind & frames.MORE) !== 0);
+        return this.#findCall(id)?.onData(reader.rest(), (frameKind & frames.MORE) !== 0);
       case frames.CREDIT:
         return this.#findCall(id)?.onCredit(reader.varint());
       case frames.END: {
@@ -100,7 +100,7 @@ export class Receiver {
         return metadata instanceof MuonError ? call?.refuse(metadata) : call?.onHeader(metadata);
       }
       case frames.ERROR:
-        return this.#onError(id, kind, reader);
+        return this.#onError(id, frameKind, reader);
       case frames.CANCEL:
         return this.#onCancel(id, reader);
       case frames.HELLO:
@@ -114,7 +114,7 @@ export class Receiver {
       case frames.GOAWAY:
         return this.#session.onGoaway(reader);
       case frames.PROGRESS:
-        return this.#session.progress.read(kind, reader);
+        return this.#session.progress.read(frameKind, reader);
     }
   }
 
@@ -150,7 +150,7 @@ export class Receiver {
       more: hasMoreParts,
     });
     if (traceOffset >= 0) call.traced(reader.bytes, traceOffset);
-    this.#served.add(call);
+    this.#serving.add(call);
     if (hasMoreParts) call.onData(body!, true);
     else this.#session.accept(call);
     // Set the deadline timer last, because most calls already have their response at this point and need none.
@@ -167,8 +167,8 @@ export class Receiver {
 
   #onError(id: number, kind: number, reader: Reader): void {
     const call = this.#session.outgoing.get(id);
-    const where = call === undefined ? {} : call.where;
-    const error = frames.readError(reader, (kind & frames.NOT_RUN) !== 0, where);
+    const callLocation = call === undefined ? {} : call.where;
+    const error = frames.readError(reader, (kind & frames.NOT_RUN) !== 0, callLocation);
     const trailer = this.#readMetadata(reader);
     if ((kind & frames.REASON) !== 0) withReceivedReason(error, reader.text(Infinity, "an error's reason"));
     call?.onError(error, trailer instanceof MuonError ? Metadata.EMPTY : trailer);
@@ -193,7 +193,7 @@ export class Receiver {
   /** Returns an error if the call must be refused. */
   #refusal(body: Uint8Array | undefined): MuonError | undefined {
     const { maxStreams, maxMessage } = this.#session.options;
-    if (this.#served.full) return tooMany(maxStreams);
+    if (this.#serving.full) return tooMany(maxStreams);
     if (body === undefined || body.length <= maxMessage) return undefined;
     return tooLarge("input", body.length, maxMessage);
   }
@@ -202,6 +202,6 @@ export class Receiver {
   #findCall(id: number): Outbound | InboundCall | undefined {
     if (this.#session.owns(id) && id !== 0) return this.#session.outgoing.get(id);
     if (id === 0 || id > this.lastCall) throw new ProtocolError(`a frame came on stream ${id}, never opened`);
-    return this.#served.get(id);
+    return this.#serving.get(id);
   }
 }

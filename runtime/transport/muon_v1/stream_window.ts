@@ -66,19 +66,19 @@ export class WindowGrowth {
     const budget = this.#budget;
     const window = LIMITS.window + this.bytes;
     const roundTrips = (now - this.#windowStartedAt) / rtt;
-    let change = roundTrips > ROUND_TRIP_THRESHOLDS.shrinks ? -Math.min(read, this.bytes) : 0;
+    let windowChange = roundTrips > ROUND_TRIP_THRESHOLDS.shrinks ? -Math.min(read, this.bytes) : 0;
     this.#bytesRead += read;
     if (this.#bytesRead >= window) {
       if (this.readerWaited && roundTrips < ROUND_TRIP_THRESHOLDS.grows) {
-        change = Math.min(window, LARGEST_WINDOW - window, budget.left);
+        windowChange = Math.min(window, LARGEST_WINDOW - window, budget.left);
       }
       this.#windowStartedAt = now;
       this.#bytesRead = 0;
       this.readerWaited = false;
     }
-    this.bytes += change;
-    budget.left -= change;
-    return read + change;
+    this.bytes += windowChange;
+    budget.left -= windowChange;
+    return read + windowChange;
   }
 
   /** Returns the window's growth to the budget. Call it when the stream has ended. */

@@ -37,9 +37,9 @@ export class TokensOut {
    * Number of tokens that the peer has stored. It may exceed the size of the map, because different strings with
    * unpaired surrogates can have the same UTF-8.
    */
-  #count = 0;
+  #storedTokenCount = 0;
   #bytes = 0;
-  #misses = 0;
+  #missCount = 0;
 
   /**
    * Writes a token as a metadata value. This takes at most two bytes more than writing the token as plain text.
@@ -48,24 +48,24 @@ export class TokensOut {
    */
   write(writer: Writer, token: string, limit: number): void {
     if (token.length < MIN_STORED_TOKEN_LENGTH) return writer.text(token);
-    const number = this.#numbersByToken.get(token);
-    if (number !== undefined) {
+    const tokenNumber = this.#numbersByToken.get(token);
+    if (tokenNumber !== undefined) {
       writeCommand(writer, REFER_COMMAND);
-      return writer.varint(number);
+      return writer.varint(tokenNumber);
     }
-    const cost = utf8Length(token) + OVERHEAD;
-    if (this.#bytes + cost <= limit) {
+    const costInBytes = utf8Length(token) + OVERHEAD;
+    if (this.#bytes + costInBytes <= limit) {
       writeCommand(writer, STORE_COMMAND);
-    } else if (cost <= limit && ++this.#misses >= MISSES_PER_TOKEN * this.#count) {
+    } else if (costInBytes <= limit && ++this.#missCount >= MISSES_PER_TOKEN * this.#storedTokenCount) {
       writeCommand(writer, RESTART_COMMAND);
       this.#numbersByToken.clear();
-      this.#count = this.#bytes = this.#misses = 0;
+      this.#storedTokenCount = this.#bytes = this.#missCount = 0;
     } else {
       return writer.text(token);
     }
     // Store a copy, because the token may be a slice that keeps a much longer string in memory.
-    this.#numbersByToken.set(text(utf8(token)), this.#count++);
-    this.#bytes += cost;
+    this.#numbersByToken.set(text(utf8(token)), this.#storedTokenCount++);
+    this.#bytes += costInBytes;
     writer.text(token);
   }
 }
@@ -105,10 +105,10 @@ export class TokensIn {
     reader.skip(1);
     const command = reader.byte();
     if (command === REFER_COMMAND) {
-      const number = reader.varint();
-      const stored = this.#tokens[number];
-      if (stored === undefined) throw new ProtocolError(`token ${number} is not stored`);
-      return stored;
+      const tokenNumber = reader.varint();
+      const storedToken = this.#tokens[tokenNumber];
+      if (storedToken === undefined) throw new ProtocolError(`token ${tokenNumber} is not stored`);
+      return storedToken;
     }
     if (command === RESTART_COMMAND) {
       this.#tokens = [];

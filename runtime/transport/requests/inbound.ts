@@ -105,7 +105,7 @@ export class InboundCall implements IncomingCall {
 
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#isOver || this.#failIfTooLarge(trailer)) return;
-    this.#end();
+    this.#endCall();
     this.#response.resolve({ headers: this.#header.toJSON(), body, trailers: trailer.toJSON() });
   }
 
@@ -118,7 +118,7 @@ export class InboundCall implements IncomingCall {
     if (this.#isOver || this.#failIfTooLarge(trailer)) return;
     this.#trailer = trailer;
     this.#beginStream().end();
-    this.#end();
+    this.#endCall();
   }
 
   fail(failure: MuonError, trailer: Metadata = Metadata.EMPTY): void {
@@ -128,14 +128,14 @@ export class InboundCall implements IncomingCall {
     const error = withMetadata(failure, { header: this.#header, trailer });
     this.#trailer = trailer;
     this.#output?.end(error);
-    this.#end();
+    this.#endCall();
     this.#response.reject(error);
   }
 
   /** Ends the call early: the caller gets the error, and the handler's signal is aborted. */
   stop(error: MuonError): void {
     if (!this.#isOver) this.watcher?.ended(error.status, error.detail);
-    this.#end();
+    this.#endCall();
     this.#input?.abort(error);
     this.#output?.abort(error);
     this.#options.finished(this);
@@ -153,12 +153,12 @@ export class InboundCall implements IncomingCall {
       if (isEarly) this.#onCallerGone();
       else this.#options.finished(this);
     });
-    const trailers = () => this.#trailer.toJSON();
+    const getTrailers = () => this.#trailer.toJSON();
     this.#response.resolve({
       headers: this.#header.toJSON(),
       body: output,
       get trailers() {
-        return trailers();
+        return getTrailers();
       },
     });
     return output;
@@ -197,7 +197,7 @@ export class InboundCall implements IncomingCall {
     return true;
   }
 
-  #end(): void {
+  #endCall(): void {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#timer?.cancel();

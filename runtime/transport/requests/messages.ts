@@ -12,43 +12,43 @@ const MAX_BUFFERED_BYTES = 65_536;
  * once.
  */
 export class MessageQueue implements AsyncIterable<Uint8Array> {
-  readonly #onClosed: (early: boolean) => void;
-  readonly #queued: Uint8Array[] = [];
+  readonly #onClosed: (isEarly: boolean) => void;
+  readonly #queuedMessages: Uint8Array[] = [];
   #queuedBytes = 0;
-  #end: { readonly error: unknown } | undefined;
+  #outcome: { readonly error: unknown } | undefined;
   /** Wakes the reader. */
   #wakeReader: (() => void) | undefined;
   /** Resolves when the sender may continue. */
-  #writable: PromiseWithResolvers<void> | undefined;
+  #whenWritable: PromiseWithResolvers<void> | undefined;
 
   /**
-   * @param onClosed Called when the reader has stopped reading. `early` is true if it stopped before the end of the
+   * @param onClosed Called when the reader has stopped reading. `isEarly` is true if it stopped before the end of the
    *   stream.
    */
-  constructor(onClosed: (early: boolean) => void) {
+  constructor(onClosed: (isEarly: boolean) => void) {
     this.#onClosed = onClosed;
   }
 
   /** Adds a copy of a message to the queue. If a promise is returned, wait for it before you push more. */
   push(message: Uint8Array): Promise<void> | undefined {
-    if (this.#end !== undefined) return undefined;
+    if (this.#outcome !== undefined) return undefined;
     // Copy with the constructor, because `Buffer.slice` would share the memory.
-    this.#queued.push(new Uint8Array(message));
+    this.#queuedMessages.push(new Uint8Array(message));
     this.#queuedBytes += message.length;
     this.#wakeReader?.();
     if (this.#queuedBytes < MAX_BUFFERED_BYTES) return undefined;
-    return (this.#writable ??= Promise.withResolvers()).promise;
+    return (this.#whenWritable ??= Promise.withResolvers()).promise;
   }
 
   /** Ends the stream after the queued messages. If an error is given, the reader gets it after the last message. */
   end(error?: unknown): void {
-    this.#end ??= { error };
+    this.#outcome ??= { error };
     this.#wakeReader?.();
   }
 
   /** Ends the stream at once, and drops the queued messages. */
   abort(error: unknown): void {
-    this.#queued.length = 0;
+    this.#queuedMessages.length = 0;
     this.end(error);
     this.#resumeSender();
   }
@@ -56,29 +56,29 @@ export class MessageQueue implements AsyncIterable<Uint8Array> {
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array, void> {
     try {
       for (;;) {
-        const message = this.#queued[0];
+        const message = this.#queuedMessages[0];
         if (message !== undefined) {
           yield message;
           // Remove the message only now: by requesting the next message, the reader shows that it has sent this one.
-          if (this.#queued[0] === message) this.#queued.shift();
+          if (this.#queuedMessages[0] === message) this.#queuedMessages.shift();
           this.#queuedBytes -= message.length;
           if (this.#queuedBytes < MAX_BUFFERED_BYTES) this.#resumeSender();
-        } else if (this.#end === undefined) {
+        } else if (this.#outcome === undefined) {
           const { promise, resolve } = Promise.withResolvers<void>();
           this.#wakeReader = resolve;
           await promise;
-        } else if (this.#end.error === undefined) return;
-        else throw this.#end.error;
+        } else if (this.#outcome.error === undefined) return;
+        else throw this.#outcome.error;
       }
     } finally {
-      const early = this.#end === undefined || this.#queued.length > 0;
+      const isEarly = this.#outcome === undefined || this.#queuedMessages.length > 0;
       this.abort(undefined);
-      this.#onClosed(early);
+      this.#onClosed(isEarly);
     }
   }
 
   #resumeSender(): void {
-    this.#writable?.resolve();
-    this.#writable = undefined;
+    this.#whenWritable?.resolve();
+    this.#whenWritable = undefined;
   }
 }

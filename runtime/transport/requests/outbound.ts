@@ -47,7 +47,7 @@ export class OutboundCall implements CallHandle, ClientStream {
   readonly #response = new LazyPromise<TransportResponse>();
   readonly #header = new LazyPromise<Metadata>();
   readonly #trailer = new LazyPromise<Metadata>();
-  readonly #streaming = new LazyPromise<boolean>();
+  readonly #isStreamingPromise = new LazyPromise<boolean>();
   readonly #onAbort = () =>
     this.cancel(MuonError.from(this.#signal!.reason, { status: "canceled", id: "muon.transport" }));
   #timer: Timer | undefined;
@@ -98,7 +98,7 @@ export class OutboundCall implements CallHandle, ClientStream {
   }
 
   get streaming(): Promise<boolean> {
-    return this.#streaming.promise;
+    return this.#isStreamingPromise.promise;
   }
 
   get messages(): AsyncIterable<Uint8Array> {
@@ -139,13 +139,13 @@ export class OutboundCall implements CallHandle, ClientStream {
 
   #handleResponse(response: TransportResponse): void {
     const { body, headers, trailers } = response;
-    if (this.#isOver) return discard(body);
+    if (this.#isOver) return discardBody(body);
     this.#timer?.cancel();
     const header = Metadata.from(headers);
     if (!isBytes(body)) {
       this.#header.resolve(header);
       this.#response.resolve(response);
-      this.#streaming.resolve(true);
+      this.#isStreamingPromise.resolve(true);
       this.#hasResponded = true;
       this.#sink?.reply(undefined, Metadata.EMPTY, this);
       return;
@@ -155,7 +155,7 @@ export class OutboundCall implements CallHandle, ClientStream {
     this.#finish(undefined);
     this.#header.resolve(header);
     this.#response.resolve(response);
-    this.#streaming.resolve(false);
+    this.#isStreamingPromise.resolve(false);
     this.#trailer.resolve(trailer);
     this.#hasResponded = true;
     if (this.#sink === undefined) return;
@@ -195,8 +195,8 @@ export class OutboundCall implements CallHandle, ClientStream {
     if (this.#isOver) return;
     this.#error = error;
     this.#finish(error);
-    for (const pending of [this.#header, this.#response, this.#streaming, this.#trailer]) {
-      pending.reject(error);
+    for (const promise of [this.#header, this.#response, this.#isStreamingPromise, this.#trailer]) {
+      promise.reject(error);
     }
     this.#controller.abort(error);
     if (!this.#hasResponded) this.#sink?.fail(error);
@@ -212,7 +212,7 @@ export class OutboundCall implements CallHandle, ClientStream {
 }
 
 /** Closes a response stream that will not be read, so that the transport can release it. */
-function discard(body: MessageBody): void {
+function discardBody(body: MessageBody): void {
   if (!isBytes(body)) void body[Symbol.asyncIterator]().return?.().catch(() => {});
 }
 

@@ -34,7 +34,7 @@ export class RequestServer {
   readonly #calls = new Set<InboundCall>();
   #isDraining = false;
   /** Resolves when no call is left. */
-  #idle: PromiseWithResolvers<void> | undefined;
+  #whenIdle: PromiseWithResolvers<void> | undefined;
 
   constructor(options: RequestServerOptions) {
     this.#options = options;
@@ -125,16 +125,16 @@ export class RequestServer {
 
   #removeCall(call: InboundCall): void {
     this.#calls.delete(call);
-    if (this.#calls.size === 0) this.#idle?.resolve();
+    if (this.#calls.size === 0) this.#whenIdle?.resolve();
   }
 
   async #drain(signal: AbortSignal): Promise<void> {
     this.#isDraining = true;
     if (this.#calls.size === 0 || signal.aborted) return;
-    const { promise, resolve } = this.#idle ??= Promise.withResolvers<void>();
-    const abort = () => resolve();
-    signal.addEventListener("abort", abort, { once: true });
+    const { promise, resolve } = this.#whenIdle ??= Promise.withResolvers<void>();
+    const onAbort = () => resolve();
+    signal.addEventListener("abort", onAbort, { once: true });
     await promise;
-    signal.removeEventListener("abort", abort);
+    signal.removeEventListener("abort", onAbort);
   }
 }

@@ -19,7 +19,7 @@ export class SocketAdapter implements MessageSocket {
   readonly copies = false;
   readonly #socket: TransportSocket;
   readonly #queuedMessages: Uint8Array[] = [];
-  #buffered = 0;
+  #bufferedBytes = 0;
   /** Whether the socket is still sending the previous message. */
   #isSending = false;
   #events: MessageSocketEvents | undefined;
@@ -30,7 +30,7 @@ export class SocketAdapter implements MessageSocket {
   }
 
   get buffered(): number {
-    return this.#buffered;
+    return this.#bufferedBytes;
   }
 
   /**
@@ -43,14 +43,14 @@ export class SocketAdapter implements MessageSocket {
 
   listen(events: MessageSocketEvents): void {
     this.#events = events;
-    void this.#read();
+    void this.#readMessages();
   }
 
   send(message: Uint8Array): void {
     if (this.#isClosing) return;
-    if (!this.#isSending) return this.#write(message);
+    if (!this.#isSending) return this.#writeMessage(message);
     this.#queuedMessages.push(message);
-    this.#buffered += message.length;
+    this.#bufferedBytes += message.length;
   }
 
   close(): void {
@@ -64,7 +64,7 @@ export class SocketAdapter implements MessageSocket {
     this.#reportClosed(ABNORMAL_CLOSURE, "");
   }
 
-  async #read(): Promise<void> {
+  async #readMessages(): Promise<void> {
     try {
       for await (const message of this.#socket.messages) {
         if (this.#events === undefined) return;
@@ -76,13 +76,13 @@ export class SocketAdapter implements MessageSocket {
     }
   }
 
-  #write(message: Uint8Array): void {
+  #writeMessage(message: Uint8Array): void {
     try {
-      const sent = this.#socket.send(message);
-      if (sent === undefined) return;
+      const whenSent = this.#socket.send(message);
+      if (whenSent === undefined) return;
       this.#isSending = true;
-      this.#buffered += message.length;
-      Promise.resolve(sent).then(() => this.#onSent(message), (error) => this.#onSendFailed(error));
+      this.#bufferedBytes += message.length;
+      Promise.resolve(whenSent).then(() => this.#onSent(message), (error) => this.#onSendFailed(error));
     } catch (error) {
       this.#onSendFailed(error);
     }
@@ -90,11 +90,11 @@ export class SocketAdapter implements MessageSocket {
 
   #onSent(message: Uint8Array): void {
     this.#isSending = false;
-    this.#buffered -= message.length;
+    this.#bufferedBytes -= message.length;
     while (!this.#isSending && this.#queuedMessages.length > 0) {
-      const next = this.#queuedMessages.shift()!;
-      this.#buffered -= next.length;
-      this.#write(next);
+      const nextMessage = this.#queuedMessages.shift()!;
+      this.#bufferedBytes -= nextMessage.length;
+      this.#writeMessage(nextMessage);
     }
     if (this.#isSending) return;
     if (this.#isClosing) this.#closeSocket();

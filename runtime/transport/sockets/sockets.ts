@@ -47,14 +47,14 @@ export function transportOverSockets(
   const limits = limitsOf(context.limits);
   // Leave space for a full batch in addition to one frame. A batch is sent once it has `batchBytes`, and the frame that
   // fills it may exceed that size.
-  const fragment = maxMessage - WIRE.batchBytes - limits.maxMetadata - SLACK;
-  if (!Number.isSafeInteger(maxMessage) || fragment < WIRE.slice) {
-    const minimum = maxMessage - fragment + WIRE.slice;
+  const fragmentSize = maxMessage - WIRE.batchBytes - limits.maxMetadata - SLACK;
+  if (!Number.isSafeInteger(maxMessage) || fragmentSize < WIRE.slice) {
+    const minimumMessageLimit = maxMessage - fragmentSize + WIRE.slice;
     throw new RangeError(
-      `maxMessage of the transport "${name}" must be a whole number from ${minimum}: current value is ${maxMessage}`,
+      `maxMessage of the transport "${name}" must be a whole number from ${minimumMessageLimit}: current value is ${maxMessage}`,
     );
   }
-  const connections = new ConnectionFactory({ system, limits, wire: { fragment } });
+  const connectionFactory = new ConnectionFactory({ system, limits, wire: { fragment: fragmentSize } });
   return {
     name,
     speaks: (node) => transport.speaks?.(node) ?? speaksOf(node, name),
@@ -63,7 +63,7 @@ export function transportOverSockets(
       const { address } = node;
       try {
         const socket = new SocketAdapter(await transport.dial(node, { signal }));
-        return connections.dialled(socket, { peer: { address }, accept, extra });
+        return connectionFactory.dialled(socket, { peer: { address }, accept, extra });
       } catch (cause) {
         if (signal?.aborted) throw signal.reason;
         if (cause instanceof MuonError) throw cause;
@@ -77,15 +77,18 @@ export function transportOverSockets(
     },
     ...(transport.listen === undefined ? {} : {
       async listen(accept) {
-        const served = new ServerConnections(connections, { accept, onConnection: undefined });
+        const serverConnections = new ServerConnections(connectionFactory, {
+          accept,
+          onConnection: undefined,
+        });
         const listener = await transport.listen!((socket, peer = { address: name }) =>
-          served.add(new SocketAdapter(socket), peer)
+          serverConnections.add(new SocketAdapter(socket), peer)
         );
         return {
           address: listener.address,
-          drain: (signal) => served.drain(signal),
+          drain: (signal) => serverConnections.drain(signal),
           async [Symbol.asyncDispose]() {
-            await Promise.all([listener.close(), served[Symbol.asyncDispose]()]);
+            await Promise.all([listener.close(), serverConnections[Symbol.asyncDispose]()]);
           },
         };
       },
