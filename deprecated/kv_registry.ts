@@ -25,7 +25,7 @@ export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> 
     name: "kv",
     below: await formerDirectory(platform),
   });
-  const list = async (group: string | undefined): Promise<StoredValue[]> => {
+  const listStoredValues = async (group: string | undefined): Promise<StoredValue[]> => {
     const entries = await access.run("be read", (kv) => Array.fromAsync(kv.list({ prefix: PREFIX })));
     return entries.flatMap((entry) => {
       const [name, ...extraKeyParts] = entry.key.slice(PREFIX.length);
@@ -39,8 +39,9 @@ export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> 
     recordsOnly: true,
     revision: () => Promise.resolve(undefined),
     renewals: () => Promise.resolve(new Map()),
-    list,
-    read: async (_kind, name) => (await list(undefined)).find((value) => value.name === name)?.read(),
+    list: listStoredValues,
+    read: async (_kind, name) =>
+      (await listStoredValues(undefined)).find((value) => value.name === name)?.read(),
     async write(_kind, { name, bytes, ttl }) {
       const expireIn = Math.ceil(ttl) + FORGET_AFTER;
       await access.run("be written to", (kv) => kv.set([...PREFIX, name], bytes, { expireIn }));
@@ -58,8 +59,8 @@ export async function kvRegistry(options: KvRegistryOptions): Promise<Registry> 
  */
 async function formerDirectory(platform: Platform): Promise<string | undefined> {
   const path = platform.formerRuntimeDirectory;
-  const info = path ? await platform.files?.stat(path).catch((): undefined => undefined) : undefined;
-  return info !== undefined && info.owner === platform.uid ? path : undefined;
+  const fileInfo = path ? await platform.files?.stat(path).catch((): undefined => undefined) : undefined;
+  return fileInfo !== undefined && fileInfo.owner === platform.uid ? path : undefined;
 }
 
 /** The plugin for `--registry kv`. Its address is a file, or the URL of a remote KV. */

@@ -30,18 +30,18 @@ export function createMdnsRegistry(options: MdnsRegistryOptions): Registry {
  * that error.
  */
 function lazyRegistry(name: string, registry: Promise<Registry>): Registry {
-  let loaded: Registry | undefined;
-  const settled = registry.then((created): void => void (loaded = created), () => {});
+  let loadedRegistry: Registry | undefined;
+  const whenSettled = registry.then((created): void => void (loadedRegistry = created), () => {});
   return {
     name,
     get address() {
-      return loaded?.address;
+      return loadedRegistry?.address;
     },
     get away() {
-      return loaded?.away ?? 0;
+      return loadedRegistry?.away ?? 0;
     },
-    expired: (service) => loaded?.expired?.(service),
-    unreadable: (service) => loaded?.unreadable?.(service),
+    expired: (service) => loadedRegistry?.expired?.(service),
+    unreadable: (service) => loadedRegistry?.unreadable?.(service),
     register: async (service, options) => (await registry).register(service, options),
     renew: async (service, options) => (await registry).renew?.(service, options) ?? false,
     deregister: async (service) => (await registry).deregister(service),
@@ -57,6 +57,6 @@ function lazyRegistry(name: string, registry: Promise<Registry>): Registry {
         };
       },
     }),
-    [Symbol.asyncDispose]: () => settled.then(() => loaded?.[Symbol.asyncDispose]()),
+    [Symbol.asyncDispose]: () => whenSettled.then(() => loadedRegistry?.[Symbol.asyncDispose]()),
   };
 }
