@@ -18,7 +18,7 @@ export class EventLoop implements Clock {
   readonly #delayedTimers: (() => void)[] = [];
   readonly #delayedEvents: (() => void)[] = [];
   #blockedUntil: number | undefined;
-  #crashed = false;
+  #hasCrashed = false;
 
   /** @param clock The clock that all processes share. */
   constructor(clock: Clock, { name, machine }: { readonly name: string; readonly machine: string }) {
@@ -29,7 +29,7 @@ export class EventLoop implements Clock {
 
   /** Whether the process has crashed. */
   get crashed(): boolean {
-    return this.#crashed;
+    return this.#hasCrashed;
   }
 
   /** The time on the steady (monotonic) clock, in ms. */
@@ -47,15 +47,15 @@ export class EventLoop implements Clock {
    * crashed.
    */
   after(ms: number, callback: () => void): Timer {
-    let cancelled = false;
+    let isCancelled = false;
     const timer = this.#clock.after(ms, () => {
-      if (this.#crashed) return;
+      if (this.#hasCrashed) return;
       if (this.#blockedUntil === undefined) callback();
-      else this.#delayedTimers.push(() => cancelled || callback());
+      else this.#delayedTimers.push(() => isCancelled || callback());
     });
     return {
       cancel() {
-        cancelled = true;
+        isCancelled = true;
         timer.cancel();
       },
     };
@@ -73,7 +73,7 @@ export class EventLoop implements Clock {
    * process has crashed.
    */
   handle(event: () => void): void {
-    if (this.#crashed) return;
+    if (this.#hasCrashed) return;
     if (this.#blockedUntil === undefined) event();
     else this.#delayedEvents.push(event);
   }
@@ -92,13 +92,13 @@ export class EventLoop implements Clock {
    * run before the next callback.
    */
   #catchUp(): void {
-    if (this.#crashed) return;
+    if (this.#hasCrashed) return;
     const timeLeft = this.#blockedUntil! - this.now();
     if (timeLeft > 0) return void this.#clock.after(timeLeft, () => this.#catchUp());
-    const next = this.#delayedTimers.shift() ?? this.#delayedEvents.shift();
-    if (next === undefined) return this.#blockedUntil = undefined;
+    const nextTask = this.#delayedTimers.shift() ?? this.#delayedEvents.shift();
+    if (nextTask === undefined) return this.#blockedUntil = undefined;
     this.#clock.after(0, () => this.#catchUp());
-    next();
+    nextTask();
   }
 
   /**
@@ -107,16 +107,16 @@ export class EventLoop implements Clock {
    * @returns A function that removes the clean-up again.
    */
   onCrash(release: () => void): () => void {
-    if (this.#crashed) release();
+    if (this.#hasCrashed) release();
     else this.#crashHandlers.add(release);
     return () => void this.#crashHandlers.delete(release);
   }
 
   /** Ends the process, as `kill -9` does. */
   crash(): void {
-    this.#crashed = true;
+    this.#hasCrashed = true;
     this.#delayedTimers.length = this.#delayedEvents.length = 0;
-    for (const release of [...this.#crashHandlers]) release();
+    for (const crashHandler of [...this.#crashHandlers]) crashHandler();
     this.#crashHandlers.clear();
   }
 }

@@ -94,9 +94,9 @@ export function fakeContext(
   });
   const { metadata, resources, ...members } = options;
   const { endpoint = "Test.Run", eventId } = options;
-  const opened = new Map<Resource<unknown>, unknown>([[tokenScheme, BEARER], ...resources ?? []]);
+  const openedResources = new Map<Resource<unknown>, unknown>([[tokenScheme, BEARER], ...resources ?? []]);
   const events = new FakeEvents();
-  const background: PromiseLike<unknown>[] = [];
+  const backgroundWork: PromiseLike<unknown>[] = [];
   const response: { header: Metadata; trailer: Metadata; httpStatus?: number } = {
     header: Metadata.EMPTY,
     trailer: Metadata.EMPTY,
@@ -105,7 +105,7 @@ export function fakeContext(
   const context: ReturnType<typeof fakeContext> = {
     published: events.published,
     response,
-    background,
+    background: backgroundWork,
     service: "test",
     endpoint,
     eventId,
@@ -119,7 +119,7 @@ export function fakeContext(
     values: new Values(),
     log: SILENT,
     env: {},
-    waitUntil: (work) => void background.push(work),
+    waitUntil: (work) => void backgroundWork.push(work),
     detach: () => ({ ...context, signal: neverAborted, deadline: undefined, remaining: () => Infinity }),
     setHeader: (header) => void (response.header = withHeaders(response.header, header)),
     setTrailer: (trailer) => void (response.trailer = response.trailer.with(trailer)),
@@ -135,7 +135,7 @@ export function fakeContext(
     call: () => throwMissingFake("ctx.call", "call"),
     read: () => throwMissingFake("ctx.read", "read"),
     use<T>(resource: Resource<T>): T {
-      if (opened.has(resource)) return opened.get(resource) as T;
+      if (openedResources.has(resource)) return openedResources.get(resource) as T;
       if (isOnlyBound(resource)) return resource.bind!(undefined as T, context);
       return throwMissingFake(`the resource "${resource.name}"`, "resources");
     },

@@ -23,11 +23,11 @@ export interface FakeEvent extends PublishOptions {
 /** Records events. Events with `delay` or `at` never become due, so they can always be replaced or canceled. */
 export class FakeEvents {
   readonly published: FakeEvent[] = [];
-  #count = 0;
+  #eventCount = 0;
 
   /** Records an event, and returns its id. */
   add(topic: TopicOrName, event: unknown, options: PublishOptions = {}): string {
-    const { id = `event-${++this.#count}` } = options;
+    const { id = `event-${++this.#eventCount}` } = options;
     if (isDelayed(options)) this.cancel(topic, id);
     this.published.push({ ...options, topic: nameOf(topic), event, id });
     return id;

@@ -10,7 +10,7 @@ import { valueText } from "../runtime/model/errors.ts";
 import { checkNames } from "../runtime/model/policy.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
-type Result<T, Sync extends boolean> = Sync extends true ? T : Promise<T>;
+type SyncOrAsyncResult<T, Sync extends boolean> = Sync extends true ? T : Promise<T>;
 
 /** An `Outbox` that records its events. It ignores transactions, so a rollback undoes nothing. */
 export interface FakeOutbox<Sync extends boolean = false> {
@@ -22,7 +22,7 @@ export interface FakeOutbox<Sync extends boolean = false> {
     topic: TopicOrName,
     event: unknown,
     options?: PublishOptions,
-  ): Result<string, Sync>;
+  ): SyncOrAsyncResult<string, Sync>;
   /** Calls `publish` for each event, even if a test has replaced `publish`. */
   publishAll(
     transaction: unknown,
@@ -31,9 +31,9 @@ export interface FakeOutbox<Sync extends boolean = false> {
       readonly event: unknown;
       readonly options?: PublishOptions;
     }[],
-  ): Result<string[], Sync>;
+  ): SyncOrAsyncResult<string[], Sync>;
   /** Removes an event that has `delay` or `at`. Returns whether there was such an event. */
-  cancelEvent(transaction: unknown, topic: TopicOrName, id: string): Result<boolean, Sync>;
+  cancelEvent(transaction: unknown, topic: TopicOrName, id: string): SyncOrAsyncResult<boolean, Sync>;
   /**
    * Returns `true` only the first time for each key of a scope. All calls without a key count as deliveries of the same
    * event.
@@ -45,7 +45,7 @@ export interface FakeOutbox<Sync extends boolean = false> {
       readonly scope?: string | undefined;
       readonly adopt?: boolean | undefined;
     },
-  ): Result<boolean, Sync>;
+  ): SyncOrAsyncResult<boolean, Sync>;
 }
 
 /**
@@ -69,7 +69,7 @@ export function fakeOutbox(options: { readonly sync?: boolean } = {}): FakeOutbo
   checkNames(options, { names: ["sync"], of: "fakeOutbox" });
   const toResult = <T>(value: T): T | Promise<T> => options.sync ? value : Promise.resolve(value);
   const events = new FakeEvents();
-  const handled = new Set<string>();
+  const handledKeys = new Set<string>();
   return {
     published: events.published,
     publish: (_, topic, event, publishOptions) => toResult(events.add(topic, event, publishOptions)),
@@ -82,8 +82,8 @@ export function fakeOutbox(options: { readonly sync?: boolean } = {}): FakeOutbo
     cancelEvent: (_, topic, id) => toResult(events.cancel(topic, id)),
     first(_, ...args) {
       const recordKey = args.length === 0 ? "the event" : recordKeyOf(args[0]);
-      const isFirst = !handled.has(recordKey);
-      handled.add(recordKey);
+      const isFirst = !handledKeys.has(recordKey);
+      handledKeys.add(recordKey);
       return toResult(isFirst);
     },
   };

@@ -44,10 +44,10 @@ export function inMemory(options: InMemoryOptions = {}): Pick<
   "registry" | "transport" | "broker" | "environment" | "settings" | "sandbox"
 > {
   checkNames(options, { names: ["isolated"], of: "inMemory" });
-  const isolated = options?.isolated ?? false;
-  if (typeof isolated !== "boolean") {
+  const isIsolated = options?.isolated ?? false;
+  if (typeof isIsolated !== "boolean") {
     throw new TypeError(
-      `Option "isolated" of inMemory must be a boolean: current value is ${valueText(isolated)}`,
+      `Option "isolated" of inMemory must be a boolean: current value is ${valueText(isIsolated)}`,
     );
   }
   return {
@@ -56,7 +56,7 @@ export function inMemory(options: InMemoryOptions = {}): Pick<
     broker: "memory",
     environment: false,
     settings: { kv: "memory:", db: "memory:" },
-    sandbox: isolated ? isolatedSandbox() : sharedSandbox,
+    sandbox: isIsolated ? isolatedSandbox() : sharedSandbox,
   };
 }
 
@@ -71,7 +71,7 @@ function sharedSandbox(system: System): System {
 function isolatedSandbox(): (system: System) => System {
   const clocks = new Map<Clock, Clock>();
   return (system) => {
-    const clock = clocks.get(system.clock) ?? overlay(system.clock, {});
+    const clock = clocks.get(system.clock) ?? withReplacedProperties(system.clock, {});
     clocks.set(system.clock, clock);
     return { ...withOwnDirectory(system, clocks), clock, eventKeeping };
   };
@@ -84,7 +84,7 @@ function isolatedSandbox(): (system: System) => System {
 function withOwnDirectory({ clock, random, entropy, platform }: System, owner: object): System {
   if (platform.runtime === "virtual") return { clock, random, entropy, platform };
   // Look up the directory only when it is needed, because on Deno the lookup needs a permission.
-  const directory = (): string =>
+  const getDirectory = (): string =>
     sharedBy(
       owner,
       `directory for ${platform.runtimeDirectory}`,
@@ -94,18 +94,18 @@ function withOwnDirectory({ clock, random, entropy, platform }: System, owner: o
         return path;
       },
     );
-  const sandboxedPlatform = overlay<Platform>(platform, {
+  const sandboxedPlatform = withReplacedProperties<Platform>(platform, {
     get runtimeDirectory() {
-      return directory();
+      return getDirectory();
     },
     formerRuntimeDirectory: undefined,
     get stateDirectory() {
-      return directory();
+      return getDirectory();
     },
     ...platform.openDenoKv && {
       async openDenoKv(address) {
-        if (address === undefined) await platform.files?.makeDirectory(directory(), { mode: 0o700 });
-        return await platform.openDenoKv!(address ?? `${directory()}/deno.db`);
+        if (address === undefined) await platform.files?.makeDirectory(getDirectory(), { mode: 0o700 });
+        return await platform.openDenoKv!(address ?? `${getDirectory()}/deno.db`);
       },
     },
   });
@@ -116,7 +116,7 @@ function withOwnDirectory({ clock, random, entropy, platform }: System, owner: o
  * Returns a view of `base` with some properties replaced. Unlike a spread, it does not evaluate getters, and it keeps
  * the methods of a class.
  */
-function overlay<T extends object>(base: T, changes: Partial<T>): T {
+function withReplacedProperties<T extends object>(base: T, changes: Partial<T>): T {
   return new Proxy(base, {
     get(_, name) {
       const value: unknown = Reflect.get(Object.hasOwn(changes, name) ? changes : base, name);

@@ -61,25 +61,25 @@ export class NetworkFaults {
    * @throws {RangeError} If a value is out of range.
    */
   set(conditions: NetworkConditions): void {
-    const merged = { ...this.#conditions, ...conditions };
+    const mergedConditions = { ...this.#conditions, ...conditions };
     for (const name of ["loss", "duplication"] as const) {
-      if (merged[name] >= 0 && merged[name] <= 1) continue;
-      throw new RangeError(`${name} must be from 0 to 1: current value is ${merged[name]}`);
+      if (mergedConditions[name] >= 0 && mergedConditions[name] <= 1) continue;
+      throw new RangeError(`${name} must be from 0 to 1: current value is ${mergedConditions[name]}`);
     }
-    const { 0: min, 1: max } = merged.latency;
+    const { 0: min, 1: max } = mergedConditions.latency;
     if (!(min >= 0 && max >= min && Number.isFinite(max))) {
       throw new RangeError(
-        `latency must be [min, max] in ms: current value is ${JSON.stringify(merged.latency)}`,
+        `latency must be [min, max] in ms: current value is ${JSON.stringify(mergedConditions.latency)}`,
       );
     }
-    this.#conditions = merged;
+    this.#conditions = mergedConditions;
   }
 
   /** Separates these processes or machines from all other processes. Returns a function that ends the partition. */
   partition(names: readonly string[]): () => void {
-    const side = new Set(names);
-    this.#partitions.add(side);
-    return () => void this.#partitions.delete(side);
+    const partitionSide = new Set(names);
+    this.#partitions.add(partitionSide);
+    return () => void this.#partitions.delete(partitionSide);
   }
 
   /**
@@ -94,8 +94,12 @@ export class NetworkFaults {
   datagram(from: EventLoop, to: EventLoop, data: Uint8Array, arrive: () => void): void {
     const { clock, random, arrived } = this.#options;
     if (from.crashed) return;
-    for (let copies = random.next() < this.#conditions.duplication ? 2 : 1; copies > 0; copies--) {
-      clock.after(this.#latency(), () => {
+    for (
+      let remainingCopies = random.next() < this.#conditions.duplication ? 2 : 1;
+      remainingCopies > 0;
+      remainingCopies--
+    ) {
+      clock.after(this.#randomLatency(), () => {
         if (this.#isPacketLost(from, to)) return;
         arrived(from, to, data);
         to.handle(arrive);
@@ -108,39 +112,40 @@ export class NetworkFaults {
     const { clock, arrived } = this.#options;
     const queue: { readonly due: number; readonly data: Uint8Array | string; arrive(): void }[] = [];
     const dropCountAtOpen = this.#droppedConnectionGroups.length;
-    const schedule = () =>
-      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attempt(RETRANSMIT_DELAY.min));
-    const attempt = (wait: number) => {
-      const isForgotten = this.#droppedConnectionGroups.slice(dropCountAtOpen).some((side) =>
-        separates(side, from, to)
+    const scheduleNextPacket = () =>
+      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attemptDelivery(RETRANSMIT_DELAY.min));
+    const attemptDelivery = (wait: number) => {
+      const isForgotten = this.#droppedConnectionGroups.slice(dropCountAtOpen).some((partitionSide) =>
+        isSeparatedBy(partitionSide, from, to)
       );
       if (to.crashed || isForgotten) return void queue.splice(0);
       if (this.#isPacketLost(from, to)) {
-        return void clock.after(wait, () => attempt(Math.min(2 * wait, RETRANSMIT_DELAY.max)));
+        return void clock.after(wait, () => attemptDelivery(Math.min(2 * wait, RETRANSMIT_DELAY.max)));
       }
       const { data, arrive } = queue.shift()!;
-      if (queue.length > 0) schedule();
+      if (queue.length > 0) scheduleNextPacket();
       arrived(from, to, data);
       to.handle(arrive);
     };
     const send = (arrive: () => void, data: Uint8Array | string = "") => {
-      if (queue.push({ due: clock.now() + this.#latency(), data, arrive }) === 1) schedule();
+      if (queue.push({ due: clock.now() + this.#randomLatency(), data, arrive }) === 1) scheduleNextPacket();
     };
     return { post: (arrive, data) => from.crashed ? undefined : send(arrive, data), reset: send };
   }
 
-  #latency(): number {
-    const [min, max] = this.#conditions.latency;
-    return min + (max - min) * this.#options.random.next();
+  #randomLatency(): number {
+    const [minLatency, maxLatency] = this.#conditions.latency;
+    return minLatency + (maxLatency - minLatency) * this.#options.random.next();
   }
 
   #isPacketLost(from: EventLoop, to: EventLoop): boolean {
-    for (const side of this.#partitions) if (separates(side, from, to)) return true;
+    for (const partitionSide of this.#partitions) if (isSeparatedBy(partitionSide, from, to)) return true;
     return this.#options.random.next() < this.#conditions.loss;
   }
 }
 
-/** Whether a partition separates two processes: exactly one of them is among the processes and machines in `side`. */
-function separates(side: ReadonlySet<string>, from: EventLoop, to: EventLoop): boolean {
-  return (side.has(from.name) || side.has(from.machine)) !== (side.has(to.name) || side.has(to.machine));
+/** Whether a partition separates two processes: exactly one of them is among the processes and machines in `partitionSide`. */
+function isSeparatedBy(partitionSide: ReadonlySet<string>, from: EventLoop, to: EventLoop): boolean {
+  return (partitionSide.has(from.name) || partitionSide.has(from.machine)) !==
+    (partitionSide.has(to.name) || partitionSide.has(to.machine));
 }

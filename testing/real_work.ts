@@ -41,13 +41,13 @@ export class RealWork {
    */
   wait(ms: number = Infinity): Promise<boolean> {
     return new Promise((resolve) => {
-      const end = (hasTimedOut: boolean): void => {
+      const endWait = (hasTimedOut: boolean): void => {
         clearRealTimer(timer);
         this.#waiters.delete(onInterrupt);
         resolve(hasTimedOut);
       };
-      const onInterrupt = (): void => end(false);
-      const timer = setRealTimer(() => end(true), Math.min(ms, MAX_DELAY));
+      const onInterrupt = (): void => endWait(false);
+      const timer = setRealTimer(() => endWait(true), Math.min(ms, MAX_DELAY));
       this.#waiters.add(onInterrupt);
     });
   }

@@ -81,14 +81,14 @@ export async function simulate(world: World, options: SimulateOptions = {}): Pro
   const { timeout = 3_600_000, verify = true, command } = options;
   const realSystem = await system();
   const run = (seed: number) => new Simulation(seed, realSystem).run(world, timeout);
-  const repeat = async (lastResult: SimulationResult) => {
-    for (const pause of REPEAT_PAUSES) {
-      await sleep(realSystem.clock, lastResult.failure === undefined ? pause : Math.max(pause, 400));
-      const next = await run(lastResult.seed);
-      if (next.fingerprint === lastResult.fingerprint) {
-        return lastResult.failure === undefined ? next : lastResult;
+  const repeatRun = async (lastResult: SimulationResult) => {
+    for (const pauseMs of REPEAT_PAUSES) {
+      await sleep(realSystem.clock, lastResult.failure === undefined ? pauseMs : Math.max(pauseMs, 400));
+      const repeatedResult = await run(lastResult.seed);
+      if (repeatedResult.fingerprint === lastResult.fingerprint) {
+        return lastResult.failure === undefined ? repeatedResult : lastResult;
       }
-      lastResult = next;
+      lastResult = repeatedResult;
     }
     throw new SimulationError(
       lastResult,
@@ -101,7 +101,7 @@ export async function simulate(world: World, options: SimulateOptions = {}): Pro
     const firstResult = await run(seed);
     let result = firstResult;
     if (verify && (results.length === 0 || firstResult.failure !== undefined)) {
-      result = await repeat(firstResult);
+      result = await repeatRun(firstResult);
     }
     if (result.failure !== undefined) {
       throw new SimulationError(

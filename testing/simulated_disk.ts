@@ -53,7 +53,8 @@ export class SimulatedDisk implements AsyncDisposable {
       stat: (path) => this.#withLatency(loop, () => files.stat(path)),
       makeDirectory: (path, options) => this.#withLatency(loop, () => files.makeDirectory(path, options)),
       remove: (path) => this.#withLatency(loop, () => files.remove(path)),
-      watch: (path, onChange) => this.#watch(loop, onChange, (notify) => files.watch(path, notify)),
+      watch: (path, onChange) =>
+        this.#watchWithLatency(loop, onChange, (notify) => files.watch(path, notify)),
     };
   }
 
@@ -69,14 +70,14 @@ export class SimulatedDisk implements AsyncDisposable {
       const database = await platform.openDatabase!(file.path);
       return { database, forget: loop.onCrash(() => closeWithoutCommit(database)) };
     })());
-    await this.#wait(loop);
+    await this.#waitForDiskLatency(loop);
     return {
       exec: (sql) => database.exec(sql),
       prepare: (sql) => database.prepare(sql),
-      sync: () => this.#wait(loop),
+      sync: () => this.#waitForDiskLatency(loop),
       notify: () => file.watchers.forEach((notify) => notify()),
       watch: (onChange) =>
-        this.#watch(loop, onChange, (notify) => {
+        this.#watchWithLatency(loop, onChange, (notify) => {
           file.watchers.add(notify);
           return { [Symbol.dispose]: () => void file.watchers.delete(notify) };
         }),
@@ -102,24 +103,24 @@ export class SimulatedDisk implements AsyncDisposable {
    * the process gets it.
    */
   async #withLatency<T>(loop: EventLoop, operation: () => Promise<T>): Promise<T> {
-    await this.#wait(loop);
-    return await operation().finally(() => this.#wait(loop));
+    await this.#waitForDiskLatency(loop);
+    return await operation().finally(() => this.#waitForDiskLatency(loop));
   }
 
-  #wait(loop: EventLoop): Promise<void> {
+  #waitForDiskLatency(loop: EventLoop): Promise<void> {
     return sleep(loop, MAX_LATENCY / 2 * this.#options.random.next());
   }
 
-  #watch(
+  #watchWithLatency(
     loop: EventLoop,
     onChange: (name?: string) => void,
     start: (notify: (name?: string) => void) => Disposable,
   ): Disposable {
     let isWatching = true;
-    const watch = start((name) => void loop.after(MAX_LATENCY / 2, () => isWatching && onChange(name)));
+    const watchHandle = start((name) => void loop.after(MAX_LATENCY / 2, () => isWatching && onChange(name)));
     const stop = () => {
       isWatching = false;
-      watch[Symbol.dispose]();
+      watchHandle[Symbol.dispose]();
     };
     loop.onCrash(stop);
     return { [Symbol.dispose]: stop };

@@ -84,7 +84,7 @@ export class Simulation {
   readonly #faults: NetworkFaults;
   readonly #network: VirtualNetwork;
   readonly #peers: VirtualPeers;
-  readonly #disks = new Map<string, SimulatedDisk>();
+  readonly #disksByMachine = new Map<string, SimulatedDisk>();
   readonly #processNames = new Set<string>();
   readonly #loops: EventLoop[] = [];
   readonly #history: string[] = [];
@@ -167,10 +167,10 @@ export class Simulation {
    */
   partition(...names: readonly string[]): () => void {
     this.#checkNames(names);
-    const heal = this.#faults.partition(names);
+    const healPartition = this.#faults.partition(names);
     this.note(`partition ${names.join(", ")}`);
     return () => {
-      heal();
+      healPartition();
       this.note(`heal ${names.join(", ")}`);
     };
   }
@@ -188,8 +188,10 @@ export class Simulation {
   }
 
   #checkNames(names: readonly string[]): void {
-    const unknown = names.find((name) => !this.#processNames.has(name) && !this.#disks.has(name));
-    if (unknown !== undefined) throw new RangeError(`No process or machine is called "${unknown}"`);
+    const unknownName = names.find((name) =>
+      !this.#processNames.has(name) && !this.#disksByMachine.has(name)
+    );
+    if (unknownName !== undefined) throw new RangeError(`No process or machine is called "${unknownName}"`);
   }
 
   /**
@@ -261,10 +263,10 @@ export class Simulation {
    * @param timeout Virtual time after which the run fails, in ms.
    */
   async run(world: World, timeout: number): Promise<SimulationResult> {
-    let done = false;
-    this.sleep(0).then(() => world(this)).then(() => done = true, (error) => this.#failure ??= { error });
+    let isDone = false;
+    this.sleep(0).then(() => world(this)).then(() => isDone = true, (error) => this.#failure ??= { error });
     try {
-      for (let steps = 0; !done && this.#failure === undefined;) {
+      for (let stepCount = 0; !isDone && this.#failure === undefined;) {
         const elapsedBefore = this.elapsed;
         if (!this.#clock.step()) {
           throw new Error("The world waits, but no timer or packet is left to wake it");
@@ -272,8 +274,8 @@ export class Simulation {
         if (this.elapsed > timeout) {
           throw new Error(`The world did not end within ${timeout} ms of virtual time`);
         }
-        steps = this.elapsed === elapsedBefore ? steps + 1 : 0;
-        if (steps > MAX_STEPS_AT_ONCE) {
+        stepCount = this.elapsed === elapsedBefore ? stepCount + 1 : 0;
+        if (stepCount > MAX_STEPS_AT_ONCE) {
           throw new Error("The time stands still: timers of 0 ms set each other");
         }
         // Wait for a real tick of the event loop. That runs all pending microtasks, however many each runtime needs.
@@ -285,20 +287,20 @@ export class Simulation {
     }
     this.#addToFingerprint("end");
     for (const loop of this.#loops) loop.crash();
-    for (const disk of this.#disks.values()) await disk[Symbol.asyncDispose]();
+    for (const disk of this.#disksByMachine.values()) await disk[Symbol.asyncDispose]();
     const fingerprint = (this.#hash >>> 0).toString(16).padStart(8, "0");
     return { seed: this.seed, fingerprint, history: this.#history, failure: this.#failure };
   }
 
   #systemOf(loop: EventLoop, { env = {}, args = [] }: SpawnOptions): VirtualSystem {
     const { machine } = loop;
-    const disk = this.#disks.get(machine) ?? new SimulatedDisk({
+    const disk = this.#disksByMachine.get(machine) ?? new SimulatedDisk({
       clock: this.#clock,
       random: seeded(this.#nextSeed()),
       real: this.#realSystem,
       outside: (work) => this.outside(work),
     });
-    this.#disks.set(machine, disk);
+    this.#disksByMachine.set(machine, disk);
     const pid = this.#loops.push(loop);
     const address = this.addressOf(machine);
     const system = createVirtualSystem({

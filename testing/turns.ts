@@ -16,22 +16,22 @@ export interface Turns {
  */
 export class MicrotaskTurns implements Turns {
   #queue: (() => void)[] = [];
-  #running = false;
+  #isRunning = false;
 
   post(work: () => void): void {
     this.#queue.push(work);
-    if (!this.#running) void this.#run();
+    if (!this.#isRunning) void this.#run();
   }
 
   async #run(): Promise<void> {
-    this.#running = true;
+    this.#isRunning = true;
     while (this.#queue.length > 0) {
       await waitMicrotaskRounds();
-      const due = this.#queue;
+      const dueTasks = this.#queue;
       this.#queue = [];
-      for (const work of due) work();
+      for (const task of dueTasks) task();
     }
-    this.#running = false;
+    this.#isRunning = false;
   }
 }
 

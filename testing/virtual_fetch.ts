@@ -8,7 +8,7 @@ import { untilAborted } from "../runtime/util/async.ts";
 import type { Channel } from "./network_faults.ts";
 import type { Route } from "./virtual_ports.ts";
 
-type Body = ReadableStream<Uint8Array<ArrayBuffer>>;
+type BodyStream = ReadableStream<Uint8Array<ArrayBuffer>>;
 
 /** The virtual server that receives a request. */
 export interface VirtualServer {
@@ -23,9 +23,11 @@ export interface VirtualServer {
 /** Passes a request to a server without delay. */
 export function fetchDirectly(request: Request, server: VirtualServer): Promise<Response> {
   const signal = AbortSignal.any([request.signal, server.gone]);
-  const responding = server.respond(new Request(request, { signal }));
+  const pendingResponse = server.respond(new Request(request, { signal }));
   return untilAborted(
-    responding.then((response) => withBody(response, response.body && abortableBody(response.body, signal))),
+    pendingResponse.then((response) =>
+      withBody(response, response.body && abortableBody(response.body, signal))
+    ),
     signal,
   );
 }
@@ -47,7 +49,7 @@ export function fetchOver(route: Route, request: Request, server: VirtualServer)
   };
   const cleanups = [server.hold(), route.client.onCrash(clientGone), route.server.onCrash(serverGone)];
   server.gone.addEventListener("abort", onServerClosed, { once: true });
-  const finished = () => {
+  const onFinished = () => {
     for (const cleanup of cleanups) cleanup();
     server.gone.removeEventListener("abort", onServerClosed);
   };
@@ -61,18 +63,30 @@ export function fetchOver(route: Route, request: Request, server: VirtualServer)
   out.post(async () => {
     if (server.gone.aborted) return;
     const { signal } = serverAbort;
-    const init = { method, headers, signal, body: upload && abortableBody(upload, signal), duplex: "half" };
-    const serverResponse = await server.respond(new Request(url, init));
+    const requestInit = {
+      method,
+      headers,
+      signal,
+      body: requestBody && abortableBody(requestBody, signal),
+      duplex: "half",
+    };
+    const serverResponse = await server.respond(new Request(url, requestInit));
     back.post(
       () =>
-        response.resolve(withBody(serverResponse, download && abortableBody(download, clientAbort.signal))),
+        response.resolve(
+          withBody(serverResponse, responseBody && abortableBody(responseBody, clientAbort.signal)),
+        ),
       `${serverResponse.status}`,
     );
-    const download = serverResponse.body &&
-      transfer(abortableBody(serverResponse.body, signal), { out: back, back: out, finished });
-    if (download === null) finished();
+    const responseBody = serverResponse.body &&
+      transferBody(abortableBody(serverResponse.body, signal), {
+        out: back,
+        back: out,
+        finished: onFinished,
+      });
+    if (responseBody === null) onFinished();
   }, `${method} ${url}`);
-  const upload = request.body && transfer(request.body, { out, back });
+  const requestBody = request.body && transferBody(request.body, { out, back });
   return untilAborted(response.promise, clientAbort.signal);
 }
 
@@ -80,14 +94,18 @@ export function fetchOver(route: Route, request: Request, server: VirtualServer)
 const WINDOW_CHUNKS = 16;
 
 /** Sends a body through a channel, and returns it as the receiver sees it. */
-function transfer(
-  body: Body,
-  { out, back, finished }: { readonly out: Channel; readonly back: Channel; readonly finished?: () => void },
-): Body {
+function transferBody(
+  body: BodyStream,
+  { out, back, finished: onFinished }: {
+    readonly out: Channel;
+    readonly back: Channel;
+    readonly finished?: () => void;
+  },
+): BodyStream {
   const reader = body.getReader();
   let isOpen = true;
-  let resume: (() => void) | undefined;
-  const pump = async (controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>) => {
+  let resumeSending: (() => void) | undefined;
+  const pumpChunks = async (controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>) => {
     try {
       for (let sentChunks = 1;; sentChunks++) {
         const { done, value } = await reader.read();
@@ -95,7 +113,7 @@ function transfer(
         const chunk = value.slice();
         const windowRead = sentChunks % WINDOW_CHUNKS === 0 ? Promise.withResolvers<void>() : undefined;
         out.post(() => {
-          resume = windowRead?.resolve;
+          resumeSending = windowRead?.resolve;
           if (isOpen) controller.enqueue(chunk);
         }, chunk);
         await windowRead?.promise;
@@ -103,14 +121,14 @@ function transfer(
     } catch (error) {
       out.post(() => controller.error(error));
     } finally {
-      finished?.();
+      onFinished?.();
     }
   };
   return new ReadableStream({
-    start: (controller) => void pump(controller),
+    start: (controller) => void pumpChunks(controller),
     pull() {
-      if (resume !== undefined) back.post(resume);
-      resume = undefined;
+      if (resumeSending !== undefined) back.post(resumeSending);
+      resumeSending = undefined;
     },
     cancel(reason) {
       isOpen = false;
@@ -119,21 +137,21 @@ function transfer(
   });
 }
 
-function withBody({ status, statusText, headers }: Response, body: Body | null): Response {
+function withBody({ status, statusText, headers }: Response, body: BodyStream | null): Response {
   return new Response(body, { status, statusText, headers });
 }
 
 /** Wraps a body so that it fails when the signal is aborted. The original body is then canceled. */
-function abortableBody(body: Body, signal: AbortSignal): Body {
+function abortableBody(body: BodyStream, signal: AbortSignal): BodyStream {
   const reader = body.getReader();
   return new ReadableStream({
     start(controller) {
-      const abort = () => {
+      const onAbort = () => {
         controller.error(signal.reason);
         reader.cancel(signal.reason).catch(() => {});
       };
-      if (signal.aborted) abort();
-      else signal.addEventListener("abort", abort, { once: true });
+      if (signal.aborted) onAbort();
+      else signal.addEventListener("abort", onAbort, { once: true });
     },
     async pull(controller) {
       const { done, value } = await reader.read();

@@ -37,11 +37,11 @@ export class VirtualPeers {
     return {
       cipher,
       lookup: (name) => Promise.resolve([name === "localhost" ? "127.0.0.1" : this.#link.addressOf(name)]),
-      bind: (options) => Promise.resolve().then(() => this.#bind(loop, options)),
+      bind: (options) => Promise.resolve().then(() => this.#bindPort(loop, options)),
     };
   }
 
-  #bind(loop: EventLoop, options: PeerPortOptions): PeerPort {
+  #bindPort(loop: EventLoop, options: PeerPortOptions): PeerPort {
     const port = options.port || this.#nextPort++;
     const address = formatPeer({ ip: options.ip, port });
     const close = this.#ports.open(address, { listener: options, loop });
@@ -56,13 +56,13 @@ export class VirtualPeers {
       port,
       close,
       send: (data, to) => {
-        const target = this.#ports.find(formatPeer(to), loop);
-        if (target === undefined) return;
+        const targetPort = this.#ports.find(formatPeer(to), loop);
+        if (targetPort === undefined) return;
         this.#link.faults!.datagram(
           loop,
-          target.loop!,
+          targetPort.loop!,
           data,
-          () => target.listener.datagram(data, sourceAddressFor(to)),
+          () => targetPort.listener.datagram(data, sourceAddressFor(to)),
         );
       },
       connect: (to, events) => {
@@ -70,10 +70,10 @@ export class VirtualPeers {
         void this.#ports.connect(formatPeer(to), loop).then((connected) => {
           if (connected === undefined) return client.end(true);
           const { listener, route } = connected;
-          const server = new ConnectionEnd();
-          server.join({ peer: client, channel: route.back, loop: route.server });
-          route.server.handle(() => server.events = listener.accept(server, sourceAddressFor(to)));
-          client.join({ peer: server, channel: route.out, loop });
+          const serverEnd = new ConnectionEnd();
+          serverEnd.join({ peer: client, channel: route.back, loop: route.server });
+          route.server.handle(() => serverEnd.events = listener.accept(serverEnd, sourceAddressFor(to)));
+          client.join({ peer: serverEnd, channel: route.out, loop });
         });
         return client;
       },
@@ -89,10 +89,10 @@ interface PeerAttachment {
 
 class ConnectionEnd implements PeerConnection {
   events: PeerConnectionEvents | undefined;
-  readonly #unsent: Uint8Array[] = [];
+  readonly #unsentChunks: Uint8Array[] = [];
   #attachment: PeerAttachment | undefined;
   #removeCrashHandler: (() => void) | undefined;
-  #open = true;
+  #isOpen = true;
 
   constructor(events?: PeerConnectionEvents) {
     this.events = events;
@@ -100,26 +100,26 @@ class ConnectionEnd implements PeerConnection {
 
   join(attachment: PeerAttachment): void {
     this.#attachment = attachment;
-    if (!this.#open) return this.close();
+    if (!this.#isOpen) return this.close();
     this.#removeCrashHandler = attachment.loop.onCrash(() => this.close());
-    for (const data of this.#unsent.splice(0)) this.write(data);
+    for (const data of this.#unsentChunks.splice(0)) this.write(data);
   }
 
   write(data: Uint8Array): void {
-    if (this.#attachment === undefined) return void this.#unsent.push(data);
+    if (this.#attachment === undefined) return void this.#unsentChunks.push(data);
     const { peer, channel } = this.#attachment;
-    channel.post(() => peer.#open && peer.events?.data(data), data);
+    channel.post(() => peer.#isOpen && peer.events?.data(data), data);
   }
 
   close(): void {
-    this.#open = false;
+    this.#isOpen = false;
     this.#removeCrashHandler?.();
     this.#attachment?.channel.reset(() => this.#attachment!.peer.end(false));
   }
 
   end(refused: boolean): void {
-    if (!this.#open) return;
-    this.#open = false;
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
     this.#removeCrashHandler?.();
     this.events?.closed(refused);
   }

@@ -70,21 +70,21 @@ export class VirtualPorts<T> {
     const machine = this.#machineAt(address, client);
     // Use a separate event loop for the server's operating system, which accepts or refuses a connection even while the
     // process is blocked.
-    const kernel = new EventLoop(client, {
+    const kernelLoop = new EventLoop(client, {
       name: this.find(address, client)?.loop?.name ?? machine,
       machine,
     });
     return new Promise((resolve) =>
-      faults.channel(client, kernel).post(() => {
+      faults.channel(client, kernelLoop).post(() => {
         const port = this.find(address, client);
-        faults.channel(kernel, client).post(() => {
+        faults.channel(kernelLoop, client).post(() => {
           if (port === undefined || port !== this.find(address, client)) return resolve(undefined);
-          const server = port.loop!;
+          const serverLoop = port.loop!;
           const route = {
             client,
-            server,
-            out: faults.channel(client, server),
-            back: faults.channel(server, client),
+            server: serverLoop,
+            out: faults.channel(client, serverLoop),
+            back: faults.channel(serverLoop, client),
           };
           resolve({ listener: port.listener, route });
         });

@@ -19,23 +19,27 @@ export class Link {
   address = "";
   /** Called when the server's end is closed. */
   over: () => void = () => {};
-  readonly #simulated: boolean;
+  readonly #isSimulated: boolean;
 
   /** @param via How messages are delivered: in ticks of a virtual event loop, or over a simulated network route. */
   constructor(via: Turns | Route, protocol: string) {
-    const simulated = "out" in via;
-    this.#simulated = simulated;
-    const dialler = this.dialler = new VirtualSocket(simulated ? via.out : via, protocol);
-    const listener = this.listener = new VirtualSocket(simulated ? via.back : via, protocol);
-    if (!simulated) {
-      dialler.join(listener, { over: () => this.over() });
-      listener.join(dialler, { over: () => this.over() });
+    const isSimulated = "out" in via;
+    this.#isSimulated = isSimulated;
+    const diallerSocket = this.dialler = new VirtualSocket(isSimulated ? via.out : via, protocol);
+    const listenerSocket = this.listener = new VirtualSocket(isSimulated ? via.back : via, protocol);
+    if (!isSimulated) {
+      diallerSocket.join(listenerSocket, { over: () => this.over() });
+      listenerSocket.join(diallerSocket, { over: () => this.over() });
       return;
     }
-    const removeClientCrashHandler = via.client.onCrash(() => via.out.reset(() => listener.end(1006, "")));
-    const removeServerCrashHandler = via.server.onCrash(() => via.back.reset(() => dialler.end(1006, "")));
-    dialler.join(listener, { replies: via.back, over: removeClientCrashHandler });
-    listener.join(dialler, {
+    const removeClientCrashHandler = via.client.onCrash(() =>
+      via.out.reset(() => listenerSocket.end(1006, ""))
+    );
+    const removeServerCrashHandler = via.server.onCrash(() =>
+      via.back.reset(() => diallerSocket.end(1006, ""))
+    );
+    diallerSocket.join(listenerSocket, { replies: via.back, over: removeClientCrashHandler });
+    listenerSocket.join(diallerSocket, {
       replies: via.out,
       over: () => {
         removeServerCrashHandler();
@@ -49,7 +53,7 @@ export class Link {
    * network.
    */
   cut(): void {
-    if (this.#simulated) return this.listener.terminate();
+    if (this.#isSimulated) return this.listener.terminate();
     this.dialler.end(1006, "");
     this.listener.end(1006, "");
   }
@@ -80,32 +84,32 @@ class VirtualSocket implements MessageSocket {
   readonly protocol: string;
   readonly copies = true;
   maxMessage = Number.POSITIVE_INFINITY;
-  readonly #outgoing: Pick<Channel, "post">;
+  readonly #outgoingChannel: Pick<Channel, "post">;
   /** The channel that carries acknowledgements from the peer. */
-  #replies: Turns = { post: (work) => work() };
+  #acknowledgementChannel: Turns = { post: (work) => work() };
   #peer!: VirtualSocket;
   #onClosed!: () => void;
   #events: MessageSocketEvents | undefined;
   #earlyMessages: Uint8Array[] = [];
-  #closed: { readonly code: number; readonly reason: string } | undefined;
+  #closeStatus: { readonly code: number; readonly reason: string } | undefined;
   /** Whether this end has started to close. It sends nothing more, but still receives the messages that are in transit. */
-  #closing = false;
-  #buffered = 0;
+  #isClosing = false;
+  #bufferedBytes = 0;
 
   constructor(outgoing: Pick<Channel, "post">, protocol: string) {
-    this.#outgoing = outgoing;
+    this.#outgoingChannel = outgoing;
     this.protocol = protocol;
   }
 
   get buffered(): number {
-    return this.#buffered;
+    return this.#bufferedBytes;
   }
 
   join(
     peer: VirtualSocket,
     { over: onClosed, replies }: { readonly over: () => void; readonly replies?: Turns },
   ): void {
-    this.#replies = replies ?? this.#replies;
+    this.#acknowledgementChannel = replies ?? this.#acknowledgementChannel;
     this.#peer = peer;
     this.#onClosed = onClosed;
   }
@@ -115,41 +119,41 @@ class VirtualSocket implements MessageSocket {
     const earlyMessages = this.#earlyMessages;
     this.#earlyMessages = [];
     for (const data of earlyMessages) events.message(data);
-    if (this.#closed !== undefined) events.close(this.#closed.code, this.#closed.reason);
+    if (this.#closeStatus !== undefined) events.close(this.#closeStatus.code, this.#closeStatus.reason);
   }
 
   send(data: Uint8Array): void {
-    if (this.#closing || this.#closed !== undefined) return;
+    if (this.#isClosing || this.#closeStatus !== undefined) return;
     const copy = data.slice();
-    this.#buffered += copy.length;
-    this.#outgoing.post(() => {
-      this.#peer.#receive(copy);
-      this.#replies.post(() => {
-        if (this.#closed !== undefined) return;
-        this.#buffered -= copy.length;
-        if (this.#buffered === 0) this.#events?.drain();
+    this.#bufferedBytes += copy.length;
+    this.#outgoingChannel.post(() => {
+      this.#peer.#receiveMessage(copy);
+      this.#acknowledgementChannel.post(() => {
+        if (this.#closeStatus !== undefined) return;
+        this.#bufferedBytes -= copy.length;
+        if (this.#bufferedBytes === 0) this.#events?.drain();
       });
     }, copy);
   }
 
   close(code = 1000, reason = ""): void {
-    if (this.#closing || this.#closed !== undefined) return;
-    this.#closing = true;
-    this.#outgoing.post(() => {
+    if (this.#isClosing || this.#closeStatus !== undefined) return;
+    this.#isClosing = true;
+    this.#outgoingChannel.post(() => {
       this.#peer.end(code, reason);
-      this.#replies.post(() => this.end(code, reason));
+      this.#acknowledgementChannel.post(() => this.end(code, reason));
     });
   }
 
   terminate(): void {
-    if (this.#closed !== undefined) return;
-    this.#closing = true;
+    if (this.#closeStatus !== undefined) return;
+    this.#isClosing = true;
     this.end(1006, "");
-    this.#outgoing.post(() => this.#peer.end(1006, ""));
+    this.#outgoingChannel.post(() => this.#peer.end(1006, ""));
   }
 
-  #receive(data: Uint8Array): void {
-    if (this.#closed !== undefined) return;
+  #receiveMessage(data: Uint8Array): void {
+    if (this.#closeStatus !== undefined) return;
     if (data.length > this.maxMessage) {
       return this.close(1009, `a message was larger than ${this.maxMessage} bytes`);
     }
@@ -158,9 +162,9 @@ class VirtualSocket implements MessageSocket {
   }
 
   end(code: number, reason: string): void {
-    if (this.#closed !== undefined) return;
-    this.#closed = { code, reason };
-    this.#buffered = 0;
+    if (this.#closeStatus !== undefined) return;
+    this.#closeStatus = { code, reason };
+    this.#bufferedBytes = 0;
     this.#events?.close(code, reason);
     this.#onClosed();
   }

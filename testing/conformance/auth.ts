@@ -34,9 +34,9 @@ export interface AuthSuite {
   readonly create: () => Promise<AuthHarness>;
 }
 
-const REFUSED = { status: "unauthenticated" };
-const encode = (value: unknown) => toBase64Url(utf8(JSON.stringify(value)));
-const decode = (part = "") => JSON.parse(looseText(fromBase64Url(part)));
+const UNAUTHENTICATED_ERROR = { status: "unauthenticated" };
+const encodeJwtPart = (value: unknown) => toBase64Url(utf8(JSON.stringify(value)));
+const decodeJwtPart = (part = "") => JSON.parse(looseText(fromBase64Url(part)));
 
 /**
  * Defines the conformance tests for an auth provider.
@@ -60,31 +60,34 @@ export function testAuth({ name, create }: AuthSuite): void {
     });
 
     run("a token for another audience is refused", async ({ auth, foreignToken }) => {
-      await assert.rejects(auth.verify(await foreignToken()), REFUSED);
+      await assert.rejects(auth.verify(await foreignToken()), UNAUTHENTICATED_ERROR);
     });
 
     run("forged and malformed tokens are refused", async ({ auth, token }) => {
       const [header, claims, signature] = (await token()).split(".");
-      const withHeader = (fields: object) => `${encode({ ...decode(header), ...fields })}.${claims}`;
+      const withHeader = (fields: object) =>
+        `${encodeJwtPart({ ...decodeJwtPart(header), ...fields })}.${claims}`;
       const attackerKeys = generateKeyPairSync("ed25519");
-      const signed = (text: string) =>
+      const signAsAttacker = (text: string) =>
         `${text}.${toBase64Url(sign(null, utf8(text), attackerKeys.privateKey))}`;
-      const hmac = withHeader({ alg: "HS256" });
-      const forged = {
+      const hmacSigningInput = withHeader({ alg: "HS256" });
+      const forgedTokens = {
         "alg: none": `${withHeader({ alg: "none" })}.`,
         "no signature": `${header}.${claims}.`,
-        "other claims": `${header}.${encode({ ...decode(claims), sub: "root" })}.${signature}`,
-        "a shared secret": `${hmac}.${toBase64Url(createHmac("sha256", "secret").update(hmac).digest())}`,
-        "its own key": signed(
+        "other claims": `${header}.${encodeJwtPart({ ...decodeJwtPart(claims), sub: "root" })}.${signature}`,
+        "a shared secret": `${hmacSigningInput}.${
+          toBase64Url(createHmac("sha256", "secret").update(hmacSigningInput).digest())
+        }`,
+        "its own key": signAsAttacker(
           withHeader({ alg: "EdDSA", jwk: attackerKeys.publicKey.export({ format: "jwk" }) }),
         ),
-        "a path as key id": signed(withHeader({ alg: "EdDSA", kid: "../secrets/key" })),
-        "an object as key id": signed(withHeader({ alg: "EdDSA", kid: {} })),
+        "a path as key id": signAsAttacker(withHeader({ alg: "EdDSA", kid: "../secrets/key" })),
+        "an object as key id": signAsAttacker(withHeader({ alg: "EdDSA", kid: {} })),
         "no JWT": "a.b.c",
         "nothing": "",
       };
-      for (const [description, jwt] of Object.entries(forged)) {
-        await assert.rejects(auth.verify(jwt), REFUSED, description);
+      for (const [description, jwt] of Object.entries(forgedTokens)) {
+        await assert.rejects(auth.verify(jwt), UNAUTHENTICATED_ERROR, description);
       }
     });
 
@@ -92,13 +95,13 @@ export function testAuth({ name, create }: AuthSuite): void {
       "a token expires, also a known one; clocks may differ by 20 seconds",
       async ({ auth, token, setTime }) => {
         const jwt = await token();
-        const { iat, exp } = decode(jwt.split(".")[1]);
-        for (const second of [iat - 20, exp - 1, exp + 20]) {
-          setTime(second * 1_000);
+        const { iat, exp } = decodeJwtPart(jwt.split(".")[1]);
+        for (const timeInSeconds of [iat - 20, exp - 1, exp + 20]) {
+          setTime(timeInSeconds * 1_000);
           assert.equal((await auth.verify(jwt)).id, "ada");
         }
         setTime((exp + 60) * 1_000);
-        await assert.rejects(auth.verify(jwt), REFUSED);
+        await assert.rejects(auth.verify(jwt), UNAUTHENTICATED_ERROR);
       },
     );
 
@@ -108,7 +111,7 @@ export function testAuth({ name, create }: AuthSuite): void {
       await rotate({ keep: true });
       await advance(10_000);
       const newToken = await token();
-      assert.notEqual(decode(newToken.split(".")[0]).kid, decode(oldToken.split(".")[0]).kid);
+      assert.notEqual(decodeJwtPart(newToken.split(".")[0]).kid, decodeJwtPart(oldToken.split(".")[0]).kid);
       for (const jwt of [newToken, oldToken]) assert.equal((await auth.verify(jwt)).id, "ada");
     });
 
@@ -119,7 +122,7 @@ export function testAuth({ name, create }: AuthSuite): void {
       await rotate({ keep: false });
       await advance(10_000);
       await auth.verify(await token());
-      await assert.rejects(auth.verify(oldToken), REFUSED);
+      await assert.rejects(auth.verify(oldToken), UNAUTHENTICATED_ERROR);
     });
   });
 }

@@ -71,10 +71,10 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
     run("a watcher gets each valid change, and no invalid or equal one", async (store, name, settings) => {
       const values = settings.watch()[Symbol.asyncIterator]();
       assert.deepEqual((await values.next()).value, { rate: 0 });
-      const next = values.next();
+      const nextResult = values.next();
       await store.update(`${name}2`, { rate: 9 }, BY_ADA);
       for (const rate of [0, "high", 1]) await store.update(name, { rate }, BY_ADA);
-      assert.deepEqual((await next).value, { rate: 1 });
+      assert.deepEqual((await nextResult).value, { rate: 1 });
       await store.delete(name, BY_ADA);
       assert.deepEqual((await values.next()).value, { rate: 0 });
     });
@@ -87,12 +87,12 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
           author: "bob",
         });
         assert.deepEqual(await settings.get(), { rate: 0, mail: { host: "a", port: 587 }, zones: [3] });
-        const by = (author: string) => `kv muon.config/${name}, by ${author}`;
+        const sourceLabelFor = (author: string) => `kv muon.config/${name}, by ${author}`;
         assert.deepEqual(await settings.sources(), {
           rate: "default",
-          "mail.host": by("ada"),
-          "mail.port": by("bob"),
-          zones: by("bob"),
+          "mail.host": sourceLabelFor("ada"),
+          "mail.port": sourceLabelFor("bob"),
+          zones: sourceLabelFor("bob"),
         });
       },
     );
@@ -121,8 +121,10 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
         await Promise.all(["a", "b", "c"].map((key) => store.update(name, { [key]: 1 }, BY_ADA)));
         await assert.rejects(store.update(name, { a: 2 }, { ...BY_ADA, version: 2 }), { status: "aborted" });
         await assert.rejects(store.create(name, { a: 2 }, BY_ADA), { status: "already_exists" });
-        for (const a of [NaN, new Date(), "x".repeat(200_000)]) {
-          await assert.rejects(store.update(name, { a }, BY_ADA), { status: "invalid_argument" });
+        for (const invalidValue of [NaN, new Date(), "x".repeat(200_000)]) {
+          await assert.rejects(store.update(name, { a: invalidValue }, BY_ADA), {
+            status: "invalid_argument",
+          });
         }
         const { version, values } = await store.read(name);
         assert.deepEqual([version, values], [3, { a: 1, b: 1, c: 1 }]);

@@ -16,7 +16,7 @@ import type { KvSuite } from "./kv.ts";
 import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
 
-type Fields = Record<string, string | number | boolean | null | undefined>;
+type RowFields = Record<string, string | number | boolean | null | undefined>;
 
 const ORDERS = {
   a: { customer: "ann", cents: 250, paid: true },
@@ -39,26 +39,26 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
     const run = createTestDefiner(async () => {
       const harness = await create();
       const { mesh } = await StoreUser.connect(harness.there);
-      const can: DbAbilities = harness.there.can;
+      const abilities: DbAbilities = harness.there.can;
       return {
         harness,
-        can,
+        can: abilities,
         /** Whether the store must refuse a query, because its declared abilities do not support it. */
         refuses: ({ where = {}, order }: AnyQuery): boolean =>
-          order !== undefined && can.order === false ||
-          can.textRanges === false && Object.values(where).some(isTextRange) ||
-          can.unindexed === false &&
+          order !== undefined && abilities.order === false ||
+          abilities.textRanges === false && Object.values(where).some(isTextRange) ||
+          abilities.unindexed === false &&
             [...Object.keys(where), ...order ? [order.replace("-", "")] : []].some((field) =>
               !index.includes(field)
             ),
-        orders: mesh.use(table("orders", anyValueSchema<Fields>(), { index })),
+        orders: mesh.use(table("orders", anyValueSchema<RowFields>(), { index })),
         async fill(rows: Record<string, unknown>, table = "orders") {
           const steps = Object.entries(rows).map(([key, row]) => ({
             key: `${table}/${key}`,
             value: utf8(JSON.stringify(row)),
           }));
           const commits: Promise<unknown>[] = [];
-          while (steps.length > 0) commits.push(harness.here.commit(steps.splice(0, can.steps)));
+          while (steps.length > 0) commits.push(harness.here.commit(steps.splice(0, abilities.steps)));
           await Promise.all(commits);
         },
         async [Symbol.asyncDispose]() {
@@ -81,7 +81,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
 
       run(
         "find and count apply values, ranges and lists to the rows of one table",
-        async ({ orders, fill, can, refuses }) => {
+        async ({ orders, fill, can: abilities, refuses }) => {
           for (const table of ["orders", "orders.old", "orders0", "Orders"]) await fill(ORDERS, table);
           const cases: [NonNullable<AnyQuery["where"]>, string][] = [
             [{}, "abcde"],
@@ -103,7 +103,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
             [{ cents: { in: [30.5, "1000", -5, -5, null] } }, "ce"],
             [{ customer: { in: ["bob", ORDERS.d.customer] }, cents: { in: [250, 30.5] } }, "d"],
           ];
-          for (const [where, expected] of cases) {
+          for (const [where, expectedKeys] of cases) {
             if (refuses({ where })) {
               await assert.rejects(keysOf(orders, { where }), UNIMPLEMENTED_ERROR);
               await assert.rejects(orders.count({ where }), UNIMPLEMENTED_ERROR);
@@ -111,22 +111,22 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
             }
             const keys = await keysOf(orders, { where });
             assert.equal(
-              (can.keyOrder === false ? keys.sort() : keys).join(""),
-              expected,
+              (abilities.keyOrder === false ? keys.sort() : keys).join(""),
+              expectedKeys,
               JSON.stringify(where),
             );
-            assert.equal(await orders.count({ where }), expected.length, JSON.stringify(where));
+            assert.equal(await orders.count({ where }), expectedKeys.length, JSON.stringify(where));
           }
         },
       );
 
       run(
         "the store itself searches a field without an index, or refuses to",
-        async ({ harness, can, fill }) => {
+        async ({ harness, can: abilities, fill }) => {
           await fill(ORDERS);
           const db = harness.there as Db;
           const filter = { table: "orders", where: [{ field: "paid", in: [1] }] };
-          if (can.unindexed !== false) return assert.equal(await db.count(filter), 3);
+          if (abilities.unindexed !== false) return assert.equal(await db.count(filter), 3);
           await assert.rejects(db.count(filter), UNIMPLEMENTED_ERROR);
           await assert.rejects(db.find({ ...filter, limit: 1 }), UNIMPLEMENTED_ERROR);
         },
@@ -136,7 +136,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
         "order puts missing values first, then numbers, then texts by UTF-8",
         async ({ orders, fill, refuses }) => {
           if (refuses({ order: "note" })) notApplicable("the store cannot order by this field");
-          const notes = [
+          const noteValues = [
             undefined,
             -1e21,
             0.1 + 0.2,
@@ -152,22 +152,22 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
             "\uff5e",
             "😀",
           ];
-          const keys = notes.map((_, n) => `k${(n * 5) % notes.length}`);
+          const keys = noteValues.map((_, n) => `k${(n * 5) % noteValues.length}`);
           await fill({
             j: { note: { nested: 1 } },
-            ...Object.fromEntries(notes.map((note, n) => [keys[n], { note }])),
+            ...Object.fromEntries(noteValues.map((note, n) => [keys[n], { note }])),
           });
           for (
-            const [order, expected] of [["note", ["j", ...keys]], ["-note", [
+            const [order, expectedKeys] of [["note", ["j", ...keys]], ["-note", [
               ...keys.toReversed(),
               "j",
             ]]] as const
           ) {
-            let after: string | undefined;
-            for (const key of [...expected, undefined]) {
-              const [row] = await Array.fromAsync(orders.find({ order, limit: 1, after }));
+            let afterCursor: string | undefined;
+            for (const key of [...expectedKeys, undefined]) {
+              const [row] = await Array.fromAsync(orders.find({ order, limit: 1, after: afterCursor }));
               assert.equal(row?.key, key);
-              after = row?.cursor;
+              afterCursor = row?.cursor;
             }
           }
         },
@@ -187,19 +187,22 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
 
       run(
         "pages skip and repeat no row, also with equal values or after a deleted row",
-        async ({ orders, fill, can, refuses }) => {
+        async ({ orders, fill, can: abilities, refuses }) => {
           const rows = Array.from({ length: 300 }, (_, n) => [String(1_000 + n), { cents: n % 3 }] as const);
           for (let n = 0; n < rows.length; n += 50) await fill(Object.fromEntries(rows.slice(n, n + 50)));
-          const all = await keysOf(orders, {});
-          assert.deepEqual(can.keyOrder === false ? all.toSorted() : all, rows.map(([key]) => key));
+          const allKeys = await keysOf(orders, {});
+          assert.deepEqual(
+            abilities.keyOrder === false ? allKeys.toSorted() : allKeys,
+            rows.map(([key]) => key),
+          );
           const order = refuses({ order: "-cents" }) ? undefined : "-cents";
-          const expected = order === undefined
-            ? all
+          const expectedKeys = order === undefined
+            ? allKeys
             : rows.toSorted((a, b) => a[1].cents - b[1].cents).map(([key]) => key).toReversed();
-          const first = await Array.fromAsync(orders.find({ order, limit: 270 }));
-          await orders.delete(first.at(-1)!.key);
-          const rest = await keysOf(orders, { order, after: first.at(-1)!.cursor });
-          assert.deepEqual([...first.map(({ key }) => key), ...rest], expected);
+          const firstPage = await Array.fromAsync(orders.find({ order, limit: 270 }));
+          await orders.delete(firstPage.at(-1)!.key);
+          const remainingKeys = await keysOf(orders, { order, after: firstPage.at(-1)!.cursor });
+          assert.deepEqual([...firstPage.map(({ key }) => key), ...remainingKeys], expectedKeys);
         },
       );
 
@@ -217,8 +220,11 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
           const shortTtl = Math.max(ttl, harness.here.can.minTtl);
           await orders.set("g", where, { ttl: shortTtl });
           await harness.advance(2 * shortTtl);
-          const found = await Array.fromAsync(orders.find({ where }), ({ cursor: _, ...entry }) => entry);
-          assert.deepEqual(found, [{ key: "f", value: where, revision }]);
+          const foundEntries = await Array.fromAsync(
+            orders.find({ where }),
+            ({ cursor: _, ...entry }) => entry,
+          );
+          assert.deepEqual(foundEntries, [{ key: "f", value: where, revision }]);
         },
       );
     });
@@ -232,7 +238,7 @@ function isTextRange(condition: unknown): boolean {
   return typeof (from ?? to) === "string";
 }
 
-function keysOf(table: Table<Fields>, query: AnyQuery): Promise<string[]> {
+function keysOf(table: Table<RowFields>, query: AnyQuery): Promise<string[]> {
   return Array.fromAsync(table.find(query), ({ key }) => key);
 }
 

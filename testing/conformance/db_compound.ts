@@ -18,9 +18,9 @@ import type { KvSuite } from "./kv.ts";
 import { notApplicable } from "./not_applicable.ts";
 import { anyValueSchema, createTestDefiner, StoreUser } from "./store_user.ts";
 
-type Fields = Record<string, string | number | boolean | null | undefined>;
+type RowFields = Record<string, string | number | boolean | null | undefined>;
 
-const INDEX = [["owner", "at"], ["owner", "state", "rank"], "state"] as const;
+const INDEXES = [["owner", "at"], ["owner", "state", "rank"], "state"] as const;
 /** The combinations of fields that a random query filters on, in addition to `owner`. */
 const EXTRA_CONDITION_FIELDS = [[], [], ["at"], ["at"], ["state"], ["state", "rank"], ["state", "at"], [
   "rank",
@@ -37,7 +37,7 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
     const harness = await create();
     const db = harness.here as Db;
     const { mesh } = await StoreUser.connect(harness.there);
-    const rows = mesh.use(table("visits", anyValueSchema<Fields>(), { index: INDEX }));
+    const rows = mesh.use(table("visits", anyValueSchema<RowFields>(), { index: INDEXES }));
     return {
       db,
       rows,
@@ -63,12 +63,12 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
       async ({ db, rows, fill, briefly: shortTtlOptions, expire }) => {
         if (db.can.order === false || db.can.textRanges === false) notApplicable("the store cannot sort");
         const random = seeded(11);
-        const pick = <T>(...all: readonly T[]): T => all[Math.floor(random.next() * all.length)]!;
+        const pickRandom = <T>(...all: readonly T[]): T => all[Math.floor(random.next() * all.length)]!;
         const values = {
-          owner: () => pick<unknown>("ann", "ann", "ann", "an", "", 1, true, -1, undefined),
-          state: () => pick<unknown>("open", "paid", null),
-          at: () => pick(...MIXED_VALUES),
-          rank: () => pick(-3, -1, 0, 2),
+          owner: () => pickRandom<unknown>("ann", "ann", "ann", "an", "", 1, true, -1, undefined),
+          state: () => pickRandom<unknown>("open", "paid", null),
+          at: () => pickRandom(...MIXED_VALUES),
+          rank: () => pickRandom(-3, -1, 0, 2),
         };
         const rowsOf = (prefix: string, length: number): Record<string, unknown> =>
           Object.fromEntries(Array.from({ length }, (_, n) => [
@@ -87,20 +87,34 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
         assert.equal(all.length, 147);
         const conditionOn = (field: keyof typeof values): unknown => {
           const value = (): unknown => toDbValue(values[field]());
-          const [low, high] = pick<unknown[]>([-2.5, 1], [0, 1e21], [2, -2], ["a", "é"], ["1970", "2034"]);
-          const ranges = field === "owner" ? [] : [{ from: low, to: high }, { from: low }, { to: high }];
-          return pick(value(), value(), value(), { in: [value(), value(), value()] }, ...ranges);
+          const [lowerBound, upperBound] = pickRandom<unknown[]>([-2.5, 1], [0, 1e21], [2, -2], ["a", "é"], [
+            "1970",
+            "2034",
+          ]);
+          const ranges = field === "owner"
+            ? []
+            : [{ from: lowerBound, to: upperBound }, { from: lowerBound }, { to: upperBound }];
+          return pickRandom(value(), value(), value(), { in: [value(), value(), value()] }, ...ranges);
         };
         for (let n = 0; n < 150; n++) {
-          const fields = pick<readonly (keyof typeof values)[]>(...EXTRA_CONDITION_FIELDS);
+          const fields = pickRandom<readonly (keyof typeof values)[]>(...EXTRA_CONDITION_FIELDS);
           const where = Object.fromEntries(
             ["owner" as const, ...fields].map((field) => [field, conditionOn(field)]),
           );
-          const order = pick(undefined, "at", "-at", "-at", "state", "-state", "rank", "-rank");
-          const offset = db.queryOptions?.includes("offset") ? pick(0, 0, 3) : 0;
+          const order = pickRandom(undefined, "at", "-at", "-at", "state", "-state", "rank", "-rank");
+          const offset = db.queryOptions?.includes("offset") ? pickRandom(0, 0, 3) : 0;
           const baseQuery = compileQuery("visits", { where, order } as AnyQuery);
-          const after = pick(undefined, cursorOf(cursorPositionOf(pick(...all), baseQuery), baseQuery));
-          const query = { where, order, offset, after, limit: pick(1, 5, 200) } as AnyQuery;
+          const afterCursor = pickRandom(
+            undefined,
+            cursorOf(cursorPositionOf(pickRandom(...all), baseQuery), baseQuery),
+          );
+          const query = {
+            where,
+            order,
+            offset,
+            after: afterCursor,
+            limit: pickRandom(1, 5, 200),
+          } as AnyQuery;
           assert.deepEqual(
             await Array.fromAsync(rows.find(query), ({ key }) => `visits/${key}`),
             searchEntries(all, compileQuery("visits", query)).map(({ key }) => key),
@@ -116,14 +130,17 @@ export function testDbCompound({ name, create, ttl = 0, skip = false }: KvSuite)
     );
 
     run("deleteMany deletes the rows that match, and returns their number", async ({ rows, fill }) => {
-      const owners = Array.from({ length: 90 }, (_, n) => [`${n % 3}/${n}`, { owner: `o${n % 2}`, at: n }]);
-      await fill(Object.fromEntries(owners));
+      const ownerRows = Array.from(
+        { length: 90 },
+        (_, n) => [`${n % 3}/${n}`, { owner: `o${n % 2}`, at: n }],
+      );
+      await fill(Object.fromEntries(ownerRows));
       assert.equal(await deleteMany(rows, { where: { owner: "o1", at: { from: 30 } } }), 30);
       assert.equal(await deleteMany(rows, { where: { owner: "nobody" } }), 0);
       assert.equal(await deleteMany(rows, { prefix: "1/" }), 20);
       assert.deepEqual(
         (await Array.fromAsync(rows.list(), ({ value }) => Number(value.at))).sort((a, b) => a - b),
-        owners.map((_, n) => n).filter((n) => n % 3 !== 1 && (n % 2 === 0 || n < 30)),
+        ownerRows.map((_, n) => n).filter((n) => n % 3 !== 1 && (n % 2 === 0 || n < 30)),
       );
     });
   });

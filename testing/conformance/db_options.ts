@@ -17,13 +17,13 @@ import type { KvSuite } from "./kv.ts";
 import { notApplicable } from "./not_applicable.ts";
 import { anyValueSchema, createTestDefiner, StoreUser, UNIMPLEMENTED_ERROR } from "./store_user.ts";
 
-type Item = string | number | boolean;
+type ScalarValue = string | number | boolean;
 
-interface Fields {
-  readonly email?: Item | null;
+interface RowFields {
+  readonly email?: ScalarValue | null;
   readonly nickName?: string;
   readonly rank?: number;
-  readonly tags?: readonly Item[];
+  readonly tags?: readonly ScalarValue[];
   readonly fans?: readonly string[];
 }
 
@@ -32,11 +32,11 @@ const DUPLICATE_ERROR = { status: "already_exists" } as const;
 
 /** Defines the tests of the optional features. A store must refuse an unsupported feature with `unimplemented`. */
 export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite): void {
-  const runWith = (tableName: string, options: TableOptions<Fields>) =>
+  const runWith = (tableName: string, options: TableOptions<RowFields>) =>
     createTestDefiner(async () => {
       const harness = await create();
       const db = harness.here as Db;
-      const users = [await StoreUser.connect(harness.there), await StoreUser.connect(db)] as const;
+      const storeUsers = [await StoreUser.connect(harness.there), await StoreUser.connect(db)] as const;
       const shortTtl = Math.max(ttl, db.can.minTtl);
       /** Returns the commit steps that write these rows. A row that is a string is stored unchanged, as raw JSON text. */
       const stepsOf = (rows: Record<string, unknown>): KvStep[] =>
@@ -47,9 +47,9 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
       return {
         db,
         stepsOf,
-        rows: users[0].mesh.use(table(tableName, anyValueSchema<Fields>(), options)),
+        rows: storeUsers[0].mesh.use(table(tableName, anyValueSchema<RowFields>(), options)),
         /** The same table, as used by a process that declares no table options. */
-        plain: users[1].mesh.use(table(tableName, anyValueSchema<Fields>())),
+        plain: storeUsers[1].mesh.use(table(tableName, anyValueSchema<RowFields>())),
         briefly: { ttl: shortTtl },
         expire: () => harness.advance(2 * shortTtl),
         async fill(rows: Record<string, unknown>) {
@@ -57,7 +57,7 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
         },
         async [Symbol.asyncDispose]() {
           for (const field of options.unique ?? []) await db.dropUnique?.({ table: tableName, field });
-          for (const disposable of [...users.map(({ mesh }) => mesh), harness]) {
+          for (const disposable of [...storeUsers.map(({ mesh }) => mesh), harness]) {
             await disposable[Symbol.asyncDispose]();
           }
         },
@@ -85,11 +85,11 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
               h: `{"deep":${"[".repeat(150)}${"]".repeat(150)},"tags":["tea","a\\/b"]}`,
             });
             await skipIfUnsupported(rows.count({ where: { tags: { has: "tea" } } }));
-            const expect = async (where: Query<Fields>["where"], keys: string): Promise<void> => {
+            const expectKeys = async (where: Query<RowFields>["where"], keys: string): Promise<void> => {
               assert.equal((await keysOf(rows, { where })).join(""), keys, JSON.stringify(where));
               assert.equal(await rows.count({ where }), keys.length, JSON.stringify(where));
             };
-            const itemsByKeys: Record<string, Item[]> = {
+            const itemsByKeys: Record<string, ScalarValue[]> = {
               afh: ["tea"],
               a: [7],
               b: ["Tea", "7", true, "", LONG_TEXT],
@@ -99,33 +99,33 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
               "": ["te", "%", "first", '["tea"]', `${LONG_TEXT}x`, 8],
             };
             for (const [keys, items] of Object.entries(itemsByKeys)) {
-              for (const has of items) await expect({ tags: { has } }, keys);
+              for (const has of items) await expectKeys({ tags: { has } }, keys);
             }
-            await expect({ tags: { has: "tea" }, fans: { has: "ann" } }, "a");
-            await expect({ tags: { has: "tea" }, rank: null }, "fh");
+            await expectKeys({ tags: { has: "tea" }, fans: { has: "ann" } }, "a");
+            await expectKeys({ tags: { has: "tea" }, rank: null }, "fh");
             await rows.set("a", { tags: ["milk"] });
             await rows.set("b", { tags: ["tea", "tea"] });
             await rows.set("i", { tags: ["tea"] }, shortTtlOptions);
             await rows.delete("f");
             await expire();
-            await expect({ tags: { has: "tea" } }, "bh");
+            await expectKeys({ tags: { has: "tea" } }, "bh");
           },
         );
 
         run("offset skips matching rows once, in each order and after a cursor", async ({ rows, fill }) => {
           await skipIfUnsupported(keysOf(rows, { offset: 1, where: { tags: { has: "tea" } } }));
-          const all = Array.from({ length: 400 }, (_, n) => (
+          const allRows = Array.from({ length: 400 }, (_, n) => (
             { key: `k${1_000 + n}`, rank: n % 5 || undefined, tags: n % 4 ? ["tea"] : [], fans: ["tea"] }
           ));
-          await fill(Object.fromEntries(all.map((row) => [row.key, row])));
-          const ranked = all.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0));
-          const cases: [Query<Fields>, typeof all][] = [
-            [{}, all],
-            [{ order: "rank" }, ranked],
-            [{ where: { rank: { from: 2 } } }, all.filter(({ rank = 0 }) => rank >= 2)],
+          await fill(Object.fromEntries(allRows.map((row) => [row.key, row])));
+          const rowsSortedByRank = allRows.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0));
+          const cases: [Query<RowFields>, typeof allRows][] = [
+            [{}, allRows],
+            [{ order: "rank" }, rowsSortedByRank],
+            [{ where: { rank: { from: 2 } } }, allRows.filter(({ rank = 0 }) => rank >= 2)],
             [
               { where: { tags: { has: "tea" } }, order: "-rank" },
-              ranked.filter(({ tags }) => tags.length > 0).reverse(),
+              rowsSortedByRank.filter(({ tags }) => tags.length > 0).reverse(),
             ],
           ];
           for (const [query, expected] of cases) {
@@ -158,10 +158,13 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
             detail: "Another row of the table Members has the same email",
             details: [{ type: "muon.db.Duplicate", value: { table: "Members", field: "email" } }],
           });
-          const taken = { email: "free", nickName: "a" };
-          assert.equal(await writer.set("bob", taken).catch(duplicateField), "nickName");
-          assert.equal(await writer.set("new", taken, { revision: 0 }).catch(duplicateField), "nickName");
-          assert.equal(await writer.update("bob", () => taken).catch(duplicateField), "nickName");
+          const rowWithTakenValue = { email: "free", nickName: "a" };
+          assert.equal(await writer.set("bob", rowWithTakenValue).catch(duplicateField), "nickName");
+          assert.equal(
+            await writer.set("new", rowWithTakenValue, { revision: 0 }).catch(duplicateField),
+            "nickName",
+          );
+          assert.equal(await writer.update("bob", () => rowWithTakenValue).catch(duplicateField), "nickName");
         }
         assert.deepEqual(await Array.fromAsync(rows.list()), [ann, bob]);
         assert.deepEqual(await rows.set("ann", { ...ann.value, rank: 1 }), await rows.entry("ann"));
@@ -177,7 +180,7 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
           await rows.set(`${n}`, { email });
         }
         for (const email of values) await assert.rejects(rows.set("again", { email }), DUPLICATE_ERROR);
-        for (const end of "ab") await tableWithoutOptions.set(end, { email: LONG_TEXT + end });
+        for (const suffix of "ab") await tableWithoutOptions.set(suffix, { email: LONG_TEXT + suffix });
         await assert.rejects(tableWithoutOptions.set("again", { email: `${LONG_TEXT}a` }), DUPLICATE_ERROR);
         await assert.rejects(rows.set("again", { email: LONG_TEXT }), /at most 1024 bytes/);
         for (const key of ["members/1", "members/2", "Members0/1"]) {
@@ -273,6 +276,6 @@ function skipIfUnsupported<T>(work: Promise<T>): Promise<T> {
   );
 }
 
-function keysOf(rows: Table<Fields>, query: Query<Fields>): Promise<string[]> {
+function keysOf(rows: Table<RowFields>, query: Query<RowFields>): Promise<string[]> {
   return Array.fromAsync(rows.find(query), ({ key }) => key);
 }

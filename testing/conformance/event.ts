@@ -17,9 +17,9 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
 
   run("a created event reaches subscribers, and can be read by its id", async ({ part, start }) => {
     const topic = newTopic();
-    const received = Promise.withResolvers<unknown>();
+    const whenReceived = Promise.withResolvers<unknown>();
     await start(
-      (service) => service.subscribe(topic, (event, ctx) => received.resolve([event, ctx.eventId])),
+      (service) => service.subscribe(topic, (event, ctx) => whenReceived.resolve([event, ctx.eventId])),
       {
         name: "mailer",
       },
@@ -29,7 +29,7 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
       (await part.create({ topic, event, id: "e1", key: "ann", metadata: { tenant: "beta" } })).id,
       "e1",
     );
-    assert.deepEqual(await received.promise, [event, "e1"]);
+    assert.deepEqual(await whenReceived.promise, [event, "e1"]);
     const record = (await part.read({ topic, id: "e1" }))!;
     assert.deepEqual([record.event, record.key, record.metadata.tenant], [event, "ann", "beta"]);
     assert.deepEqual(await part.read({ topic, id: record.uniqueId ?? record.id }), record);
@@ -42,99 +42,115 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
       await part.create({ topic, event, ...inTrace(digit) });
       await advance(10);
     }
-    const [, second, , fourth] = await Array.fromAsync(part.search({ topic }));
-    const search = (query: Partial<EventQuery>) =>
+    const [, secondRecord, , fourthRecord] = await Array.fromAsync(part.search({ topic }));
+    const searchEvents = (query: Partial<EventQuery>) =>
       Array.fromAsync(part.search({ topic, ...query }), ({ event }) => event);
-    assert.deepEqual(await search({}), [0, 1, 2, 3]);
-    assert.deepEqual(await search({ after: second!.position }), [2, 3]);
-    assert.deepEqual(await search({ since: second!.time, until: fourth!.time }), [1, 2]);
-    assert.deepEqual(await search({ root: "b".repeat(32) }), [1, 3]);
-    assert.deepEqual(await search({ root: "b".repeat(32), limit: 1 }), [1]);
-    assert.deepEqual(await search({ topic: newTopic() }), []);
+    assert.deepEqual(await searchEvents({}), [0, 1, 2, 3]);
+    assert.deepEqual(await searchEvents({ after: secondRecord!.position }), [2, 3]);
+    assert.deepEqual(await searchEvents({ since: secondRecord!.time, until: fourthRecord!.time }), [1, 2]);
+    assert.deepEqual(await searchEvents({ root: "b".repeat(32) }), [1, 3]);
+    assert.deepEqual(await searchEvents({ root: "b".repeat(32), limit: 1 }), [1]);
+    assert.deepEqual(await searchEvents({ topic: newTopic() }), []);
   });
 
   run("stream yields new events, and stored ones only if asked", async (harness) => {
     const { part } = harness;
     const topic = newTopic();
     await part.create({ topic, event: "old" });
-    await using all = collectStream((signal) => part.stream({ topic, since: 0 }, { signal }));
+    await using fullStream = collectStream((signal) => part.stream({ topic, since: 0 }, { signal }));
     await using newOnly = collectStream((signal) => part.stream({ topic }, { signal }));
     await eventually(
       harness,
       async () =>
-        await part.create({ topic, event: "new" }) && newOnly.items.length > 0 && all.items.length > 1,
+        await part.create({ topic, event: "new" }) && newOnly.items.length > 0 && fullStream.items.length > 1,
     );
-    assert.deepEqual([all.items[0], all.items[1], newOnly.items[0]].map((record) => record!.event), [
-      "old",
-      "new",
-      "new",
-    ]);
+    assert.deepEqual(
+      [fullStream.items[0], fullStream.items[1], newOnly.items[0]].map((record) => record!.event),
+      [
+        "old",
+        "new",
+        "new",
+      ],
+    );
   });
 
   run("search merges a set of topics by time, and continues after any event", async ({ part, advance }) => {
-    const [a, b, empty, other] = [newTopic(), newTopic(), newTopic(), newTopic()];
-    for (const [event, topic] of [a, a, b, other, a, b].entries()) {
+    const [topicA, topicB, emptyTopic, otherTopic] = [newTopic(), newTopic(), newTopic(), newTopic()];
+    for (const [event, topic] of [topicA, topicA, topicB, otherTopic, topicA, topicB].entries()) {
       await part.create({ topic, event, ...inTrace(event < 2 ? "a" : "b") });
       await advance(10);
     }
-    const topics = [b, empty, a, b];
-    const all = await Array.fromAsync(part.search({ topics }));
-    assert.deepEqual(all.map(({ topic, event }) => [topic, event]), [[a, 0], [a, 1], [b, 2], [a, 4], [b, 5]]);
-    const search = (query: Partial<EventQuery>) =>
+    const topics = [topicB, emptyTopic, topicA, topicB];
+    const allRecords = await Array.fromAsync(part.search({ topics }));
+    assert.deepEqual(allRecords.map(({ topic, event }) => [topic, event]), [
+      [topicA, 0],
+      [topicA, 1],
+      [topicB, 2],
+      [topicA, 4],
+      [topicB, 5],
+    ]);
+    const searchEvents = (query: Partial<EventQuery>) =>
       Array.fromAsync(part.search({ topics, ...query }), ({ event }) => event);
-    for (const [index, { position }] of all.entries()) {
-      assert.deepEqual(await search({ after: position }), [0, 1, 2, 4, 5].slice(index + 1));
+    for (const [index, { position }] of allRecords.entries()) {
+      assert.deepEqual(await searchEvents({ after: position }), [0, 1, 2, 4, 5].slice(index + 1));
     }
-    assert.deepEqual(await search({ since: all[1]!.time, until: all[4]!.time }), [1, 2, 4]);
-    assert.deepEqual(await search({ root: "b".repeat(32), limit: 2 }), [2, 4]);
+    assert.deepEqual(await searchEvents({ since: allRecords[1]!.time, until: allRecords[4]!.time }), [
+      1,
+      2,
+      4,
+    ]);
+    assert.deepEqual(await searchEvents({ root: "b".repeat(32), limit: 2 }), [2, 4]);
   });
 
   run("a stream of a set continues without a gap, also in topics that were silent", async (harness) => {
     const { part, advance } = harness;
-    const [a, b] = [newTopic(), newTopic()];
-    const topics = [a, b];
-    await part.create({ topic: b, event: "old" });
+    const [topicA, topicB] = [newTopic(), newTopic()];
+    const topics = [topicA, topicB];
+    await part.create({ topic: topicB, event: "old" });
     await advance(10);
-    const first = collectStream((signal) => part.stream({ topics }, { signal }));
-    let ticks = 0;
+    const firstStream = collectStream((signal) => part.stream({ topics }, { signal }));
+    let tickCount = 0;
     await eventually(
       harness,
-      async () => await part.create({ topic: a, event: ++ticks }) && first.items.length > 0,
+      async () => await part.create({ topic: topicA, event: ++tickCount }) && firstStream.items.length > 0,
     );
-    await first[Symbol.asyncDispose]();
-    const { position: after, event: seen } = first.items[0]!;
+    await firstStream[Symbol.asyncDispose]();
+    const { position: after, event: seen } = firstStream.items[0]!;
     await advance(10);
-    await part.create({ topic: b, event: "missed" });
-    await using next = collectStream((signal) => part.stream({ topics, after }, { signal }));
-    const expected: unknown[] = [
-      ...Array.from({ length: ticks }, (_, index) => index + 1).slice(Number(seen)),
+    await part.create({ topic: topicB, event: "missed" });
+    await using resumedStream = collectStream((signal) => part.stream({ topics, after }, { signal }));
+    const expectedEvents: unknown[] = [
+      ...Array.from({ length: tickCount }, (_, index) => index + 1).slice(Number(seen)),
       "missed",
     ];
-    for (const topic of [b, a, b]) {
-      await eventually(harness, () => next.items.length >= expected.length);
+    for (const topic of [topicB, topicA, topicB]) {
+      await eventually(harness, () => resumedStream.items.length >= expectedEvents.length);
       await part.create({ topic, event: topic });
-      expected.push(topic);
+      expectedEvents.push(topic);
     }
-    await eventually(harness, () => next.items.length >= expected.length);
-    assert.deepEqual(next.items.map(({ event }) => event), expected);
+    await eventually(harness, () => resumedStream.items.length >= expectedEvents.length);
+    assert.deepEqual(resumedStream.items.map(({ event }) => event), expectedEvents);
   });
 
   run("wrong inputs fail with invalid_argument", async ({ part }) => {
     const topic = newTopic();
-    const invalid = { status: "invalid_argument" };
+    const invalidArgumentError = { status: "invalid_argument" };
     for (
       const invalidInput of [{ topic: "a.*" }, { id: "a b" }, { event: undefined }, {
         metadata: { "micro-id": "x" },
       }]
     ) {
-      await assert.rejects(part.create({ topic, event: 1, ...invalidInput }), invalid);
+      await assert.rejects(part.create({ topic, event: 1, ...invalidInput }), invalidArgumentError);
     }
     for (const invalidInput of [{ root: "42" }, { limit: 0 }, { after: "nowhere" }]) {
-      await assert.rejects(Array.fromAsync(part.search({ topic, ...invalidInput })), invalid);
-      await assert.rejects(Array.fromAsync(part.search({ topics: [topic], ...invalidInput })), invalid);
+      await assert.rejects(Array.fromAsync(part.search({ topic, ...invalidInput })), invalidArgumentError);
+      await assert.rejects(
+        Array.fromAsync(part.search({ topics: [topic], ...invalidInput })),
+        invalidArgumentError,
+      );
     }
     for (const invalidInput of [{ topics: [] }, { topics: ["a.*"] }, { topic, topics: [topic] }]) {
-      await assert.rejects(Array.fromAsync(part.stream(invalidInput)), invalid);
+      await assert.rejects(Array.fromAsync(part.stream(invalidInput)), invalidArgumentError);
     }
   });
 }

@@ -50,12 +50,12 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
 
     run("a step with a revision applies only to an entry with that revision", async ({ here, there }) => {
       if (here.can.conditional === false) notApplicable("the store cannot check a revision");
-      const first = await here.commit([{ key: "a", value: utf8("1"), revision: 0 }]);
-      assert.ok(first);
+      const firstRevision = await here.commit([{ key: "a", value: utf8("1"), revision: 0 }]);
+      assert.ok(firstRevision);
       assert.equal(await there.commit([{ key: "a", value: utf8("2"), revision: 0 }]), undefined);
-      const second = await there.commit([{ key: "a", value: utf8("2"), revision: first }]);
-      assert.ok(second! > first);
-      assert.equal(await here.commit([{ key: "a", value: null, revision: first }]), undefined);
+      const secondRevision = await there.commit([{ key: "a", value: utf8("2"), revision: firstRevision }]);
+      assert.ok(secondRevision! > firstRevision);
+      assert.equal(await here.commit([{ key: "a", value: null, revision: firstRevision }]), undefined);
       assert.equal(text((await here.get("a"))!.value), "2");
     });
 
@@ -63,16 +63,20 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       "an old revision neither changes an entry, nor brings back a deleted one",
       async ({ here, there }) => {
         if (here.can.conditional === false) notApplicable("the store cannot check a revision");
-        const old = (await here.commit([{ key: "a", value: utf8("1") }]))!;
-        const last = (await here.commit([{ key: "a", value: utf8("2") }]))!;
+        const oldRevision = (await here.commit([{ key: "a", value: utf8("1") }]))!;
+        const lastRevision = (await here.commit([{ key: "a", value: utf8("2") }]))!;
         const steps = [{ value: utf8("3") }, { value: utf8("3"), ttl: 600_000 }, { ttl: 600_000 }, {}];
         for (const step of steps) {
-          assert.equal(await there.commit([{ key: "a", ...step, revision: old }]), undefined);
+          assert.equal(await there.commit([{ key: "a", ...step, revision: oldRevision }]), undefined);
         }
-        assert.deepEqual(withTextValue(await here.get("a")), { key: "a", value: "2", revision: last });
+        assert.deepEqual(withTextValue(await here.get("a")), {
+          key: "a",
+          value: "2",
+          revision: lastRevision,
+        });
         await here.commit([{ key: "a", value: null }]);
         for (const step of steps) {
-          assert.equal(await there.commit([{ key: "a", ...step, revision: last }]), undefined);
+          assert.equal(await there.commit([{ key: "a", ...step, revision: lastRevision }]), undefined);
         }
         assert.equal(await here.get("a"), undefined);
       },
@@ -84,13 +88,13 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       }
       const keys = ["a", "b", "c"];
       const revision = (await here.commit(keys.map((key) => ({ key, value: utf8("1") }))))!;
-      for (const mismatch of keys) {
+      for (const mismatchedKey of keys) {
         const steps = keys.map((key) => ({
           key,
           value: null,
-          revision: key === mismatch ? revision + 1 : revision,
+          revision: key === mismatchedKey ? revision + 1 : revision,
         }));
-        assert.equal(await there.commit(steps), undefined, mismatch);
+        assert.equal(await there.commit(steps), undefined, mismatchedKey);
       }
       assert.equal(await existingKeys(here, keys), "a,b,c");
     });
@@ -113,21 +117,21 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       assert.notEqual(await here.commit([{ key: "a", revision: 0 }]), undefined);
       assert.equal(await here.commit([{ key: "a", revision: 1 }]), undefined);
       const revision = (await here.commit([{ key: "a", value: utf8("1") }]))!;
-      for (const mismatch of [0, revision + 1]) {
-        assert.equal(await there.commit([{ key: "a", revision: mismatch }]), undefined);
-        assert.equal(await there.commit([{ key: "a", value: null, revision: mismatch }]), undefined);
+      for (const wrongRevision of [0, revision + 1]) {
+        assert.equal(await there.commit([{ key: "a", revision: wrongRevision }]), undefined);
+        assert.equal(await there.commit([{ key: "a", value: null, revision: wrongRevision }]), undefined);
       }
       assert.notEqual(await there.commit([{ key: "a", revision }]), undefined);
       assert.deepEqual(withTextValue(await here.get("a")), { key: "a", value: "1", revision });
     });
 
     run("revisions grow over all keys, or within each", async ({ here, there }) => {
-      const last = new Map<string, number>();
+      const lastRevisionByScope = new Map<string, number>();
       for (const [n, key] of [..."abcdabcd"].entries()) {
         const revision = (await (n % 3 ? here : there).commit([{ key, value: utf8("") }]))!;
         const scope = here.can.revisions === "key" ? key : "";
-        assert.ok(Number.isSafeInteger(revision) && revision > (last.get(scope) ?? 0));
-        last.set(scope, revision);
+        assert.ok(Number.isSafeInteger(revision) && revision > (lastRevisionByScope.get(scope) ?? 0));
+        lastRevisionByScope.set(scope, revision);
       }
     });
 
@@ -139,9 +143,9 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       if (storeWeaknessOf(here.can) === undefined) notApplicable("the abilities rule out none of these");
       await using mesh = (await StoreUser.connect(here)).mesh;
       await assert.rejects(mesh.use(lock("report")).try(), UNIMPLEMENTED_ERROR);
-      const publish = event(topic("noted", anyValueSchema<number>()), 1);
+      const eventToPublish = event(topic("noted", anyValueSchema<number>()), 1);
       await assert.rejects(
-        mesh.use(kv("p", anyValueSchema<number>())).set("a", 1, { publish }),
+        mesh.use(kv("p", anyValueSchema<number>())).set("a", 1, { publish: eventToPublish }),
         UNIMPLEMENTED_ERROR,
       );
       assert.equal(await here.get("p/a"), undefined);
@@ -150,10 +154,10 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
     run("of several deletes with the same revision, one succeeds", async ({ here, there }) => {
       if (here.can.conditional === false) notApplicable("the store cannot check a revision");
       const revision = await here.commit([{ key: "a", value: utf8("1") }]);
-      const deletes = [here, there, here, there].map((kv) =>
+      const pendingDeletes = [here, there, here, there].map((kv) =>
         kv.commit([{ key: "a", value: null, revision: revision! }])
       );
-      assert.equal((await Promise.all(deletes)).filter((result) => result !== undefined).length, 1);
+      assert.equal((await Promise.all(pendingDeletes)).filter((result) => result !== undefined).length, 1);
     });
 
     run("a commit performs all steps or none", async ({ here, there }) => {
@@ -202,10 +206,10 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       const { here, there, advance } = harness;
       const ttl = 4 * ttlOf(here);
       const revision = await here.commit([{ key: "a", value: utf8("1"), ttl }]);
-      const expired = await here.commit([{ key: "b", value: utf8("2"), ttl }]);
+      const expiringRevision = await here.commit([{ key: "b", value: utf8("2"), ttl }]);
       // A step that only checks a revision must not change the entry's expiry. Otherwise a fenced write would make its
       // lock last forever.
-      if (here.can.conditional !== false) await there.commit([{ key: "b", revision: expired! }]);
+      if (here.can.conditional !== false) await there.commit([{ key: "b", revision: expiringRevision! }]);
       await here.commit([{ key: "c", value: utf8("3"), ttl }]);
       assert.equal(await existingKeys(there, ["a", "b", "c"]), "a,b,c");
       await there.commit([{ key: "c", value: utf8("without") }]);
@@ -214,7 +218,10 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       await advance(0.7 * ttl);
       await there.commit([{ key: "b", ttl }]); // This extension comes too late: the entry has expired.
       if (here.can.conditional !== false) {
-        assert.equal(await there.commit([{ key: "b", value: utf8("late"), revision: expired! }]), undefined);
+        assert.equal(
+          await there.commit([{ key: "b", value: utf8("late"), revision: expiringRevision! }]),
+          undefined,
+        );
       }
       assert.equal(await there.get("b"), undefined);
       assert.equal((await here.get("a"))!.revision, revision, "more time does not change the revision");
@@ -249,8 +256,10 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       await here.commit([{ key: "b", value: utf8("2"), ttl: 600_000 }]);
       await here.commit([{ key: "c", value: utf8("3") }]);
       await here.commit([{ key: "c", value: null }]);
-      const [a, b, ...rest] = (await Array.fromAsync(there.dump())).sort((x, y) => x.key < y.key ? -1 : 1);
-      assert.deepEqual([a!.key, text(a!.value), a!.revision, a!.ttl, rest], [
+      const [a, b, ...otherEntries] = (await Array.fromAsync(there.dump())).sort((x, y) =>
+        x.key < y.key ? -1 : 1
+      );
+      assert.deepEqual([a!.key, text(a!.value), a!.revision, a!.ttl, otherEntries], [
         "a/1",
         "1",
         revision,
@@ -264,10 +273,10 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       "list returns all entries with a prefix, and continues after a key that is deleted",
       async ({ here, there }) => {
         if (here.can.list === false) notApplicable("the store cannot list");
-        const written = await writeKeys(here);
+        const writtenKeys = await writeKeys(here);
         assert.deepEqual(await keysOf(there.list("p/~", { after: "p/~" })), []);
         const keys = await keysOf(there.list("p/"));
-        assert.deepEqual(keys.toSorted(byUtf8), written);
+        assert.deepEqual(keys.toSorted(byUtf8), writtenKeys);
         await here.commit([{ key: keys[99]!, value: null }]);
         assert.deepEqual(await keysOf(there.list("p/", { after: keys[99] })), keys.slice(100));
       },
@@ -276,21 +285,21 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
     run("list returns the entries in the order of UTF-8", async ({ here, there }) => {
       if (here.can.list === false) notApplicable("the store cannot list");
       if (here.can.keyOrder === false) notApplicable("the store does not list in the order of keys");
-      const written = await writeKeys(here);
-      assert.deepEqual(await keysOf(there.list("p/")), written);
-      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0298" })), written.slice(299));
+      const writtenKeys = await writeKeys(here);
+      assert.deepEqual(await keysOf(there.list("p/")), writtenKeys);
+      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0298" })), writtenKeys.slice(299));
       assert.deepEqual(await keysOf(there.list("p/", { after: "p/é" })), ["p/\uff5e", "p/😀"]);
     });
 
     run("list ends before a key, and after a number of entries", async ({ here, there }) => {
       if (here.can.ranges !== true) notApplicable("the store does not list ranges");
-      const written = await writeKeys(here);
+      const writtenKeys = await writeKeys(here);
       for (const limit of [1, 256, 257, 1_000]) {
-        assert.deepEqual(await keysOf(there.list("p/", { limit })), written.slice(0, limit));
+        assert.deepEqual(await keysOf(there.list("p/", { limit })), writtenKeys.slice(0, limit));
       }
-      assert.deepEqual(await keysOf(there.list("p/", { before: "p/0280" })), written.slice(0, 280));
-      assert.deepEqual(await keysOf(there.list("p/", { before: "p/😀" })), written.slice(0, -1));
-      assert.deepEqual(await keysOf(there.list("p/", { after: "a", before: "z" })), written);
+      assert.deepEqual(await keysOf(there.list("p/", { before: "p/0280" })), writtenKeys.slice(0, 280));
+      assert.deepEqual(await keysOf(there.list("p/", { before: "p/😀" })), writtenKeys.slice(0, -1));
+      assert.deepEqual(await keysOf(there.list("p/", { after: "a", before: "z" })), writtenKeys);
       assert.deepEqual(await keysOf(there.list("p/", { after: "p/0009", before: "p/0002" })), []);
       await here.commit([{ key: "p/0011", value: null }, { key: "p/0012a", value: utf8("") }]);
       const range = { after: "p/0009", before: "p/0020", limit: 3 };
@@ -302,8 +311,8 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/a", value: utf8("1") }]);
       const stopWatching = new AbortController();
-      const watch = there.watch("w/", { signal: stopWatching.signal })[Symbol.asyncIterator]();
-      const next = async () => describeChange((await watch.next()).value);
+      const changeIterator = there.watch("w/", { signal: stopWatching.signal })[Symbol.asyncIterator]();
+      const next = async () => describeChange((await changeIterator.next()).value);
       assert.equal(await next(), "sync w/a=1");
       await here.commit([{ key: "other", value: utf8("0") }]);
       await here.commit([{ key: "w/b", value: utf8("2"), ttl: 600_000 }]);
@@ -313,19 +322,19 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
       await here.commit([{ key: "w/b", value: utf8("3"), ttl: ttlOf(here) }]);
       // On a busy machine, the entry may expire before the watch has read the new value.
       const change = await next();
-      const expiry = change === "set w/b=3" ? next() : change;
+      const expiryChange = change === "set w/b=3" ? next() : change;
       await advance(2 * ttlOf(here));
-      assert.equal(await expiry, "delete w/b");
-      const last = watch.next();
+      assert.equal(await expiryChange, "delete w/b");
+      const finalResult = changeIterator.next();
       stopWatching.abort();
-      assert.equal((await last).done, true);
+      assert.equal((await finalResult).done, true);
     });
 
     run("a watch whose reader has paused ends up with the latest entries", async ({ here, there }) => {
       if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/gone", value: utf8("1") }]);
       const watchedValues = new Map<string, string>();
-      let paused = false;
+      let isPaused = false;
       for await (const change of there.watch("w/")) {
         if (change.type === "sync") watchedValues.clear();
         if (change.type === "delete") watchedValues.delete(change.key);
@@ -333,8 +342,8 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
             watchedValues.set(key, text(value));
           }}
         if ([...watchedValues].join() === "w/n,20") return;
-        if (paused) continue;
-        paused = true;
+        if (isPaused) continue;
+        isPaused = true;
         await here.commit([{ key: "w/gone", value: null }]);
         for (let n = 1; n <= 20; n++) await here.commit([{ key: "w/n", value: utf8(String(n)) }]);
       }
@@ -348,16 +357,16 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
 
     run("a watch ends when its store is closed", async ({ there }) => {
       if (there.can.watch === false) notApplicable("the store cannot watch");
-      const watch = there.watch("")[Symbol.asyncIterator]();
-      await watch.next();
-      const last = watch.next();
+      const changeIterator = there.watch("")[Symbol.asyncIterator]();
+      await changeIterator.next();
+      const finalResult = changeIterator.next();
       await there[Symbol.asyncDispose]();
-      assert.equal((await last).done, true);
+      assert.equal((await finalResult).done, true);
     });
 
     run("no change is lost if several processes count at the same time", async ({ here, there }) => {
       if (here.can.conditional === false) notApplicable("the store cannot check a revision");
-      const count = async (kv: Kv) => {
+      const incrementCounter = async (kv: Kv) => {
         for (let n = 0; n < 20; n++) {
           for (;;) {
             const entry = await kv.get("n");
@@ -368,27 +377,27 @@ export function testKv({ name, create, ttl: configuredTtl, skip = false }: KvSui
           }
         }
       };
-      await Promise.all([here, there, here, there].map(count));
+      await Promise.all([here, there, here, there].map(incrementCounter));
       assert.equal(text((await here.get("n"))!.value), "80");
     });
 
     run("values of any bytes and sizes are returned unchanged", async ({ here, there }) => {
       const bytes = Uint8Array.from({ length: 256 }, (_, n) => n);
-      const large = new Uint8Array(Math.min(1_000_000, here.can.maxValue)).fill(7);
-      for (const value of [new Uint8Array(), bytes, large]) {
+      const largeValue = new Uint8Array(Math.min(1_000_000, here.can.maxValue)).fill(7);
+      for (const value of [new Uint8Array(), bytes, largeValue]) {
         await here.commit([{ key: "v", value }]);
-        const found = await there.get("v");
-        assert.ok(found!.value instanceof Uint8Array);
-        assert.deepEqual([...found!.value.subarray(0, 300)], [...value.subarray(0, 300)]);
-        assert.equal(found!.value.length, value.length);
+        const foundEntry = await there.get("v");
+        assert.ok(foundEntry!.value instanceof Uint8Array);
+        assert.deepEqual([...foundEntry!.value.subarray(0, 300)], [...value.subarray(0, 300)]);
+        assert.equal(foundEntry!.value.length, value.length);
       }
     });
 
     run("a loop of reads or writes lets timers fire", async ({ here }) => {
       for (const work of [() => here.get("a"), () => here.commit([{ key: "a", value: utf8("1") }])]) {
-        let fired = false;
-        setTimeout(() => fired = true, 1);
-        for (let n = 0; !fired; n++) {
+        let hasFired = false;
+        setTimeout(() => hasFired = true, 1);
+        for (let n = 0; !hasFired; n++) {
           assert.ok(n < 1_000_000);
           await work();
         }
@@ -415,7 +424,9 @@ async function writeKeys(here: Kv): Promise<string[]> {
     (_, n) => ({ key: `p/${String(n).padStart(4, "0")}`, value: utf8("") }),
   );
   const size = Math.min(steps.length, here.can.steps);
-  for (let at = 0; at < steps.length; at += size) await here.commit(steps.slice(at, at + size));
+  for (let offset = 0; offset < steps.length; offset += size) {
+    await here.commit(steps.slice(offset, offset + size));
+  }
   // These keys are in UTF-8 order. In UTF-16 order, the emoji would come before U+FF5E.
   const unusualKeys = ["p/_%*?[a]", "p/a. >=//../", "p/~", "p/é", "p/\uff5e", "p/😀"];
   for (const key of [...unusualKeys, "p", "p0", "q/1"]) await here.commit([{ key, value: utf8("") }]);
@@ -433,8 +444,8 @@ function ifRevision({ can }: Kv, revision: number): { readonly revision?: number
  */
 async function existingKeys(kv: Kv, keys: readonly string[]): Promise<string> {
   if (kv.can.list !== false) {
-    const listed = await keysOf(kv.list(""));
-    return (kv.can.keyOrder === false ? listed.sort() : listed).join();
+    const listedKeys = await keysOf(kv.list(""));
+    return (kv.can.keyOrder === false ? listedKeys.sort() : listedKeys).join();
   }
   const entries = await Promise.all(keys.map((key) => kv.get(key)));
   return keys.filter((_, at) => entries[at] !== undefined).join();

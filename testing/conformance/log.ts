@@ -35,10 +35,10 @@ export function testLogs(suite: PartSuite<Logs>): void {
   run(
     "lines of all nodes come in one order, without secrets, and can be filtered",
     async ({ part, start, advance }) => {
-      const shop = await start(loggingService("shop"), { id: "1" });
+      const shopService = await start(loggingService("shop"), { id: "1" });
       await start(loggingService("stock"), { id: "2" });
       for (const [service, message] of [["shop", "a"], ["stock", "b!"], ["shop", "c"]] as const) {
-        await shop.call(service, "Test.Run", [message], inTrace(message[0]!));
+        await shopService.call(service, "Test.Run", [message], inTrace(message[0]!));
         await advance(20);
       }
       const lines = linesOf(await Array.fromAsync(part.read()));
@@ -60,10 +60,10 @@ export function testLogs(suite: PartSuite<Logs>): void {
   run(
     "many lines come in batches, and a node that does not respond is named once",
     async ({ part, start }) => {
-      const shop = await start(loggingService("shop"));
+      const shopService = await start(loggingService("shop"));
       const messages = Array.from({ length: 250 }, (_, index) => String(index));
-      await shop.call("shop", "Test.Run", messages);
-      await registerDeadNode(shop, "shop");
+      await shopService.call("shop", "Test.Run", messages);
+      await registerDeadNode(shopService, "shop");
       const batches = await Array.fromAsync(part.read({ service: "shop" }));
       assert.deepEqual(messagesOf(batches), messages);
       assert.ok(batches.every(({ lines }) => lines.length <= 100));
@@ -73,14 +73,14 @@ export function testLogs(suite: PartSuite<Logs>): void {
   );
 
   run("follow continues with new lines and new nodes", async (harness) => {
-    const shop = await harness.start(loggingService("shop"));
-    await shop.call("shop", "Test.Run", ["old"]);
+    const shopService = await harness.start(loggingService("shop"));
+    await shopService.call("shop", "Test.Run", ["old"]);
     await using batches = collectStream((signal) => harness.part.read({ follow: true }, { signal }));
     await eventually(harness, () => messagesOf(batches.items).length === 1);
-    await shop.call("shop", "Test.Run", ["new"]);
+    await shopService.call("shop", "Test.Run", ["new"]);
     await eventually(harness, () => messagesOf(batches.items).length === 2);
     await harness.start(loggingService("stock"));
-    await shop.call("stock", "Test.Run", ["other node"]);
+    await shopService.call("stock", "Test.Run", ["other node"]);
     await eventually(harness, () => messagesOf(batches.items).length >= 3);
     assert.deepEqual(messagesOf(batches.items), ["old", "new", "other node"]);
   });

@@ -17,7 +17,7 @@ import {
 
 export type { PartHarness, PartSuite } from "./part.ts";
 
-const shop = testServiceOf("shop", (fail: boolean) => assert.ok(!fail));
+const shopDefinition = testServiceOf("shop", (shouldFail: boolean) => assert.ok(!shouldFail));
 const statesOf = (
   { state, nodes }: ServiceHealth,
 ) => [state, ...nodes.map(({ node, state }) => `${node} ${state}`)];
@@ -27,28 +27,33 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
   const run = testDefinerOf("monitor", suite);
 
   run("nodes are up, not ready or silent, with the check that says so", async ({ part, start, advance }) => {
-    const first = await start(shop, { id: "a" });
-    await start(shop, { id: "b", checks: { db: () => assert.fail("pg://u:hunter2@db is down") } });
-    await registerDeadNode(first, "shop");
+    const firstNode = await start(shopDefinition, { id: "a" });
+    await start(shopDefinition, { id: "b", checks: { db: () => assert.fail("pg://u:hunter2@db is down") } });
+    await registerDeadNode(firstNode, "shop");
     // Simulate a dead node whose port another service has taken over.
-    await registerDeadNode(first, "stock", first.address);
+    await registerDeadNode(firstNode, "stock", firstNode.address);
     await advance(1_000);
-    const all = (await part.services()).filter(({ service }) => !service.startsWith("muon."));
-    assert.deepEqual(all.map(statesOf), [["degraded", "shop-a up", "shop-b not ready", "shop-dead silent"], [
+    const userServices = (await part.services()).filter(({ service }) => !service.startsWith("muon."));
+    assert.deepEqual(userServices.map(statesOf), [[
+      "degraded",
+      "shop-a up",
+      "shop-b not ready",
+      "shop-dead silent",
+    ], [
       "down",
       "stock-dead silent",
     ]]);
-    assert.deepEqual(all[0]!.nodes[1]!.failing, { db: "pg://u:[redacted]@db is down" });
-    assert.deepEqual(await part.status("shop"), all[0]);
+    assert.deepEqual(userServices[0]!.nodes[1]!.failing, { db: "pg://u:[redacted]@db is down" });
+    assert.deepEqual(await part.status("shop"), userServices[0]);
     assert.deepEqual(statesOf(await part.status("nobody")), ["down"]);
   });
 
   run("a watch begins with the current state, and reports each change once", async (harness) => {
     const { part, start, advance } = harness;
-    let failures: number | undefined;
-    const service = await start(shop, {
+    let failureCount: number | undefined;
+    const service = await start(shopDefinition, {
       id: "a",
-      checks: { db: () => failures === undefined || assert.fail(`${++failures} failures`) },
+      checks: { db: () => failureCount === undefined || assert.fail(`${++failureCount} failures`) },
     });
     await start(testServiceOf("stock", () => {}));
     const { since } = (await part.check("shop")).nodes[0]!;
@@ -56,11 +61,11 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
     await eventually(harness, () => changes.items.length === 1);
     await advance(30_000);
     assert.equal((await part.status("shop")).nodes[0]!.since, since);
-    failures = 0;
+    failureCount = 0;
     await advance(10_000);
     assert.equal(changes.items.length, 2);
     await advance(30_000);
-    failures = undefined;
+    failureCount = undefined;
     assert.deepEqual(statesOf(await part.check("shop")), ["up", "shop-a up"]);
     await service.stop();
     await eventually(harness, () => changes.items.length >= 4);
@@ -77,15 +82,17 @@ export function testMonitor(suite: PartSuite<Monitor>): void {
 
   run("a node whose check hangs is not ready, and not silent", async (harness) => {
     await harness.part.services();
-    await harness.start(shop, { checks: { db: () => new Promise(() => {}) } });
+    await harness.start(shopDefinition, { checks: { db: () => new Promise(() => {}) } });
     await harness.advance(15_000);
     const [{ state, failing } = assert.fail()] = (await harness.part.status("shop")).nodes;
     assert.deepEqual([state, failing], ["not ready", { db: "not done after 1000 ms" }]);
   });
 
   run("stats has the counters of each node, without the monitor's own calls", async ({ part, start }) => {
-    const service = await start(shop, { id: "a" });
-    for (const fail of [false, false, true]) await service.call("shop", "Test.Run", fail).catch(() => {});
+    const service = await start(shopDefinition, { id: "a" });
+    for (const shouldFail of [false, false, true]) {
+      await service.call("shop", "Test.Run", shouldFail).catch(() => {});
+    }
     await registerDeadNode(service, "shop");
     await part.check("shop");
     const nodes = new Map((await part.stats("shop")).map((each) => [each.node, each]));

@@ -43,12 +43,12 @@ export function ifApplicable(
       await body(context);
     } catch (error) {
       if (!(error instanceof NotApplicable)) throw error;
-      await skip(context, error.message);
+      await skipTest(context, error.message);
     }
   };
 }
 
-async function skip(context: TestContext, reason: string): Promise<void> {
+async function skipTest(context: TestContext, reason: string): Promise<void> {
   // On Deno, add a skipped subtest instead. Deno reports a test that calls `skip` as passed, but does report a subtest
   // that is skipped from the start.
   if ("Deno" in globalThis) return await context.test(reason, { skip: true }, () => {});

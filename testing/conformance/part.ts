@@ -48,8 +48,8 @@ export async function eventually(
   time: { advance(ms: number): Promise<void> },
   condition: () => unknown,
 ): Promise<void> {
-  for (let waited = 0; !await condition(); waited += 50) {
-    assert.ok(waited < 60_000, `never true: ${condition}`);
+  for (let waitedMs = 0; !await condition(); waitedMs += 50) {
+    assert.ok(waitedMs < 60_000, `never true: ${condition}`);
     await time.advance(50);
   }
 }
@@ -101,15 +101,15 @@ export function collectStream<T>(
 ): AsyncDisposable & { readonly items: readonly T[] } {
   const stop = new AbortController();
   const items: T[] = [];
-  const reading = (async () => {
+  const readPromise = (async () => {
     for await (const item of open(stop.signal)) items.push(item);
   })();
-  reading.catch(() => {});
+  readPromise.catch(() => {});
   return {
     items,
     async [Symbol.asyncDispose]() {
       stop.abort();
-      await reading;
+      await readPromise;
     },
   };
 }

@@ -57,7 +57,7 @@ export async function until<T>(
   const limit = realLimit(options.limit ?? 60_000);
   const deadline = performance.now() + limit;
   let cause: unknown;
-  for (let pause = 1;; pause = Math.min(pause + 1, LONGEST_PAUSE)) {
+  for (let pauseMs = 1;; pauseMs = Math.min(pauseMs + 1, LONGEST_PAUSE)) {
     // Read the time before the check, so that the last check begins after the limit, even if this process was frozen.
     const isLast = performance.now() >= deadline;
     try {
@@ -68,7 +68,7 @@ export async function until<T>(
       cause = error;
     }
     if (isLast) break;
-    await sleep(pause);
+    await sleep(pauseMs);
   }
   const lines = [`Waited ${limit / 1_000} s in vain for ${description}`];
   if (state !== undefined) lines.push(`The last state: ${await state()}`);
@@ -84,7 +84,7 @@ function readSlowness(): number {
     // Ignore the error, because users may run a conformance suite on Deno without the permission to read environment
     // variables.
   }
-  const factor = Number(text || 1);
-  if (factor >= 1 && Number.isFinite(factor)) return factor;
+  const slownessFactor = Number(text || 1);
+  if (slownessFactor >= 1 && Number.isFinite(slownessFactor)) return slownessFactor;
   throw new RangeError(`MUON_TEST_SLOWNESS must be a number of at least 1, not "${text}"`);
 }

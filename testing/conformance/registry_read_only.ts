@@ -20,7 +20,7 @@ export interface ReadOnlyRegistryHarness extends AsyncDisposable {
   advance(ms: number): Promise<void>;
 }
 
-const RECORD: ServiceRecord = {
+const GREETER_RECORD: ServiceRecord = {
   name: "greeter",
   version: "1",
   metadata: {},
@@ -48,17 +48,17 @@ export function testReadOnlyRegistry(suite: {
   describe(`registry ${suite.name}, read-only`, () => {
     run("it says that it is read-only, and refuses changes", async ({ registry }) => {
       assert.equal(registry.readOnly, true);
-      await assert.rejects(registry.register(RECORD, { ttl: 60_000 }), { status: "unimplemented" });
-      await assert.rejects(registry.deregister(RECORD), { status: "unimplemented" });
+      await assert.rejects(registry.register(GREETER_RECORD, { ttl: 60_000 }), { status: "unimplemented" });
+      await assert.rejects(registry.deregister(GREETER_RECORD), { status: "unimplemented" });
       assert.deepEqual(await registry.listServices(), []);
     });
 
     run("it finds the nodes that are listed, with ids that stay the same", async ({ registry, list }) => {
       const addresses = await list("greeter", 3);
       await list("other", 1);
-      const found = await registry.getService("greeter");
-      assert.deepEqual(addressesOf(found), addresses.toSorted());
-      assert.deepEqual(await registry.getService("greeter"), found);
+      const foundRecords = await registry.getService("greeter");
+      assert.deepEqual(addressesOf(foundRecords), addresses.toSorted());
+      assert.deepEqual(await registry.getService("greeter"), foundRecords);
       assert.deepEqual((await registry.listServices()).map(({ name }) => name).sort(), ["greeter", "other"]);
     });
 

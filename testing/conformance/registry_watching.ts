@@ -33,7 +33,7 @@ export function watching(
   const controller = new AbortController();
   const events: RegistryEvent[] = [];
   let records: readonly ServiceRecord[] = [];
-  const following = (async () => {
+  const watchPromise = (async () => {
     for await (const event of registry.watch({ service, signal: controller.signal })) {
       events.push(event);
       records = applyEvent(records, event);
@@ -59,7 +59,7 @@ export function watching(
     },
     async [Symbol.asyncDispose]() {
       controller.abort();
-      await following;
+      await watchPromise;
     },
   };
 }

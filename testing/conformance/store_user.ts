@@ -18,9 +18,9 @@ import { ifApplicable } from "./not_applicable.ts";
 
 /** Two stores that share a backend, as if they ran in two processes. Disposing the harness disposes both. */
 export interface KvHarness extends AsyncDisposable {
-  /** The store that writes. */
+  /** The first store. Most tests write through it. */
   readonly here: Kv;
-  /** The store that reads. */
+  /** A second store on the same backend, as if in another process. */
   readonly there: Kv;
   /** Lets `ms` milliseconds pass, on a virtual clock or by waiting. */
   advance(ms: number): Promise<void>;
@@ -82,12 +82,12 @@ export class StoreUser {
   mesh!: Mesh;
   readonly #clock = new VirtualClock();
   #lastCommit: Promise<unknown> = Promise.resolve();
-  #connected = true;
+  #isConnected = true;
 
   /** Connects a mesh to a store. */
   static async connect(store: Kv): Promise<StoreUser> {
     const user = new StoreUser();
-    const create = (): Kv => ({
+    const createKv = (): Kv => ({
       ...Object.fromEntries(
         DB_METHODS.filter((name) => name in store).map((name) => [name, (store as Db)[name].bind(store)]),
       ),
@@ -101,7 +101,7 @@ export class StoreUser {
       list: (prefix, options) => store.list(prefix, options),
       watch: (prefix, options) => store.watch(prefix, options),
       commit: (steps, options) =>
-        user.#connected
+        user.#isConnected
           ? user.#lastCommit = store.commit(steps, options)
           : Promise.reject(new MuonError("unavailable", "The test has disconnected the store")),
       [Symbol.asyncDispose]: () => Promise.resolve(),
@@ -110,7 +110,7 @@ export class StoreUser {
       ...inMemory(),
       log: SILENT,
       system: createVirtualSystem({ clock: user.#clock, seed: ++processCount }),
-      plugins: [definePlugin({ kind: "kv", name: "tested", create })],
+      plugins: [definePlugin({ kind: "kv", name: "tested", create: createKv })],
       settings: { kv: "tested:" },
     });
     return user;
@@ -125,6 +125,6 @@ export class StoreUser {
 
   /** Makes all further writes fail. */
   disconnect(): void {
-    this.#connected = false;
+    this.#isConnected = false;
   }
 }

@@ -32,14 +32,14 @@ export function testTraces(suite: PartSuite<Traces>): void {
         testServiceOf("stock", () => ({}))(service).subscribe("taken", (_, ctx) => ctx.log.info("handled")),
       { name: "stock", id: "a" },
     );
-    const shop = await start(
+    const shopService = await start(
       testServiceOf("shop", async (_, ctx) => {
         await ctx.call("stock", "Test.Run", {});
         return await ctx.publish("taken", {});
       }),
       { id: "b" },
     );
-    for (const digit of "ab") await shop.call("shop", "Test.Run", {}, inTrace(digit));
+    for (const digit of "ab") await shopService.call("shop", "Test.Run", {}, inTrace(digit));
     await eventually(harness, async () => (await part.read("a".repeat(32))).spans.length >= 6);
     const { spans, lines, omitted, unread } = await part.read("a".repeat(32));
     const pathOf = (id: string | undefined): string => {
@@ -60,7 +60,7 @@ export function testTraces(suite: PartSuite<Traces>): void {
   run(
     "search returns each trace once, the newest first, and failed calls that were not sampled",
     async ({ part, start, advance }) => {
-      const shop = await start(
+      const shopService = await start(
         testServiceOf(
           "shop",
           ({ fail }: { fail: boolean }) => fail ? Promise.reject(new MuonError("aborted", "no")) : {},
@@ -69,7 +69,7 @@ export function testTraces(suite: PartSuite<Traces>): void {
       for (
         const [digit, fail, sampled] of [["a", false, true], ["b", true, true], ["c", true, false]] as const
       ) {
-        await shop.call("shop", "Test.Run", { fail }, inTrace(digit, { sampled })).catch(() => {});
+        await shopService.call("shop", "Test.Run", { fail }, inTrace(digit, { sampled })).catch(() => {});
         await advance(20);
       }
       const searchTraces = async (query = {}) =>

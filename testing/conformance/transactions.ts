@@ -20,7 +20,7 @@ import {
   UNIMPLEMENTED_ERROR,
 } from "./store_user.ts";
 
-const accounts = kv("accounts", anyValueSchema<number>());
+const accountsBucket = kv("accounts", anyValueSchema<number>());
 
 const hasTransactions = (can: KvAbilities): boolean => can.steps > 1 && storeWeaknessOf(can) === undefined;
 
@@ -50,34 +50,38 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
       await Promise.all([a, b, a, b].map(async (mesh, first) => {
         for (let n = first; n < first + 3; n++) {
           await transaction(mesh, async (tx) => {
-            await tx.use(accounts).update(keys[n % 3]!, (cents = 0) => cents - 10 ** (n % 3));
-            await tx.use(accounts).update(keys[(n + 1) % 3]!, (cents = 0) => cents + 10 ** (n % 3));
+            await tx.use(accountsBucket).update(keys[n % 3]!, (cents = 0) => cents - 10 ** (n % 3));
+            await tx.use(accountsBucket).update(keys[(n + 1) % 3]!, (cents = 0) => cents + 10 ** (n % 3));
           });
           await transaction(mesh, async (tx) => {
             let sum = 0;
-            for (const key of keys) sum += await tx.use(accounts).get(key) ?? 0;
+            for (const key of keys) sum += await tx.use(accountsBucket).get(key) ?? 0;
             assert.equal(sum, 0);
           });
         }
       }));
-      assert.deepEqual(await Promise.all(keys.map((key) => a.use(accounts).get(key))), [396, -36, -360]);
+      assert.deepEqual(await Promise.all(keys.map((key) => a.use(accountsBucket).get(key))), [
+        396,
+        -36,
+        -360,
+      ]);
     });
 
     run("two transactions that each read the other's row never both commit", async ({ a, b, can }) => {
       if (!hasTransactions(can)) notApplicable("a commit cannot have several steps");
       for (let round = 0; round < 6; round++) {
         const keys = [`a${round}`, `b${round}`];
-        if (round % 2 === 1) { for (const key of keys) await a.use(accounts).set(key, 0); }
+        if (round % 2 === 1) { for (const key of keys) await a.use(accountsBucket).set(key, 0); }
         const haveRead = keys.map(() => Promise.withResolvers<void>());
         await Promise.all([a, b].map((mesh, ownIndex) =>
           transaction(mesh, async (tx) => {
-            const other = await tx.use(accounts).get(keys[1 - ownIndex]!);
+            const otherAccount = await tx.use(accountsBucket).get(keys[1 - ownIndex]!);
             haveRead[ownIndex]!.resolve();
             await haveRead[1 - ownIndex]!.promise;
-            if (other !== 1) await tx.use(accounts).set(keys[ownIndex]!, 1);
+            if (otherAccount !== 1) await tx.use(accountsBucket).set(keys[ownIndex]!, 1);
           })
         ));
-        const values = await Promise.all(keys.map((key) => b.use(accounts).get(key)));
+        const values = await Promise.all(keys.map((key) => b.use(accountsBucket).get(key)));
         assert.equal(values.filter((value) => value === 1).length, 1);
       }
     });
@@ -88,7 +92,7 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
           a,
           (tx) =>
             Promise.all(
-              Array.from({ length }, (_, n) => tx.use(accounts).update(`${n}`, (old = 0) => old + 1)),
+              Array.from({ length }, (_, n) => tx.use(accountsBucket).update(`${n}`, (old = 0) => old + 1)),
             ),
         );
       if (!hasTransactions(can)) await assert.rejects(incrementKeys(2), UNIMPLEMENTED_ERROR);
@@ -96,23 +100,26 @@ export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuit
         await assert.rejects(incrementKeys(can.steps + 1), { status: "resource_exhausted" });
       }
       if (hasTransactions(can)) await incrementKeys(Math.min(can.steps, 200));
-      assert.equal(await b.use(accounts).get("0"), hasTransactions(can) ? 1 : undefined);
+      assert.equal(await b.use(accountsBucket).get("0"), hasTransactions(can) ? 1 : undefined);
     });
 
     run("a rewrite keeps expiries, or refuses the store", async ({ a, b, can, advance }) => {
-      const unit = Math.max(100, ttl, can.minTtl);
-      await a.use(accounts).set("stays", -1);
-      await a.use(accounts).set("expires", -2, { ttl: unit });
-      const rewriting = rewrite(b.use(accounts), Math.abs);
+      const timeUnitMs = Math.max(100, ttl, can.minTtl);
+      await a.use(accountsBucket).set("stays", -1);
+      await a.use(accountsBucket).set("expires", -2, { ttl: timeUnitMs });
+      const rewritePromise = rewrite(b.use(accountsBucket), Math.abs);
       if (!can.keepTtl || can.list === false || can.conditional === false) {
-        return await assert.rejects(rewriting, UNIMPLEMENTED_ERROR);
+        return await assert.rejects(rewritePromise, UNIMPLEMENTED_ERROR);
       }
-      await rewriting;
-      await advance(2 * unit);
-      assert.deepEqual([await a.use(accounts).get("stays"), await a.use(accounts).get("expires")], [
-        1,
-        undefined,
-      ]);
+      await rewritePromise;
+      await advance(2 * timeUnitMs);
+      assert.deepEqual(
+        [await a.use(accountsBucket).get("stays"), await a.use(accountsBucket).get("expires")],
+        [
+          1,
+          undefined,
+        ],
+      );
     });
   });
 }

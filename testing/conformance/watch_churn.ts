@@ -12,7 +12,7 @@ import { until } from "./real_time.ts";
 import type { KvHarness } from "./store_user.ts";
 
 const KEYS: readonly string[] = ["w/ann", "w/anna", "w/bob", "w/carl"];
-const ROUNDS = 10;
+const ROUND_COUNT = 10;
 /** The number of watches that the writers keep replacing: two for each writer. */
 const REPLACED_WATCH_COUNT = 4;
 
@@ -21,26 +21,27 @@ class WatchedValues implements Disposable {
   readonly #values = new Map<string, string>();
   readonly #stop = new AbortController();
   readonly #prefix: string;
-  readonly #exact: boolean;
+  readonly #isExactMatch: boolean;
   #hasReported = false;
   #failure: Error | undefined;
 
-  constructor(store: Kv, prefix: string, exact: boolean) {
+  constructor(store: Kv, prefix: string, isExactMatch: boolean) {
     this.#prefix = prefix;
-    this.#exact = exact;
-    const fail = (cause: unknown): void => {
+    this.#isExactMatch = isExactMatch;
+    const recordFailure = (cause: unknown): void => {
       this.#failure = new Error(`The watch of ${prefix} has ended`, { cause });
     };
-    this.#follow(store).then(fail, fail);
+    this.#followChanges(store).then(recordFailure, recordFailure);
   }
 
   /** Whether this watch has reported the stored values for all its keys. Throws if the watch has ended. */
-  agreesWith(stored: ReadonlyMap<string, string>): boolean {
+  agreesWith(storedValuesByKey: ReadonlyMap<string, string>): boolean {
     if (this.#failure !== undefined) throw this.#failure;
     const watchedKeys = KEYS.filter((key) =>
-      this.#exact ? key === this.#prefix : key.startsWith(this.#prefix)
+      this.#isExactMatch ? key === this.#prefix : key.startsWith(this.#prefix)
     );
-    return this.#hasReported && watchedKeys.every((key) => this.#values.get(key) === stored.get(key));
+    return this.#hasReported &&
+      watchedKeys.every((key) => this.#values.get(key) === storedValuesByKey.get(key));
   }
 
   toString(): string {
@@ -51,9 +52,9 @@ class WatchedValues implements Disposable {
     this.#stop.abort();
   }
 
-  async #follow(store: Kv): Promise<void> {
+  async #followChanges(store: Kv): Promise<void> {
     for await (
-      const change of store.watch(this.#prefix, { exact: this.#exact, signal: this.#stop.signal })
+      const change of store.watch(this.#prefix, { exact: this.#isExactMatch, signal: this.#stop.signal })
     ) {
       this.#hasReported = true;
       if (change.type === "sync") this.#values.clear();
@@ -68,8 +69,8 @@ class WatchedValues implements Disposable {
  * Pauses for the duration of some reads, so that the watches can make progress. Reads are used instead of a timer,
  * because the store's clock may be virtual.
  */
-async function pause(store: Kv, reads: number): Promise<void> {
-  for (let read = 0; read < reads; read++) await store.get(KEYS[0]!);
+async function pauseForReads(store: Kv, readCount: number): Promise<void> {
+  for (let read = 0; read < readCount; read++) await store.get(KEYS[0]!);
 }
 
 /**
@@ -81,30 +82,32 @@ export async function churnWatches(
   seed: number,
 ): Promise<void> {
   const random = seeded(seed);
-  const stored = new Map<string, string>();
+  const storedValuesByKey = new Map<string, string>();
   const watches: WatchedValues[] = [];
-  const replace = (slot: number, prefix: string, exact: boolean): void => {
+  const replaceWatch = (slot: number, prefix: string, isExactMatch: boolean): void => {
     watches[slot]?.[Symbol.dispose]();
-    watches[slot] = new WatchedValues(there, prefix, exact);
+    watches[slot] = new WatchedValues(there, prefix, isExactMatch);
   };
-  const write = async (store: Kv, key: string, value: string | null): Promise<void> => {
+  const writeValue = async (store: Kv, key: string, value: string | null): Promise<void> => {
     await store.commit([{ key, value: value === null ? null : utf8(value) }]);
-    if (value === null) stored.delete(key);
-    else stored.set(key, value);
+    if (value === null) storedValuesByKey.delete(key);
+    else storedValuesByKey.set(key, value);
   };
   const endAll = (): void => watches.splice(0).forEach((watch) => watch[Symbol.dispose]());
   const untilAgreed = (round: number): Promise<unknown> =>
-    until(() => watches.every((watch) => watch.agreesWith(stored)), {
-      what: `the watches to have ${JSON.stringify([...stored])}, in round ${round} of seed ${seed}`,
+    until(() => watches.every((watch) => watch.agreesWith(storedValuesByKey)), {
+      what: `the watches to have ${
+        JSON.stringify([...storedValuesByKey])
+      }, in round ${round} of seed ${seed}`,
       state: () => watches.join("\n"),
     });
   try {
-    for (let round = 0; round < ROUNDS; round++) {
+    for (let round = 0; round < ROUND_COUNT; round++) {
       if (round % 2 === 0) {
         // Stop all watches, and start a watch for a single key. If the store shares work among watches, this makes that
         // work start again.
         endAll();
-        replace(REPLACED_WATCH_COUNT, KEYS[below(random, KEYS.length)]!, true);
+        replaceWatch(REPLACED_WATCH_COUNT, KEYS[below(random, KEYS.length)]!, true);
         await untilAgreed(round);
       }
       // A round writes each key once, so that no later write hides a missed write.
@@ -112,15 +115,20 @@ export async function churnWatches(
       const takeKey = (): string => keys.splice(below(random, keys.length), 1)[0]!;
       const nextValue = (): string | null => below(random, 4) === 0 ? null : String(round);
       await Promise.all([here, there].map(async (store, writer) => {
-        const [first, second, firstValue, secondValue] = [takeKey(), takeKey(), nextValue(), nextValue()];
-        const [slot, reads] = [2 * writer + below(random, 2), below(random, 6)];
-        const prefix = below(random, 4) === 0 ? second.slice(0, 2 + below(random, 2)) : second;
-        const exact = prefix === second && below(random, 2) === 0;
-        await write(store, first, firstValue);
-        await pause(store, reads);
-        replace(slot, prefix, exact);
-        await pause(store, reads);
-        await write(store, second, secondValue);
+        const [firstKey, secondKey, firstValue, secondValue] = [
+          takeKey(),
+          takeKey(),
+          nextValue(),
+          nextValue(),
+        ];
+        const [slot, readCount] = [2 * writer + below(random, 2), below(random, 6)];
+        const prefix = below(random, 4) === 0 ? secondKey.slice(0, 2 + below(random, 2)) : secondKey;
+        const isExactMatch = prefix === secondKey && below(random, 2) === 0;
+        await writeValue(store, firstKey, firstValue);
+        await pauseForReads(store, readCount);
+        replaceWatch(slot, prefix, isExactMatch);
+        await pauseForReads(store, readCount);
+        await writeValue(store, secondKey, secondValue);
       }));
       await untilAgreed(round);
     }

@@ -27,18 +27,18 @@ export function testCapacity(run: Run, settings: BrokerSettings): void {
       handledCount++;
     }, { concurrency: 1 });
     let acceptedCount = 0;
-    const refusal = await rejectionOf((async () => {
+    const publishError = await rejectionOf((async () => {
       for (let i = 0; i < 50; i++) {
         await harness.here.publish(TOPIC, messageOf(`${i}`));
         acceptedCount++;
       }
     })());
-    assert.ok(refusal instanceof MuonError, `not a MuonError: ${refusal}`);
-    assert.equal(refusal.status, "resource_exhausted");
-    assert.match(refusal.detail, /user\.created/);
+    assert.ok(publishError instanceof MuonError, `not a MuonError: ${publishError}`);
+    assert.equal(publishError.status, "resource_exhausted");
+    assert.match(publishError.detail, /user\.created/);
     assert.ok(acceptedCount >= 4, `only ${acceptedCount} were taken`);
     await until(harness, () => {
-      for (const release of releaseHandlers.splice(0)) release();
+      for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
       return handledCount === acceptedCount;
     });
     assert.equal((await harness.here.publish(TOPIC, messageOf("again"))).accepted, 1);
@@ -52,11 +52,11 @@ export function testCapacity(run: Run, settings: BrokerSettings): void {
       queue: "mail",
       concurrency: 1,
     });
-    const received = await collectDeliveries(harness.other, TOPIC, "mail");
+    const receivedDeliveries = await collectDeliveries(harness.other, TOPIC, "mail");
     for (let i = 0; i < 30; i++) {
       assert.equal((await harness.here.publish(TOPIC, messageOf(`${i}`))).accepted, 1);
       await harness.advance(1);
     }
-    await until(harness, () => received.length >= 25);
+    await until(harness, () => receivedDeliveries.length >= 25);
   }, { ...settings, capacity: 4 });
 }

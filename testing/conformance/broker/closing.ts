@@ -31,24 +31,24 @@ export function testClosing(run: Run): void {
     }, { concurrency: 2 });
     for (let i = 0; i < 5; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => releaseHandlers.length === 2);
-    let drained = false;
-    const draining = subscription.drain().then(() => drained = true);
+    let isDrained = false;
+    const drainPromise = subscription.drain().then(() => isDrained = true);
     await harness.advance(50);
-    assert.equal(drained, false);
+    assert.equal(isDrained, false);
     // Publish until no event is accepted any more. A busy server learns of the drain late, and accepts events until
     // then.
     const acceptedLateIds: string[] = [];
     for (;;) {
-      const late = messageOf(`late-${acceptedLateIds.length}`);
-      if ((await harness.here.publish(TOPIC, late)).accepted === expectedAccepted(0, harness)) break;
-      assert.ok(acceptedLateIds.push(late.id) < 20, "a subscription that drains still accepts events");
+      const lateMessage = messageOf(`late-${acceptedLateIds.length}`);
+      if ((await harness.here.publish(TOPIC, lateMessage)).accepted === expectedAccepted(0, harness)) break;
+      assert.ok(acceptedLateIds.push(lateMessage.id) < 20, "a subscription that drains still accepts events");
       await harness.advance(50);
     }
     await until(harness, () => {
-      for (const release of releaseHandlers.splice(0)) release();
-      return drained;
+      for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
+      return isDrained;
     });
-    await draining;
+    await drainPromise;
     assert.deepEqual(handledIds.filter((id) => !acceptedLateIds.includes(id)).sort(), [
       "0",
       "1",
@@ -61,20 +61,20 @@ export function testClosing(run: Run): void {
 
   run("draining ends at the signal, and tells the handlers", async (harness) => {
     let wasAborted = false;
-    let started = false;
+    let hasStarted = false;
     const subscription = await harness.there.subscribe(TOPIC, async ({ signal }) => {
-      started = true;
+      hasStarted = true;
       await whenAborted(signal);
       wasAborted = true;
     });
     await harness.here.publish(TOPIC, messageOf("1"));
-    await until(harness, () => started);
+    await until(harness, () => hasStarted);
     const controller = new AbortController();
-    const draining = subscription.drain(controller.signal);
+    const drainPromise = subscription.drain(controller.signal);
     await harness.advance(50);
     assert.equal(wasAborted, false);
     controller.abort();
-    await draining;
+    await drainPromise;
     await until(harness, () => wasAborted);
     assert.equal(await subscription.closed, undefined);
   });
@@ -85,16 +85,16 @@ export function testClosing(run: Run): void {
     if (can.durable) notApplicable("the broker keeps an event that was not finished");
     for (const queue of [undefined, "alone"]) {
       const mayFinish = Promise.withResolvers<void>();
-      let started = false;
-      let ended = false;
+      let hasStarted = false;
+      let hasEnded = false;
       const subscription = await harness.there.subscribe(TOPIC, async () => {
-        started = true;
+        hasStarted = true;
         await mayFinish.promise;
-        ended = true;
+        hasEnded = true;
         throw new Error("too late");
       }, { concurrency: 1, queue });
       await harness.here.publish(TOPIC, messageOf("running"));
-      await until(harness, () => started);
+      await until(harness, () => hasStarted);
       await harness.here.publish(TOPIC, messageOf("waiting"));
       await subscription.drain(AbortSignal.abort());
       const deadLetterSummaries: string[] = (await Array.fromAsync(deadLetters)).map((
@@ -103,26 +103,26 @@ export function testClosing(run: Run): void {
       assert.deepEqual(sorted(deadLetterSummaries), ["running 1", "waiting 0"]);
       for await (const deadLetter of deadLetters) await deadLetters.remove(deadLetter);
       mayFinish.resolve();
-      await until(harness, () => ended);
+      await until(harness, () => hasEnded);
       await harness.advance(50);
       assert.equal(deadLetters.size, 0, "what a handler does later makes no second dead letter");
     }
   });
 
   run("what a member that drains does not take goes to the others of its queue", async (harness) => {
-    const first = await harness.there.subscribe(TOPIC, () => {}, { queue: "mail" });
-    const received = await collectDeliveries(harness.other, TOPIC, "mail");
-    await first.drain();
+    const firstSubscription = await harness.there.subscribe(TOPIC, () => {}, { queue: "mail" });
+    const receivedDeliveries = await collectDeliveries(harness.other, TOPIC, "mail");
+    await firstSubscription.drain();
     for (let i = 0; i < 10; i++) {
       assert.equal((await harness.here.publish(TOPIC, messageOf(`${i}`))).accepted, 1);
     }
-    await until(harness, () => received.length === 10);
+    await until(harness, () => receivedDeliveries.length === 10);
   });
 
   run("a subscription that is disposed is over, and can be again", async (harness) => {
-    const received: Delivery[] = [];
+    const receivedDeliveries: Delivery[] = [];
     const subscription = await harness.there.subscribe(TOPIC, (delivery) => {
-      received.push(delivery);
+      receivedDeliveries.push(delivery);
     });
     await subscription[Symbol.asyncDispose]();
     await subscription[Symbol.asyncDispose]();
@@ -131,20 +131,20 @@ export function testClosing(run: Run): void {
     const receivedAgain = await collectDeliveries(harness.there, TOPIC);
     await harness.here.publish(TOPIC, messageOf("2"));
     await until(harness, () => receivedAgain.length === 1);
-    assert.deepEqual(received, []);
+    assert.deepEqual(receivedDeliveries, []);
   });
 
   run("what an ended subscription had not handled is not dropped in silence", async (harness) => {
     if (harness.there.can.replay) notApplicable("the message is stored and can be read again");
     const mayFinish = Promise.withResolvers<void>();
-    let started = false;
+    let hasStarted = false;
     const subscription = await harness.there.subscribe(TOPIC, async () => {
-      started = true;
+      hasStarted = true;
       await mayFinish.promise;
     }, { concurrency: 1 });
     await harness.here.publish(TOPIC, messageOf("1"));
     await harness.here.publish(TOPIC, messageOf("2"));
-    await until(harness, () => started);
+    await until(harness, () => hasStarted);
     await subscription[Symbol.asyncDispose]();
     mayFinish.resolve();
     await until(harness, () => harness.deadLetters().length === 1);
@@ -155,10 +155,10 @@ export function testClosing(run: Run): void {
   run("a broker that is disposed first stores what is being published", async (harness) => {
     const { here, there } = harness;
     if (!there.can.durable) notApplicable("the broker is not durable");
-    const received = await collectDeliveries(here, TOPIC, "mail");
+    const receivedDeliveries = await collectDeliveries(here, TOPIC, "mail");
     await there.publish(TOPIC, messageOf("1"));
     await Promise.all([there.publish(TOPIC, messageOf("2")), there[Symbol.asyncDispose]()]);
-    await until(harness, () => received.length === 2);
+    await until(harness, () => receivedDeliveries.length === 2);
   });
 
   run("a broker that is disposed ends its subscriptions, and says that it is closed", async (harness) => {

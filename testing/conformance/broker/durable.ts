@@ -21,24 +21,24 @@ export function testBacklog(run: Run, count: number): void {
         Array.from({ length: 1_000 }, (_, k) => here.publish(TOPIC, messageOf(`${i + k}`))),
       );
     }
-    const handled = new Set<string>();
-    let deliveries = 0;
+    const handledIds = new Set<string>();
+    let deliveryCount = 0;
     for (const broker of [there, other]) {
       await broker.subscribe(TOPIC, ({ message }) => {
-        deliveries++;
-        handled.add(message.id);
+        deliveryCount++;
+        handledIds.add(message.id);
       }, { queue });
     }
-    for (let previousDeliveries = -1; deliveries < count;) {
+    for (let previousDeliveries = -1; deliveryCount < count;) {
       assert.ok(
-        deliveries > previousDeliveries,
-        `no event was delivered any more after ${deliveries} of ${count}`,
+        deliveryCount > previousDeliveries,
+        `no event was delivered any more after ${deliveryCount} of ${count}`,
       );
-      previousDeliveries = deliveries;
-      await until(harness, () => deliveries >= Math.min(count, previousDeliveries + 1_000));
+      previousDeliveries = deliveryCount;
+      await until(harness, () => deliveryCount >= Math.min(count, previousDeliveries + 1_000));
     }
     await harness.advance(50);
-    assert.deepEqual([deliveries, handled.size], [count, count]);
+    assert.deepEqual([deliveryCount, handledIds.size], [count, count]);
   });
 }
 
@@ -49,14 +49,14 @@ export function testDurable(run: Run): void {
   run("a queue keeps the events that are published while none of its members is there", async (harness) => {
     const { here, there, other } = harness;
     if (!there.can.durable) notApplicable("the broker is not durable");
-    const first = await there.subscribe(TOPIC, () => {}, { queue, durable: true });
-    await first[Symbol.asyncDispose]();
+    const firstSubscription = await there.subscribe(TOPIC, () => {}, { queue, durable: true });
+    await firstSubscription[Symbol.asyncDispose]();
     for (let i = 0; i < 10; i++) {
       assert.ok((await here.publish(TOPIC, messageOf(`${i}`))).accepted >= 1, "the queue was not counted");
     }
-    const received = await collectDeliveries(other, TOPIC, queue);
-    await until(harness, () => received.length === 10);
-    assert.deepEqual(sorted(messageIdsOf(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    const receivedMessages = await collectDeliveries(other, TOPIC, queue);
+    await until(harness, () => receivedMessages.length === 10);
+    assert.deepEqual(sorted(messageIdsOf(receivedMessages)), Array.from({ length: 10 }, (_, i) => `${i}`));
   });
 
   testBacklog(run, 3_000);
@@ -65,25 +65,25 @@ export function testDurable(run: Run): void {
     const { here, there, other } = harness;
     if (!there.can.ordered) notApplicable("the broker keeps no order for a key");
     const keys = ["a", "b", "c"];
-    const received: string[] = [];
-    let failures = 0;
-    const handle = async ({ message: { id }, attempt }: Delivery) => {
+    const receivedMessages: string[] = [];
+    let failureCount = 0;
+    const handleDelivery = async ({ message: { id }, attempt }: Delivery) => {
       await new Promise<void>((resolve) => setTimeout(resolve, id.length % 2));
       if (id.endsWith("1") && attempt < 3) {
-        failures++;
+        failureCount++;
         throw new Error("not yet");
       }
-      received.push(id);
+      receivedMessages.push(id);
     };
-    await there.subscribe(TOPIC, handle, { queue });
-    await other.subscribe(TOPIC, handle, { queue });
+    await there.subscribe(TOPIC, handleDelivery, { queue });
+    await other.subscribe(TOPIC, handleDelivery, { queue });
     for (let i = 0; i < 8; i++) {
       for (const key of keys) await here.publish(TOPIC, { ...messageOf(`${key}${i}`), key });
     }
-    await until(harness, () => received.length === 24);
-    assert.equal(failures, 6);
+    await until(harness, () => receivedMessages.length === 24);
+    assert.equal(failureCount, 6);
     for (const key of keys) {
-      const idsOfKey = received.filter((id) => id.startsWith(key));
+      const idsOfKey = receivedMessages.filter((id) => id.startsWith(key));
       assert.deepEqual(idsOfKey, Array.from({ length: 8 }, (_, i) => `${key}${i}`));
     }
   });
@@ -91,36 +91,36 @@ export function testDurable(run: Run): void {
   run("what is kept is read from the first event, a position, or a time, and followed", async (harness) => {
     const { here, there } = harness;
     if (!there.can.replay) notApplicable("the broker has no replay");
-    const read = async (from: ReadFrom) =>
+    const readFrom = async (from: ReadFrom) =>
       (await Array.fromAsync(there.read!(TOPIC, { from }))).map(({ message }) => message.id);
     for (const id of ["1", "2", "3"]) {
       await here.publish(TOPIC, messageOf(id));
       await harness.advance(10);
     }
     await here.publish("another", messageOf("4"));
-    const all = await Array.fromAsync(there.read!(TOPIC, {}));
-    assert.deepEqual(all.map(({ message }) => message.id), ["1", "2", "3"]);
-    assert.deepEqual({ ...all[0]!.message.header }, messageOf("1").header);
-    assert.deepEqual(await read({ after: all[0]!.position }), ["2", "3"]);
-    assert.deepEqual(await read({ time: all[1]!.time }), ["2", "3"]);
-    assert.deepEqual(await read("new"), []);
+    const storedEvents = await Array.fromAsync(there.read!(TOPIC, {}));
+    assert.deepEqual(storedEvents.map(({ message }) => message.id), ["1", "2", "3"]);
+    assert.deepEqual({ ...storedEvents[0]!.message.header }, messageOf("1").header);
+    assert.deepEqual(await readFrom({ after: storedEvents[0]!.position }), ["2", "3"]);
+    assert.deepEqual(await readFrom({ time: storedEvents[1]!.time }), ["2", "3"]);
+    assert.deepEqual(await readFrom("new"), []);
 
     const stop = new AbortController();
-    const followed: string[] = [];
-    const following = (async () => {
-      const { position: after } = all[1]!;
+    const followedIds: string[] = [];
+    const followPromise = (async () => {
+      const { position: after } = storedEvents[1]!;
       for await (
         const { message } of there.read!(TOPIC, { from: { after }, follow: true, signal: stop.signal })
       ) {
-        followed.push(message.id);
+        followedIds.push(message.id);
       }
     })();
-    await until(harness, () => followed.length === 1);
+    await until(harness, () => followedIds.length === 1);
     await here.publish(TOPIC, messageOf("5"));
-    await until(harness, () => followed.length === 2);
+    await until(harness, () => followedIds.length === 2);
     stop.abort();
-    await following;
-    assert.deepEqual(followed, ["3", "5"]);
+    await followPromise;
+    assert.deepEqual(followedIds, ["3", "5"]);
   });
 
   run("a queue that is new begins with the events that its first subscriber asks for", async (harness) => {
@@ -129,14 +129,14 @@ export function testDurable(run: Run): void {
     // On a partitioned broker, give the events a key, because only events with the same key keep their order.
     const key = there.can.partitioned ? "k" : undefined;
     for (const id of ["1", "2"]) await here.publish(TOPIC, { ...messageOf(id), key });
-    const received: string[] = [];
-    const handle = ({ message }: Delivery) => void received.push(message.id);
-    const first = await there.subscribe(TOPIC, handle, { queue, from: "first" });
-    await until(harness, () => received.length === 2);
-    await first.drain();
-    await other.subscribe(TOPIC, handle, { queue, from: "first" });
+    const receivedMessages: string[] = [];
+    const handleDelivery = ({ message }: Delivery) => void receivedMessages.push(message.id);
+    const firstSubscription = await there.subscribe(TOPIC, handleDelivery, { queue, from: "first" });
+    await until(harness, () => receivedMessages.length === 2);
+    await firstSubscription.drain();
+    await other.subscribe(TOPIC, handleDelivery, { queue, from: "first" });
     await here.publish(TOPIC, messageOf("3"));
-    await until(harness, () => received.length === 3);
-    assert.deepEqual(received, ["1", "2", "3"], "it does not begin again");
+    await until(harness, () => receivedMessages.length === 3);
+    assert.deepEqual(receivedMessages, ["1", "2", "3"], "it does not begin again");
   });
 }

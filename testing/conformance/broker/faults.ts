@@ -30,8 +30,8 @@ export function testFaults(run: Run): void {
     const { started, again: redelivered } = await succeedLate(harness);
     for (let i = 0; i < 25; i++) await harness.advance(100);
     if (harness.lateSuccess === "keyless") await until(harness, () => redelivered.length === 3);
-    const keyed = harness.lateSuccess === "keyless" ? ["keyed", "keyed"] : ["keyed"];
-    assert.deepEqual([started(), sorted(redelivered)], [2, [...keyed, "plain"]]);
+    const keyModes = harness.lateSuccess === "keyless" ? ["keyed", "keyed"] : ["keyed"];
+    assert.deepEqual([started(), sorted(redelivered)], [2, [...keyModes, "plain"]]);
     if (harness.lateSuccess !== "keyless") assert.deepEqual(harness.deadLetters(), []);
   });
 
@@ -72,12 +72,17 @@ export function testFaults(run: Run): void {
       Array.from({ length: 5_000 }, (_, i) => here.publish(TOPIC, { ...messageOf(`${i}`), key: "hot" })),
     );
     await here.publish(TOPIC, { ...messageOf("cold"), key: "cold" });
-    const received: string[] = [];
-    await there.subscribe(TOPIC, ({ message }) => (received.push(message.id), { retry: 60_000 }), { queue });
-    await until(harness, () => received.length === 2, 3_000);
+    const receivedIds: string[] = [];
+    await there.subscribe(TOPIC, ({ message }) => (receivedIds.push(message.id), { retry: 60_000 }), {
+      queue,
+    });
+    await until(harness, () => receivedIds.length === 2, 3_000);
     // Compare the order only if the broker has a single log for each topic. Other brokers keep no order between
     // different keys.
-    assert.deepEqual(there.can.replay && !there.can.partitioned ? received : sorted(received), ["0", "cold"]);
+    assert.deepEqual(there.can.replay && !there.can.partitioned ? receivedIds : sorted(receivedIds), [
+      "0",
+      "cold",
+    ]);
   });
 
   run(
@@ -85,51 +90,54 @@ export function testFaults(run: Run): void {
     async (harness) => {
       const { here, there, tooLarge } = harness;
       if (tooLarge === undefined) notApplicable("the harness names no size that is too large");
-      const publish = (topic: string, bytes: number): Promise<boolean> =>
+      const tryPublish = (topic: string, bytes: number): Promise<boolean> =>
         here.publish(topic, messageOf("large", "x".repeat(bytes))).then(() => true, (error) => {
           assert.ok(error instanceof RefusedMessage, error);
           return false;
         });
-      assert.equal(await publish(TOPIC, tooLarge), false);
-      let [fits, refused] = [0, tooLarge];
-      while (refused - fits > 8) {
-        const bytes = Math.floor((fits + refused) / 2);
-        if (await publish("x".repeat(TOPIC.length), bytes)) fits = bytes;
-        else refused = bytes;
+      assert.equal(await tryPublish(TOPIC, tooLarge), false);
+      let [acceptedSize, refusedSize] = [0, tooLarge];
+      while (refusedSize - acceptedSize > 8) {
+        const bytes = Math.floor((acceptedSize + refusedSize) / 2);
+        if (await tryPublish("x".repeat(TOPIC.length), bytes)) acceptedSize = bytes;
+        else refusedSize = bytes;
       }
       const sizes: number[] = [];
       await there.subscribe(TOPIC, ({ message }): DeliveryResult => {
         if (sizes.push(message.body.length) === 1) return { deadLetter: "why ".repeat(tooLarge) };
       }, { queue });
-      assert.equal(await publish(TOPIC, fits), true);
+      assert.equal(await tryPublish(TOPIC, acceptedSize), true);
       await until(harness, () => harness.deadLetters().length === 1);
       const [deadLetter] = await Array.fromAsync(there.deadLetters!);
-      assert.deepEqual([deadLetter!.message.id, deadLetter!.message.body.length], ["large", fits]);
+      assert.deepEqual([deadLetter!.message.id, deadLetter!.message.body.length], ["large", acceptedSize]);
       await there.deadLetters!.redrive(deadLetter!);
       await until(harness, () => sizes.length === 2);
-      assert.deepEqual(sizes, [fits, fits]);
+      assert.deepEqual(sizes, [acceptedSize, acceptedSize]);
     },
   );
 
   run("subscriptions go on after the server has lost all its data", async (harness) => {
     const { here, there, other } = harness;
     if (harness.empty === undefined) notApplicable("the harness cannot empty the server");
-    const all = await collectDeliveries(other, TOPIC);
-    const received: string[] = [];
+    const allDeliveries = await collectDeliveries(other, TOPIC);
+    const receivedIds: string[] = [];
     await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
-      received.push(id);
+      receivedIds.push(id);
       if (id.startsWith("bad")) return { deadLetter: "no" };
     }, { queue });
     for (const id of ["1", "2", "3", "bad 1"]) await here.publish(TOPIC, messageOf(id));
     await until(
       harness,
-      () => all.length === 4 && received.length === 4 && harness.deadLetters().length === 1,
+      () => allDeliveries.length === 4 && receivedIds.length === 4 && harness.deadLetters().length === 1,
     );
     await harness.empty();
     for (const id of ["4", "bad 2"]) await here.publish(TOPIC, messageOf(id));
-    await until(harness, () => all.length === 6 && received.length === 6, 30_000);
+    await until(harness, () => allDeliveries.length === 6 && receivedIds.length === 6, 30_000);
     await until(harness, () => there.deadLetters!.total === 2);
-    assert.deepEqual([sorted(received.slice(4)), sorted(messageIdsOf(all.slice(4)))], [["4", "bad 2"], [
+    assert.deepEqual([sorted(receivedIds.slice(4)), sorted(messageIdsOf(allDeliveries.slice(4)))], [[
+      "4",
+      "bad 2",
+    ], [
       "4",
       "bad 2",
     ]]);
@@ -138,10 +146,10 @@ export function testFaults(run: Run): void {
 
 /** Defines the tests of a server that stops responding. They take a minute in real time. */
 export function testOutages(run: Run): void {
-  for (const busy of [false, true]) {
+  for (const isBusy of [false, true]) {
     run(
-      `a${busy ? " busy" : "n idle"} subscription reports a silent server, and recovers`,
-      (harness) => testSilentServer(harness, busy),
+      `a${isBusy ? " busy" : "n idle"} subscription reports a silent server, and recovers`,
+      (harness) => testSilentServer(harness, isBusy),
     );
   }
 }
@@ -149,21 +157,21 @@ export function testOutages(run: Run): void {
 async function testSilentServer(harness: BrokerHarness, busy: boolean): Promise<void> {
   if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
   const process = await harness.start();
-  const finished = Promise.withResolvers<void>();
-  const received = new Set<string>();
+  const whenFinished = Promise.withResolvers<void>();
+  const receivedIds = new Set<string>();
   const subscription = await process.broker.subscribe(TOPIC, ({ message }) => {
-    received.add(message.id);
-    return busy ? finished.promise : undefined;
+    receivedIds.add(message.id);
+    return busy ? whenFinished.promise : undefined;
   }, { queue, concurrency: 1 });
   await harness.here.publish(TOPIC, messageOf("1"));
-  await until(harness, () => received.size === 1);
+  await until(harness, () => receivedIds.size === 1);
   assert.equal(subscription.problem, undefined);
   process.freeze();
   await until(harness, () => subscription.problem !== undefined, 45_000);
   await harness.here.publish(TOPIC, messageOf("2"));
   process.thaw();
-  finished.resolve();
-  await until(harness, () => subscription.problem === undefined && received.size === 2, 45_000);
+  whenFinished.resolve();
+  await until(harness, () => subscription.problem === undefined && receivedIds.size === 2, 45_000);
 }
 
 /**
@@ -173,25 +181,28 @@ async function testSilentServer(harness: BrokerHarness, busy: boolean): Promise<
  */
 async function succeedLate(harness: BrokerHarness): Promise<{ started: () => number; again: string[] }> {
   if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
-  const slow = await harness.start();
-  const finished = Promise.withResolvers<void>();
-  let started = 0;
-  await slow.broker.subscribe(TOPIC, () => (started++, finished.promise), { queue, concurrency: 2 });
+  const slowProcess = await harness.start();
+  const whenFinished = Promise.withResolvers<void>();
+  let startedCount = 0;
+  await slowProcess.broker.subscribe(TOPIC, () => (startedCount++, whenFinished.promise), {
+    queue,
+    concurrency: 2,
+  });
   await harness.here.publish(TOPIC, messageOf("plain"));
   await harness.here.publish(TOPIC, { ...messageOf("keyed"), key: "k" });
-  await until(harness, () => started === 2);
-  slow.freeze();
-  const redelivered: string[] = [];
-  await harness.other.subscribe(TOPIC, ({ message }) => (redelivered.push(message.id), { retry: 1_500 }), {
+  await until(harness, () => startedCount === 2);
+  slowProcess.freeze();
+  const redeliveredIds: string[] = [];
+  await harness.other.subscribe(TOPIC, ({ message }) => (redeliveredIds.push(message.id), { retry: 1_500 }), {
     queue,
   });
   // Wait for at least two deliveries, not exactly two, because the retry of one event may arrive together with the
   // other event.
-  await until(harness, () => redelivered.length >= 2, 30_000);
+  await until(harness, () => redeliveredIds.length >= 2, 30_000);
   await harness.advance(100);
-  finished.resolve();
-  slow.thaw();
-  return { started: () => started, again: redelivered };
+  whenFinished.resolve();
+  slowProcess.thaw();
+  return { started: () => startedCount, again: redeliveredIds };
 }
 
 /**
@@ -208,29 +219,29 @@ async function crashByEvent(
     await (await harness.there.subscribe(topic, () => {}, { queue })).drain();
     for (let i = 0; i < 6; i++) await harness.here.publish(topic, messageOf(`${topic} ${i}`));
   }
-  const handled: string[] = [];
-  let crashes = 0;
-  while (handled.length + harness.deadLetters().length < 12) {
+  const handledIds: string[] = [];
+  let crashCount = 0;
+  while (handledIds.length + harness.deadLetters().length < 12) {
     const process = await harness.start();
-    const running = new Map<string, () => void>();
-    const handle = ({ message }: Delivery): Promise<void> =>
-      new Promise((done) => running.set(message.id, done));
-    for (const topic of topics) await process.broker.subscribe(topic, handle, { queue });
+    const finishHandlerById = new Map<string, () => void>();
+    const handleDelivery = ({ message }: Delivery): Promise<void> =>
+      new Promise((done) => finishHandlerById.set(message.id, done));
+    for (const topic of topics) await process.broker.subscribe(topic, handleDelivery, { queue });
     // Make the first two crashes interrupt all twelve events.
-    if (crashes < 2) await until(harness, () => running.size === 12, 30_000);
+    if (crashCount < 2) await until(harness, () => finishHandlerById.size === 12, 30_000);
     await until(harness, () => {
-      if (running.has(POISON_ID)) return true;
-      for (const [id, done] of running) {
-        handled.push(id);
+      if (finishHandlerById.has(POISON_ID)) return true;
+      for (const [id, done] of finishHandlerById) {
+        handledIds.push(id);
         done();
       }
-      running.clear();
-      return handled.length + harness.deadLetters().length === 12;
+      finishHandlerById.clear();
+      return handledIds.length + harness.deadLetters().length === 12;
     }, 30_000);
-    if (!running.has(POISON_ID)) break;
+    if (!finishHandlerById.has(POISON_ID)) break;
     process.kill();
-    crashes++;
+    crashCount++;
   }
   const deadLetterIds = harness.deadLetters().map(({ message }) => message.id);
-  return { handled, buried: deadLetterIds, crashes };
+  return { handled: handledIds, buried: deadLetterIds, crashes: crashCount };
 }

@@ -127,11 +127,11 @@ export async function collectDeliveries(
   topic: string,
   queue?: string,
 ): Promise<Delivery[]> {
-  const received: Delivery[] = [];
+  const deliveries: Delivery[] = [];
   await broker.subscribe(topic, (delivery) => {
-    received.push(delivery);
+    deliveries.push(delivery);
   }, { queue });
-  return received;
+  return deliveries;
 }
 
 /** Advances the harness's time until the condition is true. Throws after `limit` ms. */

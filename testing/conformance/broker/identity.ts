@@ -21,22 +21,22 @@ export function testIdentity(run: Run): void {
   run("all processes get the same stored id", async ({ here, there, other }) => {
     if (here.storedId === undefined) notApplicable("the broker has no id");
     await collectDeliveries(there, TOPIC, "mail");
-    const [id, ...others] = await Promise.all([here, there, other].map((broker) => broker.storedId!()));
+    const [id, ...otherIds] = await Promise.all([here, there, other].map((broker) => broker.storedId!()));
     assert.ok(id);
-    assert.deepEqual([...others, await here.storedId!()], [id, id, id]);
+    assert.deepEqual([...otherIds, await here.storedId!()], [id, id, id]);
   });
 
   run("events that share an id are all delivered, each with its own unique id", async (harness) => {
     const { here, there, wall = Date.now } = harness;
-    const received = await collectDeliveries(there, TOPIC, "mail");
-    const sent = [timerMessageOf("first"), timerMessageOf("second")];
-    for (const [index, message] of sent.entries()) {
+    const receivedDeliveries = await collectDeliveries(there, TOPIC, "mail");
+    const sentMessages = [timerMessageOf("first"), timerMessageOf("second")];
+    for (const [index, message] of sentMessages.entries()) {
       await here.publish(TOPIC, message, here.can.schedule ? { at: wall() + 20 } : {});
-      await until(harness, () => received.length > index);
+      await until(harness, () => receivedDeliveries.length > index);
     }
     assert.deepEqual(
-      received.map(({ topic, message }) => uniqueIdOf(topic, message)),
-      sent.map((message) => uniqueIdOf(TOPIC, message)),
+      receivedDeliveries.map(({ topic, message }) => uniqueIdOf(topic, message)),
+      sentMessages.map((message) => uniqueIdOf(TOPIC, message)),
     );
   });
 
@@ -47,19 +47,19 @@ export function testIdentity(run: Run): void {
       const { deadLetters } = there;
       if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
       const results: DeliveryResult[] = [{ retry: 1 }, { deadLetter: "it is broken" }];
-      const seen: (string | undefined)[] = [];
+      const seenIds: (string | undefined)[] = [];
       await there.subscribe(TOPIC, ({ topic, message }): DeliveryResult => {
-        seen.push(uniqueIdOf(topic, message));
+        seenIds.push(uniqueIdOf(topic, message));
         return results.shift();
       }, { queue: "mail" });
       await here.publish(TOPIC, timerMessageOf("first"));
       await until(harness, () => deadLetters.size === 1);
       const [deadLetter] = await Array.fromAsync(deadLetters);
       await deadLetters.redrive(deadLetter!);
-      await until(harness, () => seen.length === 3);
-      const expected = uniqueIdOf(TOPIC, timerMessageOf("first"));
-      assert.deepEqual(seen, [expected, expected, expected]);
-      assert.equal(uniqueIdOf(deadLetter!.topic, deadLetter!.message), expected);
+      await until(harness, () => seenIds.length === 3);
+      const expectedId = uniqueIdOf(TOPIC, timerMessageOf("first"));
+      assert.deepEqual(seenIds, [expectedId, expectedId, expectedId]);
+      assert.equal(uniqueIdOf(deadLetter!.topic, deadLetter!.message), expectedId);
     },
   );
 }

@@ -23,14 +23,18 @@ export function testQueues(run: Run): void {
       await collectDeliveries(there, TOPIC);
       const releaseHandlers: (() => void)[] = [];
       for (const broker of [there, other]) {
-        await broker.subscribe(TOPIC, () => new Promise((release) => releaseHandlers.push(release)), {
-          queue: busyQueue,
-          concurrency: 1,
-        });
+        await broker.subscribe(
+          TOPIC,
+          () => new Promise((releaseHandler) => releaseHandlers.push(releaseHandler)),
+          {
+            queue: busyQueue,
+            concurrency: 1,
+          },
+        );
       }
-      const before = wall();
+      const timeBefore = wall();
       await here.publish(TOPIC, messageOf("0"));
-      const after = wall();
+      const timeAfter = wall();
       await harness.advance(20);
       for (let i = 1; i < 7; i++) await here.publish(TOPIC, messageOf(`${i}`));
       await until(harness, () => releaseHandlers.length === 2);
@@ -43,7 +47,7 @@ export function testQueues(run: Run): void {
       ]);
       for (const { oldest } of queues) {
         if (backlog === "ready") assert.equal(oldest, undefined);
-        else assert.ok(oldest! >= before - 1 && oldest! <= after + 1, `${oldest}`);
+        else assert.ok(oldest! >= timeBefore - 1 && oldest! <= timeAfter + 1, `${oldest}`);
       }
 
       await assert.rejects(here.deleteQueue!(TOPIC, busyQueue), { status: "failed_precondition" });
@@ -52,7 +56,7 @@ export function testQueues(run: Run): void {
         false,
       ]);
       for (let i = 0; i < 1_000 && (await listQueues())[0]!.waiting > 0; i++) {
-        for (const release of releaseHandlers.splice(0)) release();
+        for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
         await harness.advance(10);
       }
       assert.deepEqual(await listQueues(), [{
@@ -62,10 +66,10 @@ export function testQueues(run: Run): void {
         waiting: 0,
         oldest: undefined,
       }]);
-      const received = await collectDeliveries(other, TOPIC, oldQueue);
+      const receivedDeliveries = await collectDeliveries(other, TOPIC, oldQueue);
       await here.publish(TOPIC, messageOf("new"));
-      await until(harness, () => received.length > 0);
-      assert.deepEqual(messageIdsOf(received), ["new"]);
+      await until(harness, () => receivedDeliveries.length > 0);
+      assert.deepEqual(messageIdsOf(receivedDeliveries), ["new"]);
     },
   );
 }

@@ -32,24 +32,24 @@ export function testRedelivery(runAlways: Run): void {
 
   run("what one member of a queue cannot handle goes to another", async (harness) => {
     const { here, there, other } = harness;
-    let failed = 0;
-    const joined = Promise.withResolvers<void>();
-    const first: Subscription = await there.subscribe(TOPIC, async () => {
-      await joined.promise;
+    let failureCount = 0;
+    const whenJoined = Promise.withResolvers<void>();
+    const firstSubscription: Subscription = await there.subscribe(TOPIC, async () => {
+      await whenJoined.promise;
       // Drain the failing consumer, because otherwise this kind of broker may give it every attempt.
-      if (there.can.partitioned || harness.avoidsMember === false) void first.drain();
-      failed++;
+      if (there.can.partitioned || harness.avoidsMember === false) void firstSubscription.drain();
+      failureCount++;
       return failingHandler();
     }, { queue });
     await here.publish(TOPIC, messageOf("1", "whole"));
-    const received = await collectDeliveries(other, TOPIC, queue);
-    joined.resolve();
-    await until(harness, () => received.length === 1);
+    const receivedMessages = await collectDeliveries(other, TOPIC, queue);
+    whenJoined.resolve();
+    await until(harness, () => receivedMessages.length === 1);
     await harness.advance(500);
     // In-memory brokers use up all attempts on one consumer before they try another consumer.
-    if (!retriesOnServer(harness)) assert.equal(failed, 3);
-    const [{ message, attempt, topic }] = received as [Delivery];
-    assert.deepEqual([messageIdsOf(received), topic, attempt], [["1"], TOPIC, failed + 1]);
+    if (!retriesOnServer(harness)) assert.equal(failureCount, 3);
+    const [{ message, attempt, topic }] = receivedMessages as [Delivery];
+    assert.deepEqual([messageIdsOf(receivedMessages), topic, attempt], [["1"], TOPIC, failureCount + 1]);
     assert.equal(text(message.body), "whole");
     assert.deepEqual({ ...message.header }, { ...messageOf("1").header });
     assert.deepEqual(harness.deadLetters(), []);
@@ -59,33 +59,33 @@ export function testRedelivery(runAlways: Run): void {
     "a handler that takes a minute keeps its event, and the others of its queue are not lost",
     async (harness) => {
       const { here, there, other } = harness;
-      const received: string[] = [];
+      const receivedMessages: string[] = [];
       const releaseHandlers: (() => void)[] = [];
       await there.subscribe(TOPIC, async ({ message }) => {
         await new Promise<void>((resolve) => releaseHandlers.push(resolve));
-        received.push(message.id);
+        receivedMessages.push(message.id);
       }, { queue, concurrency: 1 });
       await here.publish(TOPIC, messageOf("slow"));
       await until(harness, () => releaseHandlers.length === 1);
-      await other.subscribe(TOPIC, ({ message }) => void received.push(message.id), { queue });
-      const rest = Array.from({ length: 20 }, (_, i) => `${i}`);
-      for (const id of rest) await here.publish(TOPIC, messageOf(id));
+      await other.subscribe(TOPIC, ({ message }) => void receivedMessages.push(message.id), { queue });
+      const remainingIds = Array.from({ length: 20 }, (_, i) => `${i}`);
+      for (const id of remainingIds) await here.publish(TOPIC, messageOf(id));
       await harness.advance(harness.minute ?? 60_000);
-      assert.ok(!received.includes("slow"), "another member got an event that was being handled");
+      assert.ok(!receivedMessages.includes("slow"), "another member got an event that was being handled");
       await until(harness, () => {
-        for (const release of releaseHandlers.splice(0)) release();
-        return received.length === 21;
+        for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
+        return receivedMessages.length === 21;
       });
       await harness.advance(50);
-      assert.deepEqual(sorted(received), sorted(["slow", ...rest]));
+      assert.deepEqual(sorted(receivedMessages), sorted(["slow", ...remainingIds]));
     },
   );
 
   run("what no member can handle goes to each of them once, and is one dead letter", async (harness) => {
-    const attempts: Record<string, number[]> = { a: [], b: [], c: [], apart: [] };
+    const attemptsByName: Record<string, number[]> = { a: [], b: [], c: [], apart: [] };
     const subscribe = async (broker: Pick<Broker, "subscribe">, name: string, failingQueue?: string) => {
       await broker.subscribe(TOPIC, ({ attempt }) => {
-        attempts[name]!.push(attempt);
+        attemptsByName[name]!.push(attempt);
         if (failingQueue !== undefined) throw new Error("no disk");
       }, { queue: failingQueue ?? "apart" });
     };
@@ -96,11 +96,11 @@ export function testRedelivery(runAlways: Run): void {
     assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, expectedAccepted(2, harness));
     await until(harness, () => harness.deadLetters().length === 1);
     await harness.advance(500);
-    const { a = [], b = [], c = [] } = attempts;
+    const { a = [], b = [], c = [] } = attemptsByName;
     const sharesAttempts = retriesOnServer(harness);
     if (sharesAttempts) assert.deepEqual([...a, ...b, ...c].toSorted(), [1, 2, 3]);
     else assert.deepEqual([a, b, c].toSorted(([x = 0], [y = 0]) => x - y), [[1, 2, 3], [4, 5, 6], [7, 8, 9]]);
-    assert.deepEqual(attempts.apart, [1], "another queue hears nothing of it");
+    assert.deepEqual(attemptsByName.apart, [1], "another queue hears nothing of it");
     const [deadLetter] = harness.deadLetters();
     assert.deepEqual([deadLetter!.message.id, deadLetter!.reason, deadLetter!.attempts], [
       "1",
@@ -111,45 +111,45 @@ export function testRedelivery(runAlways: Run): void {
   });
 
   run("what a handler gives up, or what has no queue, goes to nobody else", async (harness) => {
-    const verdict = Promise.withResolvers<{ readonly deadLetter: string }>();
+    const handlerResult = Promise.withResolvers<{ readonly deadLetter: string }>();
     let hasStarted = false;
-    await harness.there.subscribe(TOPIC, () => (hasStarted = true, verdict.promise), { queue });
+    await harness.there.subscribe(TOPIC, () => (hasStarted = true, handlerResult.promise), { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => hasStarted);
     await harness.there.subscribe("second", failingHandler);
     await harness.here.publish("second", messageOf("2"));
-    const received = [
+    const receivedMessages = [
       await collectDeliveries(harness.other, TOPIC, queue),
       await collectDeliveries(harness.other, "second"),
     ];
-    verdict.resolve({ deadLetter: "it is for nobody" });
+    handlerResult.resolve({ deadLetter: "it is for nobody" });
     await until(harness, () => harness.deadLetters().length === 2);
     await harness.advance(100);
-    assert.deepEqual(received.flat(), []);
+    assert.deepEqual(receivedMessages.flat(), []);
   });
 
   run("a member that drains hands over what it has not begun", async (harness) => {
     const releaseHandlers: (() => void)[] = [];
     const handledByFirst: string[] = [];
-    const draining = await harness.there.subscribe(TOPIC, async ({ message }) => {
+    const drainingSubscription = await harness.there.subscribe(TOPIC, async ({ message }) => {
       await new Promise<void>((resolve) => releaseHandlers.push(resolve));
       handledByFirst.push(message.id);
     }, { queue, concurrency: 2 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => releaseHandlers.length === 2);
-    const received = await collectDeliveries(harness.other, TOPIC, queue);
-    let drained = false;
-    const drainFinished = draining.drain().then(() => drained = true);
-    await until(harness, () => received.length === 8);
-    assert.equal(drained, false);
-    for (const release of releaseHandlers) release();
+    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    let isDrained = false;
+    const drainFinished = drainingSubscription.drain().then(() => isDrained = true);
+    await until(harness, () => receivedMessages.length === 8);
+    assert.equal(isDrained, false);
+    for (const releaseHandler of releaseHandlers) releaseHandler();
     await drainFinished;
     await harness.advance(50);
     assert.deepEqual(
-      sorted([...handledByFirst, ...messageIdsOf(received)]),
+      sorted([...handledByFirst, ...messageIdsOf(receivedMessages)]),
       Array.from({ length: 10 }, (_, i) => `${i}`),
     );
-    assert.ok(received.every(({ attempt }) => attempt === 1));
+    assert.ok(receivedMessages.every(({ attempt }) => attempt === 1));
     assert.deepEqual(harness.deadLetters(), []);
   });
 
@@ -158,58 +158,69 @@ export function testRedelivery(runAlways: Run): void {
     const { here, there } = harness;
     const options = { queue, concurrency: 16, retry: { attempts: 1 } };
     await (await there.subscribe(TOPIC, () => {}, options)).drain();
-    const all = Array.from({ length: 400 }, (_, i) => `${i}`);
-    await Promise.all(all.map((id) => here.publish(TOPIC, messageOf(id))));
-    const received: string[] = [];
-    for (const goal of [40, 80, 120, all.length]) {
-      const reached = Promise.withResolvers<void>();
+    const allIds = Array.from({ length: 400 }, (_, i) => `${i}`);
+    await Promise.all(allIds.map((id) => here.publish(TOPIC, messageOf(id))));
+    const receivedMessages: string[] = [];
+    for (const targetCount of [40, 80, 120, allIds.length]) {
+      const whenTargetReached = Promise.withResolvers<void>();
       const consumer = await there.subscribe(TOPIC, ({ message }) => {
-        if (received.push(message.id) >= goal) reached.resolve();
+        if (receivedMessages.push(message.id) >= targetCount) whenTargetReached.resolve();
       }, options);
-      let drained = false;
+      let isDrained = false;
       // Drain while acknowledgements are still on their way to the server, which responds to them by sending more
       // events.
-      void reached.promise.then(() => consumer.drain()).then(() => drained = true);
+      void whenTargetReached.promise.then(() => consumer.drain()).then(() => isDrained = true);
       await until(
         harness,
-        () => drained || received.length === all.length || harness.deadLetters().length > 0,
+        () => isDrained || receivedMessages.length === allIds.length || harness.deadLetters().length > 0,
       );
       assert.deepEqual(harness.deadLetters().map(({ reason }) => reason), []);
     }
-    assert.deepEqual(sorted(received), sorted(all));
+    assert.deepEqual(sorted(receivedMessages), sorted(allIds));
   });
 
   run("a member that drains does not wait to try again: another does", async (harness) => {
     if (retriesOnServer(harness)) notApplicable("the server keeps a retry until it is due");
-    let failed = 0;
-    const draining = await harness.there.subscribe(TOPIC, (): DeliveryResult => {
-      failed++;
+    let failureCount = 0;
+    const drainingSubscription = await harness.there.subscribe(TOPIC, (): DeliveryResult => {
+      failureCount++;
       return { retry: 3_600_000 };
     }, { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
-    await until(harness, () => failed === 1);
-    const received = await collectDeliveries(harness.other, TOPIC, queue);
-    let drained = false;
+    await until(harness, () => failureCount === 1);
+    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    let isDrained = false;
     // The drain must not wait for the pending retry, which would take an hour.
-    void draining.drain().then(() => drained = true);
-    await until(harness, () => drained && received.length === 1);
-    assert.deepEqual([failed, received[0]!.attempt], [1, 2]);
+    void drainingSubscription.drain().then(() => isDrained = true);
+    await until(harness, () => isDrained && receivedMessages.length === 1);
+    assert.deepEqual([failureCount, receivedMessages[0]!.attempt], [1, 2]);
   });
 
   run("a member that is disposed hands over all it has, what is being handled too", async (harness) => {
-    let running = 0;
-    const disposed = await harness.there.subscribe(TOPIC, () => {
-      running++;
+    let runningCount = 0;
+    const disposedSubscription = await harness.there.subscribe(TOPIC, () => {
+      runningCount++;
       return new Promise<void>(() => {});
     }, { queue, concurrency: 3 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    await until(harness, () => running === 3);
-    const received = await collectDeliveries(harness.other, TOPIC, queue);
-    await disposed[Symbol.asyncDispose]();
-    await until(harness, () => received.length === 10);
+    await until(harness, () => runningCount === 3);
+    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    await disposedSubscription[Symbol.asyncDispose]();
+    await until(harness, () => receivedMessages.length === 10);
     await harness.advance(50);
-    assert.deepEqual(sorted(messageIdsOf(received)), Array.from({ length: 10 }, (_, i) => `${i}`));
-    assert.deepEqual(received.map(({ attempt }) => attempt).toSorted(), [1, 1, 1, 1, 1, 1, 1, 2, 2, 2]);
+    assert.deepEqual(sorted(messageIdsOf(receivedMessages)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    assert.deepEqual(receivedMessages.map(({ attempt }) => attempt).toSorted(), [
+      1,
+      1,
+      1,
+      1,
+      1,
+      1,
+      1,
+      2,
+      2,
+      2,
+    ]);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
@@ -218,44 +229,44 @@ export function testRedelivery(runAlways: Run): void {
     await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     for (let i = 0; i < 20; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    const received = await collectDeliveries(harness.other, TOPIC, queue);
+    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
     await harness.there[Symbol.asyncDispose]();
-    await until(harness, () => received.length === 20);
-    assert.equal(new Set(messageIdsOf(received)).size, 20);
+    await until(harness, () => receivedMessages.length === 20);
+    assert.equal(new Set(messageIdsOf(receivedMessages)).size, 20);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("members that leave under load, one after the other, lose nothing", async (harness) => {
     const { here, there, other } = harness;
-    const received = new Set<string>();
+    const receivedMessages = new Set<string>();
     const releaseHandlers: (() => void)[] = [];
     const startConsumer = async (broker: Pick<Broker, "subscribe">) =>
       await broker.subscribe(TOPIC, async ({ message }) => {
         await new Promise<void>((resolve) => releaseHandlers.push(resolve));
-        received.add(message.id);
+        receivedMessages.add(message.id);
       }, { queue, concurrency: 2 });
     let consumers = [await startConsumer(there), await startConsumer(other)];
-    const sent: string[] = [];
+    const sentIds: string[] = [];
     for (let round = 0; round < 6; round++) {
       for (let i = 0; i < 20; i++) {
         const id = `${round}-${i}`;
         if (i === 10) {
-          const next = await startConsumer(round % 2 === 0 ? there : other);
-          const [leaving, ...staying] = consumers;
-          void (round < 3 ? leaving!.drain() : leaving![Symbol.asyncDispose]());
-          consumers = [...staying, next];
+          const nextConsumer = await startConsumer(round % 2 === 0 ? there : other);
+          const [leavingConsumer, ...stayingConsumers] = consumers;
+          void (round < 3 ? leavingConsumer!.drain() : leavingConsumer![Symbol.asyncDispose]());
+          consumers = [...stayingConsumers, nextConsumer];
         }
         assert.equal((await here.publish(TOPIC, messageOf(id))).accepted, 1);
-        sent.push(id);
+        sentIds.push(id);
       }
       await harness.advance(1);
-      for (const release of releaseHandlers.splice(0)) release();
+      for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
     }
     await until(harness, () => {
-      for (const release of releaseHandlers.splice(0)) release();
-      return received.size >= sent.length;
+      for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
+      return receivedMessages.size >= sentIds.length;
     });
-    assert.deepEqual(sorted([...received]), sorted(sent));
+    assert.deepEqual(sorted([...receivedMessages]), sorted(sentIds));
     assert.deepEqual(harness.deadLetters(), []);
     // Allow four attempts, because each of the three disposed consumers may use up an attempt of the same message.
   }, { attempts: 4, capacity: undefined });

@@ -32,13 +32,13 @@ export function testRefusals(run: Run): void {
   });
 
   run("an aborted signal keeps a message from going out", async (harness) => {
-    const received = await collectDeliveries(harness.there, TOPIC);
+    const receivedDeliveries = await collectDeliveries(harness.there, TOPIC);
     const reason = new Error("changed my mind");
     assert.equal(
       await rejectionOf(harness.here.publish(TOPIC, messageOf("1"), { signal: AbortSignal.abort(reason) })),
       reason,
     );
     await harness.advance(50);
-    assert.equal(received.length, 0);
+    assert.equal(receivedDeliveries.length, 0);
   });
 }

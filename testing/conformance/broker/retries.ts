@@ -14,29 +14,29 @@ import { notApplicable } from "../not_applicable.ts";
 export function testRetries(run: Run): void {
   run("a handler that throws is given the message again, until it does not", async (harness) => {
     if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
-    const attempts: number[] = [];
+    const attemptNumbers: number[] = [];
     await harness.there.subscribe(TOPIC, ({ attempt }) => {
-      attempts.push(attempt);
+      attemptNumbers.push(attempt);
       if (attempt < 3) throw new Error("not yet");
     });
     assert.equal((await harness.here.publish(TOPIC, messageOf("1"))).accepted, 1);
-    await until(harness, () => attempts.length === 3);
+    await until(harness, () => attemptNumbers.length === 3);
     await harness.advance(1_000);
-    assert.deepEqual(attempts, [1, 2, 3]);
+    assert.deepEqual(attemptNumbers, [1, 2, 3]);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("a message that fails every time goes to the dead letters, with the reason", async (harness) => {
     if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
-    let deliveries = 0;
+    let deliveryCount = 0;
     await harness.there.subscribe(TOPIC, () => {
-      deliveries++;
+      deliveryCount++;
       return Promise.reject(new Error("no disk"));
     });
     await harness.here.publish(TOPIC, messageOf("1", "poison"));
     await until(harness, () => harness.deadLetters().length === 1);
     const [deadLetter] = harness.deadLetters();
-    assert.equal(deliveries, 3);
+    assert.equal(deliveryCount, 3);
     assert.equal(deadLetter!.message.id, "1");
     assert.equal(text(deadLetter!.message.body), "poison");
     assert.equal(deadLetter!.reason, "no disk");
@@ -48,34 +48,43 @@ export function testRetries(run: Run): void {
     const { deadLetters } = there;
     if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
     let isRepaired = false;
-    const received: Delivery[] = [];
+    const receivedDeliveries: Delivery[] = [];
     await there.subscribe(TOPIC, (delivery): DeliveryResult => {
-      received.push(delivery);
+      receivedDeliveries.push(delivery);
       return isRepaired ? undefined : { deadLetter: "it is broken" };
     }, { queue: "q" });
     const receivedByOther = await collectDeliveries(other, TOPIC);
     for (const id of ["1", "2", "3"]) await here.publish(TOPIC, messageOf(id));
     await until(harness, () => deadLetters.size === 3);
     const allDeadLetters = await Array.fromAsync(deadLetters);
-    const [first, second, third] = allDeadLetters.toSorted((a, b) => a.message.id < b.message.id ? -1 : 1);
-    assert.deepEqual([first!.topic, first!.queue, first!.attempts], [TOPIC, "q", 1]);
+    const [firstDeadLetter, secondDeadLetter, thirdDeadLetter] = allDeadLetters.toSorted((a, b) =>
+      a.message.id < b.message.id ? -1 : 1
+    );
+    assert.deepEqual([firstDeadLetter!.topic, firstDeadLetter!.queue, firstDeadLetter!.attempts], [
+      TOPIC,
+      "q",
+      1,
+    ]);
 
-    assert.equal(await deadLetters.remove(second!), true);
-    assert.equal(await deadLetters.remove(second!), false);
-    await assert.rejects(deadLetters.redrive(second!), { status: "not_found" });
-    await deadLetters.redrive(first!);
+    assert.equal(await deadLetters.remove(secondDeadLetter!), true);
+    assert.equal(await deadLetters.remove(secondDeadLetter!), false);
+    await assert.rejects(deadLetters.redrive(secondDeadLetter!), { status: "not_found" });
+    await deadLetters.redrive(firstDeadLetter!);
     await until(harness, () => deadLetters.total === 4);
     assert.equal(deadLetters.size, 2, "it failed again, and is a new letter");
     isRepaired = true;
     for await (const deadLetter of deadLetters) await deadLetters.redrive(deadLetter);
-    await assert.rejects(deadLetters.redrive(third!), { status: "not_found" });
-    await until(harness, () => received.length === 6);
+    await assert.rejects(deadLetters.redrive(thirdDeadLetter!), { status: "not_found" });
+    await until(harness, () => receivedDeliveries.length === 6);
     assert.deepEqual([deadLetters.size, deadLetters.total], [0, 4]);
-    assert.deepEqual(received.slice(4).map(({ message, attempt }) => `${message.id} ${attempt}`).toSorted(), [
-      "1 1",
-      "3 1",
-    ]);
-    assert.equal(text(received[5]!.message.body), "{}");
+    assert.deepEqual(
+      receivedDeliveries.slice(4).map(({ message, attempt }) => `${message.id} ${attempt}`).toSorted(),
+      [
+        "1 1",
+        "3 1",
+      ],
+    );
+    assert.equal(text(receivedDeliveries[5]!.message.body), "{}");
     assert.equal(receivedByOther.length, 3, "who could handle it does not get it again");
   });
 
@@ -108,41 +117,41 @@ export function testRetries(run: Run): void {
 
   run("a handler says when it wants a message again", async (harness) => {
     if (!harness.there.can.delay) notApplicable("the broker cannot delay a retry");
-    const attempts: number[] = [];
+    const attemptNumbers: number[] = [];
     await harness.there.subscribe(TOPIC, ({ attempt }): DeliveryResult => {
-      attempts.push(attempt);
+      attemptNumbers.push(attempt);
       return attempt === 1 ? { retry: 60 } : undefined;
     });
     await harness.here.publish(TOPIC, messageOf("1"));
-    await until(harness, () => attempts.length === 2);
+    await until(harness, () => attemptNumbers.length === 2);
     await harness.advance(200);
-    assert.deepEqual(attempts, [1, 2]);
+    assert.deepEqual(attemptNumbers, [1, 2]);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("a handler gives a message up", async (harness) => {
     if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
-    let deliveries = 0;
+    let deliveryCount = 0;
     await harness.there.subscribe(TOPIC, (): DeliveryResult => {
-      deliveries++;
+      deliveryCount++;
       return { deadLetter: "it is for nobody" };
     });
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => harness.deadLetters().length === 1);
     await harness.advance(500);
-    assert.equal(deliveries, 1);
+    assert.equal(deliveryCount, 1);
     assert.equal(harness.deadLetters()[0]!.reason, "it is for nobody");
   });
 
   run("one message that fails does not hold up the others", async (harness) => {
-    const received: string[] = [];
+    const receivedDeliveries: string[] = [];
     await harness.there.subscribe(TOPIC, ({ message }) => {
       if (message.id === "0") throw new Error("no disk");
-      received.push(message.id);
+      receivedDeliveries.push(message.id);
     }, { concurrency: 1 });
     for (let i = 0; i < 5; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    await until(harness, () => received.length === 4);
-    assert.deepEqual(sorted(received), ["1", "2", "3", "4"]);
+    await until(harness, () => receivedDeliveries.length === 4);
+    assert.deepEqual(sorted(receivedDeliveries), ["1", "2", "3", "4"]);
     await until(harness, () => harness.deadLetters().length === 1);
   });
 }

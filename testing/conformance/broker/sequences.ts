@@ -19,12 +19,12 @@ export async function publishInSequence(
   const sequence = {};
   const receipts: Promise<Receipt>[] = [];
   for (const [topic, message] of messages) {
-    const queued = Promise.withResolvers<boolean>();
+    const whenQueued = Promise.withResolvers<boolean>();
     const receipt = here.publish(topic, message, {
-      inSequence: { sequence, queued: () => queued.resolve(true) },
+      inSequence: { sequence, queued: () => whenQueued.resolve(true) },
     });
     receipts.push(receipt);
-    const isQueued = await Promise.race([queued.promise, receipt.catch(() => {})]);
+    const isQueued = await Promise.race([whenQueued.promise, receipt.catch(() => {})]);
     if (receipts.length === 1 && isQueued !== true) notApplicable("the broker takes no batches");
   }
   return await Promise.allSettled(receipts);
@@ -32,9 +32,12 @@ export async function publishInSequence(
 
 /** Subscribes to a topic with a concurrency of 1, and returns the list to which each delivery is appended. */
 async function collectInOrder({ there }: BrokerHarness, topic: string): Promise<Delivery[]> {
-  const received: Delivery[] = [];
-  await there.subscribe(topic, (delivery) => void received.push(delivery), { queue: "mail", concurrency: 1 });
-  return received;
+  const deliveries: Delivery[] = [];
+  await there.subscribe(topic, (delivery) => void deliveries.push(delivery), {
+    queue: "mail",
+    concurrency: 1,
+  });
+  return deliveries;
 }
 
 /** Defines the tests of message sequences. */
@@ -42,19 +45,19 @@ export function testSequences(run: Run): void {
   run("the messages of a sequence arrive in their order, each on its topic", async (harness) => {
     const topics = [TOPIC, OTHER_TOPIC];
     const received = [await collectInOrder(harness, TOPIC), await collectInOrder(harness, OTHER_TOPIC)];
-    const sent = Array.from(
+    const sentEvents = Array.from(
       { length: 30 },
       (_, n) => [topics[n % 3 % 2]!, { ...messageOf(`${n}`), key: "ada" }] as const,
     );
-    const results = await publishInSequence(harness, sent);
+    const results = await publishInSequence(harness, sentEvents);
     assert.deepEqual(
       results.map((result) => result.status === "fulfilled" && result.value),
-      sent.map(([, { id }]) => ({ id, accepted: 1 })),
+      sentEvents.map(([, { id }]) => ({ id, accepted: 1 })),
     );
-    await until(harness, () => received.flat().length === sent.length);
+    await until(harness, () => received.flat().length === sentEvents.length);
     assert.deepEqual(
       received.map(messageIdsOf),
-      topics.map((topic) => sent.filter(([name]) => name === topic).map(([, { id }]) => id)),
+      topics.map((topic) => sentEvents.filter(([name]) => name === topic).map(([, { id }]) => id)),
     );
   });
 
@@ -63,11 +66,13 @@ export function testSequences(run: Run): void {
     if (tooLarge === undefined) notApplicable("the broker takes messages of any size");
     const received = await collectInOrder(harness, TOPIC);
     const messages = [messageOf("1"), { ...messageOf("2"), body: new Uint8Array(tooLarge) }, messageOf("3")];
-    const [, large] = await publishInSequence(
+    const [, largeMessageResult] = await publishInSequence(
       harness,
       messages.map((message) => [TOPIC, { ...message, key: "ada" }]),
     );
-    assert.ok(large?.status === "rejected" && large.reason instanceof RefusedMessage);
+    assert.ok(
+      largeMessageResult?.status === "rejected" && largeMessageResult.reason instanceof RefusedMessage,
+    );
     await until(harness, () => messageIdsOf(received).includes("3"));
     assert.deepEqual([...new Set(messageIdsOf(received))], ["1", "3"]);
   });

@@ -62,14 +62,14 @@ export function testCalls(
     echoHandler,
     async ({ connection }) => {
       for (const body of [bytes(1, 2, 3), new Uint8Array(300_000).fill(1)]) {
-        const original = body.slice();
+        const originalBody = body.slice();
         const replies = await Promise.all([
           unary(connection, body),
           unary(connection, body),
           unary(connection, body),
         ]);
-        for (const reply of replies) assert.deepEqual(reply.body, original);
-        assert.deepEqual(body, original);
+        for (const reply of replies) assert.deepEqual(reply.body, originalBody);
+        assert.deepEqual(body, originalBody);
       }
     },
   );
@@ -79,7 +79,7 @@ export function testCalls(
     echoHandler,
     async ({ connection }) => {
       const call = connection.open(requestHeaderOf({ endpoint: "Echo.Each" }));
-      const sent = (async () => {
+      const whenSent = (async () => {
         const items = [3, 20_000, 300_000, 40].map((size, n) => new Uint8Array(size).fill(n));
         for (const item of items) {
           await call.send(item);
@@ -87,10 +87,10 @@ export function testCalls(
         }
         call.end();
       })();
-      const received = await readAllMessages(call.messages);
-      await sent;
-      const expected = [3, 20_000, 300_000, 40].map((size, n) => Array(size).fill(n));
-      assert.deepEqual(received, expected);
+      const receivedMessages = await readAllMessages(call.messages);
+      await whenSent;
+      const expectedMessages = [3, 20_000, 300_000, 40].map((size, n) => Array(size).fill(n));
+      assert.deepEqual(receivedMessages, expectedMessages);
     },
   );
 
@@ -122,8 +122,8 @@ export function testCalls(
     "a message of the maximum size arrives, and a larger one fails only its own call",
     echoHandler,
     async ({ connection }) => {
-      const large = new Uint8Array(MAX_MESSAGE).map((_, i) => i % 251);
-      assert.deepEqual((await unary(connection, large)).body, large);
+      const largeBody = new Uint8Array(MAX_MESSAGE).map((_, i) => i % 251);
+      assert.deepEqual((await unary(connection, largeBody)).body, largeBody);
       const error = await muonErrorOf(unary(connection, new Uint8Array(MAX_MESSAGE + 1)));
       assert.equal(error.status, "resource_exhausted");
       assert.match(error.detail, new RegExp(`${MAX_MESSAGE + 1} bytes.*${MAX_MESSAGE}`));
@@ -154,11 +154,11 @@ export function testCalls(
     echoHandler,
     async ({ connection, back }) => {
       const reverseConnection = await back();
-      const [there, here] = await Promise.all([
+      const [forwardReply, reverseReply] = await Promise.all([
         unary(connection, bytes(1)),
         unary(reverseConnection, bytes(2)),
       ]);
-      assert.deepEqual([there.body, here.body], [bytes(1), bytes(2)]);
+      assert.deepEqual([forwardReply.body, reverseReply.body], [bytes(1), bytes(2)]);
     },
   );
 

@@ -36,9 +36,9 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
     const connection = await transport.dial(server.node);
     try {
       const sink = new ResponseSink();
-      const handle = startUnaryCall(connection, sink, bytes(1));
+      const callHandle = startUnaryCall(connection, sink, bytes(1));
       await handlerStarted.promise;
-      handle.cancel(new MuonError("canceled", "enough"));
+      callHandle.cancel(new MuonError("canceled", "enough"));
       assert.equal(connection.inflight, 0);
       assert.equal((await muonErrorOf(sink.answer)).detail, "enough");
       assert.equal((await handlerAborted.promise).status, "canceled");

@@ -29,7 +29,7 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
 
   test("a server that drains loses no call: each gets a response or was not processed", async () => {
     const handledCalls = new Set<number>();
-    const drained = Promise.withResolvers<void>();
+    const whenDrained = Promise.withResolvers<void>();
     const transport = await createTestTransport(create);
     const server = await serve(transport, (call) => {
       handledCalls.add(readUint16(call.body!));
@@ -37,32 +37,35 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     });
     const connection = await transport.dial(server.node);
     const outcomes: Promise<void>[] = [];
-    let answered = 0;
-    let refused = 0;
-    const half = Math.min(1_000, concurrentCalls);
-    for (let i = 0; i < 2 * half; i++) {
+    let responseCount = 0;
+    let refusedCount = 0;
+    const halfCallCount = Math.min(1_000, concurrentCalls);
+    for (let i = 0; i < 2 * halfCallCount; i++) {
       outcomes.push(
         unary(connection, bytes(i & 255, i >> 8)).then(({ body }) => {
           assert.deepEqual(body, bytes(i & 255, i >> 8));
-          answered++;
+          responseCount++;
         }, (error: MuonError) => {
           assert.equal(error.status, "unavailable");
           assert.equal(error.notProcessed, true);
           assert.equal(handledCalls.has(i), false, "a call that was not processed did not run");
-          refused++;
+          refusedCount++;
         }),
       );
-      if (i === half) {
-        await Promise.all(outcomes.slice(0, 0.9 * half));
-        void server.drain(new AbortController().signal).then(() => drained.resolve());
+      if (i === halfCallCount) {
+        await Promise.all(outcomes.slice(0, 0.9 * halfCallCount));
+        void server.drain(new AbortController().signal).then(() => whenDrained.resolve());
       }
       if (i % 20 === 0) await nextTick();
     }
     await Promise.all(outcomes);
-    await drained.promise;
-    assert.equal(answered, handledCalls.size);
-    assert.equal(answered + refused, 2 * half);
-    assert.ok(answered >= 0.9 * half && refused > 0, `${answered} answered, ${refused} refused`);
+    await whenDrained.promise;
+    assert.equal(responseCount, handledCalls.size);
+    assert.equal(responseCount + refusedCount, 2 * halfCallCount);
+    assert.ok(
+      responseCount >= 0.9 * halfCallCount && refusedCount > 0,
+      `${responseCount} answered, ${refusedCount} refused`,
+    );
     assert.equal(connection.accepting, false);
     await connection[Symbol.asyncDispose]();
     await server[Symbol.asyncDispose]();
@@ -71,8 +74,8 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     "drain() returns when its signal is aborted, on the server and on the client",
     () => {},
     async (fixture) => {
-      const pending = new ResponseSink();
-      startUnaryCall(fixture.connection, pending, bytes(1));
+      const pendingSink = new ResponseSink();
+      startUnaryCall(fixture.connection, pendingSink, bytes(1));
       await fixture.server.drain(AbortSignal.abort());
       await fixture.connection.drain(AbortSignal.abort());
       assert.equal(fixture.connection.accepting, false);
@@ -86,13 +89,13 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     const server = await serve(transport, (call) => handlerStarted.resolve(call));
     const connection = await transport.dial(server.node);
     const call = unary(connection, bytes(1));
-    const incoming = await handlerStarted.promise;
+    const incomingCall = await handlerStarted.promise;
     await server[Symbol.asyncDispose]();
     const error = await muonErrorOf(call);
     assert.deepEqual([error.status, error.notProcessed], ["unavailable", false]);
     await connection.closed;
-    if (!incoming.signal.aborted) await once(incoming.signal, "abort");
-    assert.equal(incoming.over, true);
+    if (!incomingCall.signal.aborted) await once(incomingCall.signal, "abort");
+    assert.equal(incomingCall.over, true);
     assert.equal(connection.accepting, false);
     assert.equal((await muonErrorOf(unary(connection, bytes(1)))).notProcessed, true);
     await connection[Symbol.asyncDispose]();

@@ -49,9 +49,9 @@ async function serveCall(call: IncomingCall): Promise<void> {
     case "Echo.Flood":
       floodMessageCount = 0;
       for (let i = readUint16(call.body!); i > 0; i--) {
-        const wait = call.send(new Uint8Array(20_000));
+        const backpressurePromise = call.send(new Uint8Array(20_000));
         floodMessageCount++;
-        await wait;
+        await backpressurePromise;
       }
       return call.end();
     case "Echo.Flooded":

@@ -84,7 +84,7 @@ export class ResponseSink implements ReplySink {
   returned = false;
   #resolve!: (answer: UnaryResponse) => void;
   #reject!: (error: MuonError) => void;
-  #called = false;
+  #wasCalled = false;
 
   constructor() {
     this.answer = new Promise((resolve, reject) => {
@@ -105,9 +105,9 @@ export class ResponseSink implements ReplySink {
   }
 
   #assertFirstCall(): void {
-    assert.equal(this.#called, false, "the sink is called only once");
+    assert.equal(this.#wasCalled, false, "the sink is called only once");
     assert.equal(this.returned, true, "the sink is called after unary() has returned");
-    this.#called = true;
+    this.#wasCalled = true;
   }
 }
 
@@ -204,9 +204,9 @@ export function startUnaryCall(
   body: Uint8Array,
   overrides: Partial<RequestHeader> = {},
 ): CallHandle {
-  const handle = connection.unary(requestHeaderOf(overrides), body, sink);
+  const callHandle = connection.unary(requestHeaderOf(overrides), body, sink);
   sink.returned = true;
-  return handle;
+  return callHandle;
 }
 
 /** Makes a unary call and returns its response. */

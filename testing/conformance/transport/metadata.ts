@@ -57,7 +57,7 @@ export function testMetadata(
         const { maxMetadata } = LIMITS;
         const countHandledCalls = () =>
           unary(connection, bytes(), { endpoint: "Echo.Ran" }).then(({ body }) => readUint16(body!));
-        const before = await countHandledCalls();
+        const callCountBefore = await countHandledCalls();
         const tooLarge = [
           { "x-much": "x".repeat(maxMetadata - 5) },
           { "x-much": "x".repeat(100_000) },
@@ -76,7 +76,7 @@ export function testMetadata(
           );
           assert.equal(streamError.status, streams ? "resource_exhausted" : "unimplemented");
         }
-        assert.equal(await countHandledCalls(), before);
+        assert.equal(await countHandledCalls(), callCountBefore);
         const trailerError = await muonErrorOf(
           unary(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }),
         );

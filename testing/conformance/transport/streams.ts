@@ -87,11 +87,13 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     echoHandler,
     async (fixture) => {
       const { connection, transport, server } = fixture;
-      const extra = await transport.dial(server.node, { extra: { beside: connection, streams: true } });
-      await extra.greeting;
-      const { stream } = await unary(extra, bytes(2), { endpoint: "Echo.Count" });
+      const extraConnection = await transport.dial(server.node, {
+        extra: { beside: connection, streams: true },
+      });
+      await extraConnection.greeting;
+      const { stream } = await unary(extraConnection, bytes(2), { endpoint: "Echo.Count" });
       assert.deepEqual(await readAllMessages(stream!.messages), [[0], [1]]);
-      await extra[Symbol.asyncDispose]();
+      await extraConnection[Symbol.asyncDispose]();
       assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
       assert.equal(connection.load ?? 0, 0, "calls that are over take no room");
     },
