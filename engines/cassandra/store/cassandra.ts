@@ -76,7 +76,7 @@ interface TransactionResult {
 }
 
 /** A conditional write of a value. */
-interface Update {
+interface ConditionalWrite {
   readonly value: Uint8Array;
   readonly revision: number;
   readonly ttl: number | undefined;
@@ -113,7 +113,7 @@ class CassandraDb implements Db {
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const location = rowLocationOf(key);
     const needsSerialRead = this.#unconfirmedKeys.has(key);
-    const entry = await untilAborted(this.#read(location, needsSerialRead), options?.signal);
+    const entry = await untilAborted(this.#readEntry(location, needsSerialRead), options?.signal);
     if (needsSerialRead) this.#unconfirmedKeys.delete(key);
     return entry;
   }
@@ -122,9 +122,9 @@ class CassandraDb implements Db {
     const step = onlyStep(this.name, steps);
     if (step === undefined) return 0;
     throwIfAborted(options);
-    const committing = this.#commit(rowLocationOf(step.key), step, options);
+    const pendingCommit = this.#commitStep(rowLocationOf(step.key), step, options);
     try {
-      return await untilAborted(committing, options?.signal);
+      return await untilAborted(pendingCommit, options?.signal);
     } catch (error) {
       if (this.#unconfirmedKeys.add(step.key).size > MAX_UNCONFIRMED_KEYS) {
         this.#unconfirmedKeys.delete(this.#unconfirmedKeys.values().next().value!);
@@ -141,7 +141,7 @@ class CassandraDb implements Db {
     for (const table of (await tablesForPrefix(prefix, () => this.#schema.tables())).sort()) {
       if (table < firstTable) continue;
       for await (
-        const row of this.#scan(table, [], {
+        const row of this.#scanPages(table, [], {
           after: table === firstTable ? after : undefined,
           signal,
           progressed,
@@ -155,7 +155,7 @@ class CassandraDb implements Db {
 
   async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
     for (const table of await this.#schema.tables()) {
-      for await (const row of this.#scan(table, [], { signal, progressed })) {
+      for await (const row of this.#scanPages(table, [], { signal, progressed })) {
         yield {
           ...entryOf(table, row),
           ttl: row.ttl === null ? undefined : Math.max(1, (row.ttl - 1) * 1_000),
@@ -170,8 +170,8 @@ class CassandraDb implements Db {
 
   async find(query: DbQuery, { signal, progressed }: KvOptions = {}): Promise<KvEntry[]> {
     const { table, after, limit, bytes = Infinity } = query;
-    let found: Row[] = [];
-    await this.#search(query, async (restrictions) => {
+    let foundRows: Row[] = [];
+    await this.#runSearches(query, async (restrictions) => {
       const rows: Row[] = [];
       let size = 0;
       const options = {
@@ -180,23 +180,27 @@ class CassandraDb implements Db {
         progressed,
         fetchSize: Math.min(limit + 1, 4 * LIST_PAGE_ENTRIES),
       };
-      for await (const row of this.#scan(table, restrictions, options)) {
+      for await (const row of this.#scanPages(table, restrictions, options)) {
         if (!matchesFilter(row, query)) continue;
         size += row.value?.length ?? 0;
         if (rows.push(row) >= limit || size >= bytes) break;
       }
-      const merged = found.length === 0 ? rows : rows.length === 0 ? found : this.#merge(found, rows);
-      found = takeUpToBytes(merged.slice(0, limit), bytes);
+      const mergedRows = foundRows.length === 0
+        ? rows
+        : rows.length === 0
+        ? foundRows
+        : this.#mergeRows(foundRows, rows);
+      foundRows = takeUpToBytes(mergedRows.slice(0, limit), bytes);
     });
-    return found.map((row) => entryOf(table, row));
+    return foundRows.map((row) => entryOf(table, row));
   }
 
   async count(filter: DbFilter, { signal, progressed }: KvOptions = {}): Promise<number> {
     // Count distinct keys, because two searches may find the same row.
     const keys = new Set<string>();
-    await this.#search(filter, async (restrictions) => {
+    await this.#runSearches(filter, async (restrictions) => {
       for await (
-        const row of this.#scan(filter.table, restrictions, {
+        const row of this.#scanPages(filter.table, restrictions, {
           signal,
           progressed,
           fetchSize: 4 * LIST_PAGE_ENTRIES,
@@ -224,13 +228,13 @@ class CassandraDb implements Db {
     return this.#client[Symbol.asyncDispose]();
   }
 
-  async #read({ table, id }: RowLocation, serial: boolean): Promise<KvEntry | undefined> {
+  async #readEntry({ table, id }: RowLocation, serial: boolean): Promise<KvEntry | undefined> {
     const statement = selectStatement(this.#schema.nameOf(table), [["key = ?", id]]);
     const [row] = (await this.#client.read<Row>(statement, { serial })).rows;
     return row !== undefined && rowExists(row) ? entryOf(table, row) : undefined;
   }
 
-  async #commit(
+  async #commitStep(
     location: RowLocation,
     { value, revision, ttl }: KvStep,
     options?: KvOptions,
@@ -247,25 +251,36 @@ class CassandraDb implements Db {
     if (value) {
       // A step without a condition may overwrite any lower revision. If the row has a higher revision or does not
       // exist, the result of the transaction shows that, and the loop tries again.
-      for (let current = revision;;) {
-        const next = this.#nextRevision(current ?? 0);
-        const acceptsAnyLower = revision === undefined && current !== 0;
-        const condition: Update["condition"] = acceptsAnyLower ? ["<", next] : ["=", current || null];
-        const outcome = await this.#update(location, { value, revision: next, ttl, condition }, options);
-        if (outcome["[applied]"]) return next;
+      for (let currentRevision = revision;;) {
+        const nextRevision = this.#nextRevision(currentRevision ?? 0);
+        const acceptsAnyLower = revision === undefined && currentRevision !== 0;
+        const condition: ConditionalWrite["condition"] = acceptsAnyLower
+          ? ["<", nextRevision]
+          : ["=", currentRevision || null];
+        const outcome = await this.#writeConditionally(location, {
+          value,
+          revision: nextRevision,
+          ttl,
+          condition,
+        }, options);
+        if (outcome["[applied]"]) return nextRevision;
         if (revision !== undefined) return undefined;
-        current = outcome.revision?.toNumber() ?? 0;
+        currentRevision = outcome.revision?.toNumber() ?? 0;
       }
     }
     for (;;) {
-      const old = await this.#read(location, true);
-      if (revision !== undefined && revision !== (old?.revision ?? 0)) return undefined;
-      if (old === undefined || ttl === undefined) return 0;
+      const storedEntry = await this.#readEntry(location, true);
+      if (revision !== undefined && revision !== (storedEntry?.revision ?? 0)) return undefined;
+      if (storedEntry === undefined || ttl === undefined) return 0;
       // Read the current schema, so that the update also rewrites the cells of the newest index. To change the TTL, all
       // cells must be written again, because each cell has its own expiry.
       await this.#schema.read(location.table);
-      const outcome = await this.#update(location, { ...old, ttl, condition: ["=", old.revision] }, options);
-      if (outcome["[applied]"]) return old.revision;
+      const outcome = await this.#writeConditionally(location, {
+        ...storedEntry,
+        ttl,
+        condition: ["=", storedEntry.revision],
+      }, options);
+      if (outcome["[applied]"]) return storedEntry.revision;
     }
   }
 
@@ -279,18 +294,18 @@ class CassandraDb implements Db {
     return Math.max(this.#lastRevision, above + 1);
   }
 
-  async #update(
+  async #writeConditionally(
     { table, id }: RowLocation,
-    update: Update,
+    update: ConditionalWrite,
     options: KvOptions | undefined,
   ): Promise<TransactionResult> {
     const { value, revision, ttl, condition: [operator, operand] } = update;
     // Add a second, because Cassandra counts a TTL from the start of the current second.
-    const seconds = ttl === undefined ? 0 : Math.ceil(ttl / 1_000) + 1;
+    const ttlSeconds = ttl === undefined ? 0 : Math.ceil(ttl / 1_000) + 1;
     const bytes = bufferOf(value);
-    for (let tries = 0; tries < SCHEMA_PROPAGATION_RETRY.tries; tries++) {
-      if (tries > 1) await sleep(this.#system.clock, SCHEMA_PROPAGATION_RETRY.pause);
-      const cachedLayout = tries === 0 ? this.#schema.recent(table) : undefined;
+    for (let attemptCount = 0; attemptCount < SCHEMA_PROPAGATION_RETRY.tries; attemptCount++) {
+      if (attemptCount > 1) await sleep(this.#system.clock, SCHEMA_PROPAGATION_RETRY.pause);
+      const cachedLayout = attemptCount === 0 ? this.#schema.recent(table) : undefined;
       const [cells, values] = indexAssignments(
         value,
         (cachedLayout ?? await this.#schema.prepare(table)).fields,
@@ -299,7 +314,7 @@ class CassandraDb implements Db {
       const outcome = await this.#client.write<TransactionResult>([
         `UPDATE ${this.#schema.nameOf(table)} USING TTL ? SET value = ?, revision = ?, ${cells} ` +
         `WHERE key = ? IF revision ${operator} ?`,
-        [seconds, bytes, revision, ...values, id, operand],
+        [ttlSeconds, bytes, revision, ...values, id, operand],
       ]);
       if (outcome !== undefined) return outcome;
     }
@@ -310,22 +325,22 @@ class CassandraDb implements Db {
   }
 
   /** Runs the searches that together find all rows of a query. */
-  async #search(
+  async #runSearches(
     query: DbFilter,
     run: (restrictions: readonly Restriction[]) => Promise<void>,
   ): Promise<void> {
     const { table, where } = query;
     checkStoreSupportsQuery(this, query);
     if (where.length === 0) return await run([]);
-    const attempt = async (cachedLayout: TableLayout | undefined) => {
+    const trySearch = async (cachedLayout: TableLayout | undefined) => {
       const layout = where.every(({ field }) => hasIndex(cachedLayout, field))
         ? cachedLayout
         : await this.#layoutOf(table);
-      const declared = this.#declaredIndexes.of(table);
+      const declaredIndexes = this.#declaredIndexes.of(table);
       checkStoreSupportsQuery(
         this,
         query,
-        (field) => layout ? hasIndex(layout, field) : declared.includes(field),
+        (field) => layout ? hasIndex(layout, field) : declaredIndexes.includes(field),
       );
       if (layout === undefined) return;
       // Search the rows with outdated index cells first. In the other order, both searches would miss a row that is
@@ -335,8 +350,8 @@ class CassandraDb implements Db {
       await forEachInGroups(searchesOf(where), run);
     };
     // If the cached layout is outdated, retry with a fresh layout: the table may have been dropped and created again.
-    await attempt(this.#schema.recent(table)).catch((error) =>
-      isOutdatedSchemaError(error) ? attempt(undefined) : Promise.reject(error)
+    await trySearch(this.#schema.recent(table)).catch((error) =>
+      isOutdatedSchemaError(error) ? trySearch(undefined) : Promise.reject(error)
     );
   }
 
@@ -357,7 +372,7 @@ class CassandraDb implements Db {
     });
   }
 
-  async *#scan(
+  async *#scanPages(
     table: string,
     restrictions: readonly Restriction[],
     { after, signal, progressed, fetchSize = LIST_PAGE_ENTRIES }: KvListOptions & {
@@ -366,11 +381,13 @@ class CassandraDb implements Db {
   ): AsyncGenerator<Row, void> {
     let lastKey = after?.slice(tablePrefixOf(table).length) || undefined;
     // Use `>=`, because two keys may have the same token. The loop below skips the rows up to `lastKey`.
-    const from: Restriction[] = lastKey === undefined ? [] : [["token(key) >= token(?)", lastKey]];
-    const statement = selectStatement(this.#schema.nameOf(table), [...restrictions, ...from]);
-    const paging = { fetchSize: () => this.#pageSizes.next(table, fetchSize), signal };
+    const startRestrictions: Restriction[] = lastKey === undefined
+      ? []
+      : [["token(key) >= token(?)", lastKey]];
+    const statement = selectStatement(this.#schema.nameOf(table), [...restrictions, ...startRestrictions]);
+    const pagingOptions = { fetchSize: () => this.#pageSizes.next(table, fetchSize), signal };
     try {
-      for await (const page of this.#client.pages<Row>(statement, paging)) {
+      for await (const page of this.#client.pages<Row>(statement, pagingOptions)) {
         this.#pageSizes.note(table, page);
         progressed?.();
         for (const row of page) {
@@ -389,7 +406,7 @@ class CassandraDb implements Db {
     }
   }
 
-  #merge(some: readonly Row[], others: readonly Row[]): Row[] {
+  #mergeRows(some: readonly Row[], others: readonly Row[]): Row[] {
     const rows = new Map([...some, ...others].map((row) => [row.key, row]));
     return [...rows.keys()].map((key) => this.#positionOf(key)).sort(comparePositions).map(({ key }) =>
       rows.get(key)!
@@ -402,15 +419,17 @@ class CassandraDb implements Db {
 
   /** Waits until the indexes of a field accept queries. Cassandra's nodes build indexes in the background. */
   async #waitForIndex(table: string, field: string): Promise<void> {
-    const [text, number] = indexColumnsOf(field);
-    const probe = selectStatement(this.#schema.nameOf(table), [[
-      `indexed = -1 AND "${text}" = '-' AND "${number}" = 0`,
+    const [textColumn, numberColumn] = indexColumnsOf(field);
+    const probeStatement = selectStatement(this.#schema.nameOf(table), [[
+      `indexed = -1 AND "${textColumn}" = '-' AND "${numberColumn}" = 0`,
     ]]);
-    for (let tries = 1;; tries++) {
+    for (let attemptCount = 1;; attemptCount++) {
       try {
-        return void await this.#client.read(probe);
+        return void await this.#client.read(probeStatement);
       } catch (error) {
-        if (!isUnavailable(error) && !isOutdatedSchemaError(error) || tries === INDEX_BUILD_POLLING.tries) {
+        if (
+          !isUnavailable(error) && !isOutdatedSchemaError(error) || attemptCount === INDEX_BUILD_POLLING.tries
+        ) {
           throw error;
         }
         await sleep(this.#system.clock, INDEX_BUILD_POLLING.pause);
@@ -430,11 +449,12 @@ class CassandraDb implements Db {
       ];
     };
     const rows: Row[] = [];
-    const flush = () => forEachInGroups(rows.splice(0), (row) => this.#client.write(statementOf(row)));
-    for await (const row of this.#scan(table, [["indexed < ?", fields.length]], {})) {
-      if (rows.push(row) === LIST_PAGE_ENTRIES) await flush();
+    const writePendingRows = () =>
+      forEachInGroups(rows.splice(0), (row) => this.#client.write(statementOf(row)));
+    for await (const row of this.#scanPages(table, [["indexed < ?", fields.length]], {})) {
+      if (rows.push(row) === LIST_PAGE_ENTRIES) await writePendingRows();
     }
-    await flush();
+    await writePendingRows();
   }
 }
 
@@ -469,9 +489,9 @@ export default definePlugin({
   name: "cassandra",
   namespaces: true,
   async create({ address, namespace = "", system, tls }) {
-    const parsed = parseCassandraAddress(address ?? "");
+    const parsedAddress = parseCassandraAddress(address ?? "");
     return new CassandraDb(
-      await CassandraClient.open(parsed, { platform: system.platform, tls }),
+      await CassandraClient.open(parsedAddress, { platform: system.platform, tls }),
       namespace,
       system,
     );

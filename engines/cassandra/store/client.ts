@@ -94,7 +94,7 @@ interface DriverPackage {
  * @throws {TypeError} If the address is invalid.
  */
 export function parseCassandraAddress(address: string): Address {
-  const parsed = parseAddress(address, {
+  const parsedAddress = parseAddress(address, {
     engine: "Cassandra",
     usage: ADDRESS_USAGE,
     port: 9042,
@@ -108,14 +108,14 @@ export function parseCassandraAddress(address: string): Address {
       servername: TEXT_VALUE,
     },
   });
-  const { path, options, text } = parsed;
-  const invalid = (reason: string) =>
+  const { path, options, text } = parsedAddress;
+  const invalidAddressError = (reason: string) =>
     new TypeError(`Address of Cassandra must be ${ADDRESS_USAGE}: that of ${text} ${reason}`);
-  if (path === "") throw invalid("has no keyspace");
+  if (path === "") throw invalidAddressError("has no keyspace");
   if (options.get("consistency") === "local_quorum" && !options.has("dc")) {
-    throw invalid("needs the option dc for local_quorum");
+    throw invalidAddressError("needs the option dc for local_quorum");
   }
-  return { ...parsed, secure: ["tls", "ca", "servername"].some((name) => options.has(name)) };
+  return { ...parsedAddress, secure: ["tls", "ca", "servername"].some((name) => options.has(name)) };
 }
 
 /** Runs CQL statements on a Cassandra cluster. Methods reject with an `EngineError`. */
@@ -181,7 +181,7 @@ export class CassandraClient implements AsyncDisposable {
     address: Address,
     { platform, tls }: { readonly platform: Platform; readonly tls: DialTlsOptions | undefined },
   ): Promise<CassandraClient> {
-    const loaded = await loadPackage<DriverPackage & { readonly default?: DriverPackage }>(
+    const loadedPackage = await loadPackage<DriverPackage & { readonly default?: DriverPackage }>(
       "cassandra-driver",
       {
         neededBy: "Cassandra",
@@ -196,20 +196,24 @@ export class CassandraClient implements AsyncDisposable {
     );
     const { options, secure } = address;
     const file = options.get("ca");
-    const files = await rotatingCertificates(
+    const certificateFiles = await rotatingCertificates(
       async (part) =>
         part === "ca" && file ? await readNamedFile(file, { setting: "ca", platform }) : undefined,
       { platform, fallback: tls },
     );
     // Verify certificates explicitly, because `cassandra-driver` accepts any certificate by default.
-    const verification = { rejectUnauthorized: true, servername: options.get("servername") };
-    const ssl = withCertificates(verification, (part) => {
+    const tlsVerificationOptions = { rejectUnauthorized: true, servername: options.get("servername") };
+    const ssl = withCertificates(tlsVerificationOptions, (part) => {
       // Reload the files in the background, because the driver has no hook that runs before it connects. If this
       // attempt fails with an old certificate, the next attempt uses the new file.
-      void files.reload();
-      return files.current[part];
+      void certificateFiles.reload();
+      return certificateFiles.current[part];
     });
-    const client = new CassandraClient(loaded.default ?? loaded, address, secure ? ssl : undefined);
+    const client = new CassandraClient(
+      loadedPackage.default ?? loadedPackage,
+      address,
+      secure ? ssl : undefined,
+    );
     try {
       await client.#checkKeyspace();
       return client;
@@ -290,8 +294,8 @@ export class CassandraClient implements AsyncDisposable {
   }
 
   /** Returns an error that names the cluster. */
-  error(failure: EngineFailure, reason: string): EngineError {
-    return new EngineError(failure, reason, { engine: "Cassandra", servers: this.#servers });
+  error(failureKind: EngineFailure, reason: string): EngineError {
+    return new EngineError(failureKind, reason, { engine: "Cassandra", servers: this.#servers });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -305,15 +309,15 @@ export class CassandraClient implements AsyncDisposable {
    * open some after this client is closed, if a reconnection was in progress.
    */
   #trackConnections(): void {
-    const control = this.#driver.controlConnection;
-    control?.hosts?.on("add", (host) => {
+    const controlConnection = this.#driver.controlConnection;
+    controlConnection?.hosts?.on("add", (host) => {
       this.#hosts.add(host);
       if (this.#isClosed) void this.#closeLeakedConnections();
     });
-    if (control?._createConnection === undefined) return;
-    const create = control._createConnection.bind(control);
-    control._createConnection = async (contactPoint) => {
-      const connection = await create(contactPoint);
+    if (controlConnection?._createConnection === undefined) return;
+    const createConnection = controlConnection._createConnection.bind(controlConnection);
+    controlConnection._createConnection = async (contactPoint) => {
+      const connection = await createConnection(contactPoint);
       if (this.#isClosed) {
         connection.close();
         throw new Error("the client is closed");
@@ -329,9 +333,9 @@ export class CassandraClient implements AsyncDisposable {
    * failed connect, that `shutdown()` does nothing at all.
    */
   async #closeLeakedConnections(): Promise<void> {
-    const control = this.#driver.controlConnection;
-    control?.shutdown();
-    for (const connection of [control?.connection, ...this.#connections]) connection?.close();
+    const controlConnection = this.#driver.controlConnection;
+    controlConnection?.shutdown();
+    for (const connection of [controlConnection?.connection, ...this.#connections]) connection?.close();
     await Promise.allSettled([...this.#hosts].map((host) => host.shutdown(false)));
   }
 
@@ -347,14 +351,16 @@ export class CassandraClient implements AsyncDisposable {
 
   async #checkKeyspace(): Promise<void> {
     const { keyspace } = this;
-    const select = (from: string) =>
+    const selectFrom = (from: string) =>
       this.read<{ table_name: string }>([`SELECT ${from}`, [keyspace]]).then(({ rows }) => rows);
-    if ((await select("keyspace_name FROM system_schema.keyspaces WHERE keyspace_name = ?")).length === 0) {
+    if (
+      (await selectFrom("keyspace_name FROM system_schema.keyspaces WHERE keyspace_name = ?")).length === 0
+    ) {
       const reason = `the keyspace ${keyspace} does not exist. Create it, with the replication that you need`;
       throw this.error("refused", reason);
     }
     for (
-      const { table_name } of await select("table_name FROM system_schema.tables WHERE keyspace_name = ?")
+      const { table_name } of await selectFrom("table_name FROM system_schema.tables WHERE keyspace_name = ?")
     ) {
       // The name of the format marker has two underscores, because `muon_format_2` would be a user's table `format_2`.
       checkFormat(`the keyspace ${keyspace}`, /^muon__format_(\d+)$/.exec(table_name)?.[1]);
@@ -362,20 +368,20 @@ export class CassandraClient implements AsyncDisposable {
   }
 
   #toEngineError(error: unknown, defaultFailure: EngineFailure): EngineError {
-    const [inner = error] = Object.values(Object(error).innerErrors ?? {});
-    const { name, code } = Object(inner);
-    const failure = name === "AuthenticationError"
+    const [innerError = error] = Object.values(Object(error).innerErrors ?? {});
+    const { name, code } = Object(innerError);
+    const failureKind = name === "AuthenticationError"
       ? "login"
       : name === "ArgumentError"
       ? "refused"
       : FAILURE_BY_CODE[code];
     // The statement was never sent if the driver found no available node.
     const wasNotSent = Object(error).name === "NoHostAvailableError";
-    const reason = messageOf(Object(inner).message ?? inner).replace(
+    const reason = messageOf(Object(innerError).message ?? innerError).replace(
       /Host \S+ requires authentication.*/,
       "it demands a user and a password",
     );
-    return this.error(failure ?? (wasNotSent ? "unreachable" : defaultFailure), reason);
+    return this.error(failureKind ?? (wasNotSent ? "unreachable" : defaultFailure), reason);
   }
 }
 
@@ -402,7 +408,7 @@ function lacksTable(error: unknown): boolean {
  * needs.
  */
 export function isOutdatedSchemaError(error: unknown): boolean {
-  const { code, failure, message } = Object(error);
-  return (code === 0x2200 || failure === "refused") &&
+  const { code, failure: failureKind, message } = Object(error);
+  return (code === 0x2200 || failureKind === "refused") &&
     /table \S+ does(n't| not) exist|unconfigured table|Undefined column name|ALLOW FILTERING/i.test(message);
 }

@@ -44,10 +44,10 @@ export function cassandraTableNameOf({ namespace, table }: TableIdentity): strin
  */
 export function tableIdentityOf(name: string, comment: string): TableIdentity | "unknown" | undefined {
   const isHashed = /^muon_\w*___[\da-f]{16}$/.test(name);
-  const [whole, namespace = "", table = ""] =
+  const [wholeMatch, namespace = "", table = ""] =
     (isHashed ? /^muon (.*?)\/(.*)$/.exec(comment) : /^muon_(?:(\w+)__)?(\w+)$/.exec(name)) ?? [];
   const identity = { namespace: namespace.replaceAll("_", "-"), table };
-  if (whole !== undefined && cassandraTableNameOf(identity) === name) return identity;
+  if (wholeMatch !== undefined && cassandraTableNameOf(identity) === name) return identity;
   return isHashed ? "unknown" : undefined;
 }
 
@@ -103,20 +103,20 @@ export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
   const restrictionsByField = new Map<string, Restriction[]>();
   for (const condition of where) {
     const { field } = condition;
-    const [text, number] = indexColumnsOf(field);
+    const [textColumn, numberColumn] = indexColumnsOf(field);
     if ("in" in condition) {
       const cells = [...new Set(condition.in)].map(cellsOf);
       restrictionsByField.set(
         field,
         cells.map((
           [textCell, numberCell],
-        ) => [`"${textCell === null ? number : text}" = ?`, textCell ?? numberCell]),
+        ) => [`"${textCell === null ? numberColumn : textColumn}" = ?`, textCell ?? numberCell]),
       );
     } else if (!restrictionsByField.has(field)) {
       const bounds = [condition.from, condition.to ?? Infinity].map((end) => Number(end) + 0);
       restrictionsByField.set(
         field,
-        bounds[0]! > bounds[1]! ? [] : [[`"${number}" >= ? AND "${number}" <= ?`, ...bounds]],
+        bounds[0]! > bounds[1]! ? [] : [[`"${numberColumn}" >= ? AND "${numberColumn}" <= ?`, ...bounds]],
       );
     }
   }
@@ -125,17 +125,17 @@ export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
     restrictionsByField.get(field)!
   );
   const commonRestrictions = alternativesPerField.filter((alternatives) => alternatives.length === 1).flat();
-  const [shortest] = alternativesPerField.filter((alternatives) => alternatives.length !== 1).sort((a, b) =>
-    a.length - b.length
-  );
-  return shortest?.map((restriction) => [...commonRestrictions, restriction]) ?? [commonRestrictions];
+  const [shortestAlternatives] = alternativesPerField.filter((alternatives) => alternatives.length !== 1)
+    .sort((a, b) => a.length - b.length);
+  return shortestAlternatives?.map((restriction) => [...commonRestrictions, restriction]) ??
+    [commonRestrictions];
 }
 
 /** Returns the statement that reads the rows of a table, in the order of their tokens. */
 export function selectStatement(table: string, restrictions: readonly Restriction[]): Statement {
-  const where = restrictions.map(([cql]) => cql).join(" AND ");
+  const whereClause = restrictions.map(([cql]) => cql).join(" AND ");
   return [
-    `SELECT key, value, revision, TTL(value) AS ttl FROM ${table}${where && ` WHERE ${where}`}`,
+    `SELECT key, value, revision, TTL(value) AS ttl FROM ${table}${whereClause && ` WHERE ${whereClause}`}`,
     restrictions.flatMap(([, ...values]) => values),
   ];
 }

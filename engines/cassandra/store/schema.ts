@@ -62,7 +62,10 @@ export class CassandraSchema {
 
   /** Returns the names of the existing tables of this namespace. */
   async tables(): Promise<string[]> {
-    const rows = await this.#select<{ table_name: string; comment: string }>("table_name, comment", "tables");
+    const rows = await this.#selectSchemaRows<{ table_name: string; comment: string }>(
+      "table_name, comment",
+      "tables",
+    );
     return rows.flatMap(({ table_name: name, comment }): string[] => {
       const identity = tableIdentityOf(name, comment);
       if (identity !== "unknown") return identity?.namespace === this.#namespace ? [identity.table] : [];
@@ -72,9 +75,9 @@ export class CassandraSchema {
 
   /** Returns the cached layout of a table, or `undefined` if it was not read recently. */
   recent(table: string): TableLayout | undefined {
-    const cached = this.#cachedLayouts.get(table);
-    return cached !== undefined && this.#clock.now() - cached.at < LAYOUT_CACHE_TTL
-      ? cached.layout
+    const cachedLayout = this.#cachedLayouts.get(table);
+    return cachedLayout !== undefined && this.#clock.now() - cachedLayout.at < LAYOUT_CACHE_TTL
+      ? cachedLayout.layout
       : undefined;
   }
 
@@ -82,8 +85,12 @@ export class CassandraSchema {
   async read(table: string): Promise<TableLayout | undefined> {
     // Read the indexes before the columns. A column is created before its index, so the column of each index is then
     // found too.
-    const indexes = await this.#select<{ options: Record<string, string> }>("options", "indexes", table);
-    const columns = await this.#select<{ column_name: string }>("column_name", "columns", table);
+    const indexes = await this.#selectSchemaRows<{ options: Record<string, string> }>(
+      "options",
+      "indexes",
+      table,
+    );
+    const columns = await this.#selectSchemaRows<{ column_name: string }>("column_name", "columns", table);
     if (columns.length === 0) return void this.#cachedLayouts.delete(table);
     const layout = {
       fields: indexedFieldsIn(columns.map(({ column_name }) => column_name)),
@@ -111,10 +118,10 @@ export class CassandraSchema {
     if (hasIndex(layout, field)) return layout;
     const [name, [text, number]] = [this.nameOf(table), indexColumnsOf(field)];
     if (!layout.fields.includes(field)) {
-      await this.#alter(`ALTER TABLE ${name} ADD IF NOT EXISTS ("${text}" text, "${number}" double)`);
+      await this.#alterSchema(`ALTER TABLE ${name} ADD IF NOT EXISTS ("${text}" text, "${number}" double)`);
     }
     for (const column of ["indexed", text, number].filter((column) => !layout.indexes.includes(column))) {
-      await this.#alter(`CREATE INDEX IF NOT EXISTS ON ${name} ("${column}") USING 'sai'`);
+      await this.#alterSchema(`CREATE INDEX IF NOT EXISTS ON ${name} ("${column}") USING 'sai'`);
     }
     return await this.read(table) ?? layout;
   }
@@ -123,22 +130,24 @@ export class CassandraSchema {
    * Runs a schema change, and retries while the node's schema is outdated. If another client creates a table or a
    * column, a node lists it before the node can use it.
    */
-  async #alter(cql: string): Promise<void> {
-    for (let tries = 1;; tries++) {
+  async #alterSchema(cql: string): Promise<void> {
+    for (let attemptCount = 1;; attemptCount++) {
       try {
         return await this.#client.define(cql);
       } catch (error) {
-        if (!isOutdatedSchemaError(error) || tries === SCHEMA_PROPAGATION_RETRY.tries) throw error;
+        if (!isOutdatedSchemaError(error) || attemptCount === SCHEMA_PROPAGATION_RETRY.tries) throw error;
         await sleep(this.#clock, SCHEMA_PROPAGATION_RETRY.pause);
       }
     }
   }
 
-  async #select<Row>(columns: string, from: string, table?: string): Promise<Row[]> {
-    const names = table === undefined ? [] : [cassandraTableNameOf({ namespace: this.#namespace, table })];
+  async #selectSchemaRows<Row>(columns: string, from: string, table?: string): Promise<Row[]> {
+    const tableNames = table === undefined
+      ? []
+      : [cassandraTableNameOf({ namespace: this.#namespace, table })];
     const cql = `SELECT ${columns} FROM system_schema.${from} WHERE keyspace_name = ?`;
     const pages = await Array.fromAsync(this.#client.pages<Row>(
-      [table === undefined ? cql : `${cql} AND table_name = ?`, [this.#client.keyspace, ...names]],
+      [table === undefined ? cql : `${cql} AND table_name = ?`, [this.#client.keyspace, ...tableNames]],
       { fetchSize: () => 1_000 },
     ));
     return pages.flat();

@@ -136,34 +136,39 @@ export class ConsulClient {
    */
   static async open(options: ConsulOptions): Promise<ConsulClient> {
     const { tls, system: { platform, clock } } = options;
-    const parsed = addressOf(options);
-    const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
-    const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
-    const files = await rotatingCertificates(
+    const parsedAddress = addressOf(options);
+    const isTlsSetInEnv = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
+    const servers = parsedAddress.servers.map((server) => ({
+      ...server,
+      secure: isTlsSetInEnv || server.secure,
+    }));
+    const certificateFiles = await rotatingCertificates(
       (part) => readFileFromVariable(CERTIFICATE_VARIABLES[part], platform),
       { platform, fallback: tls },
     );
     const token = await tokenSource(platform);
-    const credentials = parsed.user + parsed.password === ""
+    const credentials = parsedAddress.user + parsedAddress.password === ""
       ? platform.env("CONSUL_HTTP_AUTH")
-      : `${parsed.user}:${parsed.password}`;
+      : `${parsedAddress.user}:${parsedAddress.password}`;
     const headers: ClientConfig["headers"] = credentials
       ? { authorization: `Basic ${toBase64(utf8(credentials))}` }
       : {};
     const serverName = platform.env("CONSUL_TLS_SERVER_NAME");
-    const certificates = serverName ? withServerNames(files.current, [serverName]) : files.current;
-    const fetch = reloadingFetch(fetchOf(platform, certificates), { files, clock });
+    const certificates = serverName
+      ? withServerNames(certificateFiles.current, [serverName])
+      : certificateFiles.current;
+    const fetch = reloadingFetch(fetchOf(platform, certificates), { files: certificateFiles, clock });
     const concurrency = Number(
-      parsed.options.get("connections") ?? options.connections ?? DEFAULT_CONNECTIONS,
+      parsedAddress.options.get("connections") ?? options.connections ?? DEFAULT_CONNECTIONS,
     );
-    const base = `/${parsed.path}`.replace(/\/+$/, "");
+    const basePath = `/${parsedAddress.path}`.replace(/\/+$/, "");
     return new ConsulClient({
       servers,
-      base,
+      base: basePath,
       headers,
       token,
       concurrency,
-      options: parsed.options,
+      options: parsedAddress.options,
       fetch,
       clock,
     });
@@ -237,10 +242,10 @@ export class ConsulClient {
     const token = await this.#config.token();
     const headers = { ...this.#config.headers, ...(token ? { "x-consul-token": token } : {}) };
     const dc = this.options.get("dc");
-    const datacenter = dc === undefined
+    const datacenterParameter = dc === undefined
       ? ""
       : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(dc)}`;
-    return { ...rest, path: `/v1/${path}${datacenter}`, headers };
+    return { ...rest, path: `/v1/${path}${datacenterParameter}`, headers };
   }
 
   #resultOf<T>(response: HttpResponse): ConsulResponse<T> {

@@ -44,9 +44,10 @@ export class ConsulWatches {
     this.#clock = clock;
     this.#sharedWatch = new SharedWatch((report, signal) => {
       const indexes = new Map<string, number>();
-      const pause = (): number => Math.min(QUERY_INTERVAL * this.#sharedWatch.readers, MAX_QUERY_INTERVAL);
+      const getQueryInterval = (): number =>
+        Math.min(QUERY_INTERVAL * this.#sharedWatch.readers, MAX_QUERY_INTERVAL);
       return Promise.all(anyChange.map(async (path) => {
-        for await (const { index } of this.#watchBlocking(path, { signal, pause })) {
+        for await (const { index } of this.#watchBlocking(path, { signal, pause: getQueryInterval })) {
           indexes.set(path, index);
           if (indexes.size === anyChange.length) report(Math.max(...indexes.values()));
         }
@@ -90,7 +91,10 @@ export class ConsulWatches {
 
   async *#watchBlocking<T>(
     path: string,
-    { signal, pause = () => QUERY_INTERVAL }: { readonly signal: AbortSignal; readonly pause?: () => number },
+    { signal, pause: getQueryInterval = () => QUERY_INTERVAL }: {
+      readonly signal: AbortSignal;
+      readonly pause?: () => number;
+    },
   ): AsyncGenerator<ConsulResponse<T>, never> {
     let response = await this.#client.get<T>(path, { signal });
     yield response;
@@ -99,8 +103,8 @@ export class ConsulWatches {
       const { index } = response;
       response = await this.#client.block<T>(path, { index, signal });
       if (response.index !== index) yield response;
-      const wait = startedAt + pause() - this.#clock.now();
-      if (wait > 0) await sleep(this.#clock, wait, { signal });
+      const remainingDelay = startedAt + getQueryInterval() - this.#clock.now();
+      if (remainingDelay > 0) await sleep(this.#clock, remainingDelay, { signal });
     }
   }
 }

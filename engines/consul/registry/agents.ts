@@ -67,19 +67,19 @@ export class ConsulAgents implements RecordWriter {
   async put(record: ServiceRecord, ttl: number): Promise<void> {
     for (const nodeRecord of byNode(record)) {
       const service = await this.#options.format.encode(nodeRecord);
-      const previous = this.#registeredNodes.get(keyOf(nodeRecord));
+      const previousRegistration = this.#registeredNodes.get(keyOf(nodeRecord));
       const token = await this.#options.client.token();
       const agents = this.#agents;
       for (const agent of agents) {
         try {
-          const id = previous?.agent === agent
-            ? await this.#update(previous, { record: nodeRecord, service, ttl })
-            : await this.#register(agent, { record: nodeRecord, service, ttl });
+          const id = previousRegistration?.agent === agent
+            ? await this.#registerAgain(previousRegistration, { record: nodeRecord, service, ttl })
+            : await this.#registerNode(agent, { record: nodeRecord, service, ttl });
           this.#registeredNodes.set(keyOf(nodeRecord), { record: nodeRecord, ttl, agent, id, token });
           // Remove the node at its previous agent, and ignore a failure: if that agent is gone, the registration
           // expires.
-          if (previous !== undefined && previous.agent !== agent) {
-            this.#removeAt(previous.agent, nodeRecord, [previous.id]).catch(() => {});
+          if (previousRegistration !== undefined && previousRegistration.agent !== agent) {
+            this.#removeAt(previousRegistration.agent, nodeRecord, [previousRegistration.id]).catch(() => {});
           }
           break;
         } catch (error) {
@@ -91,20 +91,20 @@ export class ConsulAgents implements RecordWriter {
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
     for (const nodeRecord of byNode(record)) {
-      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
-      if (registered?.ttl !== ttl || !sameRecord(registered.record, nodeRecord)) return false;
-      if (registered.token !== await registered.agent.token()) return false;
+      const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (registeredNode?.ttl !== ttl || !sameRecord(registeredNode.record, nodeRecord)) return false;
+      if (registeredNode.token !== await registeredNode.agent.token()) return false;
       try {
         const recordAtAgent = await retryUntilFound(
-          registered.agent,
-          (agent) => this.#recordAt(agent, registered.id),
+          registeredNode.agent,
+          (agent) => this.#recordAt(agent, registeredNode.id),
         );
         if (
           recordAtAgent === undefined || !sameRecord(recordAtAgent, nodeRecord) ||
-          !await passCheck(registered.agent, registered.id)
+          !await passCheck(registeredNode.agent, registeredNode.id)
         ) return false;
       } catch (error) {
-        if (this.#demoteIfUnreachable(registered.agent, error) && this.#agents.length > 1) return false;
+        if (this.#demoteIfUnreachable(registeredNode.agent, error) && this.#agents.length > 1) return false;
         throw error;
       }
     }
@@ -113,25 +113,27 @@ export class ConsulAgents implements RecordWriter {
 
   async remove(record: ServiceRecord): Promise<void> {
     for (const nodeRecord of byNode(record)) {
-      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
-      if (registered === undefined) await this.#removeForeignNode(nodeRecord);
-      else await this.#removeOwnNode(registered, nodeRecord);
+      const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (registeredNode === undefined) await this.#removeForeignNode(nodeRecord);
+      else await this.#removeOwnNode(registeredNode, nodeRecord);
       this.#registeredNodes.delete(keyOf(nodeRecord));
     }
   }
 
   /** Registers a node at an agent, and returns the service id that the node has there. */
-  async #register(agent: ConsulClient, registration: Registration): Promise<string> {
+  async #registerNode(agent: ConsulClient, registration: Registration): Promise<string> {
     const id = await this.#chooseFreeId(agent, registration.record);
     await registerService(agent, id, registration);
     return id;
   }
 
   /** Registers a node again, through the same agent address as before. Returns the node's service id. */
-  async #update(previous: RegisteredNode, registration: Registration): Promise<string> {
-    const { agent } = previous;
+  async #registerAgain(previousRegistration: RegisteredNode, registration: Registration): Promise<string> {
+    const { agent } = previousRegistration;
     const { record } = registration;
-    const id = previous.id === this.#idsOf(record)[0] ? await this.#chooseFreeId(agent, record) : previous.id;
+    const id = previousRegistration.id === this.#idsOf(record)[0]
+      ? await this.#chooseFreeId(agent, record)
+      : previousRegistration.id;
     await registerService(agent, id, registration);
     const copies = await this.#copiesOf(record).catch((): ConsulEntry[] => []);
     if (copies.length <= 1) return id;
@@ -150,12 +152,12 @@ export class ConsulAgents implements RecordWriter {
     return holder === undefined || keyOf(holder) === keyOf(record) ? plainId! : hashedId!;
   }
 
-  async #removeOwnNode(registered: RegisteredNode, record: ServiceRecord): Promise<void> {
-    const { agent, id } = registered;
-    if (registered.token !== await agent.token() && isSameNode(await this.#recordAt(agent, id), record)) {
+  async #removeOwnNode(registeredNode: RegisteredNode, record: ServiceRecord): Promise<void> {
+    const { agent, id } = registeredNode;
+    if (registeredNode.token !== await agent.token() && isSameNode(await this.#recordAt(agent, id), record)) {
       await registerService(agent, id, {
-        ...registered,
-        service: await this.#options.format.encode(registered.record),
+        ...registeredNode,
+        service: await this.#options.format.encode(registeredNode.record),
       });
     }
     await this.#removeAt(agent, record, [id]);
@@ -195,9 +197,9 @@ export class ConsulAgents implements RecordWriter {
   async #removeCopies(agent: ConsulClient, record: ServiceRecord, exceptId?: string): Promise<ConsulEntry[]> {
     const anyAgent = agent.reconnecting();
     const skippedIds = new Set<string>();
-    for (let attempts = 1;; attempts *= 2) {
+    for (let attemptCount = 1;; attemptCount *= 2) {
       const copies = (await this.#copiesOf(record)).filter(({ Service }) => Service.ID !== exceptId);
-      if (copies.length === 0 || attempts >= MAX_ATTEMPTS) return copies;
+      if (copies.length === 0 || attemptCount >= MAX_ATTEMPTS) return copies;
       for (const id of new Set(copies.map(({ Service }) => Service.ID))) {
         if (skippedIds.has(id)) continue;
         // Check that the id belongs to this node, because another program may use the same id for a different node at
@@ -207,7 +209,7 @@ export class ConsulAgents implements RecordWriter {
           skippedIds.add(id);
           continue;
         }
-        for (let sent = 0; sent < attempts; sent++) await deregister(anyAgent, id);
+        for (let sentCount = 0; sentCount < attemptCount; sentCount++) await deregister(anyAgent, id);
       }
     }
   }
@@ -317,11 +319,11 @@ async function retryUntilFound<T>(
 }
 
 /**
- * Whether `registered` is the node of `record`. A node with the same key that another process has registered at a
+ * Whether `registeredRecord` is the node of `record`. A node with the same key that another process has registered at a
  * different address does not count.
  */
-function isSameNode(registered: ServiceRecord | undefined, record: ServiceRecord): boolean {
+function isSameNode(registeredRecord: ServiceRecord | undefined, record: ServiceRecord): boolean {
   const { address } = record.nodes[0]!;
-  return registered !== undefined && keyOf(registered) === keyOf(record) &&
-    (address === "" || registered.nodes[0]!.address === address);
+  return registeredRecord !== undefined && keyOf(registeredRecord) === keyOf(record) &&
+    (address === "" || registeredRecord.nodes[0]!.address === address);
 }

@@ -157,12 +157,12 @@ class ConsulBackend implements FollowedBackend {
     );
     const catalog = responses[0]!.body;
     if (catalog === undefined) throw this.#client.error("refused", "it has no catalog. Is it Consul?");
-    const indexes = JSON.stringify(responses);
-    if (this.#cachedCatalog?.indexes === indexes) return this.#cachedCatalog.records;
+    const serializedResponses = JSON.stringify(responses);
+    if (this.#cachedCatalog?.indexes === serializedResponses) return this.#cachedCatalog.records;
     const services = Object.keys(catalog).flatMap((name): string | [] => this.#format.nameInMuon(name) ?? []);
     const entries = await Promise.all(services.map((service) => this.#entries(service, signal)));
     const records = await this.#recordsOf(entries.flat());
-    this.#cachedCatalog = { indexes, records };
+    this.#cachedCatalog = { indexes: serializedResponses, records };
     return records;
   }
 

@@ -126,11 +126,12 @@ export class ConsulFormat {
       );
     }
     // The address of a node on another transport, such as a subject of NATS, has no port.
-    const [, bracketed, host, port = 0] = /^(?:\[(.+)\]|([^:/]+)):([1-9]\d{0,4})$/.exec(node.address) ?? [];
+    const [, bracketedHost, host, port = 0] = /^(?:\[(.+)\]|([^:/]+)):([1-9]\d{0,4})$/.exec(node.address) ??
+      [];
     const Meta = Object.fromEntries(
       Object.entries({ version, ...node.metadata }).filter(isValidMetaEntry).slice(0, 64),
     );
-    return { Service, Address: bracketed ?? host ?? node.address, Port: Number(port), Tags, Meta };
+    return { Service, Address: bracketedHost ?? host ?? node.address, Port: Number(port), Tags, Meta };
   }
 
   /**
@@ -147,26 +148,35 @@ export class ConsulFormat {
     const tags = (Service.Tags ?? []).filter((tag) => PACKED_TAG.test(tag) || PLAIN_TAG.test(tag));
     const hasWarning = Checks?.some(({ Status }) => Status === "warning");
     const consulWeight = Service.Weights?.[hasWarning ? "Warning" : "Passing"] ?? 1;
-    const weight: Record<string, string> = consulWeight === 1 ? {} : { weight: String(consulWeight) };
+    const weightMetadata: Record<string, string> = consulWeight === 1 ? {} : { weight: String(consulWeight) };
     // Treat an entry that has only `v=` tags, or none of Go Micro's, as foreign: other programs also write tags such as
     // "v=2".
     if (tags.every((tag) => tag.startsWith("v="))) {
-      const { version = tags[0]?.slice(2), ...metadata } = { ...weight, ...Service.Meta };
-      const hints = [metadata.protocol, ...Service.Tags ?? [], ...(Checks ?? []).map(({ Type }) => Type)];
+      const { version = tags[0]?.slice(2), ...metadata } = { ...weightMetadata, ...Service.Meta };
+      const protocolHints = [
+        metadata.protocol,
+        ...Service.Tags ?? [],
+        ...(Checks ?? []).map(({ Type }) => Type),
+      ];
       // Add the agent's name, because a service id is unique only at one agent, and is often just the service's name.
       const id = `${Service.ID}@${Node.Node}`;
-      return foreignRecord({ service: name, version, id, address, metadata, hints }, this.#options);
+      return foreignRecord(
+        { service: name, version, id, address, metadata, hints: protocolHints },
+        this.#options,
+      );
     }
-    const texts: Record<string, string[]> = { v: [], m: [], t: [], e: [] };
-    for (const tag of tags) texts[tag[0]!]!.push(this.#unpackedTags.get(tag) ?? await this.#unpackTag(tag));
-    const { id = Service.ID, metadata } = JSON.parse(texts.m![0] ?? "{}");
-    const labels = texts.t!.map((json) => JSON.parse(json)).filter(isObject).flatMap(Object.entries);
+    const textsByTagKind: Record<string, string[]> = { v: [], m: [], t: [], e: [] };
+    for (const tag of tags) {
+      textsByTagKind[tag[0]!]!.push(this.#unpackedTags.get(tag) ?? await this.#unpackTag(tag));
+    }
+    const { id = Service.ID, metadata } = JSON.parse(textsByTagKind.m![0] ?? "{}");
+    const labels = textsByTagKind.t!.map((json) => JSON.parse(json)).filter(isObject).flatMap(Object.entries);
     return checkRegistration({
       name,
-      version: texts.v![0] ?? "",
+      version: textsByTagKind.v![0] ?? "",
       metadata,
-      endpoints: texts.e!.map((json) => JSON.parse(json)),
-      nodes: [{ id, address, metadata: { ...weight, ...Object.fromEntries(labels) } }],
+      endpoints: textsByTagKind.e!.map((json) => JSON.parse(json)),
+      nodes: [{ id, address, metadata: { ...weightMetadata, ...Object.fromEntries(labels) } }],
     }, 1);
   }
 
@@ -181,10 +191,10 @@ export class ConsulFormat {
       this.#unpackedTags.clear();
       this.#cachedChars = 0;
     }
-    const unpacked = text(bytes);
-    this.#unpackedTags.set(tag, unpacked);
-    this.#cachedChars += tag.length + unpacked.length;
-    return unpacked;
+    const unpackedText = text(bytes);
+    this.#unpackedTags.set(tag, unpackedText);
+    this.#cachedChars += tag.length + unpackedText.length;
+    return unpackedText;
   }
 }
 

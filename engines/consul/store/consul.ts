@@ -46,7 +46,7 @@ class ConsulBackend implements Backend {
   readonly #prefix: string;
   readonly #system: System;
   readonly #watches: ConsulWatches;
-  readonly #feeds = new SharedChangeFeeds((prefix, signal) => this.#poll(prefix, signal));
+  readonly #changeFeeds = new SharedChangeFeeds((prefix, signal) => this.#pollChangedKeys(prefix, signal));
 
   constructor(
     client: ConsulClient,
@@ -108,7 +108,7 @@ class ConsulBackend implements Backend {
   }
 
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {
-    return this.#feeds.keys(prefix, { signal, clock: this.#system.clock });
+    return this.#changeFeeds.keys(prefix, { signal, clock: this.#system.clock });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -119,7 +119,10 @@ class ConsulBackend implements Backend {
    * Yields the keys that have changed. Consul reports only that something has changed, so all keys under the prefix are
    * read and compared.
    */
-  async *#poll(prefix: string, signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
+  async *#pollChangedKeys(
+    prefix: string,
+    signal: AbortSignal,
+  ): AsyncGenerator<{ readonly key: string }[], void> {
     const path = `kv/${this.#pathOf(prefix)}`;
     await this.read(prefix); // Throws if the token may not read. The queries below would just find nothing.
     let knownIndexes: Map<string, number> | undefined;

@@ -65,7 +65,7 @@ export type BulkActionResult = DocumentVersion | "conflict" | "no index";
  * @throws {TypeError} If the address is invalid.
  */
 export function parseElasticAddress(address: string): Address {
-  const parsed = parseAddress(address, {
+  const parsedAddress = parseAddress(address, {
     engine: "Elasticsearch",
     usage: 'elasticsearch://user:password@host:port/prefix, with a prefix of a-z, 0-9, "_" and "-"',
     port: 9200,
@@ -76,8 +76,12 @@ export function parseElasticAddress(address: string): Address {
     path: /^[a-z\d][a-z\d_-]{0,63}$/,
     options: { tls: /^true$/, ca: TEXT_VALUE, refresh: BOOLEAN_VALUE },
   });
-  const secure = parsed.secure || parsed.options.has("tls") || parsed.options.has("ca");
-  return { ...parsed, secure, servers: parsed.servers.map((server) => ({ ...server, secure })) };
+  const usesTls = parsedAddress.secure || parsedAddress.options.has("tls") || parsedAddress.options.has("ca");
+  return {
+    ...parsedAddress,
+    secure: usesTls,
+    servers: parsedAddress.servers.map((server) => ({ ...server, secure: usesTls })),
+  };
 }
 
 /** Sends requests to the nodes of a cluster. Methods reject with an `EngineError`. */
@@ -101,12 +105,15 @@ export class ElasticClient {
     },
   ): Promise<ElasticClient> {
     const file = options.get("ca");
-    const files = await rotatingCertificates(
+    const certificateFiles = await rotatingCertificates(
       async (part) =>
         part === "ca" && file ? await readNamedFile(file, { setting: "ca", platform }) : undefined,
       { platform, fallback: tls },
     );
-    const fetch = reloadingFetch(fetchOf(platform, files.current), { files, clock });
+    const fetch = reloadingFetch(fetchOf(platform, certificateFiles.current), {
+      files: certificateFiles,
+      clock,
+    });
     const apiKey = platform.env("ELASTICSEARCH_API_KEY");
     const authorization = user + password === ""
       ? apiKey && `ApiKey ${apiKey.trim()}`
@@ -127,7 +134,7 @@ export class ElasticClient {
    * an error.
    */
   async ask<T>(request: HttpRequest): Promise<T | undefined> {
-    for (let tries = 1;; tries++) {
+    for (let attemptCount = 1;; attemptCount++) {
       const body = this.#cluster.json<FailureFields>(
         await this.#cluster.read({ ...request, headers: this.#headers }),
       );
@@ -139,7 +146,8 @@ export class ElasticClient {
       if (error?.type === "security_exception") throw this.error("denied", reason);
       if (error?.type === "index_closed_exception") throw this.error("refused", reason);
       if (
-        error !== undefined && !SHARD_UNAVAILABLE_PATTERN.test(reason) || tries === SHARD_START_RETRY.tries
+        error !== undefined && !SHARD_UNAVAILABLE_PATTERN.test(reason) ||
+        attemptCount === SHARD_START_RETRY.tries
       ) {
         throw this.error("unreachable", reason);
       }
@@ -165,8 +173,10 @@ export class ElasticClient {
       progressed,
       headers: this.#headers,
     });
-    type Item = DocumentVersion & FailureFields & { readonly status: number };
-    const { items = [] } = this.#cluster.json<{ readonly items?: readonly Record<string, Item>[] }>(response);
+    type BulkResponseItem = DocumentVersion & FailureFields & { readonly status: number };
+    const { items = [] } = this.#cluster.json<
+      { readonly items?: readonly Record<string, BulkResponseItem>[] }
+    >(response);
     if (items.length === 0) throw this.error("unknown", `${response.status} ${reasonIn(response.text)}`);
     return items.flatMap((itemByAction) => Object.values(itemByAction)).map((item) => {
       if (item.error === undefined) return item;

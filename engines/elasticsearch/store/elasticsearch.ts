@@ -45,15 +45,15 @@ class ElasticDb implements Db {
   readonly #indexes: Indexes;
   readonly #sweeper: Sweeper;
   readonly #pageSizes = new PageSizeEstimator();
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
 
   constructor(client: ElasticClient, options: ElasticDbOptions) {
     this.#client = client;
     this.#options = options;
-    const closing = this.#closing.signal;
+    const closeSignal = this.#closeController.signal;
     this.#documents = new Documents(client, options.prefix);
-    this.#indexes = new Indexes(client, this.#documents, { ...options, closing, db: this });
-    this.#sweeper = new Sweeper(client, this.#documents, { ...options, closing });
+    this.#indexes = new Indexes(client, this.#documents, { ...options, closing: closeSignal, db: this });
+    this.#sweeper = new Sweeper(client, this.#documents, { ...options, closing: closeSignal });
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -76,8 +76,11 @@ class ElasticDb implements Db {
     const writeId = Math.floor(random.next() * Number.MAX_SAFE_INTEGER);
     const tryWrite = async (version: DocumentWrite["version"], expires: number | undefined) => {
       const document = value ? documentOf(value, { key: location.id, expires, write: writeId }) : null;
-      const written = await this.#write({ ...location, document, version }, { signal, progressed });
-      return written && (value ? this.#documents.revisionOf(written, expires) : 0);
+      const writtenVersion = await this.#writeDocument({ ...location, document, version }, {
+        signal,
+        progressed,
+      });
+      return writtenVersion && (value ? this.#documents.revisionOf(writtenVersion, expires) : 0);
     };
 
     // First try to write without reading the document, which is enough for most writes.
@@ -87,12 +90,12 @@ class ElasticDb implements Db {
       if (result !== undefined) return result;
     }
     for (;;) {
-      const found = await this.#documents.read(location, { signal, progressed });
-      const metadata = found?._source.muon;
+      const storedHit = await this.#documents.read(location, { signal, progressed });
+      const metadata = storedHit?._source.muon;
       // If the document has this write's id, the write has succeeded. After a failover, the cluster repeats a write,
       // which then conflicts with itself.
-      if (metadata?.write === writeId) return this.#documents.entryOf(location.table, found!).revision;
-      const liveHit = this.#unlessExpired(found);
+      if (metadata?.write === writeId) return this.#documents.entryOf(location.table, storedHit!).revision;
+      const liveHit = this.#unlessExpired(storedHit);
       const currentRevision = liveHit === undefined
         ? 0
         : this.#documents.entryOf(location.table, liveHit).revision;
@@ -100,7 +103,7 @@ class ElasticDb implements Db {
       if (!value && liveHit === undefined || value === undefined && ttl === undefined) return currentRevision;
       const result = value === undefined
         ? await this.#changeExpiry(location.table, liveHit!, { expires: expiresAt, signal })
-        : await tryWrite(found ?? null, keepTtl && liveHit ? metadata?.expires : expiresAt);
+        : await tryWrite(storedHit ?? null, keepTtl && liveHit ? metadata?.expires : expiresAt);
       if (result !== undefined) return result;
     }
   }
@@ -118,11 +121,11 @@ class ElasticDb implements Db {
   }
 
   async find(query: DbQuery, options: KvOptions = {}): Promise<KvEntry[]> {
-    return await this.#indexes.query(query, () => this.#find(query, options), options.signal) ?? [];
+    return await this.#indexes.query(query, () => this.#findEntries(query, options), options.signal) ?? [];
   }
 
   async count(filter: DbFilter, { signal }: KvOptions = {}): Promise<number> {
-    const count = () => {
+    const countDocuments = () => {
       const body = { ...searchOf({ where: filter.where }, this.#now()), size: 0, track_total_hits: true };
       const request = {
         method: "POST",
@@ -132,7 +135,7 @@ class ElasticDb implements Db {
       };
       return this.#client.ask<{ hits: { total: { value: number } } }>(request);
     };
-    return (await this.#indexes.query(filter, count, signal))?.hits.total.value ?? 0;
+    return (await this.#indexes.query(filter, countDocuments, signal))?.hits.total.value ?? 0;
   }
 
   index(table: string, field: string): Promise<void> {
@@ -140,7 +143,7 @@ class ElasticDb implements Db {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#closing.abort(this.#client.error("unreachable", "the store is closed"));
+    this.#closeController.abort(this.#client.error("unreachable", "the store is closed"));
     this.#sweeper.stop();
     return Promise.resolve();
   }
@@ -157,7 +160,7 @@ class ElasticDb implements Db {
    * Writes a document, and creates its index if necessary. Returns the new version, or `undefined` if the document does
    * not have the expected version.
    */
-  async #write(write: DocumentWrite, options: KvOptions): Promise<DocumentVersion | undefined> {
+  async #writeDocument(write: DocumentWrite, options: KvOptions): Promise<DocumentVersion | undefined> {
     const { table, document, version } = write;
     const alias = aliasOf(this.#options.prefix, table);
     const lines = this.#documents.linesOf(write);
@@ -184,22 +187,24 @@ class ElasticDb implements Db {
   ): Promise<number | undefined> {
     const { value, revision } = this.#documents.entryOf(table, hit);
     const document = documentOf(value, { key: hit._id, expires, revision });
-    return await this.#write({ table, id: hit._id, document, version: hit }, { signal }) && revision;
+    return await this.#writeDocument({ table, id: hit._id, document, version: hit }, { signal }) && revision;
   }
 
-  async #find(query: DbQuery, options: KvOptions): Promise<KvEntry[]> {
+  async #findEntries(query: DbQuery, options: KvOptions): Promise<KvEntry[]> {
     const { table, limit, bytes = Infinity } = query;
-    const found: KvEntry[] = [];
+    const foundEntries: KvEntry[] = [];
     for (let { after } = query;;) {
       const position = after && { ...after, key: after.key.slice(tablePrefixOf(table).length) };
-      const size = this.#pageSizes.next(table, limit - found.length);
-      const search = { ...searchOf({ ...query, after: position }, this.#now()), size };
-      const page = (await this.#documents.search(table, search, options)).map((hit) =>
+      const size = this.#pageSizes.next(table, limit - foundEntries.length);
+      const searchBody = { ...searchOf({ ...query, after: position }, this.#now()), size };
+      const page = (await this.#documents.search(table, searchBody, options)).map((hit) =>
         this.#documents.entryOf(table, hit)
       );
       this.#pageSizes.note(table, page);
-      found.push(...page);
-      if (page.length < size || found.length >= limit || valueBytesOf(found) >= bytes) return found;
+      foundEntries.push(...page);
+      if (page.length < size || foundEntries.length >= limit || valueBytesOf(foundEntries) >= bytes) {
+        return foundEntries;
+      }
       options.progressed?.();
       after = cursorPositionOf(page.at(-1)!, query);
     }
@@ -237,9 +242,9 @@ class ElasticDb implements Db {
     const prefix = fullPrefix.slice(tablePrefix.length);
     for (let key = after.startsWith(tablePrefix) ? after.slice(tablePrefix.length) : "";;) {
       const now = this.#now();
-      const search = searchOf({ where: [], after: { key, value: null }, prefix }, now);
+      const searchBody = searchOf({ where: [], after: { key, value: null }, prefix }, now);
       const size = this.#pageSizes.next(table);
-      const hits = await this.#documents.search(table, { ...search, size }, { signal, progressed });
+      const hits = await this.#documents.search(table, { ...searchBody, size }, { signal, progressed });
       const page = hits.map((hit) => ({
         ...this.#documents.entryOf(table, hit),
         expires: hit._source.muon?.expires,
@@ -259,10 +264,10 @@ export default definePlugin({
   name: "elasticsearch",
   namespaces: true,
   async create({ address, namespace, system, tls, log }) {
-    const parsed = parseElasticAddress(address ?? "");
-    return new ElasticDb(await ElasticClient.open(parsed, { system, tls }), {
-      prefix: nameIn(namespace, parsed.path || "muon"),
-      refreshes: parsed.options.get("refresh") !== "false",
+    const parsedAddress = parseElasticAddress(address ?? "");
+    return new ElasticDb(await ElasticClient.open(parsedAddress, { system, tls }), {
+      prefix: nameIn(namespace, parsedAddress.path || "muon"),
+      refreshes: parsedAddress.options.get("refresh") !== "false",
       system,
       log,
     });

@@ -62,13 +62,20 @@ export function aliasOf(prefix: string, table: string): string {
 
 /** Returns the mapping of a new index. */
 export function mappingOf(table: string, fields: readonly string[]): object {
-  const keyword = { type: "keyword" };
-  const expires = { type: "date", format: "epoch_millis" };
+  const keywordMapping = { type: "keyword" };
+  const expiryMapping = { type: "date", format: "epoch_millis" };
   return {
     _meta: { muon: { format: 1, table } },
     dynamic: false,
     properties: {
-      muon: { properties: { key: keyword, fields: keyword, expires, ...columnsOf(fields) } },
+      muon: {
+        properties: {
+          key: keywordMapping,
+          fields: keywordMapping,
+          expires: expiryMapping,
+          ...columnsOf(fields),
+        },
+      },
     },
   };
 }
@@ -91,8 +98,9 @@ export function documentOf(value: Uint8Array, metadata: DocumentMetadata): Docum
   const row = Object.fromEntries(
     rowFields.filter(([name, part]) => PLAIN_FIELD_NAME.test(name) && isShallow(part, MAX_DEPTH)),
   );
-  const reserialized = utf8(JSON.stringify(row));
-  const isExact = reserialized.length === value.length && hasAt(value, 0, reserialized, reserialized.length);
+  const reserializedBytes = utf8(JSON.stringify(row));
+  const isExact = reserializedBytes.length === value.length &&
+    hasAt(value, 0, reserializedBytes, reserializedBytes.length);
   const fields = rowFields.map(([name, part]) => [name, toIndexedValue(toDbValue(part))] as const)
     .filter(([name, part]) => part !== null && isFieldName(name));
   const fieldsOfSameType = (typeExample: DbValue) =>
@@ -155,16 +163,17 @@ export function versionOf(revision: number): DocumentVersion | undefined {
 const allOf = (...filter: object[]): object => ({ bool: { filter } });
 const anyOf = (...should: object[]): object =>
   should.length === 0 ? { match_none: {} } : { bool: { should, minimum_should_match: 1 } };
-const not = (query: object): object => ({ bool: { must_not: query } });
-const exists = (field: string): object => ({ exists: { field } });
-const range = (field: string, bounds: object): object => ({ range: { [field]: bounds } });
+const notQuery = (query: object): object => ({ bool: { must_not: query } });
+const existsQuery = (field: string): object => ({ exists: { field } });
+const rangeQuery = (field: string, bounds: object): object => ({ range: { [field]: bounds } });
 const pathOf = (field: string, typeExample: DbValue): string =>
   `muon.${typeof typeExample === "string" ? "text" : "number"}.${field}`;
-const hasValue = (field: string): object => anyOf(exists(pathOf(field, "")), exists(pathOf(field, 0)));
+const hasValue = (field: string): object =>
+  anyOf(existsQuery(pathOf(field, "")), existsQuery(pathOf(field, 0)));
 
 /** Returns the query for the documents that have expired. */
 export function expiredDocumentsQuery(now: number): object {
-  return range("muon.expires", { lte: Math.floor(now) });
+  return rangeQuery("muon.expires", { lte: Math.floor(now) });
 }
 
 /**
@@ -173,9 +182,9 @@ export function expiredDocumentsQuery(now: number): object {
  */
 export function unindexedDocumentsQuery(fields: readonly string[]): object {
   const missingFieldQueries = fields.map((field) =>
-    allOf({ term: { "muon.fields": field } }, not(hasValue(field)))
+    allOf({ term: { "muon.fields": field } }, notQuery(hasValue(field)))
   );
-  return anyOf(not(exists("muon.key")), ...missingFieldQueries);
+  return anyOf(notQuery(existsQuery("muon.key")), ...missingFieldQueries);
 }
 
 /**
@@ -187,7 +196,7 @@ export function searchOf(
   { where, order, after, prefix }: Omit<DbQuery, "table" | "limit"> & { readonly prefix?: string },
   now: number,
 ): { readonly query: object; readonly sort: readonly unknown[]; readonly search_after: unknown } {
-  const [direction, missing] = order?.descending ? ["desc", "_last"] : ["asc", "_first"];
+  const [direction, missingValuePosition] = order?.descending ? ["desc", "_last"] : ["asc", "_first"];
   const orderPaths = order === undefined ? [] : [pathOf(order.field, ""), pathOf(order.field, 0)];
   const value = toIndexedValue(after?.value ?? null);
   // Represent a missing value as the server does in sort values: `null` for a text, and "-Infinity" for a number.
@@ -202,13 +211,15 @@ export function searchOf(
   );
   return {
     query: allOf(
-      exists("muon.key"),
-      not(expiredDocumentsQuery(now)),
+      existsQuery("muon.key"),
+      notQuery(expiredDocumentsQuery(now)),
       ...where.map(conditionQueryOf),
-      ...(prefix ? [range("muon.key", { gte: prefix, lt: `${prefix}\u{10ffff}` })] : []),
+      ...(prefix ? [rangeQuery("muon.key", { gte: prefix, lt: `${prefix}\u{10ffff}` })] : []),
     ),
     sort: [
-      ...[...orderPaths, "muon.key"].map((path) => ({ [path]: { order: direction, missing } })),
+      ...[...orderPaths, "muon.key"].map((path) => ({
+        [path]: { order: direction, missing: missingValuePosition },
+      })),
       ...mappingCheckFields.map((field) => pathOf(field, 0)),
     ],
     search_after: after &&
@@ -225,7 +236,7 @@ function conditionQueryOf(condition: DbCondition): object {
         `The store elasticsearch takes up to ${MAX_RANGE_BOUND_BYTES} bytes for each end of a range of ${field}`;
       throw new MuonError("unimplemented", message, { id: "muon.db" });
     }
-    return range(pathOf(field, from), {
+    return rangeQuery(pathOf(field, from), {
       gte: toIndexedValue(from),
       ...(to === undefined ? {} : { lte: toIndexedValue(to) }),
     });
@@ -234,5 +245,5 @@ function conditionQueryOf(condition: DbCondition): object {
     const values = condition.in.filter((value) => typeof value === typeof typeExample).map(toIndexedValue);
     return values.length === 0 ? [] : [{ terms: { [pathOf(field, typeExample)]: values } }];
   });
-  return anyOf(...terms, ...(condition.in.includes(null) ? [not(hasValue(field))] : []));
+  return anyOf(...terms, ...(condition.in.includes(null) ? [notQuery(hasValue(field))] : []));
 }

@@ -90,13 +90,13 @@ export class Indexes {
 
   /** Prepares the table, and then runs the search for a query. Returns `undefined` if the table does not exist. */
   async query<T>(query: DbFilter, search: () => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
-    const attempt = async () => await this.prepare(query, signal) ? await search() : undefined;
-    return await attempt().catch((error) => {
+    const trySearch = async () => await this.prepare(query, signal) ? await search() : undefined;
+    return await trySearch().catch((error) => {
       // If a mapping is missing, check the table again and retry. The index was deleted since the last check, and
       // recreated by a writer that knows fewer fields.
       if (!/No mapping found/.test(error?.message)) throw error;
       this.#lastChecks.delete(query.table);
-      return attempt();
+      return trySearch();
     });
   }
 
@@ -124,8 +124,8 @@ export class Indexes {
 
   /** Returns the mappings at a path, or `undefined` if there is no such index. */
   async mappings(path: string): Promise<Mapping[] | undefined> {
-    const indexes = await this.#client.ask<Record<string, { mappings: Mapping }>>({ path });
-    return indexes && Object.values(indexes).map((index) => index?.mappings);
+    const mappingsByIndex = await this.#client.ask<Record<string, { mappings: Mapping }>>({ path });
+    return mappingsByIndex && Object.values(mappingsByIndex).map((index) => index?.mappings);
   }
 
   #addToMapping(table: string, fields: readonly string[]): Promise<unknown> {

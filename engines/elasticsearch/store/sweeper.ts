@@ -42,10 +42,12 @@ export class Sweeper {
   sweepLater(table: string): void {
     if (this.#sweepTimers.has(table) || this.#options.closing.aborted) return;
     const { system: { clock }, log } = this.#options;
-    const sweep = () =>
-      this.#sweep(table).catch((error) => log.debug("expired rows were not deleted", { table, error }))
+    const runSweep = () =>
+      this.#deleteExpiredRows(table).catch((error) =>
+        log.debug("expired rows were not deleted", { table, error })
+      )
         .finally(() => this.#sweepTimers.delete(table) && this.sweepLater(table));
-    this.#sweepTimers.set(table, clock.after(SWEEP_INTERVAL, sweep));
+    this.#sweepTimers.set(table, clock.after(SWEEP_INTERVAL, runSweep));
   }
 
   /** Cancels the sweeps that have not begun. */
@@ -53,7 +55,7 @@ export class Sweeper {
     for (const timer of this.#sweepTimers.values()) timer.cancel();
   }
 
-  async #sweep(table: string): Promise<void> {
+  async #deleteExpiredRows(table: string): Promise<void> {
     for (;;) {
       const signal = AbortSignal.any([this.#options.closing]);
       const hits = await this.#documents.search(

@@ -175,24 +175,24 @@ export class EtcdClient {
     { keysOnly = false, signal }: { readonly keysOnly?: boolean; readonly signal?: AbortSignal } = {},
   ): Promise<{ readonly pairs: readonly EtcdPair[]; readonly cluster: string }> {
     const requests = ranges.map((range) => ({ ...encodeRange(range), keys_only: keysOnly }));
-    const resultOf = ({ header }: RawRange, found: readonly RawRange[]) => (
-      { pairs: found.flatMap(({ kvs = [] }) => kvs.map(decodePair)), cluster: header.cluster_id }
+    const resultOf = ({ header }: RawRange, rangeResponses: readonly RawRange[]) => (
+      { pairs: rangeResponses.flatMap(({ kvs = [] }) => kvs.map(decodePair)), cluster: header.cluster_id }
     );
     try {
-      const success = requests.map((request_range) => ({ request_range }));
+      const successOperations = requests.map((request_range) => ({ request_range }));
       const response = await this.call<RawRange & { readonly responses?: { response_range: RawRange }[] }>(
         "kv/txn",
-        { success },
+        { success: successOperations },
         { signal },
       );
       return resultOf(response, response.responses?.map(({ response_range }) => response_range) ?? []);
     } catch (error) {
       // If etcd is out of space, read each range separately: etcd then refuses even read-only transactions.
       if (failureOf(error) !== "full" || ranges.length === 0) throw error;
-      const found = await Promise.all(
+      const rangeResponses = await Promise.all(
         requests.map((range) => this.call<RawRange>("kv/range", range, { signal })),
       );
-      return resultOf(found[0]!, found);
+      return resultOf(rangeResponses[0]!, rangeResponses);
     }
   }
 
@@ -290,7 +290,7 @@ export class EtcdClient {
    */
   async #sendWithToken<T>(request: HttpRequest, send: (request: HttpRequest) => Promise<T>): Promise<T> {
     if (this.#user === undefined) return await send(request);
-    for (let tries = 1;; tries++) {
+    for (let attemptCount = 1;; attemptCount++) {
       const token = this.#token ??= this.#authenticate();
       const authorization = await untilAborted(token, request.signal);
       try {
@@ -300,8 +300,8 @@ export class EtcdClient {
       } catch (error) {
         // For a watch, etcd 3.4 reports an invalid token as "permission denied".
         const isTokenInvalid = failureOf(error) === "login" ||
-          (failureOf(error) === "denied" && request.path === "/v3/watch" && tries === 1);
-        if (!isTokenInvalid || tries === 3) throw error;
+          (failureOf(error) === "denied" && request.path === "/v3/watch" && attemptCount === 1);
+        if (!isTokenInvalid || attemptCount === 3) throw error;
         if (this.#token === token) this.#token = undefined;
       }
     }
@@ -346,8 +346,8 @@ function classifyFailure({ status, text }: HttpResponse): readonly [EngineFailur
 }
 
 function failureOfMessage(reason: string): readonly [EngineFailure, string] | undefined {
-  const [, failure, advice] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(reason)) ?? [];
-  return failure && [failure, advice === undefined ? reason : `${reason}. ${advice}`];
+  const [, failureKind, advice] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(reason)) ?? [];
+  return failureKind && [failureKind, advice === undefined ? reason : `${reason}. ${advice}`];
 }
 
 function encodeKey(key: string): string {
@@ -357,9 +357,9 @@ function encodeKey(key: string): string {
 /** Encodes a range of keys as the fields `key` and `range_end` of a request. */
 export function encodeRange(range: EtcdRange): { readonly key: string; readonly range_end?: string } {
   if ("key" in range) return { key: encodeKey(range.key) };
-  const end = utf8(range.prefix).slice();
-  end[end.length - 1]!++; // Cannot overflow, because UTF-8 has no byte 255.
-  return { key: encodeKey(range.prefix), range_end: toBase64(end) };
+  const rangeEnd = utf8(range.prefix).slice();
+  rangeEnd[rangeEnd.length - 1]!++; // Cannot overflow, because UTF-8 has no byte 255.
+  return { key: encodeKey(range.prefix), range_end: toBase64(rangeEnd) };
 }
 
 /** Decodes a key and its value from etcd's wire format. */

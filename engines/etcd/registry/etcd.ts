@@ -88,10 +88,10 @@ class EtcdBackend implements PolledBackend {
   readonly address: string;
   anew = false;
   readonly #client: EtcdClient;
-  readonly #root: string;
+  readonly #rootPrefix: string;
   readonly #clock: Clock;
   readonly #log: Logger;
-  readonly #stays: () => boolean;
+  readonly #keepsProcessAlive: () => boolean;
   /** A cache of the records that were read, by key. */
   readonly #cachedRecords = new Map<
     string,
@@ -103,41 +103,45 @@ class EtcdBackend implements PolledBackend {
 
   constructor(options: EtcdRegistryOptions) {
     this.#client = new EtcdClient(options);
-    this.#root = options.namespace === undefined
+    this.#rootPrefix = options.namespace === undefined
       ? "/micro/registry/"
       : `/muon/${options.namespace}/registry/`;
     this.#clock = options.clock;
     this.#log = options.log ?? SILENT;
-    this.#stays = options.stays ?? (() => true);
+    this.#keepsProcessAlive = options.stays ?? (() => true);
     this.address = this.#client.servers;
   }
 
   async look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
-    const ranges = services === undefined ? [this.#root] : [...services].map((name) => this.#prefixOf(name));
-    const found: EtcdPair[] = [];
+    const prefixes = services === undefined
+      ? [this.#rootPrefix]
+      : [...services].map((name) => this.#prefixOf(name));
+    const foundPairs: EtcdPair[] = [];
     let clusterId = this.#clusterId;
-    for (let offset = 0; offset < ranges.length; offset += READ_BATCH_SIZE) {
-      const batch = ranges.slice(offset, offset + READ_BATCH_SIZE).map((prefix) => ({ prefix }));
-      const read = await this.#client.read(batch, { keysOnly: true });
-      found.push(...read.pairs);
-      clusterId = read.cluster;
+    for (let offset = 0; offset < prefixes.length; offset += READ_BATCH_SIZE) {
+      const batch = prefixes.slice(offset, offset + READ_BATCH_SIZE).map((prefix) => ({ prefix }));
+      const readResult = await this.#client.read(batch, { keysOnly: true });
+      foundPairs.push(...readResult.pairs);
+      clusterId = readResult.cluster;
     }
     this.anew = this.#clusterId !== undefined && clusterId !== this.#clusterId;
     this.#clusterId = clusterId;
     if (services === undefined) {
-      const keys = new Set(found.map(({ key }) => key));
+      const keys = new Set(foundPairs.map(({ key }) => key));
       for (const key of this.#cachedRecords.keys()) if (!keys.has(key)) this.#cachedRecords.delete(key);
     }
-    const changed = found.filter(({ key, revision }) => this.#cachedRecords.get(key)?.revision !== revision);
-    for (let offset = 0; offset < changed.length; offset += READ_BATCH_SIZE) {
+    const changedPairs = foundPairs.filter(({ key, revision }) =>
+      this.#cachedRecords.get(key)?.revision !== revision
+    );
+    for (let offset = 0; offset < changedPairs.length; offset += READ_BATCH_SIZE) {
       const { pairs } = await this.#client.read(
-        changed.slice(offset, offset + READ_BATCH_SIZE).map(({ key }) => ({ key })),
+        changedPairs.slice(offset, offset + READ_BATCH_SIZE).map(({ key }) => ({ key })),
       );
       for (const pair of pairs) {
-        this.#cachedRecords.set(pair.key, { revision: pair.revision, record: this.#parse(pair) });
+        this.#cachedRecords.set(pair.key, { revision: pair.revision, record: this.#parseRecord(pair) });
       }
     }
-    return found.flatMap(({ key }) => {
+    return foundPairs.flatMap(({ key }) => {
       const record = this.#cachedRecords.get(key)?.record;
       // Compare the name too, because service names that differ only in "/" and "-" share a key prefix.
       return record !== undefined && (services?.has(record.name) ?? true) ? [record] : [];
@@ -154,9 +158,10 @@ class EtcdBackend implements PolledBackend {
         );
       }
       const key = await this.#chooseKey(record, node);
-      const previous = this.#registeredNodes.get(key);
-      const canReuseLease = previous?.ttl === ttl && await this.#client.keepAlive(previous.lease);
-      const lease = canReuseLease ? previous.lease : await this.#client.grant(ttl);
+      const previousRegistration = this.#registeredNodes.get(key);
+      const canReuseLease = previousRegistration?.ttl === ttl &&
+        await this.#client.keepAlive(previousRegistration.lease);
+      const lease = canReuseLease ? previousRegistration.lease : await this.#client.grant(ttl);
       const revision = await this.#client.put(key, value, lease);
       this.#registeredNodes.set(key, { record: nodeRecord, lease, revision, ttl });
     }
@@ -165,8 +170,8 @@ class EtcdBackend implements PolledBackend {
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
     for (const node of record.nodes) {
       const key = [this.#keyOf(record, node), this.#versionedKeyOf(record, node)].find((key) => {
-        const registered = this.#registeredNodes.get(key);
-        return registered?.ttl === ttl && sameRecord(registered.record, { ...record, nodes: [node] });
+        const registeredNode = this.#registeredNodes.get(key);
+        return registeredNode?.ttl === ttl && sameRecord(registeredNode.record, { ...record, nodes: [node] });
       });
       if (key === undefined) return false;
       const { lease, revision } = this.#registeredNodes.get(key)!;
@@ -184,7 +189,7 @@ class EtcdBackend implements PolledBackend {
     for (const node of record.nodes) {
       const keys = [this.#keyOf(record, node), this.#versionedKeyOf(record, node)];
       for (const pair of (await this.#client.read(keys.map((key) => ({ key })))).pairs) {
-        const { version, nodes: [found] } = this.#parse(pair) ?? { version: undefined, nodes: [] };
+        const { version, nodes: [found] } = this.#parseRecord(pair) ?? { version: undefined, nodes: [] };
         const isSame = version === record.version && found?.id === node.id &&
           (node.address === "" || found.address === node.address);
         if (isSame) await this.#client.remove(pair);
@@ -199,16 +204,16 @@ class EtcdBackend implements PolledBackend {
 
   watched(onChange: () => void): void {
     const { signal } = this.#watchController = new AbortController();
-    void this.#follow(onChange, signal);
+    void this.#followChanges(onChange, signal);
   }
 
   unwatched(): void {
     this.#watchController?.abort();
   }
 
-  async #follow(onChange: () => void, signal: AbortSignal): Promise<void> {
+  async #followChanges(onChange: () => void, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#stays() && await this.#watchUntilIdle(onChange, signal)) continue;
+      if (this.#keepsProcessAlive() && await this.#watchUntilIdle(onChange, signal)) continue;
       await sleep(this.#clock, RETRY_DELAY, { signal, background: true }).catch(() => {});
       if (!signal.aborted) onChange();
     }
@@ -219,14 +224,14 @@ class EtcdBackend implements PolledBackend {
    * the watch has failed.
    */
   async #watchUntilIdle(onChange: () => void, signal: AbortSignal): Promise<boolean> {
-    const idle = new AbortController();
-    const stop = () => idle.abort();
+    const idleController = new AbortController();
+    const stop = () => idleController.abort();
     let timer = this.#clock.after(WATCH_IDLE_TIMEOUT, stop);
     signal.addEventListener("abort", stop);
     try {
       // Report a change even for the first response, which only confirms the watch: something may have changed before
       // the watch began.
-      for await (const _ of this.#client.watch(this.#root, idle.signal)) {
+      for await (const _ of this.#client.watch(this.#rootPrefix, idleController.signal)) {
         timer.cancel();
         timer = this.#clock.after(WATCH_IDLE_TIMEOUT, stop);
         onChange();
@@ -236,7 +241,7 @@ class EtcdBackend implements PolledBackend {
     }
     timer.cancel();
     signal.removeEventListener("abort", stop);
-    return idle.signal.aborted;
+    return idleController.signal.aborted;
   }
 
   /**
@@ -246,14 +251,14 @@ class EtcdBackend implements PolledBackend {
   async #chooseKey(record: ServiceRecord, node: Node): Promise<string> {
     const key = this.#keyOf(record, node);
     const { pairs: [pair] } = await this.#client.read([{ key }]);
-    const storedRecord = pair === undefined ? undefined : this.#parse(pair);
+    const storedRecord = pair === undefined ? undefined : this.#parseRecord(pair);
     return storedRecord === undefined ||
         (storedRecord.name === record.name && storedRecord.version === record.version)
       ? key
       : this.#versionedKeyOf(record, node);
   }
 
-  #parse({ key, value }: EtcdPair): ServiceRecord | undefined {
+  #parseRecord({ key, value }: EtcdPair): ServiceRecord | undefined {
     try {
       return parseRecord(JSON.parse(looseText(value)));
     } catch (error) {
@@ -263,7 +268,7 @@ class EtcdBackend implements PolledBackend {
   }
 
   #prefixOf(service: string): string {
-    return `${this.#root}${service.replaceAll("/", "-")}/`;
+    return `${this.#rootPrefix}${service.replaceAll("/", "-")}/`;
   }
 
   #keyOf({ name }: ServiceRecord, { id }: Node): string {

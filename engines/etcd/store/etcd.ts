@@ -88,7 +88,7 @@ export class EtcdKv implements Kv {
   readonly #log: Logger;
   readonly #watches: WatchRunner;
   readonly #pageSizes = new PageSizeEstimator();
-  readonly #feeds = new SharedChangeFeeds((prefix, signal) => this.#changes(prefix, signal));
+  readonly #changeFeeds = new SharedChangeFeeds((prefix, signal) => this.#changes(prefix, signal));
 
   constructor(options: EtcdKvOptions) {
     this.#client = new EtcdClient(options);
@@ -135,7 +135,7 @@ export class EtcdKv implements Kv {
   }
 
   async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    for await (const page of this.#pages(prefix, options)) yield* page.map((pair) => this.#entryOf(pair));
+    for await (const page of this.#readPages(prefix, options)) yield* page.map((pair) => this.#entryOf(pair));
   }
 
   async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
@@ -152,13 +152,13 @@ export class EtcdKv implements Kv {
       const { kvs = [] } = await this.#client.call<RawRange>("kv/range", { key: pair.key }, { signal });
       return kvs[0] === undefined || kvs[0].lease === pair.lease ? [] : await withTtl(kvs[0]);
     };
-    for await (const page of this.#pages("", { signal, progressed, atOnce: true })) {
+    for await (const page of this.#readPages("", { signal, progressed, atOnce: true })) {
       yield* (await Promise.all(page.map(withTtl))).flat();
     }
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#follow(prefix, session), options);
+    return this.#watches.run((session) => this.#followChanges(prefix, session), options);
   }
 
   /**
@@ -192,22 +192,24 @@ export class EtcdKv implements Kv {
    * Yields the keys with a prefix, page by page. With `atOnce`, all pages are read at the revision of the first page,
    * as one snapshot.
    */
-  async *#pages(
+  async *#readPages(
     prefix: string,
     { after, before, limit = Infinity, signal, progressed, atOnce }: KvListOptions & {
       readonly atOnce?: boolean;
     },
   ): AsyncGenerator<readonly RawPair[], void> {
     // The smallest key after `after` is `after` followed by a zero byte.
-    let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `${after}\0` : prefix;
-    const end = before === undefined ? {} : { range_end: this.#encodeKey(endOfRange(prefix, before)).key };
+    let startKey = after !== undefined && byUtf8(after, prefix) >= 0 ? `${after}\0` : prefix;
+    const rangeEndField = before === undefined
+      ? {}
+      : { range_end: this.#encodeKey(endOfRange(prefix, before)).key };
     let revision: string | undefined;
-    for (let remaining = limit; remaining > 0;) {
+    for (let remainingCount = limit; remainingCount > 0;) {
       const range = {
         ...this.#encodePrefixRange(prefix),
-        ...this.#encodeKey(from),
-        ...end,
-        limit: Math.min(this.#pageSizes.next(bucketOf(prefix)), remaining),
+        ...this.#encodeKey(startKey),
+        ...rangeEndField,
+        limit: Math.min(this.#pageSizes.next(bucketOf(prefix)), remainingCount),
         revision,
       };
       const { kvs = [], more, header }: RawRange = await this.#client.call("kv/range", range, {
@@ -215,11 +217,11 @@ export class EtcdKv implements Kv {
         progressed,
       });
       this.#pageSizes.note(bucketOf(prefix), kvs);
-      remaining -= kvs.length;
+      remainingCount -= kvs.length;
       yield kvs;
       if (more !== true) return;
       if (atOnce) revision ??= header.revision;
-      from = `${this.#entryOf(kvs.at(-1)!).key}\0`;
+      startKey = `${this.#entryOf(kvs.at(-1)!).key}\0`;
     }
   }
 
@@ -227,13 +229,13 @@ export class EtcdKv implements Kv {
   #writeOperationOf({ key, value, keepTtl }: KvStep, lease: string | undefined): object {
     if (!value) return { request_delete_range: this.#encodeKey(key) };
     const pair = { ...this.#encodeKey(key), value: toBase64(value) };
-    const put = { request_put: { ...pair, lease } };
-    if (!keepTtl) return put;
+    const putOperation = { request_put: { ...pair, lease } };
+    if (!keepTtl) return putOperation;
     const doesNotExist = { ...this.#encodeKey(key), target: "MOD", result: "EQUAL", mod_revision: "0" };
     return {
       request_txn: {
         compare: [doesNotExist],
-        success: [put],
+        success: [putOperation],
         failure: [{ request_put: { ...pair, ignore_lease: true } }],
       },
     };
@@ -244,29 +246,29 @@ export class EtcdKv implements Kv {
     steps: readonly KvStep[],
     { leases, signal, progressed }: KvOptions & { readonly leases: readonly (string | undefined)[] },
   ): Promise<TransactionResponse> {
-    const compare = steps.filter(({ revision }) => revision !== undefined).map(({ key, revision }) => (
+    const comparisons = steps.filter(({ revision }) => revision !== undefined).map(({ key, revision }) => (
       { ...this.#encodeKey(key), target: "MOD", result: "EQUAL", mod_revision: String(revision) }
     ));
     const writes = steps.flatMap((step, i) =>
       step.value === undefined ? [] : this.#writeOperationOf(step, leases[i])
     );
-    const send = (stepsToRead: readonly KvStep[]): Promise<TransactionResponse> => {
+    const sendTransaction = (stepsToRead: readonly KvStep[]): Promise<TransactionResponse> => {
       const reads = stepsToRead.map(({ key }) => ({
         request_range: { ...this.#encodeKey(key), keys_only: true },
       }));
-      const body = { compare, success: [...reads, ...writes] };
+      const body = { compare: comparisons, success: [...reads, ...writes] };
       return this.#client[writes.length === 0 ? "call" : "write"]("kv/txn", body, { signal, progressed });
     };
-    const extensions = steps.filter(isExtension);
-    const replaced = steps.filter(({ value }) => value !== undefined);
+    const extensionSteps = steps.filter(isExtension);
+    const replacingSteps = steps.filter(({ value }) => value !== undefined);
     // Limit the reads to the capacity that is left in the transaction. Reserve one operation, because the operations
     // nested in a write with `keepTtl` also count toward etcd's limit.
-    const spareOperations = Math.max(0, this.can.steps - 1 - extensions.length - writes.length);
+    const spareOperations = Math.max(0, this.can.steps - 1 - extensionSteps.length - writes.length);
     try {
-      return await send([...extensions, ...replaced.slice(0, spareOperations)]);
+      return await sendTransaction([...extensionSteps, ...replacingSteps.slice(0, spareOperations)]);
     } catch (error) {
       // Retry without reading the replaced entries, because an account may be allowed to write but not to read.
-      if (failureOf(error) === "denied") return await send(extensions);
+      if (failureOf(error) === "denied") return await sendTransaction(extensionSteps);
       if (failureOf(error) !== "full" || steps.length !== 1) throw error;
       return await this.#runWithoutTransaction(steps[0]!, signal) ?? Promise.reject(error);
     }
@@ -287,13 +289,18 @@ export class EtcdKv implements Kv {
       };
     }
     if (value !== undefined) return undefined;
-    const found = await this.#client.call<RawRange>(
+    const rangeResponse = await this.#client.call<RawRange>(
       "kv/range",
       { ...this.#encodeKey(key), keys_only: true },
       { signal },
     );
-    const succeeded = revision === undefined || revision === Number(found.kvs?.[0]?.mod_revision ?? 0);
-    return { succeeded, header: found.header, responses: [{ response_range: found }] };
+    const hasSucceeded = revision === undefined ||
+      revision === Number(rangeResponse.kvs?.[0]?.mod_revision ?? 0);
+    return {
+      succeeded: hasSucceeded,
+      header: rangeResponse.header,
+      responses: [{ response_range: rangeResponse }],
+    };
   }
 
   /**
@@ -301,11 +308,11 @@ export class EtcdKv implements Kv {
    * expires.
    */
   #revokeUnusedLeases(leases: readonly (string | undefined)[]): void {
-    for (const ID of leases) {
-      if (ID === undefined) continue;
+    for (const leaseId of leases) {
+      if (leaseId === undefined) continue;
       // Check for keys first: if another program has written the entry, other keys may share its lease.
-      this.#client.call<{ readonly keys?: unknown }>("lease/timetolive", { ID, keys: true })
-        .then(({ keys }) => keys === undefined ? this.#client.revoke(ID) : undefined)
+      this.#client.call<{ readonly keys?: unknown }>("lease/timetolive", { ID: leaseId, keys: true })
+        .then(({ keys }) => keys === undefined ? this.#client.revoke(leaseId) : undefined)
         .catch(() => {}); // The lease expires by itself.
     }
   }
@@ -316,8 +323,8 @@ export class EtcdKv implements Kv {
     }
   }
 
-  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
-    const subscription = await this.#feeds.join(prefix, session);
+  async *#followChanges(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
+    const subscription = await this.#changeFeeds.join(prefix, session);
     const { kvs = [], header } = await this.#client.call<RawRange>(
       "kv/range",
       this.#encodePrefixRange(prefix),
@@ -328,7 +335,7 @@ export class EtcdKv implements Kv {
     const initialRevision = Number(header.revision);
     const nextCheck = () =>
       this.#clock.now() + IDLE_CHECK_DELAY.least + IDLE_CHECK_DELAY.perKey * keys.size +
-      IDLE_CHECK_DELAY.perWatch * this.#feeds.watches;
+      IDLE_CHECK_DELAY.perWatch * this.#changeFeeds.watches;
     yield { type: "sync", entries };
     for (let lastSeenRevision = initialRevision, isBehind = false, checkAt = nextCheck();;) {
       await session.wait(checkAt - this.#clock.now());
@@ -373,8 +380,10 @@ export class EtcdKv implements Kv {
       keys_only: true,
       limit: 1,
     };
-    const found = await this.#client.call<RawRange>("kv/range", newerKeysRequest, { signal: session.signal });
-    return found.kvs !== undefined || Number(found.count ?? 0) !== count;
+    const rangeResponse = await this.#client.call<RawRange>("kv/range", newerKeysRequest, {
+      signal: session.signal,
+    });
+    return rangeResponse.kvs !== undefined || Number(rangeResponse.count ?? 0) !== count;
   }
 
   #encodeKey(key: string): { readonly key: string } {

@@ -98,8 +98,11 @@ export class PubSubNames {
    * @throws {TypeError} If Pub/Sub does not allow the id, or muon reserves the name.
    */
   subscription(topic: string, queue: string): string {
-    const escaped = queue.replace(/[^\w.~+-]+/g, (text) => toHex(utf8(text)).replace(/../g, "%$&"));
-    return this.#validatedId("subscription", this.#usesPlainQueueNames ? escaped : `${escaped}.${topic}`);
+    const escapedQueue = queue.replace(/[^\w.~+-]+/g, (text) => toHex(utf8(text)).replace(/../g, "%$&"));
+    return this.#validatedId(
+      "subscription",
+      this.#usesPlainQueueNames ? escapedQueue : `${escapedQueue}.${topic}`,
+    );
   }
 
   /** Returns the id of the temporary Pub/Sub subscription for a subscriber that has no queue. */

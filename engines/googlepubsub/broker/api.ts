@@ -193,23 +193,23 @@ export class PubSubApi implements AsyncDisposable {
     // Use `innerApiCalls`, because only these calls can be canceled. Unlike the public methods, they do not add the
     // header by which Google routes a call, so add it here.
     const otherArgs = { headers: { "x-goog-request-params": `${field}=${encodeURIComponent(resource)}` } };
-    let call: Promise<[T]> & { cancel(): void };
-    const cancel = (): void => call.cancel();
+    let pendingCall: Promise<[T]> & { cancel(): void };
+    const cancelCall = (): void => pendingCall.cancel();
     try {
       signal?.throwIfAborted();
-      call = client.innerApiCalls[method]!(request, { timeout, retry: null, otherArgs });
-      signal?.addEventListener("abort", cancel);
-      return (await call)[0];
+      pendingCall = client.innerApiCalls[method]!(request, { timeout, retry: null, otherArgs });
+      signal?.addEventListener("abort", cancelCall);
+      return (await pendingCall)[0];
     } catch (error) {
       const { code: grpc = 2, details } = error as { readonly code?: number; readonly details?: string };
-      const failure = FAILURE_BY_GRPC_CODE[grpc] ?? (method === "publish" ? "unknown" : "unreachable");
+      const failureKind = FAILURE_BY_GRPC_CODE[grpc] ?? (method === "publish" ? "unknown" : "unreachable");
       const reason = `${method} failed for ${resource.slice(this.#projectPath.length + 1)}: ${
         details || messageOf(error)
       }`;
-      const advice = failure === "denied" ? ` (grant the account ${PERMISSIONS_BY_METHOD[method]})` : "";
-      throw new PubSubError(failure, reason + advice, { servers: this.text, grpc });
+      const advice = failureKind === "denied" ? ` (grant the account ${PERMISSIONS_BY_METHOD[method]})` : "";
+      throw new PubSubError(failureKind, reason + advice, { servers: this.text, grpc });
     } finally {
-      signal?.removeEventListener("abort", cancel);
+      signal?.removeEventListener("abort", cancelCall);
     }
   }
 
@@ -277,11 +277,11 @@ export class PubSubApi implements AsyncDisposable {
       expirationPolicy: {},
       ...settings,
     };
-    const create = (): Promise<boolean> =>
+    const createSubscription = (): Promise<boolean> =>
       this.call("createSubscription", request).catch(ignoreGrpcCodes(GRPC_CODES.exists)).then(() => true);
-    if (await create().catch(ignoreGrpcCodes(GRPC_CODES.missing))) return;
+    if (await createSubscription().catch(ignoreGrpcCodes(GRPC_CODES.missing))) return;
     await this.createTopic(topic);
-    await create();
+    await createSubscription();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -38,14 +38,14 @@ const DEAD_LETTER_ATTRIBUTE_PATTERN = /^(Muon-Letter-|CloudPubSubDeadLetter)/;
 /** Converts a pulled Pub/Sub delivery to a muon message. */
 export function messageOfDelivery(
   topic: string,
-  pulled: PulledMessage,
+  pulledMessage: PulledMessage,
   envelope: EnvelopeRule | undefined,
-  header = pulled.message.attributes,
+  header = pulledMessage.message.attributes,
 ): Message {
-  const { data, orderingKey, messageId: id } = pulled.message;
+  const { data, orderingKey, messageId: id } = pulledMessage.message;
   // Add the publish time to identify the message: a message id is unique only within a topic, and the topic may be
   // deleted and created again.
-  const occurrence = occurrenceOf(publishTimeOf(pulled));
+  const occurrence = occurrenceOf(publishTimeOf(pulledMessage));
   return readNative(topic, {
     header,
     body: plainBytes(data),
@@ -67,7 +67,7 @@ export class PubSubDeadLetters implements LetterStore {
   readonly #client: PubSubApi;
   readonly #names: PubSubNames;
   readonly #publisher: PubSubPublisher;
-  readonly #envelope: EnvelopeRule | undefined;
+  readonly #envelopeRule: EnvelopeRule | undefined;
   /** For each dead letter of the last listing, by its id: the subscription that dead-lettered the message. */
   #sourceSubscriptions = new Map<string, string>();
   #addedSinceListing = 0;
@@ -83,7 +83,7 @@ export class PubSubDeadLetters implements LetterStore {
     },
   ) {
     this.#log = log;
-    this.#envelope = envelope;
+    this.#envelopeRule = envelope;
     this.#client = client;
     this.#names = names;
     this.#publisher = publisher;
@@ -103,16 +103,16 @@ export class PubSubDeadLetters implements LetterStore {
    */
   async inspect(): Promise<Subscription | "missing" | "unknown"> {
     const id = this.#names.letters;
-    const found = await this.#client.find(id).then(
-      (found) => found ?? "missing" as const,
+    const foundSubscription = await this.#client.find(id).then(
+      (foundSubscription) => foundSubscription ?? "missing" as const,
       ignoreGrpcCodes(GRPC_CODES.denied),
     ) ??
       "unknown";
-    const settings = typeof found === "string" ? [] : harmfulSettings(found);
+    const settings = typeof foundSubscription === "string" ? [] : harmfulSettings(foundSubscription);
     this.warnings = settings.map((setting) =>
       `the subscription "${id}" has ${setting}, so Pub/Sub may delete dead letters: remove that setting`
     );
-    return found;
+    return foundSubscription;
   }
 
   /**
@@ -121,11 +121,11 @@ export class PubSubDeadLetters implements LetterStore {
    */
   async prepare(): Promise<void> {
     const id = this.#names.letters;
-    const found = await this.inspect();
-    if (typeof found !== "string") return;
+    const foundSubscription = await this.inspect();
+    if (typeof foundSubscription !== "string") return;
     // If the account may neither read nor create the subscription, assume that an operator has created it.
     await this.#client.subscribe(id, id, { ackDeadlineSeconds: 60 }).catch(
-      found === "unknown" ? ignoreGrpcCodes(GRPC_CODES.denied) : undefined,
+      foundSubscription === "unknown" ? ignoreGrpcCodes(GRPC_CODES.denied) : undefined,
     );
   }
 
@@ -146,25 +146,27 @@ export class PubSubDeadLetters implements LetterStore {
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    const oldestFirst = (await this.#scan()).toSorted((a, b) => publishTimeOf(a) - publishTimeOf(b));
-    for (const pulled of oldestFirst) {
-      yield { id: pulled.message.messageId, letter: deadLetterOf(pulled, this.#envelope) };
+    const oldestFirst = (await this.#scanDeadLetters()).toSorted((a, b) =>
+      publishTimeOf(a) - publishTimeOf(b)
+    );
+    for (const pulledMessage of oldestFirst) {
+      yield { id: pulledMessage.message.messageId, letter: deadLetterOf(pulledMessage, this.#envelopeRule) };
     }
   }
 
   async remove(id: string): Promise<boolean> {
-    return (await this.#scan({ id, use: () => Promise.resolve() })).some(({ message }) =>
+    return (await this.#scanDeadLetters({ id, use: () => Promise.resolve() })).some(({ message }) =>
       message.messageId === id
     );
   }
 
   async redrive(id: string, { topic, message }: DeadLetter): Promise<"delivered" | "missing" | "closed"> {
     const client = this.#client;
-    const source = this.#sourceSubscriptions.get(id);
-    if (source === undefined) return "missing";
-    const subscription = await client.find(source);
+    const sourceSubscription = this.#sourceSubscriptions.get(id);
+    if (sourceSubscription === undefined) return "missing";
+    const subscription = await client.find(sourceSubscription);
     if (subscription === undefined) return "closed";
-    const redriveId = this.#names.redrive(source);
+    const redriveId = this.#names.redrive(sourceSubscription);
     const {
       ackDeadlineSeconds = 10,
       enableMessageOrdering = false,
@@ -172,7 +174,7 @@ export class PubSubDeadLetters implements LetterStore {
       deadLetterPolicy = null,
     } = subscription;
     let isSent = false;
-    const use = async (): Promise<void> => {
+    const redriveMessage = async (): Promise<void> => {
       if (await client.find(redriveId) === undefined) {
         await client.subscribe(redriveId, redriveId, {
           ackDeadlineSeconds,
@@ -184,7 +186,7 @@ export class PubSubDeadLetters implements LetterStore {
       await this.#publisher.publish(redriveId, toPubSubMessage(topic, message));
       isSent = true;
     };
-    await this.#scan({ id, use }).catch((error) => {
+    await this.#scanDeadLetters({ id, use: redriveMessage }).catch((error) => {
       throw isSent ? new LetterNotRemoved(message.id, error) : error;
     });
     return isSent ? "delivered" : "missing";
@@ -194,10 +196,12 @@ export class PubSubDeadLetters implements LetterStore {
    * Pulls the dead letters, and then returns them to the subscription. If the dead letter with the id `wanted.id` is
    * found, the scan calls `wanted.use` and then deletes that dead letter instead of returning it.
    */
-  #scan(wanted?: { readonly id: string; readonly use: () => Promise<void> }): Promise<PulledMessage[]> {
+  #scanDeadLetters(
+    wanted?: { readonly id: string; readonly use: () => Promise<void> },
+  ): Promise<PulledMessage[]> {
     const client = this.#client;
     const { letters } = this.#names;
-    const scan = this.#lastScan.then(async () => {
+    const pendingScan = this.#lastScan.then(async () => {
       const subscription = await this.inspect();
       if (typeof subscription !== "string" && subscription.deadLetterPolicy) {
         const reason =
@@ -206,7 +210,7 @@ export class PubSubDeadLetters implements LetterStore {
       }
       const pulledById = new Map<string, PulledMessage>();
       let bytes = 0;
-      let removed: PulledMessage | undefined;
+      let removedMessage: PulledMessage | undefined;
       try {
         for (
           let previousSize = -1;
@@ -214,30 +218,32 @@ export class PubSubDeadLetters implements LetterStore {
         ) {
           previousSize = pulledById.size;
           for (
-            const pulled
+            const pulledMessage
               of await client.pullPresent(letters, 1_000).catch(ignoreGrpcCodes(GRPC_CODES.missing)) ?? []
           ) {
-            pulledById.set(pulled.message.messageId, pulled);
-            bytes += pulled.message.data.length;
+            pulledById.set(pulledMessage.message.messageId, pulledMessage);
+            bytes += pulledMessage.message.data.length;
           }
-          const found = wanted && pulledById.get(wanted.id);
-          if (found === undefined) continue;
+          const wantedMessage = wanted && pulledById.get(wanted.id);
+          if (wantedMessage === undefined) continue;
           await wanted!.use();
-          await client.settle(letters, [found.ackId]);
-          removed = found;
+          await client.settle(letters, [wantedMessage.ackId]);
+          removedMessage = wantedMessage;
           this.#sourceSubscriptions.delete(wanted!.id);
           break;
         }
       } finally {
         await client.settle(
           letters,
-          [...pulledById.values()].filter((pulled) => pulled !== removed).map(({ ackId }) => ackId),
+          [...pulledById.values()].filter((pulledMessage) => pulledMessage !== removedMessage).map((
+            { ackId },
+          ) => ackId),
           0,
         );
       }
       if (wanted === undefined) {
         this.#sourceSubscriptions = new Map(
-          Array.from(pulledById, ([id, pulled]) => [id, sourceSubscriptionOf(pulled)]),
+          Array.from(pulledById, ([id, pulledMessage]) => [id, sourceSubscriptionOf(pulledMessage)]),
         );
         this.#addedSinceListing = 0;
         if (pulledById.size >= MAX_SCAN_COUNT || bytes >= MAX_SCAN_BYTES) {
@@ -248,8 +254,8 @@ export class PubSubDeadLetters implements LetterStore {
       }
       return [...pulledById.values()];
     });
-    this.#lastScan = scan.catch(() => {});
-    return scan;
+    this.#lastScan = pendingScan.catch(() => {});
+    return pendingScan;
   }
 }
 
@@ -267,8 +273,8 @@ function sourceSubscriptionOf({ message: { attributes } }: PulledMessage): strin
     "unknown";
 }
 
-function deadLetterOf(pulled: PulledMessage, envelope: EnvelopeRule | undefined): DeadLetter {
-  const { attributes } = pulled.message;
+function deadLetterOf(pulledMessage: PulledMessage, envelope: EnvelopeRule | undefined): DeadLetter {
+  const { attributes } = pulledMessage.message;
   const topic = attributes["Micro-Topic"] ?? "unknown";
   const header = Object.fromEntries(
     Object.entries(attributes).filter(([name]) => !DEAD_LETTER_ATTRIBUTE_PATTERN.test(name)),
@@ -276,11 +282,11 @@ function deadLetterOf(pulled: PulledMessage, envelope: EnvelopeRule | undefined)
   return {
     topic,
     queue: attributes["Muon-Letter-Queue"] ?? attributes.CloudPubSubDeadLetterSourceSubscription,
-    message: messageOfDelivery(topic, pulled, envelope, header),
+    message: messageOfDelivery(topic, pulledMessage, envelope, header),
     attempts:
       Number(attributes["Muon-Letter-Attempts"] ?? attributes.CloudPubSubDeadLetterSourceDeliveryCount) || 0,
     reason: attributes["Muon-Letter-Reason"] ??
       "Pub/Sub has given it up, by the dead letter policy of its subscription",
-    time: publishTimeOf(pulled),
+    time: publishTimeOf(pulledMessage),
   };
 }

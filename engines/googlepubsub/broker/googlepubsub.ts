@@ -173,8 +173,8 @@ function createPubSubDriver(
     checkTopic: (topic) => void names.topic(topic),
 
     ...createPipelinedPublishers((topic, message) => {
-      const encoded = toPubSubMessage(topic, message);
-      return (signal) => publisher.publish(names.topic(topic), encoded, signal).then(() => 1);
+      const encodedMessage = toPubSubMessage(topic, message);
+      return (signal) => publisher.publish(names.topic(topic), encodedMessage, signal).then(() => 1);
     }),
 
     async join(topic, { queue }) {

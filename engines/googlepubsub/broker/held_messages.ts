@@ -31,18 +31,21 @@ export interface HeldMessage {
  */
 export class HeldMessages {
   /** The held messages, in the order in which they arrived. */
-  readonly #items = new Map<string, HeldMessage>();
+  readonly #heldMessages = new Map<string, HeldMessage>();
   readonly #retryShare = new RetryShare();
 
   /** Whether the limit of held messages or bytes is reached, so that no more messages may be pulled. */
   get isFull(): boolean {
-    const bytes = this.#items.values().reduce((sum, { pulled }) => sum + pulled.message.data.length, 0);
-    return this.#items.size >= HELD_LIMITS.messages || bytes >= HELD_LIMITS.bytes;
+    const bytes = this.#heldMessages.values().reduce(
+      (sum, { pulled }) => sum + pulled.message.data.length,
+      0,
+    );
+    return this.#heldMessages.size >= HELD_LIMITS.messages || bytes >= HELD_LIMITS.bytes;
   }
 
   /** Returns all held messages. */
   all(): HeldMessage[] {
-    return [...this.#items.values()];
+    return [...this.#heldMessages.values()];
   }
 
   /**
@@ -60,11 +63,11 @@ export class HeldMessages {
     const seenKeys = new Set<string>();
     for (const pulled of deliveries) {
       const { messageId, orderingKey } = pulled.message;
-      const existing = this.#items.get(`${source} ${messageId}`);
-      if (existing !== undefined) existing.pulled = pulled;
+      const existingMessage = this.#heldMessages.get(`${source} ${messageId}`);
+      if (existingMessage !== undefined) existingMessage.pulled = pulled;
       else {
         const attempt = attemptOf(pulled, seenKeys.has(orderingKey));
-        this.#items.set(`${source} ${messageId}`, { source, pulled, attempt, due: 0, taken: false });
+        this.#heldMessages.set(`${source} ${messageId}`, { source, pulled, attempt, due: 0, taken: false });
       }
       if (orderingKey !== "") seenKeys.add(orderingKey);
     }
@@ -78,23 +81,23 @@ export class HeldMessages {
     count: number,
     now: number,
   ): { readonly items: HeldMessage[]; readonly next: number; readonly hadNew: boolean } {
-    const ready: HeldMessage[] = [];
+    const readyMessages: HeldMessage[] = [];
     const seenKeys = new Set<string>();
     let nextDueAt = Infinity;
-    for (const item of this.#items.values()) {
+    for (const item of this.#heldMessages.values()) {
       const { orderingKey } = item.pulled.message;
       if (seenKeys.has(orderingKey)) continue;
       if (orderingKey !== "") seenKeys.add(orderingKey);
       if (item.taken) continue;
       if (item.due > now) nextDueAt = Math.min(nextDueAt, item.due);
-      else ready.push(item);
+      else readyMessages.push(item);
     }
     const isRetry = ({ due }: HeldMessage): boolean => due > 0;
-    const readyNewCount = ready.filter((item) => !isRetry(item)).length;
+    const readyNewCount = readyMessages.filter((item) => !isRetry(item)).length;
     const maxRetries = Math.max(this.#retryShare.retrySlotsOf(count), count - readyNewCount);
     const items: HeldMessage[] = [];
     let retryCount = 0;
-    for (const item of ready) {
+    for (const item of readyMessages) {
       if (items.length === count || isRetry(item) && retryCount === maxRetries) {
         nextDueAt = Math.min(nextDueAt, item.due);
       } else {
@@ -108,6 +111,6 @@ export class HeldMessages {
 
   /** Stops tracking a message. */
   delete({ source, pulled }: HeldMessage): void {
-    this.#items.delete(`${source} ${pulled.message.messageId}`);
+    this.#heldMessages.delete(`${source} ${pulled.message.messageId}`);
   }
 }

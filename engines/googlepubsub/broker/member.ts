@@ -65,7 +65,7 @@ export class PubSubConsumer implements Member {
   readonly #client: PubSubApi;
   readonly #options: PubSubConsumerOptions;
   readonly #heldMessages = new HeldMessages();
-  readonly #changes: ChangeNotifier;
+  readonly #changeNotifier: ChangeNotifier;
   /** The next attempt number of each message whose retry waits on the server, by message id. */
   readonly #nextAttempts = new Map<string, number>();
   /** The acknowledgements that are collected during the current tick of the event loop, by subscription id. */
@@ -90,7 +90,7 @@ export class PubSubConsumer implements Member {
     this.lease = options.lease;
     this.#client = client;
     this.#options = options;
-    this.#changes = new ChangeNotifier(options.system.clock, PUBSUB_CALL_TIMEOUT);
+    this.#changeNotifier = new ChangeNotifier(options.system.clock, PUBSUB_CALL_TIMEOUT);
     this.#longPull = new LongPull(options.system.clock);
   }
 
@@ -107,25 +107,25 @@ export class PubSubConsumer implements Member {
       });
     }
     for (let hasPulled = false; !signal.aborted;) {
-      const seenChangeCount = this.#changes.count;
+      const seenChangeCount = this.#changeNotifier.count;
       const { items, next: nextDueAt, hadNew } = this.#heldMessages.take(count, clock.now());
       if (items.length > 0) {
         // If only retries were ready, pull new messages too. Otherwise new messages could starve, because some retry
         // may always be due.
         if (!hadNew && this.#drainState === undefined && !this.#heldMessages.isFull) {
-          this.#currentPull ??= this.#pull(Math.min(count, 1_000));
+          this.#currentPull ??= this.#pullMessages(Math.min(count, 1_000));
         }
         return items.map((item) => this.#createReservation(item));
       }
-      const failure = this.#pullError;
+      const pullError = this.#pullError;
       this.#pullError = undefined;
-      if (failure !== undefined) throw failure;
+      if (pullError !== undefined) throw pullError;
       if (this.#currentPull === undefined) {
         if (this.#drainState === undefined ? hasPulled : this.#drainState.empty) break;
-        if (!this.#heldMessages.isFull) this.#currentPull = this.#pull(Math.min(count, 1_000));
+        if (!this.#heldMessages.isFull) this.#currentPull = this.#pullMessages(Math.min(count, 1_000));
         hasPulled = true;
       }
-      await this.#changes.after(seenChangeCount, { within: nextDueAt - clock.now(), signal });
+      await this.#changeNotifier.after(seenChangeCount, { within: nextDueAt - clock.now(), signal });
     }
     return [];
   }
@@ -161,7 +161,7 @@ export class PubSubConsumer implements Member {
     }
     try {
       await this.retire();
-      if (!this.#drainState!.empty) this.#accept(id, await client.pullPresent(id, 1_000));
+      if (!this.#drainState!.empty) this.#holdMessages(id, await client.pullPresent(id, 1_000));
       await Promise.all(
         this.#heldMessages.all().map((item) =>
           this.#deadLetter(item, "its subscription was closed", item.attempt - 1)
@@ -176,7 +176,7 @@ export class PubSubConsumer implements Member {
     return this.#droppedCount;
   }
 
-  async #pull(count: number): Promise<void> {
+  async #pullMessages(count: number): Promise<void> {
     const { id, redrive, system: { clock } } = this.#options;
     const client = this.#client;
     const { signal } = this.#pullController;
@@ -187,27 +187,32 @@ export class PubSubConsumer implements Member {
       this.#options.letters.inspect().catch(() => {});
     }
     try {
-      const wait = Math.max(1_000, Math.min(this.lease, PUBSUB_CALL_TIMEOUT) / 2);
+      const pullTimeout = Math.max(1_000, Math.min(this.lease, PUBSUB_CALL_TIMEOUT) / 2);
       // Poll the redrive subscription without waiting. Unlike a long pull, this pull also distinguishes an unresponsive
       // server from an empty subscription.
       if (clock.now() >= this.#nextRedrivePollAt) {
-        const redriven = await client.pull(redrive, count, { wait: 0, signal }).catch(
+        const redrivenMessages = await client.pull(redrive, count, { wait: 0, signal }).catch(
           ignoreGrpcCodes(GRPC_CODES.missing, GRPC_CODES.denied),
         );
-        if (redriven?.length) return void this.#accept(redrive, redriven);
-        this.#nextRedrivePollAt = clock.now() + wait / 2;
+        if (redrivenMessages?.length) return void this.#holdMessages(redrive, redrivenMessages);
+        this.#nextRedrivePollAt = clock.now() + pullTimeout / 2;
       }
       signal.throwIfAborted();
       if (drainState === undefined) {
-        await this.#longPull.wait(wait, (options) => this.#receive(client.pull(id, count, options)));
-      } else if (await this.#receive(client.pullPresent(id, count)) === 0) drainState.empty = true;
+        await this.#longPull.wait(
+          pullTimeout,
+          (options) => this.#receivePulledMessages(client.pull(id, count, options)),
+        );
+      } else if (await this.#receivePulledMessages(client.pullPresent(id, count)) === 0) {
+        drainState.empty = true;
+      }
     } catch (error) {
       // Cancel the open long pull, because it may be waiting on a dead connection.
       await this.#longPull.cancel();
       if (!signal.aborted) this.#pullError = error;
     } finally {
       this.#currentPull = undefined;
-      this.#changes.wake();
+      this.#changeNotifier.wake();
     }
   }
 
@@ -215,10 +220,10 @@ export class PubSubConsumer implements Member {
    * Waits for a pull and holds its messages. Returns their number, or `undefined` if the subscription was missing and
    * had to be created again.
    */
-  async #receive(pull: Promise<readonly PulledMessage[]>): Promise<number | undefined> {
+  async #receivePulledMessages(pull: Promise<readonly PulledMessage[]>): Promise<number | undefined> {
     const { id, topic, queue, restore, log } = this.#options;
-    const pulled = await pull.catch(ignoreGrpcCodes(GRPC_CODES.missing));
-    if (pulled !== undefined) return this.#accept(id, pulled);
+    const pulledMessages = await pull.catch(ignoreGrpcCodes(GRPC_CODES.missing));
+    if (pulledMessages !== undefined) return this.#holdMessages(id, pulledMessages);
     await restore();
     log.error("the subscription was deleted with its events, and is created again", { topic, queue });
     return undefined;
@@ -228,20 +233,20 @@ export class PubSubConsumer implements Member {
    * Holds pulled messages, except those that were published after the consumer began to drain. Returns how many
    * messages were accepted.
    */
-  #accept(source: string, deliveries: readonly PulledMessage[]): number {
-    const accepted = deliveries.filter((pulled) =>
+  #holdMessages(source: string, deliveries: readonly PulledMessage[]): number {
+    const acceptedMessages = deliveries.filter((pulled) =>
       publishTimeOf(pulled) <= (this.#drainState?.time ?? Infinity)
     );
     this.#heldMessages.add(
       source,
-      accepted,
+      acceptedMessages,
       ({ deliveryAttempt, message: { messageId } }, isBehindSameKey) => {
         const rememberedAttempt = this.#nextAttempts.get(messageId) ?? 1;
         this.#nextAttempts.delete(messageId);
         return Math.max(rememberedAttempt, isBehindSameKey ? 1 : deliveryAttempt);
       },
     );
-    return accepted.length;
+    return acceptedMessages.length;
   }
 
   #createReservation(item: HeldMessage): Reserved {
@@ -249,7 +254,7 @@ export class PubSubConsumer implements Member {
     const { attempt, pulled } = item;
     const holdForRetry = (delay: number): void => {
       Object.assign(item, { taken: false, due: clock.now() + delay });
-      this.#changes.wake();
+      this.#changeNotifier.wake();
     };
     return {
       topic,
@@ -289,8 +294,10 @@ export class PubSubConsumer implements Member {
       this.#nextAttempts.delete(this.#nextAttempts.keys().next().value!);
     }
     this.#heldMessages.delete(item);
-    const seconds = Math.min(MAX_ACK_DEADLINE_SECONDS, Math.max(0, Math.ceil(delay / 1_000)));
-    await this.#client.settle(item.source, [ackId], seconds).catch(ignoreGrpcCodes(GRPC_CODES.missing));
+    const ackDeadlineSeconds = Math.min(MAX_ACK_DEADLINE_SECONDS, Math.max(0, Math.ceil(delay / 1_000)));
+    await this.#client.settle(item.source, [ackId], ackDeadlineSeconds).catch(
+      ignoreGrpcCodes(GRPC_CODES.missing),
+    );
   }
 
   async #deadLetter(item: HeldMessage, reason: string, attempts: number): Promise<void> {
@@ -305,23 +312,23 @@ export class PubSubConsumer implements Member {
     let batch = this.#ackBatches.get(source);
     if (batch === undefined) {
       const ids: string[] = [];
-      const sent = new Promise<void>((resolve) => this.#options.system.platform.endOfTurn(resolve)).then(
+      const whenSent = new Promise<void>((resolve) => this.#options.system.platform.endOfTurn(resolve)).then(
         () => {
           this.#ackBatches.delete(source);
           return this.#client.settle(source, ids).catch(ignoreGrpcCodes(GRPC_CODES.missing));
         },
       );
-      this.#ackBatches.set(source, batch = { ids, sent });
+      this.#ackBatches.set(source, batch = { ids, sent: whenSent });
     }
     batch.ids.push(item.pulled.ackId);
     await batch.sent;
     this.#heldMessages.delete(item);
     // Wake {@link take}, because a consumer that was at its limit of held messages can pull again.
-    if (this.#currentPull === undefined) this.#changes.wake();
+    if (this.#currentPull === undefined) this.#changeNotifier.wake();
     if (item.pulled.message.orderingKey === "") return;
     // After this acknowledgement, the server can deliver the next message with the same key, so a draining consumer
     // must pull again.
     if (this.#drainState !== undefined) this.#drainState.empty = false;
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 }

@@ -40,14 +40,16 @@ interface PendingPublish extends PromiseWithResolvers<void> {
 export function toPubSubMessage(topic: string, message: Message): OutgoingPubSubMessage {
   const { header, body } = writeNative(topic, message, { hasKeys: true });
   const result = { data: body, attributes: header, orderingKey: message.key ?? "" };
-  const names = Object.keys(header);
+  const headerNames = Object.keys(header);
   const exceedsBytes = (text: string, bytes: number): boolean =>
     text.length * 3 > bytes && utf8(text).length > bytes;
-  const invalidName = names.find((name) => name === "" || /^goog/i.test(name) || exceedsBytes(name, 256));
+  const invalidName = headerNames.find((name) =>
+    name === "" || /^goog/i.test(name) || exceedsBytes(name, 256)
+  );
   const problem = invalidName !== undefined
     ? `the header "${invalidName}": a name has 1 to 256 bytes, and does not begin with "goog"`
-    : names.length > MAX_ATTRIBUTES
-    ? `${names.length} headers: at most ${MAX_ATTRIBUTES} are taken`
+    : headerNames.length > MAX_ATTRIBUTES
+    ? `${headerNames.length} headers: at most ${MAX_ATTRIBUTES} are taken`
     : exceedsBytes(result.orderingKey, 1_024) || exceedsBytes(message.id, 1_024)
     ? "a key or an id of more than 1,024 bytes"
     : sizeOf(result) > MAX_MESSAGE_BYTES
@@ -79,42 +81,42 @@ export class PubSubPublisher {
    * message is not sent.
    */
   publish(topic: string, message: OutgoingPubSubMessage, signal?: AbortSignal): Promise<void> {
-    const lane = `${topic} ${message.orderingKey}`;
-    const pending = { ...Promise.withResolvers<void>(), message, signal };
-    if (this.#lanes.get(lane)?.push(pending) === undefined) {
-      this.#lanes.set(lane, [pending]);
-      this.#platform.endOfTurn(() => void this.#flushLane(topic, lane));
+    const laneKey = `${topic} ${message.orderingKey}`;
+    const pendingPublish = { ...Promise.withResolvers<void>(), message, signal };
+    if (this.#lanes.get(laneKey)?.push(pendingPublish) === undefined) {
+      this.#lanes.set(laneKey, [pendingPublish]);
+      this.#platform.endOfTurn(() => void this.#flushLane(topic, laneKey));
     }
-    return pending.promise;
+    return pendingPublish.promise;
   }
 
   async #flushLane(topic: string, lane: string): Promise<void> {
-    const waiting = this.#lanes.get(lane)!;
-    while (waiting.length > 0) {
+    const waitingPublishes = this.#lanes.get(lane)!;
+    while (waitingPublishes.length > 0) {
       let size = 0;
-      const firstExcessIndex = waiting.findIndex(({ message }, i) =>
+      const firstExcessIndex = waitingPublishes.findIndex(({ message }, i) =>
         i === MAX_BATCH_COUNT || (size += sizeOf(message)) > MAX_BATCH_BYTES
       );
-      const candidates = waiting.splice(
+      const candidates = waitingPublishes.splice(
         0,
         firstExcessIndex === -1 ? Infinity : Math.max(1, firstExcessIndex),
       );
       for (const { signal, reject } of candidates) if (signal?.aborted) reject(signal.reason);
       const batch = candidates.filter(({ signal }) => !signal?.aborted);
       if (batch.length === 0) continue;
-      const sent = this.#deliver(topic, batch);
+      const pendingDelivery = this.#deliverBatch(topic, batch);
       // If a batch with a key fails, reject the messages that wait behind it, because they would overtake the failed
       // batch. Messages that are published afterwards start a new sequence for the key.
-      if (batch[0]!.message.orderingKey === "" || await sent === undefined) continue;
-      for (const { reject } of waiting.splice(0)) reject(await sent);
+      if (batch[0]!.message.orderingKey === "" || await pendingDelivery === undefined) continue;
+      for (const { reject } of waitingPublishes.splice(0)) reject(await pendingDelivery);
     }
     this.#lanes.delete(lane);
   }
 
   /** Sends a batch, and resolves or rejects the promise of each message. Returns the error if the server has failed. */
-  async #deliver(topic: string, batch: readonly PendingPublish[]): Promise<unknown> {
+  async #deliverBatch(topic: string, batch: readonly PendingPublish[]): Promise<unknown> {
     try {
-      await this.#send(topic, batch.map(({ message }) => message));
+      await this.#sendMessages(topic, batch.map(({ message }) => message));
       for (const { resolve } of batch) resolve();
     } catch (error) {
       if (!(error instanceof PubSubError && error.grpc === GRPC_CODES.invalid)) {
@@ -134,13 +136,13 @@ export class PubSubPublisher {
    */
   async #deliverHalves(topic: string, batch: readonly PendingPublish[]): Promise<unknown> {
     const secondHalf = batch.slice(batch.length >> 1);
-    const error = await this.#deliver(topic, batch.slice(0, batch.length >> 1));
-    if (error === undefined) return await this.#deliver(topic, secondHalf);
+    const error = await this.#deliverBatch(topic, batch.slice(0, batch.length >> 1));
+    if (error === undefined) return await this.#deliverBatch(topic, secondHalf);
     for (const { reject } of secondHalf) reject(error);
     return error;
   }
 
-  async #send(topic: string, messages: readonly OutgoingPubSubMessage[]): Promise<void> {
+  async #sendMessages(topic: string, messages: readonly OutgoingPubSubMessage[]): Promise<void> {
     const deadline = this.#clock.now() + PUBSUB_CALL_TIMEOUT;
     for (let failureCount = 0;; failureCount++) {
       try {

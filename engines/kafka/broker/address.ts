@@ -126,15 +126,15 @@ export function parseKafkaAddress(
   address: string,
   { isExternal = false }: { readonly isExternal?: boolean } = {},
 ): KafkaAddress {
-  const parsed = parseAddress(address, ADDRESS_FORMAT);
-  const { servers, text, secure, options } = parsed;
+  const parsedAddress = parseAddress(address, ADDRESS_FORMAT);
+  const { servers, text, secure, options } = parsedAddress;
   return {
     servers,
     text,
     secure: secure || options.get("tls") === "true",
     login: options.get("mechanism")?.toLowerCase() === "oauthbearer"
-      ? parseTokenLogin(parsed)
-      : parsePasswordLogin(parsed),
+      ? parseTokenLogin(parsedAddress)
+      : parsePasswordLogin(parsedAddress),
     clientId: options.get("client_id"),
     compression: (options.get("compression") ?? "none") as KafkaAddress["compression"],
     createsTopics: options.get("create_topics") !== "false",

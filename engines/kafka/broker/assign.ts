@@ -52,8 +52,8 @@ export function assignPartitions(candidates: readonly JoiningMember[]): Map<stri
     claims.map((claim) => ({ id, draining, ...claim }))
   );
   for (const [topic, claims] of Map.groupBy(allClaims, ({ topic }) => topic)) {
-    const count = Math.max(...claims.map(({ count }) => count));
-    const unassigned = new Set(Array(count).keys());
+    const partitionCount = Math.max(...claims.map(({ count: partitionCount }) => partitionCount));
+    const unassignedPartitions = new Set(Array(partitionCount).keys());
     // Sort the members that own the most partitions first, so that they get the remainder and no partition moves
     // needlessly.
     const members = claims
@@ -62,11 +62,11 @@ export function assignPartitions(candidates: readonly JoiningMember[]): Map<stri
       )
       .map((claim) => ({ ...claim, room: 0 }));
     const activeMembers = members.filter(({ draining }) => !draining);
-    for (let i = 0; i < count && activeMembers.length > 0; i++) {
+    for (let i = 0; i < partitionCount && activeMembers.length > 0; i++) {
       activeMembers[i % activeMembers.length]!.room++;
     }
     const assignTo = (member: typeof members[number], index: number): void => {
-      if (unassigned.delete(index)) {
+      if (unassignedPartitions.delete(index)) {
         partitionsByMember.get(member.id)!.push({ topic, index, yielding: member.room-- <= 0 });
       }
     };
@@ -79,7 +79,7 @@ export function assignPartitions(candidates: readonly JoiningMember[]): Map<stri
       );
       for (const index of ownedByPreference) if (member.room > 0) assignTo(member, index);
     }
-    for (const index of unassigned) {
+    for (const index of unassignedPartitions) {
       const [leastLoaded] = activeMembers.toSorted((a, b) => b.room - a.room);
       if (leastLoaded !== undefined) assignTo(leastLoaded, index);
     }

@@ -144,9 +144,9 @@ export class KafkaCluster {
    * queries the server.
    */
   async find(name: string, { fresh = false } = {}): Promise<KafkaTopic | undefined> {
-    const cached = this.#topicCache.get(name);
-    if (!fresh && cached !== undefined && this.clock.now() - cached.at < METADATA_CACHE_TTL) {
-      return cached.topic;
+    const cachedTopic = this.#topicCache.get(name);
+    if (!fresh && cachedTopic !== undefined && this.clock.now() - cachedTopic.at < METADATA_CACHE_TTL) {
+      return cachedTopic.topic;
     }
     const { brokers, topics, clusterId } = await this.any((connection) =>
       this.kafka.metadataV12.api.async(connection, [name], false, false)
@@ -165,8 +165,8 @@ export class KafkaCluster {
     }
     const leaders = partitions.toSorted((a, b) => a.partitionIndex - b.partitionIndex)
       .map(({ leaderId }) => brokers.find(({ nodeId }) => nodeId === leaderId));
-    const replicas = Math.min(...partitions.map(({ replicaNodes }) => replicaNodes.length));
-    const topic = { name, id: topicId, leaders, replicas };
+    const replicaCount = Math.min(...partitions.map(({ replicaNodes }) => replicaNodes.length));
+    const topic = { name, id: topicId, leaders, replicas: replicaCount };
     if (!leaders.includes(undefined)) this.#topicCache.set(name, { topic, at: this.clock.now() });
     return topic;
   }
@@ -278,20 +278,20 @@ export class KafkaCluster {
         }`,
       );
     }
-    const validate = (plan: TopicPlan): Promise<Omit<TopicPlan, "partitions"> | undefined> =>
+    const validatePlan = (plan: TopicPlan): Promise<Omit<TopicPlan, "partitions"> | undefined> =>
       this.#sendCreateRequest(name, plan, { validateOnly: true }).catch((error): undefined => {
         if (!POLICY_ERROR_PATTERN.test(kafkaErrorNameOf(error) ?? "")) throw error;
       });
     try {
-      const plan = await planTopic(shape, { replicas, nodes: nodeCount, validate });
-      const created = await this.#sendCreateRequest(name, plan, { validateOnly: false });
+      const plan = await planTopic(shape, { replicas, nodes: nodeCount, validate: validatePlan });
+      const createResult = await this.#sendCreateRequest(name, plan, { validateOnly: false });
       if (plan.partitions !== shape.partitions[0]) {
         this.log.warn("the cluster allows a new topic fewer partitions than usual", {
           topic: name,
           partitions: plan.partitions,
         });
       }
-      if (created.replicas === 1 && nodeCount > 1 && replicas === undefined) {
+      if (createResult.replicas === 1 && nodeCount > 1 && replicas === undefined) {
         this.log.warn(
           "a new topic is stored on one node only: set default.replication.factor, or ?replicas=3",
           { topic: name },

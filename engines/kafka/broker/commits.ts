@@ -60,8 +60,8 @@ export async function* readCommitsAtCoordinator(
   node: KafkaNode,
   groups: readonly string[],
 ): AsyncGenerator<readonly [group: string, commits: OffsetCommit[]], void> {
-  for (let from = 0; from < groups.length; from += MAX_GROUPS_PER_REQUEST) {
-    const requestedGroups = groups.slice(from, from + MAX_GROUPS_PER_REQUEST).map((groupId) => ({
+  for (let batchStart = 0; batchStart < groups.length; batchStart += MAX_GROUPS_PER_REQUEST) {
+    const requestedGroups = groups.slice(batchStart, batchStart + MAX_GROUPS_PER_REQUEST).map((groupId) => ({
       groupId,
       memberEpoch: -1,
       topics: null as null,
@@ -96,11 +96,11 @@ function commitsOfResponse(
   { shared }: KafkaCluster,
   { groupId, errorCode, topics }: offsetFetchV8.OffsetFetchResponseGroup,
 ): OffsetCommit[] {
-  const action = `read the offsets of the group "${groupId}"`;
-  shared.check(errorCode, action);
+  const actionDescription = `read the offsets of the group "${groupId}"`;
+  shared.check(errorCode, actionDescription);
   return topics.flatMap(({ name: topic, partitions }) =>
     partitions.map(({ partitionIndex: index, committedOffset, metadata, errorCode }) => {
-      shared.check(errorCode, action);
+      shared.check(errorCode, actionDescription);
       return { topic, index, offset: Number(committedOffset), metadata: metadata ?? "" };
     })
   ).filter(({ offset }) => offset >= 0);

@@ -185,9 +185,9 @@ export class KafkaConnections {
       {},
   ): Promise<T> {
     const connection = await this.#connect(node);
-    const monitor = this.#silenceMonitorOf(connection);
+    const silenceMonitor = this.#silenceMonitorOf(connection);
     const timedOut = Promise.withResolvers<never>();
-    using _watch = monitor.watch({ timeout, bytes }, () => {
+    using _watch = silenceMonitor.watch({ timeout, bytes }, () => {
       timedOut.reject(this.#timeoutError(node, timeout));
       connection.socket.destroy();
     });
@@ -200,7 +200,7 @@ export class KafkaConnections {
     this.#hasReachedCluster = true;
     const { throttleTimeMs = 0 } = response as { readonly throttleTimeMs?: number };
     if (throttleTimeMs > 0) {
-      monitor.throttled(throttleTimeMs);
+      silenceMonitor.throttled(throttleTimeMs);
       this.#options.throttled(throttleTimeMs);
     }
     return response;
@@ -213,8 +213,10 @@ export class KafkaConnections {
   checkQuota(node: KafkaNode, deadline: number): void {
     const { clock, clientId } = this.#options;
     const connection = this.#pool.getEstablishedConnection(node);
-    const monitor = connection && this.#silenceMonitors.get(connection);
-    if (monitor === undefined || monitor.throttledUntil <= Math.max(deadline, clock.now())) return;
+    const silenceMonitor = connection && this.#silenceMonitors.get(connection);
+    if (silenceMonitor === undefined || silenceMonitor.throttledUntil <= Math.max(deadline, clock.now())) {
+      return;
+    }
     throw this.error(
       "full",
       `the client "${clientId}" is over its quota: write less, or raise its producer_byte_rate`,
@@ -238,13 +240,17 @@ export class KafkaConnections {
     const { kafka: { protocolErrors, protocolErrorsCodesById }, address } = this.#options;
     const { id: kind, message, canRetry } = protocolErrors[protocolErrorsCodesById[code] ?? ""] ??
       { id: `error ${code}`, message: "unknown to this client", canRetry: false };
-    const failure = kind.endsWith("AUTHORIZATION_FAILED") ? "denied" : canRetry ? "unreachable" : "refused";
+    const failureKind = kind.endsWith("AUTHORIZATION_FAILED")
+      ? "denied"
+      : canRetry
+      ? "unreachable"
+      : "refused";
     const resource = DENIED_RESOURCE_BY_ERROR[kind];
     const advice = resource === undefined
       ? ADVICE_BY_ERROR[kind]
       : `grant this account ${right} on the ${resource}`;
     const explanation = advice ?? (detail || message).replace(/\.$/, "");
-    throw new KafkaError(failure, `cannot ${action}: ${explanation} (${kind})`, {
+    throw new KafkaError(failureKind, `cannot ${action}: ${explanation} (${kind})`, {
       servers: address.text,
       kind,
     });
@@ -263,8 +269,8 @@ export class KafkaConnections {
   }
 
   async #connect(node: KafkaNode): Promise<Package.Connection> {
-    const existing = this.#pool.getEstablishedConnection(node);
-    if (existing?.isConnected()) return existing;
+    const existingConnection = this.#pool.getEstablishedConnection(node);
+    if (existingConnection?.isConnected()) return existingConnection;
     const timedOut = Promise.withResolvers<never>();
     const timer = this.#options.clock.after(
       KAFKA_REQUEST_TIMEOUT,
@@ -284,13 +290,13 @@ export class KafkaConnections {
    * listening to the socket.
    */
   #silenceMonitorOf(connection: Package.Connection): SilenceMonitor {
-    const existing = this.#silenceMonitors.get(connection);
-    if (existing !== undefined) return existing;
-    const monitor = new SilenceMonitor(this.#options.clock);
-    this.#silenceMonitors.set(connection, monitor);
+    const existingMonitor = this.#silenceMonitors.get(connection);
+    if (existingMonitor !== undefined) return existingMonitor;
+    const silenceMonitor = new SilenceMonitor(this.#options.clock);
+    this.#silenceMonitors.set(connection, silenceMonitor);
     connection.once("error", (error) => this.#socketErrors.set(connection, error));
-    connection.socket.on("data", () => monitor.heard()).setKeepAlive(true, KEEP_ALIVE_DELAY);
-    return monitor;
+    connection.socket.on("data", () => silenceMonitor.heard()).setKeepAlive(true, KEEP_ALIVE_DELAY);
+    return silenceMonitor;
   }
 
   #timeoutError(node: KafkaNode, timeout: number): KafkaError {
@@ -317,11 +323,11 @@ export class KafkaConnections {
     const { login, secure } = this.#options.address;
     const causes: unknown[] = [];
     for (
-      let current = error;
-      current !== undefined && causes.length < 8;
-      current = Object(current).cause ?? Object(current).errors?.[0]
+      let currentError = error;
+      currentError !== undefined && causes.length < 8;
+      currentError = Object(currentError).cause ?? Object(currentError).errors?.[0]
     ) {
-      causes.push(current);
+      causes.push(currentError);
     }
     const kafkaError = causes.find((cause) => cause instanceof KafkaError);
     if (kafkaError !== undefined) return kafkaError;
@@ -331,8 +337,11 @@ export class KafkaConnections {
       login !== undefined && !wasClosed &&
       causes.some((cause) => /SASL/.test(`${Object(cause).apiId} ${messageOf(cause)}`))
     ) {
-      const user = "username" in login ? ` of "${login.username}"` : "";
-      return this.error("login", `the login${user} with ?mechanism=${login.mechanism} failed: ${reason}`);
+      const userSuffix = "username" in login ? ` of "${login.username}"` : "";
+      return this.error(
+        "login",
+        `the login${userSuffix} with ?mechanism=${login.mechanism} failed: ${reason}`,
+      );
     }
     if (/certificate|requires TLS/i.test(reason)) {
       return this.error("refused", `${hostAndPort(node)}: ${reason}${secure ? "" : ": use kafkas://"}`);

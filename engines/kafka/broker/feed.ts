@@ -50,7 +50,7 @@ interface FailureStreak {
 export class PartitionFetcher {
   readonly #cluster: KafkaCluster;
   readonly #options: PartitionFetcherOptions;
-  readonly #wakeups: ChangeNotifier;
+  readonly #wakeupNotifier: ChangeNotifier;
   readonly #stopController = new AbortController();
   /** The partitions that are being fetched, by leader. */
   readonly #openFetches = new Map<string, readonly Partition[]>();
@@ -61,7 +61,7 @@ export class PartitionFetcher {
   constructor(cluster: KafkaCluster, options: PartitionFetcherOptions) {
     this.#cluster = cluster;
     this.#options = options;
-    this.#wakeups = new ChangeNotifier(cluster.clock, FETCH_WAIT);
+    this.#wakeupNotifier = new ChangeNotifier(cluster.clock, FETCH_WAIT);
     this.#connections = cluster.connect();
     void this.#run();
   }
@@ -77,7 +77,7 @@ export class PartitionFetcher {
 
   /** Wakes the fetch loop. Call it when a partition may have capacity for more records. */
   wake(): void {
-    this.#wakeups.wake();
+    this.#wakeupNotifier.wake();
   }
 
   /** Cancels the open fetches, so that newly assigned partitions are read immediately. */
@@ -91,16 +91,16 @@ export class PartitionFetcher {
   /** Stops fetching. */
   close(): void {
     this.#stopController.abort();
-    this.#wakeups.close();
+    this.#wakeupNotifier.close();
     this.#connections.close();
   }
 
   async #run(): Promise<void> {
     while (!this.#stopController.signal.aborted) {
-      const seenWakeupCount = this.#wakeups.count;
+      const seenWakeupCount = this.#wakeupNotifier.count;
       this.#decodeFetchedBatches();
       const partitionsWithLeader = await this.#findLeaders();
-      const fetching = new Set([...this.#openFetches.values()].flat());
+      const partitionsBeingFetched = new Set([...this.#openFetches.values()].flat());
       for (
         const [leaderAddress, leaderPartitions] of Map.groupBy(
           partitionsWithLeader,
@@ -109,13 +109,13 @@ export class PartitionFetcher {
       ) {
         if (this.#openFetches.has(leaderAddress)) continue;
         const toFetch = leaderPartitions.map(({ partition }) => partition).filter((partition) =>
-          partition.hungry && partition.more === undefined && !fetching.has(partition)
+          partition.hungry && partition.more === undefined && !partitionsBeingFetched.has(partition)
         );
         if (toFetch.length === 0) continue;
         // Rotate the order of the partitions, because the server fills its response starting with the first partition.
         toFetch.push(...toFetch.splice(0, this.#rotation++ % toFetch.length));
         this.#openFetches.set(leaderAddress, toFetch);
-        void this.#fetch(
+        void this.#fetchPartitions(
           toFetch,
           leaderPartitions[0]!.leader,
           toFetch.length < leaderPartitions.length ? SHORT_FETCH_WAIT : FETCH_WAIT,
@@ -124,17 +124,17 @@ export class PartitionFetcher {
           this.wake();
         });
       }
-      await this.#wakeups.after(seenWakeupCount);
+      await this.#wakeupNotifier.after(seenWakeupCount);
     }
   }
 
   /** Decodes further batches that are already fetched, for the partitions that have free capacity. */
   #decodeFetchedBatches(): void {
     const partitions = this.#options.partitions();
-    let memory = partitions.reduce((sum, partition) => sum + partition.memory, 0);
+    let usedMemory = partitions.reduce((sum, partition) => sum + partition.memory, 0);
     let hasAdded = false;
     for (const partition of partitions) {
-      partition.share = memory < MEMORY_BUDGET ? Infinity : MEMORY_BUDGET / partitions.length;
+      partition.share = usedMemory < MEMORY_BUDGET ? Infinity : MEMORY_BUDGET / partitions.length;
       const { more, memory: memoryBefore } = partition;
       if (more === undefined || !partition.hungry) continue;
       // Clear `more` first. If decoding fails, the next fetch then begins at the damaged batch and reports the error.
@@ -144,7 +144,7 @@ export class PartitionFetcher {
       } catch (error) {
         this.#recordFailure(partition, error as Error);
       }
-      memory += partition.memory - memoryBefore;
+      usedMemory += partition.memory - memoryBefore;
       hasAdded = true;
     }
     if (!hasAdded) return;
@@ -172,7 +172,7 @@ export class PartitionFetcher {
     return partitionsWithLeader;
   }
 
-  async #fetch(partitions: readonly Partition[], leader: KafkaNode, wait: number): Promise<void> {
+  async #fetchPartitions(partitions: readonly Partition[], leader: KafkaNode, wait: number): Promise<void> {
     const connections = this.#connections;
     const { signal } = this.#stopController;
     const results = await fetchFromLeader(this.#cluster, partitions, { leader, wait, connections });

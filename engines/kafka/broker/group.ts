@@ -70,13 +70,13 @@ export class GroupMember implements PartitionOwner {
   readonly #cluster: KafkaCluster;
   readonly #options: GroupMemberOptions;
   readonly #membership: GroupMembership;
-  readonly #wakeups: ChangeNotifier;
+  readonly #wakeupNotifier: ChangeNotifier;
   readonly #otherClients: OtherClients;
   readonly #deletedIds: string[];
   /** The interval between heartbeats, in ms. The response to a heartbeat announces a rebalance. */
   readonly #heartbeatInterval: number;
   readonly #stopController = new AbortController();
-  readonly #loop: Promise<void>;
+  readonly #runningLoop: Promise<void>;
   #topics: readonly KafkaTopic[];
   #coordinator: KafkaNode | undefined;
   #generation = -1;
@@ -104,8 +104,8 @@ export class GroupMember implements PartitionOwner {
     this.#otherClients = new OtherClients(cluster, this.#membership, topics[0]!.name);
     this.#deletedIds = [...options.deletedIds];
     this.#heartbeatInterval = Math.min(500, lease / 10);
-    this.#wakeups = new ChangeNotifier(cluster.clock, this.#heartbeatInterval);
-    this.#loop = this.#run();
+    this.#wakeupNotifier = new ChangeNotifier(cluster.clock, this.#heartbeatInterval);
+    this.#runningLoop = this.#run();
     cluster.closed.addEventListener("abort", this.close);
   }
 
@@ -138,16 +138,16 @@ export class GroupMember implements PartitionOwner {
     }
     this.#topics = topics;
     this.#mustJoin = true;
-    this.#wakeups.wake();
+    this.#wakeupNotifier.wake();
   }
 
   save(): Promise<void> {
-    const saved = Promise.withResolvers<void>();
+    const commitWaiter = Promise.withResolvers<void>();
     if (this.#stopController.signal.aborted) return Promise.resolve();
-    this.#commitWaiters.push(saved);
+    this.#commitWaiters.push(commitWaiter);
     this.#commitDeadline = 0;
-    this.#wakeups.wake();
-    return saved.promise;
+    this.#wakeupNotifier.wake();
+    return commitWaiter.promise;
   }
 
   changed(handled?: { readonly partition: Partition; readonly offset: number }): void {
@@ -157,7 +157,7 @@ export class GroupMember implements PartitionOwner {
     }
     if (this.#commitDeadline !== Infinity) return;
     this.#commitDeadline = this.#cluster.clock.now() + COMMIT_LINGER;
-    this.#wakeups.wake();
+    this.#wakeupNotifier.wake();
   }
 
   drain(): void {
@@ -173,7 +173,7 @@ export class GroupMember implements PartitionOwner {
       }
     } finally {
       this.close();
-      await this.#loop;
+      await this.#runningLoop;
     }
     if (this.#membership.member === "") return;
     await leaveGroup(
@@ -187,7 +187,7 @@ export class GroupMember implements PartitionOwner {
   readonly close = (): void => {
     this.#cluster.closed.removeEventListener("abort", this.close);
     this.#stopController.abort();
-    this.#wakeups.close();
+    this.#wakeupNotifier.close();
     this.#membership.connections.close();
   };
 
@@ -196,12 +196,12 @@ export class GroupMember implements PartitionOwner {
     const { signal } = this.#stopController;
     let [failureCount, failingSince] = [0, 0];
     while (!signal.aborted) {
-      const seenWakeupCount = this.#wakeups.count;
+      const seenWakeupCount = this.#wakeupNotifier.count;
       const waitTime = this.#mustJoin
         ? 0
         : Math.min(this.#nextHeartbeatAt, this.#commitDeadline) - clock.now();
       if (waitTime > 0) {
-        await this.#wakeups.after(seenWakeupCount, { within: waitTime });
+        await this.#wakeupNotifier.after(seenWakeupCount, { within: waitTime });
         continue;
       }
       try {
@@ -236,7 +236,7 @@ export class GroupMember implements PartitionOwner {
     const { group, connections, member } = this.#membership;
     if (this.#mustJoin) return await this.#joinOrWait(node);
     const now = clock.now();
-    if (now < this.#nextHeartbeatAt) return await this.#commit(node);
+    if (now < this.#nextHeartbeatAt) return await this.#commitOffsets(node);
     const { errorCode } = await connections.send(
       node,
       (connection) => kafka.heartbeatV4.api.async(connection, group, this.#generation, member, null),
@@ -257,11 +257,14 @@ export class GroupMember implements PartitionOwner {
     }
   }
 
-  async #commit(node: KafkaNode): Promise<void> {
-    const dirty = this.partitions.filter(({ dirty }) => dirty);
-    const [waiters, uncommitted] = [this.#commitWaiters.splice(0), this.#uncommittedSuccesses.splice(0)];
+  async #commitOffsets(node: KafkaNode): Promise<void> {
+    const dirtyPartitions = this.partitions.filter(({ dirty: dirtyPartitions }) => dirtyPartitions);
+    const [waiters, uncommittedSuccesses] = [
+      this.#commitWaiters.splice(0),
+      this.#uncommittedSuccesses.splice(0),
+    ];
     this.#commitDeadline = Infinity;
-    const commits = dirty.map((partition) => {
+    const commits = dirtyPartitions.map((partition) => {
       partition.dirty = false;
       return { topic: partition.topic.name, index: partition.index, ...partition.checkpoint() };
     });
@@ -279,36 +282,36 @@ export class GroupMember implements PartitionOwner {
       }
       for (const { resolve } of waiters) resolve();
     } catch (error) {
-      for (const partition of dirty) partition.dirty = true;
+      for (const partition of dirtyPartitions) partition.dirty = true;
       this.#commitWaiters = [...waiters, ...this.#commitWaiters];
-      this.#uncommittedSuccesses = [...uncommitted, ...this.#uncommittedSuccesses];
+      this.#uncommittedSuccesses = [...uncommittedSuccesses, ...this.#uncommittedSuccesses];
       this.#commitDeadline = 0;
       throw error;
     }
   }
 
   async #joinOrWait(node: KafkaNode): Promise<void> {
-    if (await this.#otherClients.tryJoin(node, () => this.#join(node))) return;
+    if (await this.#otherClients.tryJoin(node, () => this.#joinGroup(node))) return;
     this.#losePartitions();
     for (const { resolve } of this.#commitWaiters.splice(0)) resolve();
     await sleep(this.#cluster.clock, OCCUPIED_GROUP_RETRY_DELAY, { signal: this.#stopController.signal });
   }
 
-  async #join(node: KafkaNode): Promise<void> {
+  async #joinGroup(node: KafkaNode): Promise<void> {
     this.paused = true;
     for (const partition of this.partitions) partition.unclaim();
     // Ignore a failed commit: the partition then stays with this member, and is committed after the rebalance.
-    if (this.partitions.some(({ dirty }) => dirty)) await this.#commit(node).catch(() => {});
+    if (this.partitions.some(({ dirty }) => dirty)) await this.#commitOffsets(node).catch(() => {});
     const topics = this.#topics;
-    const busy = new Set(this.partitions.filter(({ taken, dirty }) => taken > 0 || dirty));
+    const busyPartitions = new Set(this.partitions.filter(({ taken, dirty }) => taken > 0 || dirty));
     const claims = topics.map(({ name, id, leaders }) => {
-      const owned = this.partitions.filter(({ topic }) => topic.id === id);
+      const ownedPartitions = this.partitions.filter(({ topic }) => topic.id === id);
       const indexesOf = (partitions: Partition[]): number[] => partitions.map(({ index }) => index);
       return {
         topic: name,
         count: leaders.length,
-        owned: indexesOf(owned),
-        busy: indexesOf(owned.filter((partition) => busy.has(partition))),
+        owned: indexesOf(ownedPartitions),
+        busy: indexesOf(ownedPartitions.filter((partition) => busyPartitions.has(partition))),
       };
     });
     const joinRequest = {
@@ -324,10 +327,10 @@ export class GroupMember implements PartitionOwner {
 
     // If this member has missed a generation, it keeps the state of only its busy partitions, because another member
     // may have owned the idle partitions in between.
-    const retained = this.partitions.filter((partition) =>
-      generation === this.#generation + 1 || busy.has(partition)
+    const retainedPartitions = this.partitions.filter((partition) =>
+      generation === this.#generation + 1 || busyPartitions.has(partition)
     );
-    const partitions = await this.#loadPartitions(shares, { topics, kept: retained });
+    const partitions = await this.#loadPartitions(shares, { topics, kept: retainedPartitions });
     for (const partition of this.partitions) partition.lost = !partitions.includes(partition);
     for (const [id, index, offset] of late) {
       partitions.find((partition) => partition.topic.id === id && partition.index === index)?.settle(offset);
@@ -344,7 +347,7 @@ export class GroupMember implements PartitionOwner {
 
   async #loadPartitions(
     shares: readonly AssignedPartition[],
-    { topics, kept: retained }: {
+    { topics, kept: retainedPartitions }: {
       readonly topics: readonly KafkaTopic[];
       readonly kept: readonly Partition[];
     },
@@ -358,15 +361,15 @@ export class GroupMember implements PartitionOwner {
     let commits;
     for (const { topic: name, index, yielding } of shares) {
       const topic = topics.find((topic) => topic.name === name)!;
-      let partition = retained.find((candidate) =>
+      let partition = retainedPartitions.find((candidate) =>
         candidate.topic.id === topic.id && candidate.index === index
       );
       if (partition === undefined) {
         commits ??= withoutStaleCommits(await readCommits(cluster, this.#membership.group), deletedIds);
         const commit = commits.find((candidate) => candidate.topic === name && candidate.index === index);
-        const runs = commit && readProgress(topic.id, commit.offset, commit.metadata);
-        const next = commit?.offset ?? (topic.id === eventTopic!.id ? start[index] : 0) ?? 0;
-        partition = new Partition({ topic, index, next }, runs);
+        const progressRanges = commit && readProgress(topic.id, commit.offset, commit.metadata);
+        const nextOffset = commit?.offset ?? (topic.id === eventTopic!.id ? start[index] : 0) ?? 0;
+        partition = new Partition({ topic, index, next: nextOffset }, progressRanges);
         partition.dirty = commit === undefined || !isProgressMetadata(commit.metadata, topic.id);
       }
       partitions.push(Object.assign(partition, { yielding }));

@@ -141,8 +141,15 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   const address = parseKafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
   const clientId = address.clientId ?? options.clientId ?? "muon";
   const token = createTokenSource(address, options);
-  const kafka = await loadKafka();
-  const cluster = new KafkaCluster({ kafka, address, tls, clientId, token, clock: system.clock }, log);
+  const kafkaPackage = await loadKafka();
+  const cluster = new KafkaCluster({
+    kafka: kafkaPackage,
+    address,
+    tls,
+    clientId,
+    token,
+    clock: system.clock,
+  }, log);
   const names = new KafkaNames(options.namespace, address.plainGroups, { isExternal });
   const driver = createKafkaDriver(cluster, names, options);
   try {
@@ -188,8 +195,8 @@ function createKafkaDriver(
     : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
   const eventTopicShape = names.isExternal ? undefined : eventTopicSpecOf(cluster.address, retentionMs);
   const writers = new Map<string, TopicWriter>();
-  const origins = new QueueOrigins(cluster, tableOf(names.queues, QUEUE_ORIGINS_TOPIC_SPEC));
-  const queues = new KafkaQueues(cluster, names, origins);
+  const queueOrigins = new QueueOrigins(cluster, tableOf(names.queues, QUEUE_ORIGINS_TOPIC_SPEC));
+  const queues = new KafkaQueues(cluster, names, queueOrigins);
   const deadLetters = new KafkaDeadLetters(
     tableOf(names.letters, DEAD_LETTER_TOPIC_SPEC),
     cluster.clock,
@@ -201,8 +208,8 @@ function createKafkaDriver(
   );
 
   function writerOf(name: string, shape: TopicSpec | undefined): TopicWriter {
-    const existing = writers.get(name);
-    if (existing !== undefined) return existing;
+    const existingWriter = writers.get(name);
+    if (existingWriter !== undefined) return existingWriter;
     // Use the configured partitioner only for event topics. In muon's internal topics, all processes must agree on the
     // partition of a key.
     const hashesWithCrc = shape === eventTopicShape && cluster.address.hashesWithCrc;
@@ -230,7 +237,7 @@ function createKafkaDriver(
     return redriveTopic === undefined ? [eventTopic] : [eventTopic, redriveTopic];
   }
 
-  async function join(
+  async function joinQueue(
     topic: string,
     { queue, from, asksForNew }: InternalJoinOptions,
   ): Promise<KafkaConsumer> {
@@ -279,7 +286,7 @@ function createKafkaDriver(
     namespace,
     address: options.address ?? DEFAULT_ADDRESS,
     letters: deadLetters,
-    join,
+    join: joinQueue,
     checkTopic: (topic) => names.check(topic),
     ...createPipelinedPublishers((topic, message) => {
       const { header, body } = writeNative(topic, message, { format, hasKeys: true });
@@ -298,7 +305,7 @@ function createKafkaDriver(
       // A server that does not support topic ids returns an id of only zeros.
       return id !== undefined && /[^0-]/.test(id) ? id : undefined;
     },
-    queues: () => listQueues(cluster, names, origins),
+    queues: () => listQueues(cluster, names, queueOrigins),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),
     [Symbol.asyncDispose]() {
       cluster.close();

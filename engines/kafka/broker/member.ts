@@ -54,8 +54,8 @@ export class KafkaConsumer implements Member {
   readonly retiresFromQueue: boolean;
   readonly #cluster: KafkaCluster;
   readonly #options: KafkaConsumerOptions;
-  readonly #changes: ChangeNotifier;
-  readonly #owner: PartitionOwner;
+  readonly #changeNotifier: ChangeNotifier;
+  readonly #partitionOwner: PartitionOwner;
   readonly #fetcher: PartitionFetcher;
   #topics: readonly KafkaTopic[];
   #partitions: readonly Partition[] = [];
@@ -82,13 +82,13 @@ export class KafkaConsumer implements Member {
     this.#cluster = cluster;
     this.#options = options;
     this.#topics = topics;
-    this.#changes = new ChangeNotifier(cluster.clock, 1_000);
-    this.#owner = options.createOwner(() => this.#onOwnerChanged());
+    this.#changeNotifier = new ChangeNotifier(cluster.clock, 1_000);
+    this.#partitionOwner = options.createOwner(() => this.#onOwnerChanged());
     this.#fetcher = new PartitionFetcher(cluster, {
-      partitions: () => this.#owner.partitions,
+      partitions: () => this.#partitionOwner.partitions,
       notify: () => {
-        if (this.#owner.partitions.some(({ dirty }) => dirty)) this.#owner.changed();
-        this.#changes.wake();
+        if (this.#partitionOwner.partitions.some(({ dirty }) => dirty)) this.#partitionOwner.changed();
+        this.#changeNotifier.wake();
       },
       replaced: () => void this.#pollTopics(),
       about: { topic, queue },
@@ -98,10 +98,10 @@ export class KafkaConsumer implements Member {
   }
 
   get warnings(): readonly string[] {
-    const stuckWarnings = this.#owner.partitions.some(({ stuck: stuckWarnings }) => stuckWarnings)
+    const stuckWarnings = this.#partitionOwner.partitions.some(({ stuck: stuckWarnings }) => stuckWarnings)
       ? ["a partition stands still, because too many of its events wait for dead letters that Kafka refuses"]
       : [];
-    return [...this.#owner.warnings, ...this.#settingWarnings, ...stuckWarnings];
+    return [...this.#partitionOwner.warnings, ...this.#settingWarnings, ...stuckWarnings];
   }
 
   /**
@@ -114,24 +114,28 @@ export class KafkaConsumer implements Member {
 
   async take(count: number, signal: AbortSignal): Promise<readonly Reserved[]> {
     const { clock } = this.#cluster;
-    const owner = this.#owner;
+    const partitionOwner = this.#partitionOwner;
     if (this.#watchedSignal !== signal) {
-      (this.#watchedSignal = signal).addEventListener("abort", () => owner.drain());
+      (this.#watchedSignal = signal).addEventListener("abort", () => partitionOwner.drain());
     }
     for (let hasWaited = false; !signal.aborted; hasWaited = true) {
-      const seenChangeCount = this.#changes.count;
-      const picked = owner.paused ? [] : this.#takeReadyEntries(count);
-      if (picked.length > 0) return await this.#reserve(picked, signal);
-      const problem = owner.problem ?? this.#fetcher.problem;
+      const seenChangeCount = this.#changeNotifier.count;
+      const pickedEntries = partitionOwner.paused ? [] : this.#takeReadyEntries(count);
+      if (pickedEntries.length > 0) return await this.#reserveEntries(pickedEntries, signal);
+      const problem = partitionOwner.problem ?? this.#fetcher.problem;
       if (problem !== undefined) throw problem;
       const endOffsets = this.#drainEndOffsets;
       const hasEventsToDrain = (partition: Partition): boolean => {
-        const end = endOffsets!.get(partition) ?? 0;
-        return owner.paused ? partition.countBefore(end) > 0 : partition.hungry && partition.next < end;
+        const endOffset = endOffsets!.get(partition) ?? 0;
+        return partitionOwner.paused
+          ? partition.countBefore(endOffset) > 0
+          : partition.hungry && partition.next < endOffset;
       };
-      if (endOffsets === undefined ? hasWaited : !owner.partitions.some(hasEventsToDrain)) break;
-      const openPartitions = owner.paused ? [] : owner.partitions.filter(({ closed }) => !closed);
-      await this.#changes.after(seenChangeCount, {
+      if (endOffsets === undefined ? hasWaited : !partitionOwner.partitions.some(hasEventsToDrain)) break;
+      const openPartitions = partitionOwner.paused
+        ? []
+        : partitionOwner.partitions.filter(({ closed }) => !closed);
+      await this.#changeNotifier.after(seenChangeCount, {
         within: Math.min(...openPartitions.map(({ due }) => due)) - clock.wall(),
         signal,
       });
@@ -144,31 +148,33 @@ export class KafkaConsumer implements Member {
    * assigned.
    */
   renew(): void {
-    if (this.#owner.problem !== undefined) throw this.#owner.problem;
+    if (this.#partitionOwner.problem !== undefined) throw this.#partitionOwner.problem;
   }
 
   async retire(): Promise<void> {
-    const owner = this.#owner;
+    const partitionOwner = this.#partitionOwner;
     if (this.#options.queue === undefined) {
       const endOffsets = await this.#cluster.offsets(this.#topics[0]!, "end");
       this.#drainEndOffsets = new Map(
-        owner.partitions.map((partition) => [partition, endOffsets[partition.index] ?? 0]),
+        partitionOwner.partitions.map((partition) => [partition, endOffsets[partition.index] ?? 0]),
       );
     } else if (this.#drainEndOffsets === undefined) {
-      this.#drainEndOffsets = new Map(owner.partitions.map((partition) => [partition, partition.begun]));
+      this.#drainEndOffsets = new Map(
+        partitionOwner.partitions.map((partition) => [partition, partition.begun]),
+      );
       this.#catchUpTimer = this.#cluster.clock.after(CATCH_UP_TIMEOUT, () => {
         this.#drainEndOffsets!.clear();
-        owner.drain();
-        this.#changes.wake();
+        partitionOwner.drain();
+        this.#changeNotifier.wake();
       });
     }
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 
   async leave(): Promise<number> {
-    const { partitions } = this.#owner;
+    const { partitions } = this.#partitionOwner;
     this.#close();
-    await this.#owner.leave();
+    await this.#partitionOwner.leave();
     if (this.#options.queue !== undefined) return 0;
     return partitions.reduce(
       (sum, partition) =>
@@ -189,18 +195,18 @@ export class KafkaConsumer implements Member {
   /** Takes up to `count` ready events from the partitions, in round-robin order. */
   #takeReadyEntries(count: number): (readonly [Partition, PartitionEntry])[] {
     const now = this.#cluster.clock.wall();
-    const openPartitions = this.#owner.partitions.filter(({ closed }) => !closed);
+    const openPartitions = this.#partitionOwner.partitions.filter(({ closed }) => !closed);
     const fullPartitions = openPartitions.filter(({ hungry }) => !hungry);
-    const picked: (readonly [Partition, PartitionEntry])[] = [];
-    while (picked.length < count && openPartitions.length > 0) {
+    const pickedEntries: (readonly [Partition, PartitionEntry])[] = [];
+    while (pickedEntries.length < count && openPartitions.length > 0) {
       const index = this.#roundRobinCursor++ % openPartitions.length;
       const partition = openPartitions[index]!;
       const entry = partition.take(now, this.#drainEndOffsets && (this.#drainEndOffsets.get(partition) ?? 0));
       if (entry === undefined) openPartitions.splice(index, 1);
-      else picked.push([partition, entry]);
+      else pickedEntries.push([partition, entry]);
     }
     if (fullPartitions.some(({ hungry }) => hungry)) this.#fetcher.wake();
-    return picked;
+    return pickedEntries;
   }
 
   /**
@@ -208,21 +214,27 @@ export class KafkaConsumer implements Member {
    * redelivered forever. The commit also proves that this member still owns the partitions. A commit takes several ms,
    * so it also claims the following events, which then need no commit of their own.
    */
-  async #reserve(picked: (readonly [Partition, PartitionEntry])[], signal: AbortSignal): Promise<Reserved[]> {
-    const areAllClaimed = this.#owner.certain &&
-      picked.every(([partition, entry]) => partition.isClaimed(entry));
-    const reservations = picked.map(([partition, entry]) => this.#createReservation(partition, entry));
+  async #reserveEntries(
+    pickedEntries: (readonly [Partition, PartitionEntry])[],
+    signal: AbortSignal,
+  ): Promise<Reserved[]> {
+    const areAllClaimed = this.#partitionOwner.certain &&
+      pickedEntries.every(([partition, entry]) => partition.isClaimed(entry));
+    const reservations = pickedEntries.map(([partition, entry]) => this.#createReservation(partition, entry));
     if (areAllClaimed) {
-      this.#owner.changed();
+      this.#partitionOwner.changed();
       return reservations;
     }
-    const claimConfirmations = Array.from(new Map(picked), ([partition, last]) => partition.claim(last));
+    const claimConfirmations = Array.from(
+      new Map(pickedEntries),
+      ([partition, last]) => partition.claim(last),
+    );
     try {
-      await untilAborted(this.#owner.save(), signal);
+      await untilAborted(this.#partitionOwner.save(), signal);
       for (const confirmClaim of claimConfirmations) confirmClaim();
-      return reservations.filter((_, i) => !picked[i]![0].lost);
+      return reservations.filter((_, i) => !pickedEntries[i]![0].lost);
     } catch (error) {
-      for (const reserved of reservations) void reserved.release({ begun: false });
+      for (const reservation of reservations) void reservation.release({ begun: false });
       if (signal.aborted) return [];
       throw error;
     }
@@ -231,7 +243,7 @@ export class KafkaConsumer implements Member {
   #createReservation(partition: Partition, entry: PartitionEntry): Reserved {
     const { topic, queue } = this.#options;
     const { clock, address: { envelope } } = this.#cluster;
-    const owner = this.#owner;
+    const partitionOwner = this.#partitionOwner;
     const { record, attempts: previousAttempts, interrupted: wasInterrupted } = entry;
     const message = messageOfRecord(topic, partition, record, envelope);
     const attempt = previousAttempts + 1;
@@ -241,10 +253,10 @@ export class KafkaConsumer implements Member {
       entry.interrupted = partition.dirty = true;
     };
     const reportOutcome = (isHandled: boolean): void => {
-      owner.changed(isHandled ? { partition, offset: record.offset } : undefined);
-      this.#changes.wake();
+      partitionOwner.changed(isHandled ? { partition, offset: record.offset } : undefined);
+      this.#changeNotifier.wake();
     };
-    const postpone = (due: number): void => {
+    const postponeEntry = (due: number): void => {
       partition.postpone(entry, due);
       reportOutcome(false);
     };
@@ -256,22 +268,22 @@ export class KafkaConsumer implements Member {
       message,
       attempt,
       position,
-      begin: wasInterrupted ? () => (countAttempt(), owner.save()) : undefined,
+      begin: wasInterrupted ? () => (countAttempt(), partitionOwner.save()) : undefined,
       done: () => {
         partition.finish(entry);
         reportOutcome(true);
         // If the event had been interrupted before, commit its success immediately, because the next interrupted event
         // may crash the process.
-        if (wasInterrupted && previousAttempts > 0) return owner.save();
+        if (wasInterrupted && previousAttempts > 0) return partitionOwner.save();
       },
       retry: (delay) => {
         entry.interrupted = false;
-        postpone(clock.wall() + delay);
+        postponeEntry(clock.wall() + delay);
       },
       postpone: (delay) => {
         entry.attempts = previousAttempts;
         entry.interrupted = false;
-        postpone(clock.wall() + delay);
+        postponeEntry(clock.wall() + delay);
       },
       giveUp: async (reason, attempts = Math.max(1, entry.attempts)) => {
         // If the partition is lost, leave the event to the new owner, unless its dead letter was refused earlier: a
@@ -295,12 +307,12 @@ export class KafkaConsumer implements Member {
         }
         partition.finish(entry);
         reportOutcome(true);
-        await owner.save();
+        await partitionOwner.save();
       },
       release: ({ begun }) => {
         entry.attempts = begun ? attempt : previousAttempts;
         entry.interrupted = wasInterrupted && !begun;
-        postpone(0);
+        postponeEntry(0);
       },
     };
   }
@@ -327,15 +339,15 @@ export class KafkaConsumer implements Member {
     if (!this.#wasDeadLetterRefused && !isLimitRaised) return;
     this.#wasDeadLetterTooLarge = false;
     this.#wasDeadLetterRefused = false;
-    for (const partition of this.#owner.partitions) partition.resumeRefused();
+    for (const partition of this.#partitionOwner.partitions) partition.resumeRefused();
   }
 
   #onOwnerChanged(): void {
-    const { partitions } = this.#owner;
+    const { partitions } = this.#partitionOwner;
     if (partitions.some((partition) => !this.#partitions.includes(partition))) this.#fetcher.restart();
     else this.#fetcher.wake();
     this.#partitions = partitions;
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 
   #scheduleTopicPoll(): void {
@@ -363,7 +375,7 @@ export class KafkaConsumer implements Member {
       });
     }
     if (fingerprintOf(topics) !== fingerprintOf(this.#topics)) {
-      this.#owner.update(this.#topics = topics);
+      this.#partitionOwner.update(this.#topics = topics);
       this.#onOwnerChanged();
     }
     if (++this.#pollCount % POLLS_PER_SETTINGS_CHECK === 0) void this.check();

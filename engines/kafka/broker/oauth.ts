@@ -42,14 +42,14 @@ export class AccessTokens {
 
   /** Returns a token. Rejects with a {@link KafkaError} if the provider gives none. */
   readonly get = (): Promise<string> => {
-    const cached = this.#cachedToken;
-    if (cached !== undefined && this.#options.clock.now() < cached.until) {
-      return Promise.resolve(cached.token);
+    const cachedToken = this.#cachedToken;
+    if (cachedToken !== undefined && this.#options.clock.now() < cachedToken.until) {
+      return Promise.resolve(cachedToken.token);
     }
-    return this.#pendingRenewal ??= this.#renew().finally(() => this.#pendingRenewal = undefined);
+    return this.#pendingRenewal ??= this.#renewToken().finally(() => this.#pendingRenewal = undefined);
   };
 
-  async #renew(): Promise<string> {
+  async #renewToken(): Promise<string> {
     const startedAt = this.#options.clock.now();
     const { status, body } = await this.#request();
     const { access_token: token, expires_in: seconds, error } = parseJsonFields(body);
@@ -58,8 +58,13 @@ export class AccessTokens {
       return token;
     }
     // Include only the error code in the message, because the provider's error description may repeat the secret.
-    const code = typeof error === "string" && /^[a-z]+(_[a-z]+){1,3}$/.test(error) ? ` (${error})` : "";
-    throw this.#error(status >= 500 || status === 429 ? "unreachable" : "login", `status ${status}${code}`);
+    const errorCodeSuffix = typeof error === "string" && /^[a-z]+(_[a-z]+){1,3}$/.test(error)
+      ? ` (${error})`
+      : "";
+    throw this.#error(
+      status >= 500 || status === 429 ? "unreachable" : "login",
+      `status ${status}${errorCodeSuffix}`,
+    );
   }
 
   async #request(): Promise<{ readonly status: number; readonly body: string }> {

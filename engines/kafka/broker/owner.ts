@@ -52,8 +52,10 @@ export class SoleOwner implements PartitionOwner {
 
   update([topic]: readonly KafkaTopic[]): void {
     this.partitions = topic!.leaders.map((_, index) => {
-      const existing = this.partitions[index];
-      return existing?.topic.id === topic!.id ? existing : new Partition({ topic: topic!, index, next: 0 });
+      const existingPartition = this.partitions[index];
+      return existingPartition?.topic.id === topic!.id
+        ? existingPartition
+        : new Partition({ topic: topic!, index, next: 0 });
     });
   }
 

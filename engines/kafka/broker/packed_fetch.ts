@@ -51,9 +51,9 @@ export function fetchPacked(
   request: Parameters<typeof fetchV13.createRequest>,
 ): Promise<PackedResponse> {
   const { api: { key, version }, createRequest } = kafka.fetchV13;
-  const parse = (_id: number, _key: number, _version: number, reader: Reader): PackedResponse =>
+  const parseResponse = (_id: number, _key: number, _version: number, reader: Reader): PackedResponse =>
     readResponse(kafka, reader);
-  return kafka.createAPI<typeof request, PackedResponse>(key, version, createRequest, parse)
+  return kafka.createAPI<typeof request, PackedResponse>(key, version, createRequest, parseResponse)
     .async(connection, ...request);
 }
 
@@ -66,7 +66,7 @@ function readResponse(kafka: KafkaPackage, reader: Reader): PackedResponse {
     return reader.readArray((): PackedPartition => {
       const [index, errorCode] = [reader.readInt32(), reader.readInt16()];
       reader.skip(3 * 8); // The high watermark, the last stable offset, and the first offset.
-      const aborted = reader.readArray(() => ({
+      const abortedTransactions = reader.readArray(() => ({
         producerId: reader.readInt64(),
         firstOffset: reader.readInt64(),
       }));
@@ -76,7 +76,7 @@ function readResponse(kafka: KafkaPackage, reader: Reader): PackedResponse {
       const batches: PackedPartition["batches"] = bytes === null
         ? []
         : decodeBatches(kafka, Uint8Array.prototype.slice.call(bytes) as Bytes);
-      return { topicId, index, errorCode, aborted, batches };
+      return { topicId, index, errorCode, aborted: abortedTransactions, batches };
     });
   }).flat();
   return { throttleTimeMs, errorCode, partitions };
@@ -88,9 +88,9 @@ function readResponse(kafka: KafkaPackage, reader: Reader): PackedResponse {
  */
 function* decodeBatches(kafka: KafkaPackage, bytes: Bytes): Generator<RecordsBatch, void> {
   for (let start = 0; start + BATCH_PREFIX_BYTES <= bytes.length;) {
-    const end = start + BATCH_PREFIX_BYTES + bytes.readUInt32BE(start + LENGTH_FIELD_OFFSET);
-    if (end > bytes.length) return;
-    yield kafka.readRecordsBatch(kafka.Reader.from(bytes.subarray(start, end)));
-    start = end;
+    const batchEnd = start + BATCH_PREFIX_BYTES + bytes.readUInt32BE(start + LENGTH_FIELD_OFFSET);
+    if (batchEnd > bytes.length) return;
+    yield kafka.readRecordsBatch(kafka.Reader.from(bytes.subarray(start, batchEnd)));
+    start = batchEnd;
   }
 }

@@ -85,7 +85,7 @@ export class Partition implements FetchCursor {
    */
   more: FetchedRecords["more"];
   /** The unfinished events by offset, in ascending order. */
-  readonly #unfinished = new Map<number, PartitionEntry>();
+  readonly #unfinishedByOffset = new Map<number, PartitionEntry>();
   /** The newest unfinished event of each key. */
   readonly #newestByKey = new Map<string, PartitionEntry>();
   readonly #offsetsHandledElsewhere = new Set<number>();
@@ -128,7 +128,7 @@ export class Partition implements FetchCursor {
    */
   get memory(): number {
     return this.#bytes - this.#refusedBytes +
-      (this.#unfinished.size - this.#refusedEntries.size) * RECORD_OVERHEAD;
+      (this.#unfinishedByOffset.size - this.#refusedEntries.size) * RECORD_OVERHEAD;
   }
 
   /** Whether the partition can make no progress until the server accepts its dead letters. */
@@ -138,7 +138,7 @@ export class Partition implements FetchCursor {
   }
 
   get #isFull(): boolean {
-    return this.#unfinished.size - this.#refusedEntries.size >= MAX_WAITING_EVENTS ||
+    return this.#unfinishedByOffset.size - this.#refusedEntries.size >= MAX_WAITING_EVENTS ||
       this.#bytes - this.#refusedBytes >= MAX_WAITING_BYTES ||
       this.#refusedEntries.size >= REFUSED_EVENT_LIMITS.events ||
       this.#refusedBytes >= REFUSED_EVENT_LIMITS.bytes;
@@ -158,7 +158,7 @@ export class Partition implements FetchCursor {
     if (!this.yielding) this.#handoverWait = INITIAL_HANDOVER_WAIT;
     this.#closedAt = this.closed && this.taken > 0 ? this.#closedAt ?? now : undefined;
     if (this.#closedAt === undefined || now - this.#closedAt < this.#handoverWait) return false;
-    for (const entry of this.#unfinished.values()) {
+    for (const entry of this.#unfinishedByOffset.values()) {
       if (entry.taken && !this.#refusedEntries.has(entry)) this.#slowEntries.add(entry);
     }
     this.#closedAt = undefined;
@@ -168,7 +168,7 @@ export class Partition implements FetchCursor {
 
   /** Counts the unfinished events before the offset `end`, including those that are not fetched yet. */
   countBefore(end: number): number {
-    return this.#unfinished.keys().filter((offset) => offset < end).toArray().length +
+    return this.#unfinishedByOffset.keys().filter((offset) => offset < end).toArray().length +
       Math.max(0, end - this.next);
   }
 
@@ -195,7 +195,7 @@ export class Partition implements FetchCursor {
         behind: undefined as undefined,
       };
       const previousWithKey = key === undefined ? undefined : this.#newestByKey.get(key);
-      this.#unfinished.set(offset, entry);
+      this.#unfinishedByOffset.set(offset, entry);
       this.#bytes += recordSizeOf(record);
       if (key !== undefined) this.#newestByKey.set(key, entry);
       if (previousWithKey === undefined) this.#enqueue(entry);
@@ -203,16 +203,16 @@ export class Partition implements FetchCursor {
     }
     // Commit the new offset although no event was added. Otherwise the queue would appear to lag, because transaction
     // markers also take offsets.
-    if (this.#unfinished.size === 0 && next > this.next) this.dirty = true;
+    if (this.#unfinishedByOffset.size === 0 && next > this.next) this.dirty = true;
     this.next = next;
   }
 
   /** Discards all events, and restarts reading at the given offset. */
   rewind(offset: number): void {
-    for (const entry of this.#unfinished.values()) this.#markNotTaken(entry);
+    for (const entry of this.#unfinishedByOffset.values()) this.#markNotTaken(entry);
     for (
       const collection of [
-        this.#unfinished,
+        this.#unfinishedByOffset,
         this.#newestByKey,
         this.#offsetsHandledElsewhere,
         this.#refusedEntries,
@@ -235,9 +235,9 @@ export class Partition implements FetchCursor {
   /** Takes the next event that is ready for a handler and whose offset is before `end`. */
   take(now: number, end: number = Infinity): PartitionEntry | undefined {
     if (this.due <= now) {
-      const delayed = this.#delayedEntries;
+      const delayedEntries = this.#delayedEntries;
       [this.#delayedEntries, this.due] = [[], Infinity];
-      for (const entry of delayed) {
+      for (const entry of delayedEntries) {
         if (entry.due <= now) this.#readyEntries.pushRetry(Object.assign(entry, { due: 0 }));
         else this.#enqueue(entry);
       }
@@ -260,13 +260,13 @@ export class Partition implements FetchCursor {
    * the returned function when the checkpoint has been committed.
    */
   claim({ record }: PartitionEntry): () => void {
-    const end = this.#claimedEnd = Math.max(
+    const claimedEnd = this.#claimedEnd = Math.max(
       this.#claimedEnd,
       Math.min(this.next, record.offset + CLAIM_AHEAD_COUNT),
     );
-    this.#untouchedFrom = Math.max(this.#untouchedFrom, end);
+    this.#untouchedFrom = Math.max(this.#untouchedFrom, claimedEnd);
     this.dirty = true;
-    return () => void (this.#committedClaimEnd = Math.min(end, this.#claimedEnd));
+    return () => void (this.#committedClaimEnd = Math.min(claimedEnd, this.#claimedEnd));
   }
 
   /** Whether this is the first delivery of an event whose claim has been committed. */
@@ -276,7 +276,7 @@ export class Partition implements FetchCursor {
 
   /** Withdraws the claims. Call it before the partition may move to another member. */
   unclaim(): void {
-    this.dirty ||= this.#claimedEnd > (this.#unfinished.keys().next().value ?? Infinity);
+    this.dirty ||= this.#claimedEnd > (this.#unfinishedByOffset.keys().next().value ?? Infinity);
     this.#claimedEnd = this.#committedClaimEnd = 0;
   }
 
@@ -285,7 +285,7 @@ export class Partition implements FetchCursor {
     const { record, behind: nextWithKey } = entry;
     if (!this.#markNotTaken(entry)) return;
     this.#forgetRefusal(entry);
-    this.#unfinished.delete(record.offset);
+    this.#unfinishedByOffset.delete(record.offset);
     this.#bytes -= recordSizeOf(record);
     if (nextWithKey !== undefined) this.#enqueue(nextWithKey);
     else if (record.key !== undefined) this.#newestByKey.delete(record.key);
@@ -319,7 +319,7 @@ export class Partition implements FetchCursor {
 
   /** Records that another member has handled the event at this offset. */
   settle(offset: number): void {
-    const entry = this.#unfinished.get(offset);
+    const entry = this.#unfinishedByOffset.get(offset);
     if (offset >= this.next) this.#offsetsHandledElsewhere.add(offset);
     if (entry === undefined) return;
     entry.settled = true;
@@ -331,13 +331,13 @@ export class Partition implements FetchCursor {
    * after it.
    */
   checkpoint(): { readonly offset: number; readonly metadata: string } {
-    const offset = this.#unfinished.keys().next().value ?? this.next;
+    const offset = this.#unfinishedByOffset.keys().next().value ?? this.next;
     return { offset, metadata: writeProgress(this.topic.id, this.#progressRanges(offset)) };
   }
 
   *#progressRanges(from: number): Generator<OffsetRange> {
     const touchedEnd = Math.min(this.#untouchedFrom, this.next);
-    for (const [offset, entry] of this.#unfinished) {
+    for (const [offset, entry] of this.#unfinishedByOffset) {
       if (offset >= touchedEnd) break;
       if (offset > from) yield { from, to: offset, open: undefined };
       yield {

@@ -55,20 +55,21 @@ export class QueueOrigins {
   ): Promise<QueueOrigin & { readonly namesCluster: boolean } | undefined> {
     const record = await this.#table.get(keyOf(queue, topic)).catch(this.#warnIfRefused);
     if (record === undefined) return undefined;
-    const header = recordHeaderOf(record);
+    const headers = recordHeaderOf(record);
     return {
       offsets: readPosition(text(record.value!), topic.leaders.length),
-      pending: PENDING_HEADER in header,
-      namesCluster: header[CLUSTER_ID_HEADER] === this.#cluster.id,
+      pending: PENDING_HEADER in headers,
+      namesCluster: headers[CLUSTER_ID_HEADER] === this.#cluster.id,
     };
   }
 
   /** Stores the origin of a queue. */
   put(queue: string, topic: KafkaTopic, { offsets, pending }: QueueOrigin): Promise<void> {
-    const header = { [CLUSTER_ID_HEADER]: this.#cluster.id, ...pending && { [PENDING_HEADER]: "true" } };
-    return this.#table.put({ key: keyOf(queue, topic), header, body: utf8(writePosition(offsets)) }).catch(
-      this.#warnIfRefused,
-    );
+    const headers = { [CLUSTER_ID_HEADER]: this.#cluster.id, ...pending && { [PENDING_HEADER]: "true" } };
+    return this.#table.put({ key: keyOf(queue, topic), header: headers, body: utf8(writePosition(offsets)) })
+      .catch(
+        this.#warnIfRefused,
+      );
   }
 
   /** Deletes the stored origin of a queue. */

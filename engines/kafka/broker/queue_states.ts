@@ -57,9 +57,14 @@ async function findQueues(
   );
   const foundQueues: FoundQueue[] = [];
   for (const node of await cluster.nodes()) {
-    const listed = await reading.send(node, (connection) => kafka.listGroupsV4.api.async(connection, [], []));
-    reading.check(listed.errorCode, "list the groups");
-    const groups = listed.groups.map(({ groupId }) => groupId).filter((group) => names.mayBeGroup(group));
+    const listResponse = await reading.send(
+      node,
+      (connection) => kafka.listGroupsV4.api.async(connection, [], []),
+    );
+    reading.check(listResponse.errorCode, "list the groups");
+    const groups = listResponse.groups.map(({ groupId }) => groupId).filter((group) =>
+      names.mayBeGroup(group)
+    );
     for await (const [group, groupCommits] of readCommitsAtCoordinator(cluster, node, groups)) {
       const commitsByTopic = Map.groupBy(groupCommits, ({ topic }) => topic);
       for (const [name, commits] of commitsByTopic) {
@@ -84,7 +89,7 @@ async function readQueueState(
   const { kafka, reading } = cluster;
   const group = names.group(queueId);
   const name = names.topic(queueId.topic);
-  const redrive = names.redrive(queueId);
+  const redriveTopic = names.redrive(queueId);
   const { groups } = await reading.send(
     node,
     (connection) => kafka.describeGroupsV5.api.async(connection, [group], false),
@@ -97,7 +102,9 @@ async function readQueueState(
   );
   const backlogs = [
     ...await backlogOf(cluster, name, commitsByTopic.get(name)!),
-    ...await backlogOf(cluster, redrive, commitsByTopic.get(redrive) ?? []).catch(ignoreAccessDenied) ?? [],
+    ...await backlogOf(cluster, redriveTopic, commitsByTopic.get(redriveTopic) ?? []).catch(
+      ignoreAccessDenied,
+    ) ?? [],
   ];
   const oldest = Math.min(...backlogs.map(({ oldest }) => oldest));
   return {
@@ -123,11 +130,14 @@ async function backlogOf(
     // again.
     const commit = commits.find((commit) => commit.index === index && commit.offset <= end);
     const ranges = commit === undefined ? [] : readProgress(topic.id, commit.offset, commit.metadata);
-    const next = Math.max(firstOffsets[index]!, commit?.offset ?? 0);
-    if (next >= end) return { waiting: 0, oldest: Infinity };
+    const nextOffset = Math.max(firstOffsets[index]!, commit?.offset ?? 0);
+    if (nextOffset >= end) return { waiting: 0, oldest: Infinity };
     const finishedCount = ranges.filter(({ open }) => open === undefined)
-      .reduce((sum, { from, to: connection }) => sum + Math.max(0, connection - Math.max(from, next)), 0);
-    const { records } = await fetchPartition(cluster, { topic, index, next });
-    return { waiting: end - next - finishedCount, oldest: records[0]?.time ?? Infinity };
+      .reduce(
+        (sum, { from, to: connection }) => sum + Math.max(0, connection - Math.max(from, nextOffset)),
+        0,
+      );
+    const { records } = await fetchPartition(cluster, { topic, index, next: nextOffset });
+    return { waiting: end - nextOffset - finishedCount, oldest: records[0]?.time ?? Infinity };
   }));
 }

@@ -24,12 +24,12 @@ export type OpenedQueue = Pick<GroupMemberOptions, "start" | "deletedIds" | "com
 export class KafkaQueues {
   readonly #cluster: KafkaCluster;
   readonly #names: KafkaNames;
-  readonly #origins: QueueOrigins;
+  readonly #queueOrigins: QueueOrigins;
 
   constructor(cluster: KafkaCluster, names: KafkaNames, origins: QueueOrigins) {
     this.#cluster = cluster;
     this.#names = names;
-    this.#origins = origins;
+    this.#queueOrigins = origins;
   }
 
   /** Whether a queue exists, which means that its group has committed offsets for its topic. */
@@ -44,18 +44,18 @@ export class KafkaQueues {
    */
   async open(queueId: KafkaQueueId, topic: KafkaTopic, from: ReadFrom | undefined): Promise<OpenedQueue> {
     const cluster = this.#cluster;
-    const deletedIds = await this.#origins.deletedIds(queueId.queue, topic);
+    const deletedIds = await this.#queueOrigins.deletedIds(queueId.queue, topic);
     // Read the queue origin before the commits, because the first member writes them in the opposite order.
-    const origin = await this.#origins.get(queueId.queue, topic);
+    const queueOrigin = await this.#queueOrigins.get(queueId.queue, topic);
     const commits = await this.#commitsOf(queueId);
     const hasMuonCommits = commits.some(({ metadata }) => isProgressMetadata(metadata));
-    const isNew = origin === undefined && !hasMuonCommits && commits.length < topic.leaders.length;
+    const isNew = queueOrigin === undefined && !hasMuonCommits && commits.length < topic.leaders.length;
     // When taking over another client's group, begin partitions without a commit at their first event. Other clients
     // commit only the partitions that they have read from, so events may wait in the others.
     const isTakeover = isNew && from === undefined && this.#names.isExternal && commits.length > 0;
     const startOffsets =
       (await startOffsetsOf(cluster, topic, isNew && !isTakeover ? from ?? "new" : "first"))
-        .map((offset, index) => Math.max(offset, origin?.offsets[index] ?? 0));
+        .map((offset, index) => Math.max(offset, queueOrigin?.offsets[index] ?? 0));
     if (isTakeover) {
       const partitions = [...startOffsets.keys()].filter((index) =>
         !commits.some((commit) => commit.index === index)
@@ -65,7 +65,7 @@ export class KafkaQueues {
         partitions: partitions.join(", "),
       });
     }
-    if (commits.length === 0 && origin?.pending === false) {
+    if (commits.length === 0 && queueOrigin?.pending === false) {
       cluster.log.error(
         "the offsets of this queue are gone, because its group was deleted or had no members for too long: it begins " +
           "again with the oldest event that is left, and may repeat some. To begin afresh, delete the queue with muon",
@@ -75,19 +75,21 @@ export class KafkaQueues {
     const hasCommits = hasMuonCommits || await this.#commitStartOffsets(queueId, topic, startOffsets) ||
       commits.length > 0;
     const validCommits = withoutStaleCommits(commits, deletedIds);
-    const offsets = origin?.offsets ??
+    const offsets = queueOrigin?.offsets ??
       startOffsets.map((offset, index) =>
         validCommits.find((commit) => commit.index === index)?.offset ?? offset
       );
-    let isPending = !hasCommits && (origin?.pending ?? true);
-    if (!origin?.namesCluster || origin.pending !== isPending) {
-      await this.#origins.put(queueId.queue, topic, { offsets, pending: isPending });
+    let isPending = !hasCommits && (queueOrigin?.pending ?? true);
+    if (!queueOrigin?.namesCluster || queueOrigin.pending !== isPending) {
+      await this.#queueOrigins.put(queueId.queue, topic, { offsets, pending: isPending });
     }
     const onCommitted = (): void => {
       if (!isPending) return;
       isPending = false;
       // If this write fails, as in an outage, the next commit tries it again.
-      this.#origins.put(queueId.queue, topic, { offsets, pending: isPending }).catch(() => isPending = true);
+      this.#queueOrigins.put(queueId.queue, topic, { offsets, pending: isPending }).catch(() =>
+        isPending = true
+      );
     };
     return { start: startOffsets, deletedIds, committed: onCommitted };
   }
@@ -97,38 +99,38 @@ export class KafkaQueues {
     const cluster = this.#cluster;
     const { kafka, shared } = cluster;
     const group = this.#names.group(queueId);
-    const [name, redrive] = [this.#names.topic(queueId.topic), this.#names.redrive(queueId)];
+    const [name, redriveTopic] = [this.#names.topic(queueId.topic), this.#names.redrive(queueId)];
     await cluster.withRetries(async () => {
       const commits = await readCommits(cluster, group);
       const node = await cluster.coordinator(group);
-      const action = `delete the group "${group}"`;
-      if (commits.every(({ topic }) => topic === name || topic === redrive)) {
+      const actionDescription = `delete the group "${group}"`;
+      if (commits.every(({ topic }) => topic === name || topic === redriveTopic)) {
         const { results } = await shared.send(
           node,
           (connection) => kafka.deleteGroupsV2.api.async(connection, [group]),
         );
-        shared.check(results[0]!.errorCode, action, { right: "Delete" });
+        shared.check(results[0]!.errorCode, actionDescription, { right: "Delete" });
       } else {
         const partitions = commits.filter(({ topic }) => topic === name).map(({ index }) => ({
           partitionIndex: index,
         }));
-        const deleted = await shared.send(
+        const deleteResponse = await shared.send(
           node,
           (connection) => kafka.offsetDeleteV0.api.async(connection, group, [{ name, partitions }]),
         );
-        for (const { errorCode } of [deleted, ...deleted.topics[0]?.partitions ?? []]) {
-          shared.check(errorCode, action, { right: "Delete" });
+        for (const { errorCode } of [deleteResponse, ...deleteResponse.topics[0]?.partitions ?? []]) {
+          shared.check(errorCode, actionDescription, { right: "Delete" });
         }
       }
     });
     const topic = await cluster.withRetries(() => cluster.find(name));
-    if (topic !== undefined) await this.#origins.delete(queueId.queue, topic);
-    if (await cluster.find(redrive, { fresh: true }).catch(ignoreAccessDenied) === undefined) return;
+    if (topic !== undefined) await this.#queueOrigins.delete(queueId.queue, topic);
+    if (await cluster.find(redriveTopic, { fresh: true }).catch(ignoreAccessDenied) === undefined) return;
     const { responses } = await cluster.any((connection) =>
-      kafka.deleteTopicsV5.api.async(connection, [{ name: redrive }], KAFKA_REQUEST_TIMEOUT / 2)
+      kafka.deleteTopicsV5.api.async(connection, [{ name: redriveTopic }], KAFKA_REQUEST_TIMEOUT / 2)
     );
-    shared.check(responses[0]!.errorCode, `delete the topic "${redrive}"`, { right: "Delete" });
-    cluster.forget(redrive);
+    shared.check(responses[0]!.errorCode, `delete the topic "${redriveTopic}"`, { right: "Delete" });
+    cluster.forget(redriveTopic);
   }
 
   async #commitsOf(queueId: KafkaQueueId): Promise<OffsetCommit[]> {

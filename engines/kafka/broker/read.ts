@@ -39,14 +39,14 @@ export function startOffsetsOf(cluster: KafkaCluster, topic: KafkaTopic, from: R
       }
       throw eventsDeletedError(topic, `after position ${from.after}`);
     }
-    const time = Math.max(0, Math.ceil(Number(from.time)));
-    const offsetsAtTime = await cluster.offsets(topic, time);
+    const startTime = Math.max(0, Math.ceil(Number(from.time)));
+    const offsetsAtTime = await cluster.offsets(topic, startTime);
     // Only warn, because Kafka does not report when deleted events were published. If the oldest remaining event is
     // after the requested time, deleted events may have been after that time too.
     if (offsetsAtTime.some((offset, i) => offset > 0 && offset === firstOffsets[i])) {
       cluster.log.warn("Kafka may have deleted some of the events that are asked for", {
         topic: topic.name,
-        since: new Date(time).toISOString(),
+        since: new Date(startTime).toISOString(),
       });
     }
     return offsetsAtTime.map((offset, i) => offset < 0 ? endOffsets[i]! : offset);
@@ -132,18 +132,20 @@ async function* mergePartitions(
   await Promise.all(readers.map(fillBuffer));
   while (!signal.aborted) {
     const timeOf = ({ records }: typeof readers[number]): number => records.at(-1)?.time ?? Infinity;
-    const oldest = readers.reduce((oldest, reader) => timeOf(reader) < timeOf(oldest) ? reader : oldest);
-    const record = oldest.records.pop();
+    const oldestReader = readers.reduce((oldestReader, reader) =>
+      timeOf(reader) < timeOf(oldestReader) ? reader : oldestReader
+    );
+    const record = oldestReader.records.pop();
     if (record === undefined) return;
-    offsets[oldest.index] = record.offset + 1;
+    offsets[oldestReader.index] = record.offset + 1;
     const message = messageOfRecord(
       options.topic,
-      { topic, index: oldest.index },
+      { topic, index: oldestReader.index },
       record,
       cluster.address.envelope,
     );
     yield { position: writePosition(offsets), time: record.time, message };
-    if (oldest.records.length === 0) await fillBuffer(oldest);
+    if (oldestReader.records.length === 0) await fillBuffer(oldestReader);
   }
 }
 

@@ -73,7 +73,7 @@ export async function rebalance(
   { node, application: joinRequest }: { readonly node: KafkaNode; readonly application: GroupJoinData },
 ): Promise<Assignment & { readonly generation: number }> {
   const { group, connections, lease } = membership;
-  const action = `join the group "${group}"`;
+  const actionDescription = `join the group "${group}"`;
   const metadata = kafka.encodeConsumerProtocolSubscription({
     version: 0,
     topics: joinRequest.claims.map(({ topic }) => topic),
@@ -96,7 +96,7 @@ export async function rebalance(
     { timeout: lease + KAFKA_REQUEST_TIMEOUT },
   );
   membership.member ||= joinResponse.memberId;
-  connections.check(joinResponse.errorCode, action);
+  connections.check(joinResponse.errorCode, actionDescription);
   if (!joinResponse.leader) throw new ServerAssignsError();
 
   // Only the group leader receives the list of members. For all other members, this list is empty.
@@ -132,7 +132,7 @@ export async function rebalance(
       ),
     { timeout: lease + KAFKA_REQUEST_TIMEOUT },
   );
-  connections.check(syncResponse.errorCode, action);
+  connections.check(syncResponse.errorCode, actionDescription);
   const { userData } = kafka.decodeConsumerProtocolAssignment(syncResponse.assignment);
   return { ...JSON.parse(text(userData)) as Assignment, generation };
 }

@@ -176,11 +176,11 @@ export function decodeCommittedRecords(
   from: number,
 ): FetchedRecords {
   const portions = decodePortions(batches, aborted, from);
-  const more = (): FetchedRecords => {
+  const decodeNextPortion = (): FetchedRecords => {
     const { done, value } = portions.next();
-    return done ? value : { ...value, more };
+    return done ? value : { ...value, more: decodeNextPortion };
   };
-  return more();
+  return decodeNextPortion();
 }
 
 function* decodePortions(
@@ -192,11 +192,11 @@ function* decodePortions(
   let bytes = 0;
   const upcomingAborts = aborted.toSorted((a, b) => Number(b.firstOffset - a.firstOffset));
   const abortedProducerIds = new Set<bigint>();
-  let next = from;
+  let nextOffset = from;
   for (const batch of batches) {
     const { attributes, producerId } = batch;
     const firstOffset = Number(batch.firstOffset);
-    next = Math.max(next, firstOffset + batch.lastOffsetDelta + 1);
+    nextOffset = Math.max(nextOffset, firstOffset + batch.lastOffsetDelta + 1);
     while (
       upcomingAborts.length > 0 && upcomingAborts.at(-1)!.firstOffset <= firstOffset + batch.lastOffsetDelta
     ) {
@@ -220,10 +220,10 @@ function* decodePortions(
       bytes += recordSizeOf(records.at(-1)!) + RECORD_OVERHEAD;
     }
     if (bytes < DECODE_PORTION_BYTES) continue;
-    yield { records, next };
+    yield { records, next: nextOffset };
     [records, bytes] = [[], 0];
   }
-  return { records, next };
+  return { records, next: nextOffset };
 }
 
 /** Returns the total size of a record's value and header values, in bytes. */

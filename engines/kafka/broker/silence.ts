@@ -50,17 +50,18 @@ export class SilenceMonitor {
   ): Disposable {
     const clock = this.#clock;
     const startedAt = clock.now();
-    const check = (): void => {
+    const checkForSilence = (): void => {
       const uploadTime = Math.min(
         UPLOAD_ALLOWANCE.longest,
         this.#pendingRequestBytes / UPLOAD_ALLOWANCE.bytesPerMs,
       );
-      const remaining = Math.max(startedAt, this.#lastReceivedAt, this.#throttledUntil) + uploadTime +
+      const remainingTime = Math.max(startedAt, this.#lastReceivedAt, this.#throttledUntil) + uploadTime +
         timeout - clock.now();
-      if (remaining > 0) timer = clock.after(Math.ceil(Math.min(remaining, timeout)), check);
-      else onTimeout();
+      if (remainingTime > 0) {
+        timer = clock.after(Math.ceil(Math.min(remainingTime, timeout)), checkForSilence);
+      } else onTimeout();
     };
-    let timer = clock.after(timeout, check);
+    let timer = clock.after(timeout, checkForSilence);
     this.#pendingRequestBytes += bytes;
     return {
       [Symbol.dispose]: () => {

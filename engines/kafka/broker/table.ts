@@ -18,7 +18,10 @@ export class CompactedTable {
    * The partition and offset of each key's record. The value is `undefined` if this process has written the record but
    * has not read it back yet.
    */
-  readonly #locations = new Map<string, { readonly index: number; readonly offset: number } | undefined>();
+  readonly #locationsByKey = new Map<
+    string,
+    { readonly index: number; readonly offset: number } | undefined
+  >();
   #topic: KafkaTopic | undefined;
   /** The offset up to which each partition has been read. */
   #readOffsets: number[] = [];
@@ -34,19 +37,19 @@ export class CompactedTable {
 
   /** The number of keys, as far as this process knows. */
   get size(): number {
-    return this.#locations.size;
+    return this.#locationsByKey.size;
   }
 
   /** Returns the keys. */
   async keys(): Promise<string[]> {
     await this.refresh();
-    return [...this.#locations.keys()];
+    return [...this.#locationsByKey.keys()];
   }
 
   /** Returns the record of a key. */
   async get(key: string): Promise<KafkaRecord | undefined> {
     await this.refresh();
-    const location = this.#locations.get(key);
+    const location = this.#locationsByKey.get(key);
     if (location === undefined) return undefined;
     const { records } = await fetchPartition(this.#cluster, {
       topic: this.#topic!,
@@ -60,10 +63,12 @@ export class CompactedTable {
   async *list(): AsyncGenerator<KafkaRecord, void> {
     await this.refresh();
     const topic = this.#topic;
-    const locations = this.#locations.values().filter((location) => location !== undefined);
+    const locations = this.#locationsByKey.values().filter((location) => location !== undefined);
     for (const [index, [first]] of Map.groupBy(locations, ({ index }) => index)) {
-      for await (const record of this.#scan(topic!, index, [first!.offset, this.#readOffsets[index]!])) {
-        if (this.#locations.get(record.key!)?.offset === record.offset) yield record;
+      for await (
+        const record of this.#scanRecords(topic!, index, [first!.offset, this.#readOffsets[index]!])
+      ) {
+        if (this.#locationsByKey.get(record.key!)?.offset === record.offset) yield record;
       }
     }
   }
@@ -71,8 +76,8 @@ export class CompactedTable {
   /** Writes a record. A record without a body deletes its key. */
   async put(record: OutgoingRecord & { readonly key: string }): Promise<void> {
     await this.#writer.write(record);
-    if (record.body === undefined) this.#locations.delete(record.key);
-    else if (!this.#locations.has(record.key)) this.#locations.set(record.key, undefined);
+    if (record.body === undefined) this.#locationsByKey.delete(record.key);
+    else if (!this.#locationsByKey.has(record.key)) this.#locationsByKey.set(record.key, undefined);
   }
 
   /** Reads what other processes have written since the last refresh. */
@@ -89,7 +94,7 @@ export class CompactedTable {
       return { topic, ends: topic === undefined ? [] : await cluster.offsets(topic, "end") };
     });
     if (this.#topic !== undefined && topic?.id !== this.#topic.id) {
-      this.#locations.clear();
+      this.#locationsByKey.clear();
       this.#readOffsets = [];
     }
     this.#topic = topic;
@@ -97,11 +102,11 @@ export class CompactedTable {
     const firstOffsets = await cluster.withRetries(() => cluster.offsets(topic, "first"));
     this.#dropDeletedKeys(firstOffsets);
     for (const [index, end] of endOffsets.entries()) {
-      const from = Math.max(firstOffsets[index]!, this.#readOffsets[index] ?? 0);
-      for await (const { key, value, offset } of this.#scan(topic, index, [from, end])) {
+      const startOffset = Math.max(firstOffsets[index]!, this.#readOffsets[index] ?? 0);
+      for await (const { key, value, offset } of this.#scanRecords(topic, index, [startOffset, end])) {
         if (key === undefined) continue;
-        this.#locations.delete(key);
-        if (value !== undefined) this.#locations.set(key, { index, offset });
+        this.#locationsByKey.delete(key);
+        if (value !== undefined) this.#locationsByKey.set(key, { index, offset });
       }
       this.#readOffsets[index] = end;
     }
@@ -114,22 +119,22 @@ export class CompactedTable {
   #dropDeletedKeys(firstOffsets: readonly number[]): void {
     if (firstOffsets.every((first, index) => first === this.#firstOffsets[index])) return;
     this.#firstOffsets = firstOffsets;
-    for (const [key, location] of this.#locations) {
+    for (const [key, location] of this.#locationsByKey) {
       if (location === undefined || location.offset < firstOffsets[location.index]!) {
-        this.#locations.delete(key);
+        this.#locationsByKey.delete(key);
       }
     }
   }
 
-  async *#scan(
+  async *#scanRecords(
     topic: KafkaTopic,
     index: number,
     [next, end]: readonly [number, number],
   ): AsyncGenerator<KafkaRecord> {
     while (next < end) {
-      const fetched = await fetchPartition(this.#cluster, { topic, index, next });
-      yield* fetched.records.filter(({ offset }) => offset < end);
-      next = fetched.next;
+      const fetchResult = await fetchPartition(this.#cluster, { topic, index, next });
+      yield* fetchResult.records.filter(({ offset }) => offset < end);
+      next = fetchResult.next;
     }
   }
 }

@@ -75,10 +75,12 @@ export async function checkTopics(
   names: SubscriptionTopics<string>,
 ): Promise<string[]> {
   const deadLetters = await describeTopic(cluster, names.letters);
-  const redrive = await describeTopic(cluster, names.redrive);
-  if (deadLetters === undefined && redrive === undefined) return [];
+  const redriveTopic = await describeTopic(cluster, names.redrive);
+  if (deadLetters === undefined && redriveTopic === undefined) return [];
   const events = await describeTopic(cluster, names.events);
-  return events === undefined ? [] : topicSettingWarningsOf({ events, letters: deadLetters, redrive });
+  return events === undefined
+    ? []
+    : topicSettingWarningsOf({ events, letters: deadLetters, redrive: redriveTopic });
 }
 
 async function describeTopic(

@@ -113,17 +113,17 @@ export class TopicWriter {
       headers,
       timestamp: BigInt(Math.floor(clock.wall())),
     } as MessageRecord;
-    const written = Promise.withResolvers<void>();
+    const writeCompletion = Promise.withResolvers<void>();
     this.#queuedWrites.push({
       record,
       size,
       until: clock.now() + KAFKA_RETRY_TIMEOUT,
       signal,
-      written,
+      written: writeCompletion,
       sent: false,
     });
     if (!this.#isSending) void this.#sendQueuedWrites();
-    return written.promise;
+    return writeCompletion.promise;
   }
 
   /** Returns the bytes of a key or a header as a `Buffer`, because the package's partitioner accepts no other type. */
@@ -145,7 +145,7 @@ export class TopicWriter {
       const firstExcessIndex = this.#queuedWrites.findIndex((pending) =>
         (size += pending.size) > MAX_BATCH_BYTES
       );
-      await this.#deliver(
+      await this.#deliverBatch(
         this.#queuedWrites.splice(0, firstExcessIndex === -1 ? Infinity : Math.max(1, firstExcessIndex)),
       );
     }
@@ -161,15 +161,15 @@ export class TopicWriter {
   }
 
   /** Sends a batch, and resolves or rejects the promise of each record. */
-  async #deliver(writes: readonly PendingWrite[]): Promise<void> {
+  async #deliverBatch(writes: readonly PendingWrite[]): Promise<void> {
     for (const { signal, written } of writes) if (signal?.aborted) written.reject(signal.reason);
     const batch = writes.filter(({ signal }) => !signal?.aborted);
     if (batch.length === 0) return;
     const cluster = this.#cluster;
-    const unconfirmed = new Set(batch);
+    const unconfirmedWrites = new Set(batch);
     const refusedBatches: PendingWrite[][] = [];
     try {
-      await cluster.withRetries(() => this.#tryBatch(unconfirmed, refusedBatches), batch[0]!.until);
+      await cluster.withRetries(() => this.#tryBatch(unconfirmedWrites, refusedBatches), batch[0]!.until);
     } catch (error) {
       // Get a new producer id for the next batch, because the sequence numbers of records that may have arrived cannot
       // be reused.
@@ -177,7 +177,7 @@ export class TopicWriter {
       const lastExpiredIndex = this.#queuedWrites.findLastIndex(({ until }) => until < cluster.clock.now());
       for (
         const { written, sent } of [
-          ...unconfirmed,
+          ...unconfirmedWrites,
           ...refusedBatches.splice(0).flat(),
           ...this.#queuedWrites.splice(0, lastExpiredIndex + 1),
         ]
@@ -190,35 +190,42 @@ export class TopicWriter {
     }
     // Send each half of a refused batch separately, to find the invalid record.
     for (const records of refusedBatches) {
-      for (const half of [records.slice(0, records.length >> 1), records.slice(records.length >> 1)]) {
+      for (const halfBatch of [records.slice(0, records.length >> 1), records.slice(records.length >> 1)]) {
         await this.#waitForEndOfTick();
-        await this.#deliver(half);
+        await this.#deliverBatch(halfBatch);
       }
     }
   }
 
-  async #tryBatch(unconfirmed: Set<PendingWrite>, refusedBatches: PendingWrite[][]): Promise<void> {
+  async #tryBatch(unconfirmedWrites: Set<PendingWrite>, refusedBatches: PendingWrite[][]): Promise<void> {
     const cluster = this.#cluster;
     const { name, shape } = this.#options;
     const topic = await cluster.ensure(name, shape);
     const producer = this.#producer ??= await this.#initProducer();
-    for (const { record } of unconfirmed) record.partition ??= this.#partitionOf(record, topic);
-    const byLeader = Map.groupBy(unconfirmed, ({ record }) => topic.leaders[record.partition!]);
+    for (const { record } of unconfirmedWrites) record.partition ??= this.#partitionOf(record, topic);
+    const byLeader = Map.groupBy(unconfirmedWrites, ({ record }) => topic.leaders[record.partition!]);
     const results = await Promise.allSettled(Array.from(byLeader, async ([, pending]) => {
       const leader = cluster.leaderOf(topic, pending[0]!.record.partition!);
-      await this.#sendToLeader(pending, { leader, producer, open: unconfirmed, refused: refusedBatches });
+      await this.#sendToLeader(pending, {
+        leader,
+        producer,
+        open: unconfirmedWrites,
+        refused: refusedBatches,
+      });
     }));
-    const failed = results.find((result) => result.status === "rejected");
-    if (failed === undefined) return;
+    const rejectedResult = results.find((result) => result.status === "rejected");
+    if (rejectedResult === undefined) return;
     cluster.forget(name);
-    if (!BAD_PRODUCER_ERROR_PATTERN.test(kafkaErrorNameOf(failed.reason) ?? "")) throw failed.reason;
+    if (!BAD_PRODUCER_ERROR_PATTERN.test(kafkaErrorNameOf(rejectedResult.reason) ?? "")) {
+      throw rejectedResult.reason;
+    }
     this.#producer = undefined;
-    throw cluster.shared.error("unreachable", failed.reason.reason);
+    throw cluster.shared.error("unreachable", rejectedResult.reason.reason);
   }
 
   async #sendToLeader(
     writes: readonly PendingWrite[],
-    { leader, producer, open: unconfirmed, refused: refusedBatches }: {
+    { leader, producer, open: unconfirmedWrites, refused: refusedBatches }: {
       readonly leader: KafkaNode;
       readonly producer: Producer;
       readonly open: Set<PendingWrite>;
@@ -230,7 +237,7 @@ export class TopicWriter {
     const bytes = writes.reduce((sum, { size }) => sum + size, 0);
     writing.checkQuota(leader, writes[0]!.until);
     const { responses } = await writing.send(leader, (connection) => {
-      const records = writes.map((pending) => (pending.sent = true, pending.record));
+      const records = writes.map((pendingWrite) => (pendingWrite.sent = true, pendingWrite.record));
       return kafka.produceV9.api.async(connection, ACKS_ALL, KAFKA_REQUEST_TIMEOUT / 2, records, {
         ...producer,
         compression,
@@ -256,11 +263,11 @@ export class TopicWriter {
           failure = error;
           continue;
         }
-        for (const pending of batch) pending.sent = false;
+        for (const pendingWrite of batch) pendingWrite.sent = false;
         if (batch.length > 1) refusedBatches.push(batch);
         else batch[0]!.written.reject(new RefusedMessage(error.detail, { cause: error }));
       }
-      for (const pending of batch) unconfirmed.delete(pending);
+      for (const pendingWrite of batch) unconfirmedWrites.delete(pendingWrite);
     }
     if (failure !== undefined) throw failure;
   }

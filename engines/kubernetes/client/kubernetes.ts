@@ -137,17 +137,17 @@ export class KubernetesClient {
     const { platform, clock } = system;
     const isOwnCluster = /^(?:[/?]|$)/.test(address);
     const scheme = /^\w+:\/\//.test(address) ? "" : "https://";
-    const parsed = parseAddress(scheme + (isOwnCluster ? ownClusterServer(platform) : "") + address, {
+    const parsedAddress = parseAddress(scheme + (isOwnCluster ? ownClusterServer(platform) : "") + address, {
       ...ADDRESS_FORMAT,
       options: { token_file: TEXT_VALUE, ca_file: TEXT_VALUE, ...options },
     });
-    if (parsed.user + parsed.password !== "") {
+    if (parsedAddress.user + parsedAddress.password !== "") {
       throw new TypeError("Kubernetes takes no user or password: name a token with ?token_file=FILE");
     }
     // Use the files of the pod's service account only for the pod's own cluster, so that its token is never sent to
     // another server.
     const readAccountFile = async (option: string, accountFile: string): Promise<string | undefined> => {
-      const configuredFile = parsed.options.get(option);
+      const configuredFile = parsedAddress.options.get(option);
       if (configuredFile === undefined && !isOwnCluster) return undefined;
       const setting = configuredFile === undefined
         ? `the pod's service account (${accountFile})`
@@ -159,25 +159,25 @@ export class KubernetesClient {
     };
     // Read the token for each request, because Kubernetes replaces it before it expires.
     const { reload: token } = await loadRotating(() => readAccountFile("token_file", "token"));
-    const files = await rotatingCertificates(
+    const certificateFiles = await rotatingCertificates(
       async (part) => part === "ca" ? await readAccountFile("ca_file", "ca.crt") : undefined,
       { platform },
     );
     const createFetch = (adapter: Parameters<typeof fetchOf>[0]): typeof globalThis.fetch =>
-      reloadingFetch(fetchOf(adapter, files.current), { files, clock });
+      reloadingFetch(fetchOf(adapter, certificateFiles.current), { files: certificateFiles, clock });
     const fetch = createFetch(platform);
     const fetchWith = platform.backgroundFetchWith?.bind(platform);
     return new KubernetesClient({
       cluster: new HttpCluster({
         engine: "Kubernetes",
-        servers: parsed.servers,
+        servers: parsedAddress.servers,
         ping: "/livez",
         judge: classifyFailure,
         fetch,
         clock,
       }),
-      namespace: parsed.path || (await readAccountFile("namespace", "namespace") ?? "default"),
-      options: parsed.options,
+      namespace: parsedAddress.path || (await readAccountFile("namespace", "namespace") ?? "default"),
+      options: parsedAddress.options,
       token,
       stays,
       backgroundFetch: fetchWith && createFetch({ fetchWith }),
@@ -196,11 +196,11 @@ export class KubernetesClient {
       headers: await this.#headers(),
       signal,
     });
-    const list = cluster.json<KubernetesObject & { readonly items?: readonly T[] } | null>(response);
-    if (!Array.isArray(list?.items)) {
+    const objectList = cluster.json<KubernetesObject & { readonly items?: readonly T[] } | null>(response);
+    if (!Array.isArray(objectList?.items)) {
       throw this.error("refused", "the response is no list. Is it Kubernetes?");
     }
-    return { objects: list.items, version: list.metadata.resourceVersion };
+    return { objects: objectList.items, version: objectList.metadata.resourceVersion };
   }
 
   /**
@@ -215,21 +215,26 @@ export class KubernetesClient {
     const pause = (ms: number): Promise<void> =>
       sleep(clock, Math.max(0, ms), { signal, background: !stays() });
     let mayWatch = true;
-    for (let gaps = 0;;) {
-      const list = await this.list<T>(selection, signal);
-      yield { objects: list.objects, gaps };
+    for (let gapCount = 0;;) {
+      const objectList = await this.list<T>(selection, signal);
+      yield { objects: objectList.objects, gaps: gapCount };
       if (!mayWatch) {
         await pause(LIST_POLL_INTERVAL);
         continue;
       }
-      const objects = new Map(list.objects.map((object) => [object.metadata.name, object]));
+      const objectsByName = new Map(objectList.objects.map((object) => [object.metadata.name, object]));
       try {
-        for (let version: string | undefined = list.version; version !== undefined;) {
+        for (let version: string | undefined = objectList.version; version !== undefined;) {
           const startedAt = clock.now();
-          version = yield* this.#watchOnce<T>(selection, { objects, gaps, version, signal });
+          version = yield* this.#watchOnce<T>(selection, {
+            objects: objectsByName,
+            gaps: gapCount,
+            version,
+            signal,
+          });
           await pause(startedAt + MIN_WATCH_INTERVAL - clock.now());
         }
-        gaps++;
+        gapCount++;
       } catch (error) {
         if (failureOf(error) !== "denied") throw error;
         mayWatch = false;
@@ -259,7 +264,7 @@ export class KubernetesClient {
    */
   async *#watchOnce<T extends KubernetesObject>(
     selection: ObjectSelection,
-    { objects, gaps, version, signal }: {
+    { objects, gaps: gapCount, version, signal }: {
       readonly objects: Map<string, T>;
       readonly gaps: number;
       version: string;
@@ -289,7 +294,7 @@ export class KubernetesClient {
         if (type === "BOOKMARK") continue;
         if (type === "DELETED") objects.delete(object.metadata.name);
         else objects.set(object.metadata.name, object);
-        yield { objects: [...objects.values()], gaps };
+        yield { objects: [...objects.values()], gaps: gapCount };
       }
     } catch (error) {
       if (errorReason(error) === "version_too_old") return undefined;
@@ -302,8 +307,8 @@ export class KubernetesClient {
   }
 
   #pathOf({ resource, query }: ObjectSelection, extraQuery: Readonly<Record<string, string>> = {}): string {
-    const group = resource === "endpointslices" ? "apis/discovery.k8s.io/v1" : "api/v1";
-    return `/${group}/namespaces/${this.#config.namespace}/${resource}?${new URLSearchParams({
+    const apiGroupPath = resource === "endpointslices" ? "apis/discovery.k8s.io/v1" : "api/v1";
+    return `/${apiGroupPath}/namespaces/${this.#config.namespace}/${resource}?${new URLSearchParams({
       ...query,
       ...extraQuery,
     })}`;

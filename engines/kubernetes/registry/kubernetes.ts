@@ -108,7 +108,7 @@ interface LookupObjects extends ServiceObjects {
   readonly pods?: readonly Pod[] | undefined;
 }
 
-type Resource = ObjectSelection["resource"];
+type ResourceKind = ObjectSelection["resource"];
 type WatchState = WatchedObjects<KubernetesObject>;
 
 class KubernetesBackend implements FollowedBackend {
@@ -148,8 +148,8 @@ class KubernetesBackend implements FollowedBackend {
   }
 
   async read(service: string | undefined, signal?: AbortSignal): Promise<readonly ServiceRecord[]> {
-    const list = (
-      resource: Resource,
+    const listObjects = (
+      resource: ResourceKind,
       selections: readonly ObjectSelection[],
     ): Promise<KubernetesObject[] | undefined> =>
       Promise.all(selections.map((selection) => this.#client.list(selection, signal))).then(
@@ -157,34 +157,36 @@ class KubernetesBackend implements FollowedBackend {
         (error) => this.#ignoreIfOptional(resource, error),
       );
     const [pods, endpointslices, services] = await Promise.all([
-      this.#readsPods ? list("pods", [this.#keys.pods(service)]) : undefined,
-      list("endpointslices", sliceSelectionsOf(service)),
-      this.#readsServices ? list("services", [ALL_SERVICES]) : undefined,
+      this.#readsPods ? listObjects("pods", [this.#keys.pods(service)]) : undefined,
+      listObjects("endpointslices", sliceSelectionsOf(service)),
+      this.#readsServices ? listObjects("services", [ALL_SERVICES]) : undefined,
     ]);
     return this.#recordsOf(service, { pods, endpointslices, services });
   }
 
   async follow(service: string | undefined, { signal, report }: Follower): Promise<void> {
-    const watches = new Map<Resource, AsyncIterable<WatchState>>([[
+    const watchesByResource = new Map<ResourceKind, AsyncIterable<WatchState>>([[
       "endpointslices",
       this.#slicesWatch.values(signal),
     ]]);
-    if (this.#readsServices) watches.set("services", this.#servicesWatch.values(signal));
-    if (this.#readsPods) watches.set("pods", this.#client.watch(this.#keys.pods(service), signal));
-    const found = new Map<Resource, readonly KubernetesObject[] | undefined>();
+    if (this.#readsServices) watchesByResource.set("services", this.#servicesWatch.values(signal));
+    if (this.#readsPods) watchesByResource.set("pods", this.#client.watch(this.#keys.pods(service), signal));
+    const objectsByResource = new Map<ResourceKind, readonly KubernetesObject[] | undefined>();
     const reportIfComplete = (anew: boolean): void => {
-      if (found.size === watches.size) report(this.#recordsOf(service, Object.fromEntries(found)), { anew });
+      if (objectsByResource.size === watchesByResource.size) {
+        report(this.#recordsOf(service, Object.fromEntries(objectsByResource)), { anew });
+      }
     };
-    await Promise.all([...watches].map(async ([resource, watch]) => {
+    await Promise.all([...watchesByResource].map(async ([resource, watch]) => {
       let gapsBefore = Infinity;
       try {
         for await (const { objects, gaps } of watch) {
-          found.set(resource, objects);
+          objectsByResource.set(resource, objects);
           reportIfComplete(gaps > gapsBefore);
           gapsBefore = gaps;
         }
       } catch (error) {
-        found.set(resource, this.#ignoreIfOptional(resource, error));
+        objectsByResource.set(resource, this.#ignoreIfOptional(resource, error));
         reportIfComplete(false);
       }
     }));
@@ -198,9 +200,9 @@ class KubernetesBackend implements FollowedBackend {
    * Ignores a missing permission for an optional resource, and throws any other error. A Role never has to allow
    * Services, and a Role that was written for Go Micro allows only pods.
    */
-  #ignoreIfOptional(resource: Resource, error: unknown): undefined {
-    const required = this.#readsPods ? "pods" : "endpointslices";
-    if (resource === required || failureOf(error) !== "denied") throw error;
+  #ignoreIfOptional(resource: ResourceKind, error: unknown): undefined {
+    const requiredResource = this.#readsPods ? "pods" : "endpointslices";
+    if (resource === requiredResource || failureOf(error) !== "denied") throw error;
     if (resource === "services") this.#readsServices = false;
     else if (!this.#hasWarnedOfDenial) {
       this.#hasWarnedOfDenial = true;
@@ -213,13 +215,13 @@ class KubernetesBackend implements FollowedBackend {
 
   #recordsOf(service: string | undefined, objects: LookupObjects): ServiceRecord[] {
     const { pods = [] } = objects;
-    const registered = pods.flatMap((pod) => this.#parsePod(pod).map((record) => ({ pod, record })))
+    const registeredRecords = pods.flatMap((pod) => this.#parsePod(pod).map((record) => ({ pod, record })))
       .filter(({ record }) => service === undefined || record.name === service);
-    const records = mergePodsAndServices(registered, this.#reader.recordsOf(service, objects));
+    const records = mergePodsAndServices(registeredRecords, this.#reader.recordsOf(service, objects));
     if (service === undefined) return records;
     if (this.#missingReasons.size === MAX_MISSING_REASONS) this.#missingReasons.clear();
     if (records.length > 0) this.#missingReasons.delete(service);
-    else if (registered.length > 0) {
+    else if (registeredRecords.length > 0) {
       this.#missingReasons.set(service, "No pod that registers the service is ready");
     } else this.#missingReasons.set(service, this.#reader.whyMissing(service, objects));
     return records;
@@ -241,7 +243,7 @@ class KubernetesBackend implements FollowedBackend {
 
 function shareWatch(client: KubernetesClient, selection: ObjectSelection): SharedWatch<WatchState> {
   return new SharedWatch(async (report, signal) => {
-    for await (const watched of client.watch(selection, signal)) report(watched);
+    for await (const watchState of client.watch(selection, signal)) report(watchState);
   });
 }
 
@@ -254,7 +256,7 @@ function mergePodsAndServices(
   behindServices: readonly ServiceRecord[],
 ): ServiceRecord[] {
   const byService = Map.groupBy(registered, ({ record }) => record.name);
-  const unregistered = behindServices.flatMap((serviceRecord) => {
+  const unregisteredRecords = behindServices.flatMap((serviceRecord) => {
     const peers = byService.get(serviceRecord.name);
     if (peers === undefined) return [serviceRecord];
     const { id } = serviceRecord.nodes[0]!;
@@ -263,7 +265,10 @@ function mergePodsAndServices(
     // that registers would get all calls.
     return [{ ...serviceRecord, endpoints: peers.find(({ pod }) => isServing(pod))?.record.endpoints ?? [] }];
   });
-  return [...unregistered, ...registered.filter(({ pod }) => isServing(pod)).map(({ record }) => record)];
+  return [
+    ...unregisteredRecords,
+    ...registered.filter(({ pod }) => isServing(pod)).map(({ record }) => record),
+  ];
 }
 
 /** The plugin for `--registry kubernetes`. */

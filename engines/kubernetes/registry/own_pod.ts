@@ -55,7 +55,7 @@ export class OwnPod implements RecordWriter {
     return this.#runExclusively(async () => {
       const nodes = new Map(this.#nodesByService.get(record.name));
       for (const nodeRecord of byNode(record)) nodes.set(keyOf(nodeRecord), nodeRecord);
-      await this.#write(record.name, nodes);
+      await this.#writeNodes(record.name, nodes);
       this.#nodesByService.set(record.name, nodes);
       this.#warnOfLoopback(record);
     });
@@ -83,11 +83,11 @@ export class OwnPod implements RecordWriter {
   remove(record: ServiceRecord): Promise<void> {
     return this.#runExclusively(async () => {
       const nodes = new Map(this.#nodesByService.get(record.name));
-      const removed = byNode(record).filter((nodeRecord) => nodes.delete(keyOf(nodeRecord)));
-      if (removed.length === 0) return await this.#refuseIfForeignNode(record);
+      const removedRecords = byNode(record).filter((nodeRecord) => nodes.delete(keyOf(nodeRecord)));
+      if (removedRecords.length === 0) return await this.#refuseIfForeignNode(record);
       // Update the local state first, so that no later write brings the nodes back, even if this write fails.
       this.#nodesByService.set(record.name, nodes);
-      await this.#write(record.name, nodes);
+      await this.#writeNodes(record.name, nodes);
     });
   }
 
@@ -104,8 +104,8 @@ export class OwnPod implements RecordWriter {
 
   async #refuseIfForeignNode(record: ServiceRecord): Promise<void> {
     const keys = new Set(byNode(record).map(keyOf));
-    const found = (await this.#options.read(record.name)).flatMap(byNode);
-    if (!found.some((nodeRecord) => keys.has(keyOf(nodeRecord)))) return;
+    const nodeRecords = (await this.#options.read(record.name)).flatMap(byNode);
+    if (!nodeRecords.some((nodeRecord) => keys.has(keyOf(nodeRecord)))) return;
     throw new MuonError(
       "unimplemented",
       `The kubernetes registry cannot remove a node of another process: stop "${record.name}", or delete its pod`,
@@ -114,12 +114,12 @@ export class OwnPod implements RecordWriter {
   }
 
   #runExclusively<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#queue.then(work);
-    this.#queue = done.catch(() => {});
-    return done;
+    const pendingResult = this.#queue.then(work);
+    this.#queue = pendingResult.catch(() => {});
+    return pendingResult;
   }
 
-  async #write(service: string, nodes: NodesByKey): Promise<void> {
+  async #writeNodes(service: string, nodes: NodesByKey): Promise<void> {
     const { client, name } = this.#options;
     const pod = await this.#readPod();
     const patch = this.#patchOf(pod, { service, nodes });
@@ -144,12 +144,12 @@ export class OwnPod implements RecordWriter {
   } | undefined {
     const { keys } = this.#options;
     const annotations: Record<string, string | null> = {};
-    let replaces = false;
+    let isReplacing = false;
     for (const [key, json] of Object.entries(metadata.annotations ?? {})) {
       const storedRecord = key.startsWith(keys.records) ? tryParseRecord(json) : undefined;
       if (storedRecord?.name !== service) continue;
       annotations[key] = null;
-      replaces ||= byNode(storedRecord).some((nodeRecord) => !nodes.has(keyOf(nodeRecord)));
+      isReplacing ||= byNode(storedRecord).some((nodeRecord) => !nodes.has(keyOf(nodeRecord)));
     }
     for (const [index, record] of mergeRecords(nodes.values()).entries()) {
       annotations[keys.annotation(service, index === 0 ? undefined : record.version)] = JSON.stringify(
@@ -160,7 +160,7 @@ export class OwnPod implements RecordWriter {
       ? { [keys.selector(service)]: null }
       : { [keys.selector(service)]: "service", [keys.type]: "service" };
     const isSame = hasEntries(metadata.labels, labels) && hasEntries(metadata.annotations, annotations);
-    return isSame ? undefined : { labels, annotations, replaces };
+    return isSame ? undefined : { labels, annotations, replaces: isReplacing };
   }
 
   /** Reads this process's pod. Uses a list request, because Roles that were written for Go Micro do not allow `get`. */

@@ -46,9 +46,11 @@ export function choosePort(
   { listed, declared }: { readonly listed: readonly Port[]; readonly declared: readonly Port[] | undefined },
   options: ReadonlyMap<string, string>,
 ): PortChoice {
-  for (const wanted of options.get("port")?.split(",") ?? []) {
-    const found = listed.filter(isTcp).find(({ name, port }) => name === wanted || String(port) === wanted);
-    if (found !== undefined) return { name: found.name ?? "", isGuess: false };
+  for (const wantedPort of options.get("port")?.split(",") ?? []) {
+    const matchingPort = listed.filter(isTcp).find(({ name, port }) =>
+      name === wantedPort || String(port) === wantedPort
+    );
+    if (matchingPort !== undefined) return { name: matchingPort.name ?? "", isGuess: false };
   }
   const ports = (declared ?? listed).filter(isTcp);
   const portsWithKnownProtocol = ports.filter((port) =>
@@ -62,10 +64,10 @@ export function choosePort(
     ports.filter(({ name = "" }) => !AUXILIARY_PORT_NAME.test(name)),
     ports,
   ];
-  const [name, ...others] = new Set(
+  const [name, ...otherNames] = new Set(
     preferences.find((group) => group.length > 0)?.map(({ name = "" }) => name),
   );
-  return { name, isGuess: declared === undefined && others.length > 0 };
+  return { name, isGuess: declared === undefined && otherNames.length > 0 };
 }
 
 function isTcp({ port, protocol = "TCP" }: Port): boolean {

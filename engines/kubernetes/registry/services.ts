@@ -104,15 +104,15 @@ export class ServiceReader {
       nameInKubernetes,
     );
     return [...byService].flatMap(([name, slices]) => {
-      const listed = slices.flatMap(({ ports }) => ports ?? []);
+      const listedPorts = slices.flatMap(({ ports }) => ports ?? []);
       const ports = services?.find(({ metadata }) => metadata.name === name)?.spec?.ports;
       // Use the Service's ports only if they agree with its slices. After a port is renamed, the slices keep the old
       // name for a moment.
-      const arePortsCurrent = listed.every((port) =>
+      const arePortsCurrent = listedPorts.every((port) =>
         ports?.some(({ name = "" }) => name === (port.name ?? ""))
       );
-      const declared = arePortsCurrent ? ports : undefined;
-      const port = choosePort({ listed, declared }, this.#options.options);
+      const declaredPorts = arePortsCurrent ? ports : undefined;
+      const port = choosePort({ listed: listedPorts, declared: declaredPorts }, this.#options.options);
       // Sort the IPv4 slices last, so that IPv4 is preferred: if two nodes have the same id, the later node wins.
       slices.sort((a, b) => Number(a.addressType === "IPv4") - Number(b.addressType === "IPv4"));
       const records = slices.flatMap((slice) =>
@@ -124,7 +124,11 @@ export class ServiceReader {
         this.#warnedServices.add(name);
         this.#options.log.warn(
           "the port of a Service is guessed: set ?port= in the registry's address, or let the Role list and watch services",
-          { service: name, chosen: port.name, ports: [...new Set(listed.map(({ name }) => name))].join() },
+          {
+            service: name,
+            chosen: port.name,
+            ports: [...new Set(listedPorts.map(({ name }) => name))].join(),
+          },
         );
       }
       return records;
@@ -140,19 +144,20 @@ export class ServiceReader {
       return "Its Service cannot be read, as the Role does not allow EndpointSlices";
     }
     const allObjects: readonly KubernetesService[] = [...services ?? [], ...endpointslices];
-    const found = objectsOfService(service, allObjects.filter((object) => this.#isInNamespace(object)))[0] ??
-      objectsOfService(service, allObjects)[0];
-    if (found === undefined) {
+    const foundObject =
+      objectsOfService(service, allObjects.filter((object) => this.#isInNamespace(object)))[0] ??
+        objectsOfService(service, allObjects)[0];
+    if (foundObject === undefined) {
       return services === undefined
         ? "No EndpointSlice has that name; a Service of the type ExternalName, or without a selector, has none"
         : undefined;
     }
-    const subject = `The Service "${nameInKubernetes(found)}"`;
+    const subject = `The Service "${nameInKubernetes(foundObject)}"`;
     const { namespace } = this.#options;
-    if (found.spec?.type === "ExternalName") {
-      return `${subject} has the type ExternalName, and so no pods: call ${found.spec.externalName} by its address`;
+    if (foundObject.spec?.type === "ExternalName") {
+      return `${subject} has the type ExternalName, and so no pods: call ${foundObject.spec.externalName} by its address`;
     }
-    if (this.#isInNamespace(found)) return `${subject} has no ready pod with a TCP port for calls`;
+    if (this.#isInNamespace(foundObject)) return `${subject} has no ready pod with a TCP port for calls`;
     return namespace === undefined
       ? `${subject} has the label ${NAMESPACE_LABEL}, and this process has no --namespace`
       : `${subject} lacks the label ${NAMESPACE_LABEL}=${namespace}`;
@@ -168,11 +173,11 @@ export class ServiceReader {
     portName: string | undefined,
   ): ServiceRecord[] {
     // Skip a slice without the port. Kubernetes puts the pods that lack a port into a separate slice.
-    const chosen = ports?.find(({ name = "", port }) => name === portName && port);
-    if (chosen === undefined) return [];
+    const chosenPort = ports?.find(({ name = "", port }) => name === portName && port);
+    if (chosenPort === undefined) return [];
     // An endpoint that does not say whether it is ready counts as ready.
     return (endpoints ?? []).filter(({ conditions }) => conditions?.ready !== false).map((endpoint) => {
-      const address = hostAndPort({ host: endpoint.addresses[0]!, port: chosen.port! });
+      const address = hostAndPort({ host: endpoint.addresses[0]!, port: chosenPort.port! });
       return foreignRecord({
         service,
         // Use the pod's name as the id, so that duplicates merge. A pod is in two slices while slices are rearranged,
@@ -180,7 +185,7 @@ export class ServiceReader {
         id: endpoint.targetRef?.name ?? address,
         address,
         metadata: endpoint.zone ? { zone: endpoint.zone } : {},
-        hints: protocolHintsOf(chosen),
+        hints: protocolHintsOf(chosenPort),
       }, this.#options.options);
     });
   }
@@ -191,8 +196,10 @@ export class ServiceReader {
  * unless another Service has that name in muon.
  */
 function objectsOfService<T extends KubernetesObject>(service: string, objects: readonly T[]): T[] {
-  const found = objects.filter((object) => nameInMuon(object) === service);
-  return found.length > 0 ? found : objects.filter((object) => nameInKubernetes(object) === service);
+  const matchingObjects = objects.filter((object) => nameInMuon(object) === service);
+  return matchingObjects.length > 0
+    ? matchingObjects
+    : objects.filter((object) => nameInKubernetes(object) === service);
 }
 
 function nameInMuon(object: KubernetesObject): string {

@@ -68,9 +68,9 @@ export class MemcachedClient implements Disposable {
   /** The server: `host:port`. */
   readonly server: string;
   readonly #options: MemcachedClientOptions;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   #connection: Connection | undefined;
-  #connecting: Promise<Connection> | undefined;
+  #pendingConnection: Promise<Connection> | undefined;
 
   constructor(options: MemcachedClientOptions) {
     this.server = options.server;
@@ -90,7 +90,7 @@ export class MemcachedClient implements Disposable {
     if (this.#connection?.isOpen) {
       return this.#connection.send(command, options).then(this.#throwIfErrorReply);
     }
-    return untilAborted(this.#connecting ??= this.#connect(), options?.signal)
+    return untilAborted(this.#pendingConnection ??= this.#connect(), options?.signal)
       .then((connection) => connection.send(command, options)).then(this.#throwIfErrorReply);
   }
 
@@ -101,14 +101,14 @@ export class MemcachedClient implements Disposable {
   };
 
   [Symbol.dispose](): void {
-    this.#closing.abort();
+    this.#closeController.abort();
     this.#connection?.end("the store is closed");
   }
 
   async #connect(): Promise<Connection> {
     const { server, tls, system: { clock, platform } } = this.#options;
     using deadline = deadlineIn(clock, 2 * SILENCE_CHECK_INTERVAL);
-    const signal = AbortSignal.any([deadline.signal, this.#closing.signal]);
+    const signal = AbortSignal.any([deadline.signal, this.#closeController.signal]);
     let connection: Connection | undefined;
     try {
       const socket = await platform.dialSocket!(server, { tls, signal });
@@ -118,7 +118,7 @@ export class MemcachedClient implements Disposable {
     } catch (error) {
       connection?.end("it was not accepted");
       if (error instanceof EngineError) throw error;
-      if (this.#closing.signal.aborted) throw this.error("unreachable", "the store is closed");
+      if (this.#closeController.signal.aborted) throw this.error("unreachable", "the store is closed");
       const reason = signal.aborted
         ? `no response within ${2 * SILENCE_CHECK_INTERVAL} ms`
         : error instanceof MuonError
@@ -126,7 +126,7 @@ export class MemcachedClient implements Disposable {
         : messageOf(error);
       throw this.error(TLS_ERROR_PATTERN.test(reason) ? "refused" : "unreachable", reason);
     } finally {
-      this.#connecting = undefined;
+      this.#pendingConnection = undefined;
     }
   }
 
@@ -165,13 +165,13 @@ class Connection {
   readonly #system: System;
   readonly #createError: ErrorFactory;
   /**
-   * The queue of commands that await a reply, as two stacks. The oldest command is at the end of `#older`, and `#newer`
+   * The queue of commands that await a reply, as two stacks. The oldest command is at the end of `#olderCommands`, and `#newerCommands`
    * has the later commands in order.
    */
-  #older: PendingCommand[] = [];
-  #newer: PendingCommand[] = [];
+  #olderCommands: PendingCommand[] = [];
+  #newerCommands: PendingCommand[] = [];
   /** The commands that are sent together at the end of this tick of the event loop. */
-  #unsent: Command[] = [];
+  #unsentCommands: Command[] = [];
   #hasReceivedData = false;
   /** For how long the periodic checks have found that nothing was received, in ms. */
   #silentFor = 0;
@@ -200,8 +200,8 @@ class Connection {
 
   send(command: Command, options?: KvOptions): Promise<Reply> {
     if (!this.isOpen) return Promise.reject(this.#createError("unreachable", "the connection is lost"));
-    if (this.#unsent.push(command) === 1) this.#system.platform.endOfTurn(this.#flush);
-    return new Promise((resolve, reject) => this.#newer.push({ resolve, reject, command, options }));
+    if (this.#unsentCommands.push(command) === 1) this.#system.platform.endOfTurn(this.#sendUnsentCommands);
+    return new Promise((resolve, reject) => this.#newerCommands.push({ resolve, reject, command, options }));
   }
 
   /** Closes the connection, and rejects the commands that await a reply. */
@@ -210,21 +210,21 @@ class Connection {
     this.isOpen = false;
     this.#timer?.cancel();
     this.#socket.terminate();
-    for (const { reject, command } of [...this.#older.splice(0), ...this.#newer.splice(0)]) {
+    for (const { reject, command } of [...this.#olderCommands.splice(0), ...this.#newerCommands.splice(0)]) {
       reject(this.#createError(command.writes ? "unknown" : failure, reason));
     }
   }
 
   get #isIdle(): boolean {
-    return this.#older.length + this.#newer.length === 0;
+    return this.#olderCommands.length + this.#newerCommands.length === 0;
   }
 
-  readonly #flush = (): void => {
-    const commands = this.#unsent;
-    this.#unsent = [];
+  readonly #sendUnsentCommands = (): void => {
+    const commands = this.#unsentCommands;
+    this.#unsentCommands = [];
     if (!this.isOpen) return;
     this.#socket.hold?.(true);
-    this.#socket.send(encode(commands));
+    this.#socket.send(encodeCommands(commands));
     if (this.#timer !== undefined) return;
     // Do not count the first interval as silence. The same holds for intervals in which the connection was idle.
     this.#hasReceivedData = true;
@@ -235,11 +235,11 @@ class Connection {
     this.#timer = undefined;
     if (this.#isIdle) return;
     this.#silentFor = this.#hasReceivedData ? 0 : this.#silentFor + SILENCE_CHECK_INTERVAL;
-    const oldest = this.#older.at(-1) ?? this.#newer[0]!;
-    if (this.#silentFor > timeToSend(oldest.command.value?.length ?? 0)) {
+    const oldestCommand = this.#olderCommands.at(-1) ?? this.#newerCommands[0]!;
+    if (this.#silentFor > timeToSend(oldestCommand.command.value?.length ?? 0)) {
       return this.end(`no response within ${this.#silentFor} ms`);
     }
-    for (const { options } of [...this.#older, ...this.#newer]) options?.progressed?.();
+    for (const { options } of [...this.#olderCommands, ...this.#newerCommands]) options?.progressed?.();
     this.#hasReceivedData = false;
     // Delay the check by one more timer, so that replies that have arrived are read first. After this process has
     // stalled, timers run before I/O.
@@ -250,10 +250,12 @@ class Connection {
   };
 
   #handleReply(reply: Reply): void {
-    if (this.#older.length === 0) [this.#older, this.#newer] = [this.#newer.reverse(), this.#older];
-    const pending = this.#older.pop();
-    if (pending === undefined) throw new SyntaxError("it has sent a reply to no command");
-    pending.resolve(reply);
+    if (this.#olderCommands.length === 0) {
+      [this.#olderCommands, this.#newerCommands] = [this.#newerCommands.reverse(), this.#olderCommands];
+    }
+    const pendingCommand = this.#olderCommands.pop();
+    if (pendingCommand === undefined) throw new SyntaxError("it has sent a reply to no command");
+    pendingCommand.resolve(reply);
     // Close the connection, because the server may interpret the data of a command that it has not understood as
     // further commands.
     if (reply.code === "ERROR" || reply.code === "CLIENT_ERROR" && reply.reason !== "unauthenticated") {
@@ -262,7 +264,7 @@ class Connection {
   }
 }
 
-function encode(commands: readonly Command[]): Uint8Array {
+function encodeCommands(commands: readonly Command[]): Uint8Array {
   // UTF-8 needs at most 3 bytes for each UTF-16 code unit.
   const bytes = new Uint8Array(
     commands.reduce((size, { line, value }) => size + 3 * line.length + (value?.length ?? 0) + 4, 0),
@@ -283,9 +285,9 @@ function encode(commands: readonly Command[]): Uint8Array {
  */
 function writeText(text: string, bytes: Uint8Array, offset: number): number {
   for (let n = 0; n < text.length; n++) {
-    const code = text.charCodeAt(n);
-    if (code > 0x7f) return offset + utf8Into(text, bytes.subarray(offset)).written;
-    bytes[offset + n] = code;
+    const charCode = text.charCodeAt(n);
+    if (charCode > 0x7f) return offset + utf8Into(text, bytes.subarray(offset)).written;
+    bytes[offset + n] = charCode;
   }
   return offset + text.length;
 }

@@ -86,10 +86,10 @@ class MemcachedKv implements Kv {
     const client = this.#clientOf(key);
     const serverKey = this.#plainKeyOf(key) ?? await this.#hashedKeyOf(key);
     throwIfAborted(options);
-    const expiry = ttl === undefined ? "" : ` T${secondsOf(ttl)}`;
+    const expiryFlag = ttl === undefined ? "" : ` T${secondsOf(ttl)}`;
     if (value) {
-      const condition = revision === undefined ? "" : revision === 0 ? " ME" : ` C${revision}`;
-      const line = `ms ${serverKey} ${value.length} c${expiry}${condition}`;
+      const conditionFlag = revision === undefined ? "" : revision === 0 ? " ME" : ` C${revision}`;
+      const line = `ms ${serverKey} ${value.length} c${expiryFlag}${conditionFlag}`;
       const { code, cas } = await client.send({ line, value, writes: true }, options);
       return code === "HD" ? cas : undefined;
     }
@@ -105,7 +105,7 @@ class MemcachedKv implements Kv {
     }
     // memcached cannot make a change of the TTL conditional. If the entry was written since the check above, it gets
     // this TTL anyway, and the step fails.
-    const { cas } = await client.send({ line: `mg ${serverKey} c${expiry}`, writes: true }, options);
+    const { cas } = await client.send({ line: `mg ${serverKey} c${expiryFlag}`, writes: true }, options);
     return revision === undefined || cas === revision ? cas : undefined;
   }
 
@@ -197,12 +197,12 @@ export default definePlugin({
     const errors = (await Promise.allSettled(kv.ping())).flatMap((result): unknown[] =>
       result.status === "rejected" ? [result.reason] : []
     );
-    const fatal = errors.find((error) => !isUnavailable(error));
-    if (fatal === undefined) {
+    const fatalError = errors.find((error) => !isUnavailable(error));
+    if (fatalError === undefined) {
       for (const error of errors) log.warn("the keys of a memcached server are unavailable", { error });
       return kv;
     }
     await kv[Symbol.asyncDispose]();
-    throw fatal;
+    throw fatalError;
   },
 });

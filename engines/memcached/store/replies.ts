@@ -67,30 +67,30 @@ export class ReplyParser {
   }
 
   #readLine(chunk: Uint8Array, offset: number): number {
-    const next = this.#partialLine.length === 0 ? this.#readCommonReply(chunk, offset) : offset;
-    if (next > offset) return next;
-    const end = chunk.indexOf(LF, offset);
-    const part = chunk.subarray(offset, end < 0 ? chunk.length : end);
-    if (this.#partialLine.length + part.length > MAX_LINE_BYTES) throw malformedReplyError();
-    const line = this.#partialLine.length === 0 ? part : concat([this.#partialLine, part]);
-    this.#partialLine = end < 0 ? line : EMPTY;
-    if (end < 0) return chunk.length;
+    const nextOffset = this.#partialLine.length === 0 ? this.#readCommonReply(chunk, offset) : offset;
+    if (nextOffset > offset) return nextOffset;
+    const lineEnd = chunk.indexOf(LF, offset);
+    const linePart = chunk.subarray(offset, lineEnd < 0 ? chunk.length : lineEnd);
+    if (this.#partialLine.length + linePart.length > MAX_LINE_BYTES) throw malformedReplyError();
+    const line = this.#partialLine.length === 0 ? linePart : concat([this.#partialLine, linePart]);
+    this.#partialLine = lineEnd < 0 ? line : EMPTY;
+    if (lineEnd < 0) return chunk.length;
     const match = REPLY_LINE.exec(textOf(line));
     const cas = Number(match?.[3] ?? 0);
     if (match === null || !Number.isSafeInteger(cas)) throw malformedReplyError();
     if (match[2] === undefined) {
       this.#onReply({ code: match[1] ?? match[4]!, cas, reason: match[5] ?? "", value: undefined });
-      return end + 1;
+      return lineEnd + 1;
     }
     const size = Number(match[2]);
     const isWithinLimit = size <= this.#maxValue;
-    const stop = end + 1 + size;
+    const stop = lineEnd + 1 + size;
     if (isWithinLimit && hasLineEndAt(chunk, stop)) {
-      this.#onReply({ code: "VA", cas, reason: "", value: chunk.subarray(end + 1, stop) });
+      this.#onReply({ code: "VA", cas, reason: "", value: chunk.subarray(lineEnd + 1, stop) });
       return stop + 2;
     }
     this.#partialValue = { cas, size, filled: 0, value: isWithinLimit ? new Uint8Array(size) : undefined };
-    return end + 1;
+    return lineEnd + 1;
   }
 
   /**
@@ -125,10 +125,10 @@ export class ReplyParser {
   #readBody(body: PartialValue, chunk: Uint8Array, offset: number): number {
     const { cas, size, filled, value } = body;
     if (filled < size) {
-      const part = chunk.subarray(offset, offset + size - filled);
-      value?.set(part, filled);
-      body.filled += part.length;
-      return offset + part.length;
+      const bodyPart = chunk.subarray(offset, offset + size - filled);
+      value?.set(bodyPart, filled);
+      body.filled += bodyPart.length;
+      return offset + bodyPart.length;
     }
     if (chunk[offset] !== (filled === size ? CR : LF)) throw malformedReplyError();
     if (++body.filled === size + 2) {

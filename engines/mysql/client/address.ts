@@ -55,31 +55,38 @@ export async function readMysqlAddress(
       max: /^[1-9]\d{0,2}$/,
     },
   });
-  const invalid = (reason: string) => new TypeError(`Address of MySQL must be ${ADDRESS_USAGE}: ${reason}`);
-  if (options.has("socket") && options.has("socketPath")) throw invalid("name one socket");
+  const invalidAddressError = (reason: string) =>
+    new TypeError(`Address of MySQL must be ${ADDRESS_USAGE}: ${reason}`);
+  if (options.has("socket") && options.has("socketPath")) throw invalidAddressError("name one socket");
   const socketPath = options.get("socket") ?? options.get("socketPath");
   const text = socketPath ?? host;
-  if (secondServer !== undefined) throw invalid("name one server, or a proxy that leads to the primary");
-  if (user === "" || path === "") {
-    throw invalid(`that of ${text} has no ${user === "" ? "user" : "database"}`);
+  if (secondServer !== undefined) {
+    throw invalidAddressError("name one server, or a proxy that leads to the primary");
   }
-  const mode = options.get("ssl-mode")?.toLowerCase() ?? (options.has("ssl-ca") ? "verify_ca" : "preferred");
-  const verifies = mode.startsWith("verify");
-  if (options.has("ssl-ca") && !verifies) {
-    throw invalid("ssl-ca needs the ssl-mode VERIFY_CA or VERIFY_IDENTITY");
+  if (user === "" || path === "") {
+    throw invalidAddressError(`that of ${text} has no ${user === "" ? "user" : "database"}`);
+  }
+  const sslMode = options.get("ssl-mode")?.toLowerCase() ??
+    (options.has("ssl-ca") ? "verify_ca" : "preferred");
+  const shouldVerify = sslMode.startsWith("verify");
+  if (options.has("ssl-ca") && !shouldVerify) {
+    throw invalidAddressError("ssl-ca needs the ssl-mode VERIFY_CA or VERIFY_IDENTITY");
   }
   // Refuse an IP address, because the driver would then accept any certificate that is valid for "localhost".
-  if (mode === "verify_identity" && /^[\d.]+$|:/.test(server!.host)) {
-    throw invalid("VERIFY_IDENTITY needs the name of the host, not an IP address");
+  if (sslMode === "verify_identity" && /^[\d.]+$|:/.test(server!.host)) {
+    throw invalidAddressError("VERIFY_IDENTITY needs the name of the host, not an IP address");
   }
   // Over a Unix socket, use TLS only if the address demands it, as the `mysql` client does.
-  const isPlain = mode === "disabled" || mode === "preferred" && socketPath !== undefined;
+  const isPlain = sslMode === "disabled" || sslMode === "preferred" && socketPath !== undefined;
   const { current: certificates, reload } = await rotatingCertificates(async (part) => {
     const file = isPlain ? undefined : options.get(`ssl-${part}`);
     return file && await readNamedFile(file, { setting: `ssl-${part}`, platform });
-  }, { platform, fallback: verifies ? tls : undefined });
-  const verification = { rejectUnauthorized: verifies, verifyIdentity: mode === "verify_identity" };
-  const ssl = isPlain ? undefined : withCertificates(verification, (part) => certificates[part]);
+  }, { platform, fallback: shouldVerify ? tls : undefined });
+  const tlsVerificationOptions = {
+    rejectUnauthorized: shouldVerify,
+    verifyIdentity: sslMode === "verify_identity",
+  };
+  const ssl = isPlain ? undefined : withCertificates(tlsVerificationOptions, (part) => certificates[part]);
   return {
     text,
     client: {
@@ -87,7 +94,7 @@ export async function readMysqlAddress(
       ...(options.has("get-server-public-key") && { allowPublicKeyRetrieval: true }),
     },
     reload,
-    allowsPlain: mode === "preferred",
+    allowsPlain: sslMode === "preferred",
     max: Number(options.get("max") ?? 4),
   };
 }

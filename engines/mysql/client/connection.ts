@@ -25,7 +25,7 @@ export interface MysqlDriver {
 
 interface DriverConnection {
   readonly stream: { readonly bytesRead: number; destroy(): void };
-  query(sql: string, done: (error: unknown, result: never) => void): void;
+  query(sql: string, onResult: (error: unknown, result: never) => void): void;
   execute(sql: string, values: readonly unknown[], done: (error: unknown, result: never) => void): void;
   on(event: "connect" | "error" | "end", listener: (error: unknown) => void): unknown;
   end(): void;
@@ -74,16 +74,16 @@ export class Connection {
     new Promise((resolve, reject) => {
       if (this.#failure !== undefined) return reject(this.#failure);
       this.#rejectRequest = reject;
-      const done = (error: unknown, result: never): void => error ? reject(error) : resolve(result);
-      if (values === undefined) this.#client.query(sql, done);
-      else this.#client.execute(sql, values.map(parameterOf), done);
+      const onResult = (error: unknown, result: never): void => error ? reject(error) : resolve(result);
+      if (values === undefined) this.#client.query(sql, onResult);
+      else this.#client.execute(sql, values.map(parameterOf), onResult);
     });
 
   /** Returns whether any bytes have arrived from the server since this function was last called. */
   readonly hasReceived = (): boolean => {
-    const before = this.#lastBytesRead;
+    const previousBytesRead = this.#lastBytesRead;
     this.#lastBytesRead = this.#client.stream.bytesRead;
-    return this.#lastBytesRead > before;
+    return this.#lastBytesRead > previousBytesRead;
   };
 
   /** Logs out and closes the connection. Without the logout, the server would log an aborted connection. */
@@ -106,16 +106,16 @@ export class Connection {
 
 /** Opens the connections to one server. */
 export class Connector implements Disposable {
-  readonly #mysql: MysqlDriver;
+  readonly #driver: MysqlDriver;
   readonly #address: MysqlAddress;
-  readonly #opening = new Set<Connection>();
+  readonly #openingConnections = new Set<Connection>();
   /** Whether connections to the server use TLS, or `undefined` if it is not known yet whether the server supports TLS. */
   #usesTls: boolean | undefined;
   #tlsProbe: Promise<Connection> | undefined;
   #isClosed = false;
 
   constructor(mysql: MysqlDriver, address: MysqlAddress) {
-    this.#mysql = mysql;
+    this.#driver = mysql;
     this.#address = address;
   }
 
@@ -124,23 +124,27 @@ export class Connector implements Disposable {
    * wait for the result. The server blocks a host after many failed handshakes.
    */
   connect(): Promise<Connection> {
-    if (this.#usesTls !== undefined || !this.#address.allowsPlain) return this.#open(this.#usesTls ?? true);
+    if (this.#usesTls !== undefined || !this.#address.allowsPlain) {
+      return this.#openConnection(this.#usesTls ?? true);
+    }
     if (this.#tlsProbe !== undefined) return this.#tlsProbe.then(() => this.connect());
-    return this.#tlsProbe = this.#open(true).finally(() => this.#tlsProbe = undefined);
+    return this.#tlsProbe = this.#openConnection(true).finally(() => this.#tlsProbe = undefined);
   }
 
   /** Cancels the connections that are still being opened. */
   [Symbol.dispose](): void {
     this.#isClosed = true;
-    for (const connection of this.#opening) connection.close(new Error("the connection was closed"));
+    for (const connection of this.#openingConnections) {
+      connection.close(new Error("the connection was closed"));
+    }
   }
 
-  async #open(usesTls: boolean): Promise<Connection> {
+  async #openConnection(usesTls: boolean): Promise<Connection> {
     const { client, allowsPlain, reload } = this.#address;
     const isEncrypted = usesTls && client.ssl !== undefined;
     if (isEncrypted) await reload();
     if (this.#isClosed) throw new Error("the connection was closed");
-    const connection = new Connection(this.#mysql.createConnection({
+    const connection = new Connection(this.#driver.createConnection({
       ...client,
       // Pass a new copy each time, because `mysql2` caches TLS sessions for each `ssl` object.
       ssl: isEncrypted ? { ...client.ssl as object } : undefined,
@@ -150,20 +154,22 @@ export class Connector implements Disposable {
       flags: ["-LOCAL_FILES"],
       trace: false,
     }));
-    this.#opening.add(connection);
+    this.#openingConnections.add(connection);
     try {
       await connection.opened;
       this.#usesTls = usesTls;
       return connection;
     } catch (error) {
-      if (allowsPlain && codeOf(error) === "HANDSHAKE_NO_SSL_SUPPORT") return await this.#open(false);
+      if (allowsPlain && codeOf(error) === "HANDSHAKE_NO_SSL_SUPPORT") {
+        return await this.#openConnection(false);
+      }
       // Remember whether the server uses TLS if it has only reached its connection limit. Forget it after any other
       // error, because the next server at this address may support TLS.
       if (!isConnectionLimit(error)) this.#usesTls = undefined;
       else if (!usesTls) this.#usesTls = false;
       throw error;
     } finally {
-      this.#opening.delete(connection);
+      this.#openingConnections.delete(connection);
     }
   }
 }

@@ -71,18 +71,18 @@ export interface RunOptions extends TransferOptions {
  * @throws {StartError} If the package is not installed.
  */
 export async function loadMysql(): Promise<MysqlDriver> {
-  const load = async () => {
+  const importDriver = async () => {
     try {
       return await import("mysql2");
     } catch (error) {
       rethrow(error);
     }
   };
-  const loaded = await loadPackage<MysqlDriver & { default?: MysqlDriver }>("mysql2", {
+  const loadedPackage = await loadPackage<MysqlDriver & { default?: MysqlDriver }>("mysql2", {
     neededBy: "MySQL",
-    load,
+    load: importDriver,
   });
-  return loaded.default ?? loaded;
+  return loadedPackage.default ?? loadedPackage;
 }
 
 /**
@@ -92,7 +92,7 @@ export async function loadMysql(): Promise<MysqlDriver> {
 export class MysqlClient<State> implements AsyncDisposable {
   readonly #options: MysqlOptions<State>;
   #workload: Workload;
-  readonly #states = new WeakMap<Connection, State>();
+  readonly #statesByConnection = new WeakMap<Connection, State>();
   #isClosed = false;
 
   /** Does not connect yet. */
@@ -129,16 +129,16 @@ export class MysqlClient<State> implements AsyncDisposable {
       let wasSent = false;
       try {
         const send = (query: Query, state: State) => (wasSent = true, work(query, state));
-        return await untilAborted(this.#attempt(send, options), signal);
+        return await untilAborted(this.#runOnce(send, options), signal);
       } catch (cause) {
         signal?.throwIfAborted();
         if (cause instanceof MuonError) throw cause;
-        const failure = failureOf(cause);
-        const isOutcomeUnknown = writes && wasSent && failure === "unreachable" &&
+        const failureKind = failureOf(cause);
+        const isOutcomeUnknown = writes && wasSent && failureKind === "unreachable" &&
           !NOT_COMMITTED_CODES.test(codeOf(cause));
-        if (failure === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
+        if (failureKind === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
         const reason = needsRowLogging(cause) ? BINLOG_ADVICE : messageOf(cause) || codeOf(cause);
-        throw this.error(isOutcomeUnknown ? "unknown" : failure, reason, cause);
+        throw this.error(isOutcomeUnknown ? "unknown" : failureKind, reason, cause);
       }
     }
   }
@@ -159,7 +159,7 @@ export class MysqlClient<State> implements AsyncDisposable {
     return Promise.resolve();
   }
 
-  async #attempt<T>(work: (query: Query, state: State) => Promise<T>, options: RunOptions): Promise<T> {
+  async #runOnce<T>(work: (query: Query, state: State) => Promise<T>, options: RunOptions): Promise<T> {
     const { clock, pool } = this.#options;
     const { signal, sends, progressed, timeout = SILENCE_TIMEOUT } = options;
     const connection = await pool.acquire(this.#workload);
@@ -170,9 +170,11 @@ export class MysqlClient<State> implements AsyncDisposable {
       connection.close(timeoutError);
     });
     try {
-      if (!this.#states.has(connection)) await this.#prepare(connection);
+      if (!this.#statesByConnection.has(connection)) await this.#prepareConnection(connection);
       // Skip the work if the caller has canceled while it waited for a connection.
-      const result = signal?.aborted ? undefined : await work(query, this.#states.get(connection)!);
+      const result = signal?.aborted
+        ? undefined
+        : await work(query, this.#statesByConnection.get(connection)!);
       pool.release(connection);
       return result as T;
     } catch (error) {
@@ -183,11 +185,11 @@ export class MysqlClient<State> implements AsyncDisposable {
     }
   }
 
-  async #prepare(connection: Connection): Promise<void> {
+  async #prepareConnection(connection: Connection): Promise<void> {
     if (connection.waitTimeout === undefined) {
       const [{ seconds }] = (await connection.query<[{ seconds: number }][]>(SESSION_SETUP_SQL)).at(-1)!;
       connection.waitTimeout = seconds * 1_000;
     }
-    this.#states.set(connection, await this.#options.prepare(connection.query));
+    this.#statesByConnection.set(connection, await this.#options.prepare(connection.query));
   }
 }

@@ -47,14 +47,14 @@ interface PooledConnection {
 export class MysqlPool implements Disposable {
   readonly #connector: Connector;
   readonly #clock: Clock;
-  readonly #slots = new Map<Connection, PooledConnection>();
+  readonly #slotsByConnection = new Map<Connection, PooledConnection>();
   /**
    * The callers that wait for a connection, by workload. The most recently served workload comes last. A workload
    * without waiting callers has no entry.
    */
-  readonly #waiting = new Map<Workload, Set<PromiseWithResolvers<Connection>>>();
+  readonly #waitersByWorkload = new Map<Workload, Set<PromiseWithResolvers<Connection>>>();
   /** The workload of each connection that is being opened. */
-  readonly #opening: Workload[] = [];
+  readonly #openingWorkloads: Workload[] = [];
   #mayGrowAt = -Infinity;
   #sweepTimer: Timer | undefined;
   #isClosed = false;
@@ -75,14 +75,14 @@ export class MysqlPool implements Disposable {
     // between two requests on a serverless platform.
     this.#closeUnused();
     const waiter = Promise.withResolvers<Connection>();
-    this.#waiting.set(workload, (this.#waiting.get(workload) ?? new Set()).add(waiter));
+    this.#waitersByWorkload.set(workload, (this.#waitersByWorkload.get(workload) ?? new Set()).add(waiter));
     this.#serveWaiters();
     return waiter.promise;
   }
 
   /** Returns a connection to the pool. */
   release(connection: Connection): void {
-    const slot = this.#slots.get(connection);
+    const slot = this.#slotsByConnection.get(connection);
     if (slot === undefined) return;
     slot.idleUntil = this.#clock.now() + idleTimeOf(slot);
     this.#serveWaiters();
@@ -91,8 +91,8 @@ export class MysqlPool implements Disposable {
 
   /** Closes the connections of a workload, and rejects the work that is running on them. */
   drop(workload: Workload, failure: Error): void {
-    const ownSlots = [...this.#slots.values()].filter(({ owner }) => owner === workload);
-    for (const { connection } of ownSlots) this.#slots.delete(connection);
+    const ownSlots = [...this.#slotsByConnection.values()].filter(({ owner }) => owner === workload);
+    for (const { connection } of ownSlots) this.#slotsByConnection.delete(connection);
     for (const { connection, idleUntil } of ownSlots) {
       if (idleUntil === undefined) connection.close(failure);
       else connection.quit();
@@ -104,9 +104,9 @@ export class MysqlPool implements Disposable {
    * when they become unused, because other work may be using them.
    */
   leave(workload: Workload): void {
-    const failure = new Error("the connection was closed");
-    this.#rejectWaiters(workload, failure);
-    if (workload.session === "exclusive") this.drop(workload, failure);
+    const closedError = new Error("the connection was closed");
+    this.#rejectWaiters(workload, closedError);
+    if (workload.session === "exclusive") this.drop(workload, closedError);
   }
 
   [Symbol.dispose](): void {
@@ -114,48 +114,48 @@ export class MysqlPool implements Disposable {
     this.#isClosed = true;
     this.#sweepTimer?.cancel();
     this.#connector[Symbol.dispose]();
-    for (const workload of this.#waiting.keys()) this.#rejectWaiters(workload, failure);
-    for (const { owner } of this.#slots.values()) this.drop(owner, failure);
+    for (const workload of this.#waitersByWorkload.keys()) this.#rejectWaiters(workload, failure);
+    for (const { owner } of this.#slotsByConnection.values()) this.drop(owner, failure);
   }
 
   #serveWaiters(): void {
     const isAtLimit = this.#clock.now() < this.#mayGrowAt && this.#canShare();
-    for (const [workload, waiters] of this.#waiting) {
-      const slots = [...this.#slots.values()];
+    for (const [workload, waiters] of this.#waitersByWorkload) {
+      const slots = [...this.#slotsByConnection.values()];
       const ownSlots = slots.filter(({ owner }) => owner === workload);
       const mayBorrow = isAtLimit && (workload.session === undefined || ownSlots.length === 0);
       const slot = ownSlots.find(isIdle) ?? (mayBorrow ? slots.filter(isShared).find(isIdle) : undefined);
       if (slot === undefined) {
-        const opening = this.#opening.filter((other) => other === workload).length;
-        const wanted = isAtLimit ? 0 : Math.min(waiters.size, workload.connections - ownSlots.length);
-        for (let count = opening; count < wanted; count++) void this.#grow(workload);
+        const openingCount = this.#openingWorkloads.filter((other) => other === workload).length;
+        const wantedCount = isAtLimit ? 0 : Math.min(waiters.size, workload.connections - ownSlots.length);
+        for (let count = openingCount; count < wantedCount; count++) void this.#addConnection(workload);
         continue;
       }
       const [waiter] = waiters;
       waiters.delete(waiter!);
       // Move the workload to the end of the map, so that the loop serves it again after the other workloads.
-      this.#waiting.delete(workload);
-      if (waiters.size > 0) this.#waiting.set(workload, waiters);
+      this.#waitersByWorkload.delete(workload);
+      if (waiters.size > 0) this.#waitersByWorkload.set(workload, waiters);
       if (workload.session !== undefined) slot.owner = workload;
       slot.idleUntil = undefined;
       waiter!.resolve(slot.connection);
     }
   }
 
-  async #grow(owner: Workload): Promise<void> {
-    this.#opening.push(owner);
+  async #addConnection(owner: Workload): Promise<void> {
+    this.#openingWorkloads.push(owner);
     try {
       const connection = await this.#connector.connect();
-      this.#opening.splice(this.#opening.indexOf(owner), 1);
+      this.#openingWorkloads.splice(this.#openingWorkloads.indexOf(owner), 1);
       if (this.#isClosed) return connection.quit();
-      this.#slots.set(connection, { connection, owner, idleUntil: undefined });
+      this.#slotsByConnection.set(connection, { connection, owner, idleUntil: undefined });
       connection.onClose = (): void => {
-        this.#slots.delete(connection);
+        this.#slotsByConnection.delete(connection);
         this.#serveWaiters();
       };
       this.release(connection);
     } catch (error) {
-      this.#opening.splice(this.#opening.indexOf(owner), 1);
+      this.#openingWorkloads.splice(this.#openingWorkloads.indexOf(owner), 1);
       this.#handleConnectFailure(owner, error);
     }
   }
@@ -164,7 +164,7 @@ export class MysqlPool implements Disposable {
     const isLimitError = isConnectionLimit(cause);
     // A workload that already has a connection can continue with it. For example, open connections still work after the
     // password has changed.
-    const hasOwnConnection = [...this.#slots.values()].some((slot) =>
+    const hasOwnConnection = [...this.#slotsByConnection.values()].some((slot) =>
       slot.owner === workload && isShared(slot)
     );
     if (isLimitError ? this.#canShare() : hasOwnConnection) {
@@ -178,13 +178,13 @@ export class MysqlPool implements Disposable {
   }
 
   #rejectWaiters(workload: Workload, failure: unknown): void {
-    for (const { reject } of this.#waiting.get(workload) ?? []) reject(failure);
-    this.#waiting.delete(workload);
+    for (const { reject } of this.#waitersByWorkload.get(workload) ?? []) reject(failure);
+    this.#waitersByWorkload.delete(workload);
   }
 
   /** Whether any connection that workloads can share is open or being opened. */
   #canShare(): boolean {
-    return this.#opening.length > 0 || [...this.#slots.values()].some(isShared);
+    return this.#openingWorkloads.length > 0 || [...this.#slotsByConnection.values()].some(isShared);
   }
 
   #sweepSoon(): void {
@@ -192,13 +192,13 @@ export class MysqlPool implements Disposable {
       this.#sweepTimer = undefined;
       this.#closeUnused();
       this.#serveWaiters();
-      if (this.#slots.size > 0) this.#sweepSoon();
+      if (this.#slotsByConnection.size > 0) this.#sweepSoon();
     }, { background: true });
   }
 
   #closeUnused(): void {
     const now = this.#clock.now();
-    for (const { connection, idleUntil = Infinity } of this.#slots.values()) {
+    for (const { connection, idleUntil = Infinity } of this.#slotsByConnection.values()) {
       if (idleUntil <= now) connection.quit();
     }
   }

@@ -148,9 +148,9 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
         WHERE table_schema = COALESCE($1, DATABASE()) AND table_name IN ('${names.join("', '")}')`,
       this.database,
     ]);
-    const comments = new Map(tables.map(({ name, comment }) => [name, comment]));
-    checkFormat("the table muon_outbox", formatMarkerIn(String(comments.get("muon_outbox"))));
-    return names.filter((name) => !comments.has(name));
+    const commentsByTable = new Map(tables.map(({ name, comment }) => [name, comment]));
+    checkFormat("the table muon_outbox", formatMarkerIn(String(commentsByTable.get("muon_outbox"))));
+    return names.filter((name) => !commentsByTable.has(name));
   }
 
   /**
@@ -172,11 +172,11 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   noteId(broker: string, id: string): Promise<void> {
-    return this.#write(...EXPRESSIONS.brokerIds.replace(broker, id));
+    return this.#runWriteStatements(...EXPRESSIONS.brokerIds.replace(broker, id));
   }
 
   async recordTimerChange(timer: EventName): Promise<void> {
-    await this.#write([
+    await this.#runWriteStatements([
       "UPDATE muon_outbox_locks SET time = time + 1 WHERE name = SHA2($1, 256)",
       timerLockNameOf(timer),
     ]);
@@ -204,7 +204,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
       },
     );
     for (const [entry, refusal] of refused) statements.push(refusalStatementOf(entry, refusal));
-    if (statements.length > 0) await this.#write(...statements);
+    if (statements.length > 0) await this.#runWriteStatements(...statements);
   }
 
   /**
@@ -250,12 +250,12 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   protected async repair(): Promise<void> {
     await this.#withConnection("repair", async (connection) => {
       const reportMissing = this.lossDetector.beforeQuery();
-      const missing = await this.missingTables(connection);
-      reportMissing(missing);
-      for (const statement of createOutboxTablesSql("mysql", missing)) {
+      const missingTables = await this.missingTables(connection);
+      reportMissing(missingTables);
+      for (const statement of createOutboxTablesSql("mysql", missingTables)) {
         await connection.change([statement]).catch((error) => {
           throw error?.code === "ER_TABLEACCESS_DENIED_ERROR"
-            ? cannotCreateTablesError("mysql", missing)
+            ? cannotCreateTablesError("mysql", missingTables)
             : error;
         });
       }
@@ -266,7 +266,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     });
     await restoreTimerLocks({
       query: (statement) => this.read(statement),
-      change: (statement) => this.#write(statement),
+      change: (statement) => this.#runWriteStatements(statement),
     });
     this.hasCheckedTables = true;
   }
@@ -283,9 +283,12 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
 
   /** Updates one page of rows with `UPDATE … LIMIT`, because MySQL has neither `RETURNING` nor `LIMIT` in a subquery. */
   updatePage({ set, where, values }: RowUpdate): Promise<number> {
-    const update = `UPDATE muon_outbox FORCE INDEX (marks) SET ${set} WHERE ${where}
+    const updateSql = `UPDATE muon_outbox FORCE INDEX (marks) SET ${set} WHERE ${where}
       ORDER BY refused, position LIMIT ${ROWS_PER_STATEMENT}`;
-    return this.#runTransaction("update", (connection) => countAffectedRows(connection, [update, ...values]));
+    return this.#runTransaction(
+      "update",
+      (connection) => countAffectedRows(connection, [updateSql, ...values]),
+    );
   }
 
   protected markUnmarkedRows(where: string): Promise<number> {
@@ -324,14 +327,16 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   async #writeNothing(): Promise<void> {
     await this.prepare();
     const statements = ["START TRANSACTION", INSERT_NOTHING, `ROLLBACK ${NO_CHAIN_NO_RELEASE}`];
-    await this.recheckTablesOnFailure(() => this.#write(...statements.map((sql): Statement => [sql]))).catch(
+    await this.recheckTablesOnFailure(() =>
+      this.#runWriteStatements(...statements.map((sql): Statement => [sql]))
+    ).catch(
       (error) => {
         throw notWritableError(error);
       },
     );
   }
 
-  #write(...statements: readonly Statement[]): Promise<void> {
+  #runWriteStatements(...statements: readonly Statement[]): Promise<void> {
     return this.#withConnection("write", async (connection) => {
       for (const statement of statements) await connection.change(statement);
     });
@@ -374,13 +379,14 @@ async function restoreTimerLocks(
     `SELECT position, id, topic, refused FROM ${OUTBOX_BY_PRIMARY_KEY} WHERE ${IS_SCHEDULED}`;
   const lockKeyOf = ({ topic, id }: Row): string =>
     `SHA2(${literal(timerLockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
-  const [oldest] = await connection.query([
+  const [oldestRow] = await connection.query([
     `SELECT id, topic FROM (SELECT position, id, topic, refused FROM muon_outbox ORDER BY position LIMIT ${ROWS_PER_STATEMENT}) AS page
       WHERE ${IS_SCHEDULED} ORDER BY position LIMIT 1`,
   ]);
-  if (oldest === undefined) return;
+  if (oldestRow === undefined) return;
   if (
-    (await connection.query([`SELECT 1 FROM muon_outbox_locks WHERE name = ${lockKeyOf(oldest)}`])).length > 0
+    (await connection.query([`SELECT 1 FROM muon_outbox_locks WHERE name = ${lockKeyOf(oldestRow)}`]))
+      .length > 0
   ) return;
   for (let beforePosition = Number.MAX_SAFE_INTEGER;;) {
     const page = await connection.query([

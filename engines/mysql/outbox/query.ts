@@ -67,14 +67,14 @@ export function withDatabasePrefix(
 ): MysqlConnection {
   if (database === undefined) return connection;
   const prefix = `\`${database.replaceAll("`", "``")}\`.`;
-  const qualify = ([sql, ...values]: Statement): Statement => [
+  const qualifyTableNames = ([sql, ...values]: Statement): Statement => [
     sql.replaceAll(TABLE_NAME_PATTERN, (table) => prefix + table),
     ...values,
   ];
   return {
     ...connection,
-    query: (statement) => connection.query(qualify(statement)),
-    change: (statement) => connection.change(qualify(statement)),
+    query: (statement) => connection.query(qualifyTableNames(statement)),
+    change: (statement) => connection.change(qualifyTableNames(statement)),
   };
 }
 
@@ -154,8 +154,8 @@ function inlineValues([text, ...values]: Statement): string {
  * strings as equal.
  */
 function decodeTextColumns(rows: Iterable<object>): Row[] {
-  const decode = (
+  const decodeColumn = (
     [name, value]: [string, unknown],
   ): [string, unknown] => [name, isBytes(value) && name !== "body" ? looseText(value) : value];
-  return Array.from(rows, (row) => Object.fromEntries(Object.entries(row).map(decode)));
+  return Array.from(rows, (row) => Object.fromEntries(Object.entries(row).map(decodeColumn)));
 }

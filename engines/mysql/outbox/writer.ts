@@ -119,12 +119,12 @@ export class MysqlWriter implements OutboxWriter {
     this.#useOutboxDatabase();
     return this.#withToken(async () => {
       // All transactions take their locks in the same order, so they cannot deadlock here.
-      for (const key of keysToLock(events)) await this.#lock(JSON.stringify(["key", key]));
+      for (const key of keysToLock(events)) await this.#lockName(JSON.stringify(["key", key]));
       const timers = events.filter(({ at }) => at !== undefined).sort((a, b) =>
         timerLockNameOf(a) < timerLockNameOf(b) ? -1 : 1
       );
       for (const timer of timers) await this.#deleteTimer(timer, timer.at);
-      for (const event of events) await this.#insert(event);
+      for (const event of events) await this.#insertEvent(event);
       this.#host.onEventsAdded(events);
     });
   }
@@ -132,15 +132,15 @@ export class MysqlWriter implements OutboxWriter {
   cancel(timer: EventName): Promise<boolean> {
     this.#useOutboxDatabase();
     return this.#withToken(async () => {
-      const existed = await this.#deleteTimer(timer);
-      await this.#change([
+      const didTimerExist = await this.#deleteTimer(timer);
+      await this.#runChangeStatement([
         `UPDATE muon_outbox_locks AS timer, muon_outbox_locks AS token SET timer.owner = CONCAT(${
           positionRecordPrefix("timer.time")
         }, 0)
           WHERE token.name = SHA2($1, 256) AND timer.name = SHA2($2, 256)`,
         ...[this.#token, timerLockNameOf(timer), this.#host.namespace ?? ""],
       ]);
-      return existed;
+      return didTimerExist;
     });
   }
 
@@ -150,17 +150,17 @@ export class MysqlWriter implements OutboxWriter {
    */
   first(claim: Claim): Promise<boolean> {
     const nameOf = ({ id, handler }: HandledRow): string => JSON.stringify([id, handler]);
-    const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN_ROW}`;
-    const select =
+    const insertSql = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN_ROW}`;
+    const selectSql =
       "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
     const rows: HandledRows = {
       insert: async (row, time) =>
-        (await this.#change([insert, this.#token, nameOf(row), time])).affectedRows > 0,
+        (await this.#runChangeStatement([insertSql, this.#token, nameOf(row), time])).affectedRows > 0,
       // Use a locking read, because only that sees commits after the snapshot. Insert a placeholder first, because a
       // locking read of a missing row would lock a gap.
       timeOf: async (row) => {
         if (await rows.insert(row, PLACEHOLDER_TIME)) return undefined;
-        const [storedRow] = await this.#connection.query([select, nameOf(row)]);
+        const [storedRow] = await this.#connection.query([selectSql, nameOf(row)]);
         const time = storedRow && Number(storedRow.time);
         return time === PLACEHOLDER_TIME ? undefined : time;
       },
@@ -173,21 +173,21 @@ export class MysqlWriter implements OutboxWriter {
    * without waiting, while the connection certainly still runs the caller's transaction.
    */
   #withToken<T>(work: () => Promise<T>): Promise<T> {
-    const runGuarded = async ([inserted]: [ChangeResult, unknown]): Promise<T> => {
-      const inTransaction = inserted.inTransaction && await this.#hasTransaction();
+    const runGuarded = async ([tokenInsertion]: [ChangeResult, unknown]): Promise<T> => {
+      const inTransaction = tokenInsertion.inTransaction && await this.#hasTransaction();
       // The call is made for its side effect: it throws if the tables have an unknown format.
       if (!this.#host.hasCheckedTables) await this.#host.missingTables(this.#connection);
       const result = inTransaction ? await work() : undefined;
-      const { affectedRows } = await this.#change([DELETE_TOKEN, this.#token]);
+      const { affectedRows } = await this.#runChangeStatement([DELETE_TOKEN, this.#token]);
       if (!inTransaction || affectedRows === 0) {
         throw noOpenTransactionError("await connection.beginTransaction()");
       }
       return result as T;
     };
-    const inserted = this.#change([INSERT_TOKEN, this.#token]);
-    const call = Promise.all([inserted, lastCalls.get(this.#transaction)]).then(runGuarded);
-    lastCalls.set(this.#transaction, call.catch(() => {}));
-    return call;
+    const tokenInsertion = this.#runChangeStatement([INSERT_TOKEN, this.#token]);
+    const pendingCall = Promise.all([tokenInsertion, lastCalls.get(this.#transaction)]).then(runGuarded);
+    lastCalls.set(this.#transaction, pendingCall.catch(() => {}));
+    return pendingCall;
   }
 
   /**
@@ -215,23 +215,23 @@ export class MysqlWriter implements OutboxWriter {
     // Without savepoints, check from another connection whether the token was committed, which means that no
     // transaction is open. Prisma has its own connections, so this query cannot be blocked by a pool that the program's
     // transactions have filled.
-    const committed = await this.#host.read([
+    const committedRows = await this.#host.read([
       `SELECT 1 FROM ${TOKEN_ROW} FOR UPDATE SKIP LOCKED`,
       this.#token,
     ]);
-    return committed.length === 0;
+    return committedRows.length === 0;
   }
 
-  async #insert(event: NewEvent): Promise<void> {
+  async #insertEvent(event: NewEvent): Promise<void> {
     const { id, topic, key, header, body, mark } = columnsOf(event);
-    await this.#change([
+    await this.#runChangeStatement([
       `INSERT INTO muon_outbox (id, topic, \`key\`, header, body, refused) SELECT $2, $3, $4, $5, $6, $7 FROM ${TOKEN_ROW}`,
       ...[this.#token, id, topic, key, header, body, mark],
     ]);
     if (event.at === undefined) return;
     // Record the new row's position in the timer's lock row. The join checks that `LAST_INSERT_ID()` belongs to this
     // event, and not to a concurrent statement of the program.
-    await this.#change([
+    await this.#runChangeStatement([
       `UPDATE muon_outbox_locks AS timer, ${OUTBOX_BY_PRIMARY_KEY} SET timer.owner = CONCAT(${
         positionRecordPrefix("timer.time")
       }, position)
@@ -246,30 +246,30 @@ export class MysqlWriter implements OutboxWriter {
    */
   async #deleteTimer(timer: EventName, keepLockUntil?: number): Promise<boolean> {
     const name = timerLockNameOf(timer);
-    if (!await this.#lock(name, keepLockUntil)) return false;
+    if (!await this.#lockName(name, keepLockUntil)) return false;
     const [lock] = await this.#connection.query([
       "SELECT owner FROM muon_outbox_locks WHERE name = SHA2($1, 256) FOR UPDATE",
       name,
     ]);
     const position = Number(lock?.owner ?? NaN);
     const values = [this.#token, timer.id, timer.topic, position];
-    const remove = async (rows: string): Promise<boolean> => {
+    const deleteRows = async (rows: string): Promise<boolean> => {
       const sql =
         `DELETE muon_outbox FROM ${rows} AND id = $2 AND topic = $3 AND EXISTS (SELECT 1 FROM ${TOKEN_ROW})`;
-      return (await this.#change([sql, ...values])).affectedRows > 0;
+      return (await this.#runChangeStatement([sql, ...values])).affectedRows > 0;
     };
     const isTimer = isTimerInNamespaceSql(this.#host.namespace);
-    if (Number.isNaN(position)) return await remove(`muon_outbox FORCE INDEX (ids) WHERE ${isTimer}`);
+    if (Number.isNaN(position)) return await deleteRows(`muon_outbox FORCE INDEX (ids) WHERE ${isTimer}`);
     if (position === 0) return false;
     // Fill the position with a placeholder first. The timer may have fired already, and deleting a row that does not
     // exist would lock a gap.
-    await this.#change([
+    await this.#runChangeStatement([
       `INSERT INTO muon_outbox (position, id, topic, header, body, refused) SELECT $4, $2, $3, '', '', 'placeholder'
         FROM ${TOKEN_ROW} ON DUPLICATE KEY UPDATE position = position`,
       ...values,
     ]);
-    if (await remove(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND ${isTimer}`)) return true;
-    await remove(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND refused = 'placeholder'`);
+    if (await deleteRows(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND ${isTimer}`)) return true;
+    await deleteRows(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND refused = 'placeholder'`);
     return false;
   }
 
@@ -279,12 +279,12 @@ export class MysqlWriter implements OutboxWriter {
    *
    * @param keepUntil The lock row is retained at least until this time, in ms since the epoch.
    */
-  async #lock(name: string, keepUntil = 0): Promise<boolean> {
-    const time = `GREATEST(${MYSQL_NOW_MICROS}, $2 * 1000)`;
-    const { affectedRows } = await this.#change([
-      `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${time}) ON DUPLICATE KEY UPDATE
+  async #lockName(name: string, keepUntil = 0): Promise<boolean> {
+    const timeSql = `GREATEST(${MYSQL_NOW_MICROS}, $2 * 1000)`;
+    const { affectedRows } = await this.#runChangeStatement([
+      `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${timeSql}) ON DUPLICATE KEY UPDATE
         owner = IF(LOCATE(${positionRecordPrefix("time")}, owner) = 1, SUBSTRING_INDEX(owner, ' ', -1), NULL),
-        time = GREATEST(time + 1, ${time})`,
+        time = GREATEST(time + 1, ${timeSql})`,
       ...[name, Math.ceil(keepUntil), this.#host.namespace ?? ""],
     ]);
     // MySQL reports 1 affected row if it inserted the row, and 2 if it updated an existing row.
@@ -295,12 +295,12 @@ export class MysqlWriter implements OutboxWriter {
    * Runs a statement, and repeats it if a table was missing, after switching to the outbox's database or creating the
    * table. That is safe, because a missing table fails only the statement, and not the transaction.
    */
-  async #change(statement: Statement): Promise<ChangeResult> {
+  async #runChangeStatement(statement: Statement): Promise<ChangeResult> {
     try {
       return await this.#connection.change(statement);
     } catch (error) {
       if (!isMissingTable(error)) throw error;
-      if (this.#useOutboxDatabase()) return await this.#change(statement);
+      if (this.#useOutboxDatabase()) return await this.#runChangeStatement(statement);
       await this.#host.createTablesOnOtherConnection();
       this.#useOutboxDatabase();
       return await this.#connection.change(statement);

@@ -67,14 +67,18 @@ export class Alterations {
    * other transactions hold the table's lock.
    */
   run(statement: string): Promise<void> {
-    const running = this.#lastAlteration.then(() => this.#runWithRetries(statement));
-    this.#lastAlteration = running.catch(() => {});
-    return running;
+    const runningAlteration = this.#lastAlteration.then(() => this.#runWithRetries(statement));
+    this.#lastAlteration = runningAlteration.catch(() => {});
+    return runningAlteration;
   }
 
   async #runWithRetries(statement: string): Promise<void> {
     const { clock, signal, warn } = this.#options;
-    for (let attempt = 1; !await this.#attempt(statement, Math.min(attempt, MAX_LOCK_POLLS)); attempt++) {
+    for (
+      let attempt = 1;
+      !await this.#tryAlteration(statement, Math.min(attempt, MAX_LOCK_POLLS));
+      attempt++
+    ) {
       if (attempt === ATTEMPTS_BEFORE_WARNING) {
         warn("a new index waits until long transactions on its table have ended, such as that of a backup");
       }
@@ -83,17 +87,17 @@ export class Alterations {
   }
 
   /** Tries the statement once. Returns `true` if the change has been made, and `false` if it did not get its lock. */
-  async #attempt(statement: string, maxPolls: number): Promise<boolean> {
+  async #tryAlteration(statement: string, maxPolls: number): Promise<boolean> {
     const { link: createClient, signal } = this.#options;
     await using alterClient = createClient({ connections: 1, session: "exclusive" });
     // Connect the observer first, so that it is ready when the statement begins to wait for its lock.
     await this.#observer.run(() => Promise.resolve(), { signal });
     return await alterClient.run(async (query) => {
       const [{ id }] = await query<[{ id: number }]>("SELECT CONNECTION_ID() AS id");
-      const ended = new AbortController();
+      const endController = new AbortController();
       // Ignore a failure of the observer: the server's lock timeout then ends the wait.
-      this.#killIfBlocked({ id, looks: maxPolls, signal: ended.signal }).catch(() => {});
-      return await alter(query, statement).finally(() => ended.abort());
+      this.#killIfBlocked({ id, looks: maxPolls, signal: endController.signal }).catch(() => {});
+      return await runAlterStatement(query, statement).finally(() => endController.abort());
     }, { signal, timeout: ALTER_TIMEOUT });
   }
 
@@ -121,7 +125,7 @@ export class Alterations {
   }
 }
 
-async function alter(query: Query, statement: string): Promise<boolean> {
+async function runAlterStatement(query: Query, statement: string): Promise<boolean> {
   try {
     await query(`${SESSION_SETTINGS_SQL}; ${statement}`);
     return true;

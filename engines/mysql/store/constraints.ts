@@ -49,7 +49,7 @@ export class MysqlConstraints implements UniqueConstraints {
   }
 
   async list(): Promise<UniqueConstraint[]> {
-    const indexes = await this.#select<Record<"name" | "id", string>>(
+    const indexes = await this.#selectRows<Record<"name" | "id", string>>(
       `SELECT index_name AS name, index_comment AS id FROM information_schema.statistics
       WHERE table_schema = DATABASE() AND table_name = '${this.#table}' AND non_unique = 0`,
     );
@@ -61,7 +61,7 @@ export class MysqlConstraints implements UniqueConstraints {
 
   async create(unique: DbField): Promise<boolean> {
     const id = `${unique.table}/${unique.field}`;
-    const [columnInfo] = await this.#select<{ name: string; hasColumn: number }>(
+    const [columnInfo] = await this.#selectRows<{ name: string; hasColumn: number }>(
       `SELECT name, EXISTS (SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE()
         AND table_name = '${this.#table}' AND BINARY column_name = name) AS hasColumn
       FROM (SELECT CONCAT('u_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
@@ -69,7 +69,7 @@ export class MysqlConstraints implements UniqueConstraints {
     const { name, hasColumn } = columnInfo!;
     const value = `IF(${keyInTableSql(unique.table, KEY_COLUMN)}, ${hashSqlOf(unique.field)}, NULL)`;
     try {
-      await this.#alter([
+      await this.#runAlterations([
         ...await this.#missingTriggers(),
         ...hasColumn
           ? []
@@ -89,7 +89,7 @@ export class MysqlConstraints implements UniqueConstraints {
    */
   async restoreTriggers(): Promise<void> {
     if (!this.#mayCreateTriggers) return;
-    await this.#alter(await this.#missingTriggers()).catch((error) => {
+    await this.#runAlterations(await this.#missingTriggers()).catch((error) => {
       if (failureOf(error) !== "denied") throw error;
       this.#mayCreateTriggers = false;
     });
@@ -100,7 +100,7 @@ export class MysqlConstraints implements UniqueConstraints {
    * column stays, because it takes no space.
    */
   drop({ name }: UniqueConstraint): Promise<void> {
-    return this.#alter([`ALTER TABLE ${this.#table} DROP INDEX ${name}`]);
+    return this.#runAlterations([`ALTER TABLE ${this.#table} DROP INDEX ${name}`]);
   }
 
   isViolation(error: unknown): boolean {
@@ -111,30 +111,30 @@ export class MysqlConstraints implements UniqueConstraints {
     const sql = `SELECT MIN(${KEY_COLUMN}) AS ${KEY_COLUMN} FROM ${this.#table}
       WHERE ${keyInTableSql(table, KEY_COLUMN)} AND ${IS_ALIVE_SQL} AND ${hashSqlOf(field)} IS NOT NULL
       GROUP BY ${hashSqlOf(field)} HAVING COUNT(*) > 1 LIMIT ${limit}`;
-    return (await this.#select<Pick<Row, "key">>(sql, ALTER_TIMEOUT)).map(({ key }) => text(key));
+    return (await this.#selectRows<Pick<Row, "key">>(sql, ALTER_TIMEOUT)).map(({ key }) => text(key));
   }
 
   async expired(filter: DbFilter, limit: number): Promise<string[]> {
-    const state = `value IS NOT NULL AND expires <= ${MYSQL_NOW_MICROS}`;
+    const stateCondition = `value IS NOT NULL AND expires <= ${MYSQL_NOW_MICROS}`;
     const rows = await this.#dependencies.search.select<Pick<Row, "key">>(KEY_COLUMN, {
       ...filter,
       limit,
-      state,
+      state: stateCondition,
     });
     return rows.map(({ key }) => text(key));
   }
 
   async #missingTriggers(): Promise<string[]> {
-    const found = await this.#select<{ name: string }>(
+    const triggerRows = await this.#selectRows<{ name: string }>(
       `SELECT trigger_name AS name FROM information_schema.triggers
       WHERE event_object_schema = DATABASE() AND event_object_table = '${this.#table}'`,
     );
     return Object.entries(triggersOf(this.#table))
-      .filter(([name]) => !found.some((trigger) => trigger.name === name))
+      .filter(([name]) => !triggerRows.some((trigger) => trigger.name === name))
       .map(([name, definition]) => `CREATE TRIGGER IF NOT EXISTS ${name} ${definition}`);
   }
 
-  async #alter(statements: readonly string[]): Promise<void> {
+  async #runAlterations(statements: readonly string[]): Promise<void> {
     for (const [index, statement] of statements.entries()) {
       await this.#dependencies.alterations.run(statement).catch((error) => {
         if (failureOf(error) !== "denied" && codeOf(error.cause) !== NEEDS_SUPER_CODE) throw error;
@@ -146,7 +146,7 @@ export class MysqlConstraints implements UniqueConstraints {
     }
   }
 
-  #select<Result>(sql: string, timeout?: number): Promise<Result[]> {
+  #selectRows<Result>(sql: string, timeout?: number): Promise<Result[]> {
     return this.#dependencies.reader.run((query) => query<Result[]>(sql), { timeout });
   }
 }

@@ -80,12 +80,12 @@ export class MysqlKv implements Db, WithOrigin {
   readonly [COMPOUND_INDEXES] = true;
   readonly #options: MysqlKvOptions;
   readonly #pool: MysqlPool;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #reader: MysqlClient<ServerSettings>;
   readonly #writer: MysqlWriter;
   readonly #search: MysqlSearch;
   readonly #constraints: MysqlConstraints;
-  readonly #unique: SqlUniqueFields;
+  readonly #uniqueFields: SqlUniqueFields;
   readonly #watches: WatchRunner;
   readonly #changes: MysqlWatches;
   readonly #indexCreations = new SingleFlight<void>();
@@ -114,23 +114,26 @@ export class MysqlKv implements Db, WithOrigin {
 
   constructor(options: MysqlKvOptions) {
     const { mysql, table, clock, address } = options;
-    const connections = address.max;
+    const maxConnections = address.max;
     this.#options = options;
     this.#pool = new MysqlPool(new Connector(mysql, address), clock);
-    const reader = this.#reader = this.#createClient({ connections });
-    const writer = this.#createClient({ connections }, (query) => acquireWriterNumber(query, table));
+    const reader = this.#reader = this.#createClient({ connections: maxConnections });
+    const writer = this.#createClient(
+      { connections: maxConnections },
+      (query) => acquireWriterNumber(query, table),
+    );
     const poller = this.#createClient({ connections: 1, session: "same" });
-    const warn = (warning: string): void => this.#warn(warning);
+    const warn = (warning: string): void => this.#warnOnce(warning);
     const alterations = new Alterations({
       link: (workload) => this.#createClient(workload),
       clock,
-      signal: this.#closing.signal,
+      signal: this.#closeController.signal,
       warn,
     });
     this.#writer = new MysqlWriter(table, writer, { clock, warn });
     this.#search = new MysqlSearch(table, reader, alterations);
     this.#constraints = new MysqlConstraints(table, { reader, search: this.#search, alterations });
-    this.#unique = new SqlUniqueFields(this.#constraints, {
+    this.#uniqueFields = new SqlUniqueFields(this.#constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
@@ -156,7 +159,7 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    const revision = await this.#unique.commit(steps, options);
+    const revision = await this.#uniqueFields.commit(steps, options);
     this.#changes.wake();
     return revision;
   }
@@ -200,21 +203,22 @@ export class MysqlKv implements Db, WithOrigin {
 
   find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     return query.has?.length
-      ? findAmongCandidates((page) => this.#find(page, options), query)
-      : this.#find(query, options);
+      ? findAmongCandidates((page) => this.#findEntries(page, options), query)
+      : this.#findEntries(query, options);
   }
 
-  async #find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+  async #findEntries(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     const { limit, bytes } = query;
-    const select: SelectRows = (columns, limit) => this.#search.select(columns, { ...query, limit }, options);
+    const selectRows: SelectRows = (columns, limit) =>
+      this.#search.select(columns, { ...query, limit }, options);
     const rows =
-      await (bytes === undefined ? select<Row>(ROW_COLUMNS, limit) : readPage(select, limit, bytes));
+      await (bytes === undefined ? selectRows<Row>(ROW_COLUMNS, limit) : readPage(selectRows, limit, bytes));
     return rows.map(entryOf);
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
     if (has?.length) {
-      return await countAmongCandidates((page) => this.#find(page, options), { table, where, has });
+      return await countAmongCandidates((page) => this.#findEntries(page, options), { table, where, has });
     }
     const [row] = await this.#search.select<{ count: number }>(
       "COUNT(*) AS count",
@@ -225,16 +229,16 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async addUnique(unique: DbField): Promise<void> {
-    await this.#unique.add(unique);
+    await this.#uniqueFields.add(unique);
     await this.#constraints.restoreTriggers();
   }
 
   listUnique(): Promise<DbField[]> {
-    return this.#unique.list();
+    return this.#uniqueFields.list();
   }
 
   dropUnique(unique: DbField): Promise<boolean> {
-    return this.#unique.drop(unique);
+    return this.#uniqueFields.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {
@@ -246,7 +250,7 @@ export class MysqlKv implements Db, WithOrigin {
 
   [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    this.#closing.abort(new MuonError("canceled", "The store is closed", { id: "muon.mysql" }));
+    this.#closeController.abort(new MuonError("canceled", "The store is closed", { id: "muon.mysql" }));
     this.#pool[Symbol.dispose]();
     return Promise.resolve();
   }
@@ -258,10 +262,15 @@ export class MysqlKv implements Db, WithOrigin {
   ): AsyncGenerator<ExpiringEntry, void> {
     const { after, before, limit } = options;
     const { table } = this.#options;
-    const where = `${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${
+    const whereClause = `${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${
       literal(endOfRange(prefix, before))
     }`;
-    return readEntries((sql) => client.run((query) => query(sql), options), { table, where, after, limit });
+    return readEntries((sql) => client.run((query) => query(sql), options), {
+      table,
+      where: whereClause,
+      after,
+      limit,
+    });
   }
 
   #createClient<ExtraState extends object>(
@@ -269,15 +278,15 @@ export class MysqlKv implements Db, WithOrigin {
     prepareExtra?: (query: Query) => Promise<ExtraState>,
   ): MysqlClient<ServerSettings & ExtraState> {
     const { address, table, clock } = this.#options;
-    const prepare = async (query: Query) => {
+    const prepareStoreTable = async (query: Query) => {
       const limits = await prepareTable(query, table, address.text);
-      for (const warning of limits.warnings) this.#warn(warning);
+      for (const warning of limits.warnings) this.#warnOnce(warning);
       return { ...limits, ...await prepareExtra?.(query) } as ServerSettings & ExtraState;
     };
-    return new MysqlClient({ ...workload, pool: this.#pool, address, clock, prepare });
+    return new MysqlClient({ ...workload, pool: this.#pool, address, clock, prepare: prepareStoreTable });
   }
 
-  #warn(warning: string): void {
+  #warnOnce(warning: string): void {
     if (this.#loggedWarnings.has(warning)) return;
     this.#loggedWarnings.add(warning);
     this.#options.log.warn(warning, { store: "mysql", server: this.#options.address.text });
@@ -289,7 +298,13 @@ export default definePlugin({
   name: "mysql",
   namespaces: true,
   async create({ address = "", namespace, tls, system: { platform, clock }, log }) {
-    const [mysql, parsedAddress] = [await loadMysql(), await readMysqlAddress(address, { platform, tls })];
-    return await MysqlKv.open({ mysql, address: parsedAddress, table: tableOf(namespace), clock, log });
+    const [driver, parsedAddress] = [await loadMysql(), await readMysqlAddress(address, { platform, tls })];
+    return await MysqlKv.open({
+      mysql: driver,
+      address: parsedAddress,
+      table: tableOf(namespace),
+      clock,
+      log,
+    });
   },
 });

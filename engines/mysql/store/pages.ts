@@ -48,12 +48,12 @@ export function readEntries(
   { table, where, ...range }: KvListOptions & Readonly<Record<"table" | "where", string>>,
 ): AsyncGenerator<ExpiringEntry, void> {
   return readInPages(range, async (after, size) => {
-    const select: SelectRows = (columns, limit) =>
+    const selectRows: SelectRows = (columns, limit) =>
       query(`SELECT ${columns} FROM ${table} FORCE INDEX (PRIMARY)
         WHERE ${KEY_COLUMN} > ${
         literal(after)
       } AND ${where} AND ${IS_ALIVE_SQL} ORDER BY ${KEY_COLUMN} LIMIT ${limit}`);
-    const rows = await readPage(select, size, PAGE_BYTES);
+    const rows = await readPage(selectRows, size, PAGE_BYTES);
     return rows.map((row) => ({
       ...entryOf(row),
       ttl: row.remaining === null ? undefined : row.remaining / 1_000,

@@ -73,9 +73,9 @@ function rangeSql(column: string, { equal, first, afterKey, last }: IndexRange, 
   const hashes = equal.map((value) => toHex(sha256(utf8(toSortableText(value))))).join("");
   const [beyondOperator, upToOperator] = descending ? ["<", ">="] : [">", "<="];
   // The text `t` sorts after every encoded value, so it serves as an open upper bound.
-  const bound = (value: DbValue | undefined, openBound: string): string =>
+  const boundSql = (value: DbValue | undefined, openBound: string): string =>
     `X'${hashes}${toHex(utf8(value === undefined ? openBound : toSortableText(value)))}'`;
-  const [start, end] = [bound(first, descending ? "t" : ""), bound(last, descending ? "" : "t")];
+  const [start, end] = [boundSql(first, descending ? "t" : ""), boundSql(last, descending ? "" : "t")];
   const cursor = afterKey === undefined
     ? ""
     : ` AND (${column} ${beyondOperator} ${start} OR ${column} = ${start} AND ${KEY_COLUMN} ${beyondOperator} ${
@@ -147,8 +147,8 @@ export class MysqlSearch {
       if (plan !== undefined) return await this.#selectWithPlan<Row>(plan, { columns, search }, options);
       const index = await this.#indexOfRareList(search, options);
       if (index !== undefined) return await selectFrom(`${this.#table} FORCE INDEX (${index})`);
-      const next = this.#leadingRowsSource(search);
-      const page = next === undefined ? undefined : await selectFrom(next);
+      const leadingRowsSource = this.#leadingRowsSource(search);
+      const page = leadingRowsSource === undefined ? undefined : await selectFrom(leadingRowsSource);
       return page !== undefined && page.length === search.limit
         ? page
         : await selectFrom(this.#defaultSource(search));
@@ -172,22 +172,24 @@ export class MysqlSearch {
   async index(table: string, field: string): Promise<void> {
     const id = `${table}/${field}`;
     // Name the index by a hash, because a name may have at most 64 characters and is case-insensitive.
-    const [found] = await this.#reader.run((query) =>
+    const [indexRow] = await this.#reader.run((query) =>
       query<{ name: string; built: number }[]>(
         `SELECT name, EXISTS (SELECT 1 FROM information_schema.statistics WHERE table_schema = DATABASE()
           AND table_name = '${this.#table}' AND BINARY index_name = name) AS built
         FROM (SELECT CONCAT('f_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
       )
     );
-    const { name, built: isBuilt } = found!;
+    const { name, built: isBuilt } = indexRow!;
     if (!isBuilt) {
       this.#indexedColumns.delete(id);
       const fields = compoundFieldsOf(field) ?? [field];
       const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${fieldExpressionOf(part)}, 256))`);
-      const last = `LEFT(${fieldExpressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
-      const indexedValueSql = hashes.length === 0 ? last : `CONCAT(${hashes.join()}, ${last})`;
+      const lastFieldSql = `LEFT(${fieldExpressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
+      const indexedValueSql = hashes.length === 0
+        ? lastFieldSql
+        : `CONCAT(${hashes.join()}, ${lastFieldSql})`;
       const value = `IF(${keyInTableSql(table, KEY_COLUMN)}, ${indexedValueSql}, NULL)`;
-      await this.#alter([
+      await this.#runAlterations([
         `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${
           32 * hashes.length + INDEXED_PREFIX_BYTES
         }) AS (${value}) VIRTUAL`,
@@ -211,20 +213,22 @@ export class MysqlSearch {
       .sort((a, b) => a.rest.length - b.rest.length);
     // Skip the counting if the first plan decides every condition that any other plan decides, because it then has the
     // fewest entries.
-    const [first] = plans;
-    if (plans.every(({ rest }) => first!.rest.every((condition) => rest.includes(condition)))) return first;
+    const [firstPlan] = plans;
+    if (plans.every(({ rest }) => firstPlan!.rest.every((condition) => rest.includes(condition)))) {
+      return firstPlan;
+    }
     for (let maxEntries: number = PLAN_COUNT_LIMITS.first;; maxEntries *= PLAN_COUNT_LIMITS.growth) {
-      const counts = plans.map((plan) => {
+      const countQueries = plans.map((plan) => {
         const { index, conditions } = this.#rangesOf(plan, search.table);
         return `SELECT COUNT(*) AS n FROM (SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
           WHERE ${conditions.join(" OR ")} LIMIT ${maxEntries}) entries`;
       });
-      const select = `SELECT ${counts.map((count, at) => `(${count}) AS n${at}`).join()}`;
-      const [row] = await this.#reader.run((query) => query<Record<string, unknown>[]>(select), options);
-      const sizes = plans.map((_, at) => Number(row![`n${at}`]));
-      const fewest = Math.min(...sizes);
-      if (fewest < maxEntries) return plans[sizes.indexOf(fewest)];
-      if (first!.isOrdered && maxEntries >= PLAN_COUNT_LIMITS.ordered) return first;
+      const selectSql = `SELECT ${countQueries.map((count, at) => `(${count}) AS n${at}`).join()}`;
+      const [row] = await this.#reader.run((query) => query<Record<string, unknown>[]>(selectSql), options);
+      const rowCounts = plans.map((_, at) => Number(row![`n${at}`]));
+      const smallestRowCount = Math.min(...rowCounts);
+      if (smallestRowCount < maxEntries) return plans[rowCounts.indexOf(smallestRowCount)];
+      if (firstPlan!.isOrdered && maxEntries >= PLAN_COUNT_LIMITS.ordered) return firstPlan;
     }
   }
 
@@ -309,7 +313,7 @@ export class MysqlSearch {
     ) {
       return undefined;
     }
-    const next = this.#whereSql({
+    const leadingRowsSql = this.#whereSql({
       table,
       where: orderFieldConditions,
       order,
@@ -317,7 +321,7 @@ export class MysqlSearch {
       limit: 2 * (offset + limit),
       state: "TRUE",
     });
-    return `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${next}) next_keys
+    return `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${leadingRowsSql}) next_keys
       STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY_COLUMN} = next_key`;
   }
 
@@ -339,8 +343,8 @@ export class MysqlSearch {
   #whereSql(
     { table, where, has, order, after, offset, limit, state = IS_ALIVE_SQL }: MysqlSearchQuery,
   ): string {
-    const column = (field: string) => this.#indexedColumns.get(`${table}/${field}`);
-    const dialect = (field: (name: string) => string, maxBytes = Infinity): SqlSearchDialect => ({
+    const indexedColumnOf = (field: string) => this.#indexedColumns.get(`${table}/${field}`);
+    const createDialect = (field: (name: string) => string, maxBytes = Infinity): SqlSearchDialect => ({
       field: (name) => [field(name)],
       value: (value) => [toSortableText(value)],
       has: ({ item }) =>
@@ -351,25 +355,32 @@ export class MysqlSearch {
       comparesRows: false,
     });
     const filters = where.map((condition) => {
-      const field = (name: string) => fitsIndex(condition) && column(name) || fieldExpressionOf(name);
-      const { sql } = searchSql(dialect(field), { table, where: [condition] });
+      const field = (name: string) =>
+        fitsIndex(condition) && indexedColumnOf(name) || fieldExpressionOf(name);
+      const { sql } = searchSql(createDialect(field), { table, where: [condition] });
       // Wrap a list in `OR FALSE`. Outside of an `OR`, MariaDB turns a list of 1,000 values into a join, for which it
       // may read the whole table.
       return isMultiValueCondition(condition) ? `(${sql} OR FALSE)` : sql;
     });
     // This condition skips the index entries of muon's other tables, in whose rows the column is NULL.
-    if (order !== undefined && column(order.field)) filters.push(`${column(order.field)} >= X''`);
-    const sorted = dialect(
-      (name) => column(name) ?? `LEFT(${fieldExpressionOf(name)}, ${INDEXED_PREFIX_BYTES})`,
+    if (order !== undefined && indexedColumnOf(order.field)) {
+      filters.push(`${indexedColumnOf(order.field)} >= X''`);
+    }
+    const sortDialect = createDialect(
+      (name) => indexedColumnOf(name) ?? `LEFT(${fieldExpressionOf(name)}, ${INDEXED_PREFIX_BYTES})`,
       INDEXED_PREFIX_BYTES,
     );
-    return [state, ...filters, searchSql(sorted, { table, where: [], has, order, after, offset, limit }).sql]
+    return [
+      state,
+      ...filters,
+      searchSql(sortDialect, { table, where: [], has, order, after, offset, limit }).sql,
+    ]
       .join(
         " AND ",
       );
   }
 
-  async #alter(statements: readonly string[]): Promise<void> {
+  async #runAlterations(statements: readonly string[]): Promise<void> {
     for (const statement of statements) {
       await this.#alterations.run(statement).catch((error) => {
         if (failureOf(error) !== "denied") throw error;

@@ -79,14 +79,14 @@ export async function readWriterRevisions(query: Query, table: string): Promise<
  * for an existing table.
  */
 export async function prepareTable(query: Query, table: string, server: string): Promise<ServerSettings> {
-  const [found] = await query<
+  const [settingsRow] = await query<
     { comment: string | null; packet: number; flush: number; statements: number }[]
   >(
     `SELECT @@max_allowed_packet AS packet, @@innodb_flush_log_at_trx_commit AS flush,
       @@log_bin AND @@binlog_format = 'STATEMENT' AS statements, (SELECT table_comment
       FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}') AS comment`,
   );
-  const { comment, packet, flush, statements: logsStatements } = found!;
+  const { comment, packet, flush, statements: logsStatements } = settingsRow!;
   const warnings = flush === 1
     ? []
     : ["innodb_flush_log_at_trx_commit is not 1: a crash can lose confirmed writes and locks"];
@@ -115,10 +115,10 @@ export async function prepareTable(query: Query, table: string, server: string):
  * empty key, which is never removed because it does not expire.
  */
 export async function readOrigin(query: Query, table: string, create: boolean): Promise<number | undefined> {
-  const [found] = await query<Pick<Row, "revision">[]>(
+  const [originRow] = await query<Pick<Row, "revision">[]>(
     `SELECT revision FROM ${table} WHERE ${KEY_COLUMN} = ''`,
   );
-  if (found !== undefined || !create) return found?.revision;
+  if (originRow !== undefined || !create) return originRow?.revision;
   await query(`INSERT INTO ${table} (${KEY_COLUMN}, revision) VALUES ('', -1 - FLOOR(RAND() * 1e15))`).catch(
     (error) => {
       if (!IGNORED_INSERT_CODES.includes(codeOf(error))) throw error;

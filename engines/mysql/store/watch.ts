@@ -36,7 +36,9 @@ export class MysqlWatches {
   readonly #reader: Client;
   readonly #poller: Client;
   readonly #clock: Clock;
-  readonly #feeds = new SharedChangeFeeds((_, signal) => this.#poll(signal), { single: true });
+  readonly #changeFeeds = new SharedChangeFeeds((_, signal) => this.#pollChangedKeys(signal), {
+    single: true,
+  });
   #pollPause: WatchSession | undefined;
 
   /** @param dependencies `poller` must always use the same connection. */
@@ -57,47 +59,49 @@ export class MysqlWatches {
 
   /** Yields the entries with a prefix, and then their changes. Returns if it may have missed a change. */
   async *follow(prefix: string, watch: WatchSession): AsyncGenerator<KvChange, void> {
-    const subscription = await this.#feeds.join(prefix, watch);
-    const revisions = new Map<string, number>();
+    const subscription = await this.#changeFeeds.join(prefix, watch);
+    const revisionsByKey = new Map<string, number>();
     /** For each key with a TTL, the time at which to check whether the entry has expired. */
-    const deadlines = new Map<string, number>();
+    const deadlinesByKey = new Map<string, number>();
     const run = <Result>(sql: string) => this.#reader.run((query) => query<Result>(sql), watch);
-    const read = async (where: string, limit?: number) => {
-      const found: KvEntry[] = [];
+    const readMatchingEntries = async (where: string, limit?: number) => {
+      const foundEntries: KvEntry[] = [];
       for await (const { ttl, ...entry } of readEntries(run, { table: this.#table, where, limit })) {
-        if (ttl !== undefined) deadlines.set(entry.key, this.#clock.now() + Math.ceil(ttl));
-        found.push(entry);
+        if (ttl !== undefined) deadlinesByKey.set(entry.key, this.#clock.now() + Math.ceil(ttl));
+        foundEntries.push(entry);
       }
-      return found;
+      return foundEntries;
     };
-    const entries = await read(
+    const entries = await readMatchingEntries(
       `${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${literal(prefix + MAX_CODE_POINT)}`,
     );
-    for (const { key, revision } of entries) revisions.set(key, revision);
+    for (const { key, revision } of entries) revisionsByKey.set(key, revision);
     yield { type: "sync", entries };
     for (;;) {
-      let wait = TOMBSTONE_RETENTION;
+      let waitDuration = TOMBSTONE_RETENTION;
       const before = this.#clock.now();
-      for (const deadline of deadlines.values()) wait = Math.min(wait, deadline - before);
-      await watch.wait(wait);
+      for (const deadline of deadlinesByKey.values()) {
+        waitDuration = Math.min(waitDuration, deadline - before);
+      }
+      await watch.wait(waitDuration);
       const changes = subscription.take();
       if (changes === undefined) return;
       const now = this.#clock.now();
       const keysToRead = new Set(changes.map(({ key }) => key));
-      for (const [key, deadline] of deadlines) if (deadline <= now) keysToRead.add(key);
-      for (const key of keysToRead) deadlines.delete(key);
+      for (const [key, deadline] of deadlinesByKey) if (deadline <= now) keysToRead.add(key);
+      for (const key of keysToRead) deadlinesByKey.delete(key);
       for (const remainingKeys = [...keysToRead]; remainingKeys.length > 0;) {
         const keys = remainingKeys.splice(0, LIST_PAGE_ENTRIES);
-        const found = new Map(
-          (await read(`${KEY_COLUMN} IN (${keys.map(literal).join()})`, keys.length)).map((
+        const foundEntries = new Map(
+          (await readMatchingEntries(`${KEY_COLUMN} IN (${keys.map(literal).join()})`, keys.length)).map((
             entry,
           ) => [entry.key, entry]),
         );
         for (const key of keys) {
-          const entry = found.get(key);
-          if (entry?.revision === revisions.get(key)) continue;
-          if (entry === undefined) revisions.delete(key);
-          else revisions.set(key, entry.revision);
+          const entry = foundEntries.get(key);
+          if (entry?.revision === revisionsByKey.get(key)) continue;
+          if (entry === undefined) revisionsByKey.delete(key);
+          else revisionsByKey.set(key, entry.revision);
           yield entry === undefined ? { type: "delete", key } : { type: "set", entry };
         }
       }
@@ -108,10 +112,10 @@ export class MysqlWatches {
    * Yields the keys that have changed, after each poll. Ends if the connection is replaced, because the new connection
    * may lead to a server that has lost writes.
    */
-  async *#poll(signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
+  async *#pollChangedKeys(signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
     const clock = this.#clock;
     const pause = this.#pollPause = new WatchSession(clock, signal);
-    const [connection, seen] = await this.#poller.run(
+    const [connection, seenRevisions] = await this.#poller.run(
       async (query) => [query, await readWriterRevisions(query, this.#table)] as const,
       { signal },
     );
@@ -121,7 +125,7 @@ export class MysqlWatches {
       if (quickPollsLeft <= 0) await pause.wait(POLL_INTERVAL.usual - POLL_INTERVAL.quick);
       const startedAt = clock.now();
       const keys = await this.#poller.run(
-        async (query) => query === connection ? await this.#readChangedKeys(query, seen) : undefined,
+        async (query) => query === connection ? await this.#readChangedKeys(query, seenRevisions) : undefined,
         { signal },
       );
       if (keys === undefined || clock.now() - lastPolledAt > TOMBSTONE_RETENTION / 2) return;
@@ -132,19 +136,21 @@ export class MysqlWatches {
   }
 
   /**
-   * Returns the keys that were written after the revisions in `seen`, and advances `seen`. Returns `undefined` if the
+   * Returns the keys that were written after the revisions in `seenRevisions`, and advances `seenRevisions`. Returns `undefined` if the
    * keys cannot be determined.
    */
-  async #readChangedKeys(query: Query, seen: Map<number, number>): Promise<string[] | undefined> {
-    const positions = await readWriterRevisions(query, this.#table);
+  async #readChangedKeys(query: Query, seenRevisions: Map<number, number>): Promise<string[] | undefined> {
+    const writerRevisions = await readWriterRevisions(query, this.#table);
     // A lower highest revision means that the database was restored from a backup.
-    if (Math.max(0, ...positions.values()) < Math.max(0, ...seen.values())) return undefined;
-    const advancedWriters = [...positions].filter(([writer, revision]) => revision > (seen.get(writer) ?? 0));
+    if (Math.max(0, ...writerRevisions.values()) < Math.max(0, ...seenRevisions.values())) return undefined;
+    const advancedWriters = [...writerRevisions].filter(([writer, revision]) =>
+      revision > (seenRevisions.get(writer) ?? 0)
+    );
     if (advancedWriters.length === 0) return [];
     // No change is lost if a row is written again in the meantime: it moves out of its range, and the next poll finds
     // it.
     const ranges = advancedWriters.map(([writer, revision]) =>
-      `writer = ${writer} AND revision > ${seen.get(writer) ?? 0} AND revision <= ${revision}`
+      `writer = ${writer} AND revision > ${seenRevisions.get(writer) ?? 0} AND revision <= ${revision}`
     );
     const rows = await query<Pick<Row, "key" | "revision">[]>(
       `SELECT ${KEY_COLUMN}, revision FROM ${this.#table} FORCE INDEX (changes) WHERE ${
@@ -152,7 +158,7 @@ export class MysqlWatches {
       } LIMIT ${MAX_CHANGES_PER_POLL}`,
     );
     if (rows.length === MAX_CHANGES_PER_POLL) return undefined;
-    for (const [writer, revision] of advancedWriters) seen.set(writer, revision);
+    for (const [writer, revision] of advancedWriters) seenRevisions.set(writer, revision);
     return rows.sort((a, b) => a.revision - b.revision).map(({ key }) => text(key));
   }
 }

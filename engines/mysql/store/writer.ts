@@ -59,10 +59,13 @@ export async function acquireWriterNumber(
   query: Query,
   table: string,
 ): Promise<Omit<WriterState, keyof ServerSettings>> {
-  for (let first = 0;; first += REVISION_STRIDE) {
+  for (let firstNumber = 0;; firstNumber += REVISION_STRIDE) {
     const lockAttempts = Array.from(
       { length: REVISION_STRIDE },
-      (_, n) => `WHEN GET_LOCK(CONCAT('${table}.', CRC32(DATABASE()), '.${first + n}'), 0) THEN ${first + n}`,
+      (_, n) =>
+        `WHEN GET_LOCK(CONCAT('${table}.', CRC32(DATABASE()), '.${firstNumber + n}'), 0) THEN ${
+          firstNumber + n
+        }`,
     );
     const [row] = await query<{ number: number | null }[]>(
       `SELECT CASE ${lockAttempts.join(" ")} END AS number`,
@@ -125,13 +128,13 @@ export class MysqlWriter {
       const retryIfUniqueConflict = (error: unknown): Promise<number | undefined> =>
         UNIQUE_CONFLICT_CODES.includes(codeOf(error)) ? inTransaction() : Promise.reject(error);
       try {
-        const written = await (isSimple
+        const writeResult = await (isSimple
           ? this.#writeSingleValue(query, steps[0]!, { number, last: lastRevision }).catch(
             retryIfUniqueConflict,
           )
           : inTransaction());
-        this.#lastRevision = Math.max(this.#lastRevision, written ?? 0);
-        return written;
+        this.#lastRevision = Math.max(this.#lastRevision, writeResult ?? 0);
+        return writeResult;
       } catch (error) {
         if (codeOf(error) !== DUPLICATE_ENTRY_CODE) throw error;
         // Return the error instead of throwing it. A duplicate is an ordinary result, and throwing here would close the
@@ -140,7 +143,7 @@ export class MysqlWriter {
         return this.#client.error(undefined, messageOf(error), error);
       }
     }, { signal, progressed, sends: bytesToSend, writes: true });
-    if (this.#clock.now() >= this.#sweepAt) void this.#sweep();
+    if (this.#clock.now() >= this.#sweepAt) void this.#sweepOldRows();
     if (typeof result === "object") throw result;
     return result;
   }
@@ -183,14 +186,20 @@ export class MysqlWriter {
       { key, revision },
     ) => `${KEY_COLUMN} = ${literal(key)} AND IF(${IS_ALIVE_SQL}, revision, 0) <> ${literal(revision)}`);
     const updates = steps.flatMap((step): string[] => {
-      const where = `WHERE ${KEY_COLUMN} = ${literal(step.key)} AND @revision IS NOT NULL`;
+      const whereClause = `WHERE ${KEY_COLUMN} = ${literal(step.key)} AND @revision IS NOT NULL`;
       if (step.value === undefined) {
         // A step with a revision needs no test for expiry here: the entry was alive when its revision was checked.
-        const alive = step.revision ? "" : ` AND ${IS_ALIVE_SQL}`;
-        return step.ttl === undefined ? [] : [`SET expires = ${expiryOf(step.ttl)} ${where}${alive}`];
+        const aliveCondition = step.revision ? "" : ` AND ${IS_ALIVE_SQL}`;
+        return step.ttl === undefined
+          ? []
+          : [`SET expires = ${expiryOf(step.ttl)} ${whereClause}${aliveCondition}`];
       }
-      const exists = step.value === null ? " AND value IS NOT NULL" : "";
-      return [`SET ${assignmentsOf(step)}, writer = ${writer}, revision = @revision ${where}${exists}`];
+      const existsCondition = step.value === null ? " AND value IS NOT NULL" : "";
+      return [
+        `SET ${
+          assignmentsOf(step)
+        }, writer = ${writer}, revision = @revision ${whereClause}${existsCondition}`,
+      ];
     });
     return `START TRANSACTION;
       INSERT INTO ${this.#table} (${KEY_COLUMN}, expires) VALUES ${
@@ -210,7 +219,7 @@ export class MysqlWriter {
    * Removes old deleted and expired rows. Always keeps the row with the highest revision, so that the next writer
    * continues from it even if the clock was set back.
    */
-  async #sweep(): Promise<void> {
+  async #sweepOldRows(): Promise<void> {
     this.#sweepAt = Infinity;
     const deletePage = async (query: Query): Promise<boolean> => {
       const isOldSql = `expires < ${MYSQL_NOW_MICROS} - ${
@@ -266,15 +275,19 @@ function statementsOf(table: string, writer: number): WriteStatements {
   const ifSameKey = `IF(${KEY_COLUMN} = VALUES(${KEY_COLUMN}), ${writer}, NULL)`;
   const revisionAssignments = (others: string, writerSql: string | number = writer) =>
     `writer = ${writerSql}, revision = LAST_INSERT_ID(${nextRevisionSql(others, writer)})`;
-  const [integer, content] = [
+  const [integerPlaceholder, contentAssignments] = [
     "CAST(? AS SIGNED)",
     `expires = ${MYSQL_NOW_MICROS} + CAST(? AS SIGNED), value = ?, fields = ?`,
   ];
   return {
-    update: `UPDATE ${table} SET ${revisionAssignments(`${integer}, revision`)}, ${content}
-      WHERE ${KEY_COLUMN} = ? AND revision = ${integer} AND ${IS_ALIVE_SQL}`,
-    upsert: `INSERT INTO ${table} SET ${revisionAssignments(integer)}, ${content}, ${KEY_COLUMN} = ?
-      ON DUPLICATE KEY UPDATE ${revisionAssignments(`${integer}, revision`, ifSameKey)},
+    update: `UPDATE ${table} SET ${
+      revisionAssignments(`${integerPlaceholder}, revision`)
+    }, ${contentAssignments}
+      WHERE ${KEY_COLUMN} = ? AND revision = ${integerPlaceholder} AND ${IS_ALIVE_SQL}`,
+    upsert: `INSERT INTO ${table} SET ${
+      revisionAssignments(integerPlaceholder)
+    }, ${contentAssignments}, ${KEY_COLUMN} = ?
+      ON DUPLICATE KEY UPDATE ${revisionAssignments(`${integerPlaceholder}, revision`, ifSameKey)},
         expires = VALUES(expires), value = VALUES(value), fields = VALUES(fields)`,
   };
 }
@@ -290,6 +303,6 @@ function expiryOf(ttl: number | undefined): string {
 function assignmentsOf({ key, value, ttl, keepTtl }: KvStep): string {
   // Mark a transient entry as deleted long ago, so that the next sweep removes it.
   if (!value) return `expires = ${isTransientKey(key) ? 0 : MYSQL_NOW_MICROS}, value = NULL, fields = NULL`;
-  const expires = keepTtl ? `IF(${IS_ALIVE_SQL}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
-  return `expires = ${expires}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
+  const expirySql = keepTtl ? `IF(${IS_ALIVE_SQL}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
+  return `expires = ${expirySql}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
 }

@@ -32,12 +32,12 @@ export async function writtenSince(
   const position = writePositionOf(origin, JSON.stringify([...await readWriterRevisions(query, table)]));
   const savedRevisions = momentOfPosition(since, origin);
   if (savedRevisions === undefined) return { entries: undefined, position, askAgainIn: REQUERY_INTERVAL };
-  const seen = (JSON.parse(savedRevisions) as [writer: number, revision: number][]).map((pair) =>
+  const seenRevisions = (JSON.parse(savedRevisions) as [writer: number, revision: number][]).map((pair) =>
     pair.map(Number)
   );
   const ranges = [
-    `writer NOT IN (${[-1, ...seen.map(([writer]) => writer)].join()})`,
-    ...seen.map(([writer, revision]) => `writer = ${writer} AND revision > ${revision}`),
+    `writer NOT IN (${[-1, ...seenRevisions.map(([writer]) => writer)].join()})`,
+    ...seenRevisions.map(([writer, revision]) => `writer = ${writer} AND revision > ${revision}`),
   ];
   const rows = await query<Row[]>(
     `SELECT ${KEY_COLUMN}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${ranges.join(" OR ")})

@@ -61,8 +61,8 @@ export function readMessage(
   received: Pick<Msg, "subject" | "data" | "headers">,
 ): DecodedDelivery {
   const { subject, data } = received;
-  const unwrapped = unwrapEnvelope(data);
-  if (unwrapped !== undefined) return unwrapped;
+  const unwrappedMessage = unwrapEnvelope(data);
+  if (unwrappedMessage !== undefined) return unwrappedMessage;
   const { [MESSAGE_KEY_HEADER]: key, ...header } = headerOf(received);
   if (!Object.keys(header).some((name) => name.toLowerCase() === "content-type")) {
     header["Content-Type"] = "application/json";
@@ -123,16 +123,16 @@ export function readExternal(
   received: Pick<Msg, "subject" | "data" | "headers">,
   metadata: Pick<ReceivedNativeMessage, "id" | "occurrence" | "time">,
 ): Message {
-  const native = { header: headerOf(received), body: received.data };
-  return readNative(received.subject, { ...native, ...metadata, envelope: "external" });
+  const nativeMessage = { header: headerOf(received), body: received.data };
+  return readNative(received.subject, { ...nativeMessage, ...metadata, envelope: "external" });
 }
 
 /** Decodes Go Micro's JSON envelope. Returns `undefined` for any other message. */
 function unwrapEnvelope(data: Uint8Array): DecodedDelivery | undefined {
   if (!ENVELOPE_PREFIX.every((byte, i) => data[i] === byte)) return undefined;
   try {
-    const delivered = decodeMessage(data);
-    return "Micro-Topic" in delivered.message.header || !isOtherJson(data) ? delivered : undefined;
+    const decodedMessage = decodeMessage(data);
+    return "Micro-Topic" in decodedMessage.message.header || !isOtherJson(data) ? decodedMessage : undefined;
   } catch (error) {
     if (isOtherJson(data)) return undefined;
     throw error;
@@ -153,12 +153,12 @@ function isOtherJson(data: Uint8Array): boolean {
 }
 
 function headerOf(received: Pick<Msg, "data" | "headers">): Record<string, string> {
-  const header: Record<string, string> = {};
+  const headers: Record<string, string> = {};
   for (const [name, [value]] of received.headers ?? []) {
     if (name === "__proto__" || name.startsWith("Nats-")) continue;
-    header[name] = value!.includes("\ufffd") ? rawHeaderValue(received, name) ?? value! : value!;
+    headers[name] = value!.includes("\ufffd") ? rawHeaderValue(received, name) ?? value! : value!;
   }
-  return header;
+  return headers;
 }
 
 /**

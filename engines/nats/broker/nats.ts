@@ -89,8 +89,8 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
    * server's refusals, by subject.
    */
   async function flush(): Promise<ReadonlyMap<string, Error>> {
-    const refusals = new Map<string, Error>();
-    const stopListening = nats.onDenied((subject, error) => refusals.set(subject, error));
+    const refusalsBySubject = new Map<string, Error>();
+    const stopListening = nats.onDenied((subject, error) => refusalsBySubject.set(subject, error));
     try {
       await waitForEndOfTick();
       pendingFlush = undefined;
@@ -98,7 +98,7 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
       // Wait one more tick: a refusal arrives before the response to the flush, but the package reports it slightly
       // later.
       await waitForEndOfTick();
-      return refusals;
+      return refusalsBySubject;
     } finally {
       stopListening();
     }
@@ -116,8 +116,8 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
       checkSize(topic, size, connection);
       try {
         connection.publish(prefix + topic, data, headers && { headers });
-        const refusal = (await (pendingFlush ??= flush())).get(prefix + topic);
-        if (refusal !== undefined) throw refusal;
+        const refusalError = (await (pendingFlush ??= flush())).get(prefix + topic);
+        if (refusalError !== undefined) throw refusalError;
       } catch (error) {
         throw nats.error("take the event", error);
       }
@@ -125,9 +125,9 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
     },
 
     async listen(topic, { queue, deliver }) {
-      let refusal: unknown;
-      const callback = (error: Error | null, received: Msg): void => {
-        if (error !== null) return void (refusal = error);
+      let refusalError: unknown;
+      const onMessage = (error: Error | null, received: Msg): void => {
+        if (error !== null) return void (refusalError = error);
         // Without a namespace, ignore the subjects of namespaces, which a wildcard pattern may match too.
         if (prefix === "" && received.subject.startsWith(NAMESPACE_SUBJECT_PREFIX)) return;
         // The server never delivers a message twice, so each message without an id is a new event. An inbox name serves
@@ -145,15 +145,15 @@ function createNatsDriver(options: NatsBrokerOptions): ListenDriver {
         }
       };
       const subscription = connection.subscribe(prefix + topic, {
-        callback,
+        callback: onMessage,
         ...(queue === undefined ? {} : { queue }),
       });
-      await connection.flush().catch((error) => refusal ??= error);
+      await connection.flush().catch((error) => refusalError ??= error);
       const currentProblem = (): Error | undefined => {
-        const cause = nats.connected ? refusal : "the connection is lost";
+        const cause = nats.connected ? refusalError : "the connection is lost";
         return cause === undefined ? undefined : nats.error(`subscribe to "${topic}"`, cause);
       };
-      if (refusal !== undefined) {
+      if (refusalError !== undefined) {
         subscription.unsubscribe();
         throw currentProblem();
       }

@@ -128,11 +128,11 @@ export class JetStreamApi {
    * on a cluster that has the capacity. The stream gets a size limit if the account requires one.
    */
   async addStream(wanted: Partial<StreamConfig> & { readonly name: string }): Promise<void> {
-    const replicas = this.#nats.connection.info?.cluster ? 3 : 1;
-    const body = { ...wanted, num_replicas: wanted.num_replicas ?? replicas };
+    const replicaCount = this.#nats.connection.info?.cluster ? 3 : 1;
+    const body = { ...wanted, num_replicas: wanted.num_replicas ?? replicaCount };
     for (;;) {
       const mayReduceReplicas = wanted.num_replicas === undefined && body.num_replicas > 1;
-      const expected = [
+      const expectedErrorCodes = [
         JETSTREAM_CODES.nameInUse,
         JETSTREAM_CODES.subjectsOverlap,
         ...body.max_bytes === undefined ? [JETSTREAM_CODES.sizeRequired] : [],
@@ -140,13 +140,15 @@ export class JetStreamApi {
           ? [JETSTREAM_CODES.noPeers, JETSTREAM_CODES.noResources, JETSTREAM_CODES.notClustered]
           : [],
       ];
-      const { error } = await this.call(`STREAM.CREATE.${body.name}`, { body, expected });
+      const { error } = await this.call(`STREAM.CREATE.${body.name}`, { body, expected: expectedErrorCodes });
       if (error === undefined || error.err_code === JETSTREAM_CODES.nameInUse) break;
       if (error.err_code === JETSTREAM_CODES.subjectsOverlap) {
         // Check whether the stream exists. If two processes create the same stream concurrently, the slower one can get
         // the error that its subjects overlap.
-        const found = await this.call(`STREAM.INFO.${body.name}`, { expected: [JETSTREAM_CODES.noStream] });
-        if (found.error === undefined) break;
+        const streamInfo = await this.call(`STREAM.INFO.${body.name}`, {
+          expected: [JETSTREAM_CODES.noStream],
+        });
+        if (streamInfo.error === undefined) break;
         throw this.#errorOfResponse(error, false);
       }
       if (error.err_code === JETSTREAM_CODES.sizeRequired) {
@@ -187,12 +189,12 @@ export class JetStreamApi {
     );
     const { max_storage = -1, storage_max_stream_bytes = -1 } = tiers?.[`R${replicas}`]?.limits ?? limits ??
       {};
-    const bounds = [
+    const sizeLimits = [
       DEFAULT_STREAM_SIZE.bytes,
       max_storage * DEFAULT_STREAM_SIZE.share,
       storage_max_stream_bytes,
     ];
-    return Math.floor(Math.min(...bounds.filter((bytes) => bytes > 0)));
+    return Math.floor(Math.min(...sizeLimits.filter((bytes) => bytes > 0)));
   }
 
   async #request<T>(

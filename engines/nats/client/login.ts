@@ -62,9 +62,9 @@ export async function loginOf(address: Address, dependencies: LoginDependencies)
   );
   const certificates = certificateFiles.current;
   const user = address.user || fallbackVariable("NATS_USER");
-  const pass = address.password || fallbackVariable("NATS_PASSWORD");
+  const password = address.password || fallbackVariable("NATS_PASSWORD");
   const token = user || fallbackVariable("NATS_TOKEN");
-  const options = user !== "" && pass !== "" ? { user, pass } : token !== "" ? { token } : {};
+  const options = user !== "" && password !== "" ? { user, pass: password } : token !== "" ? { token } : {};
   for (const kind of ["creds", "nkey"] as const) {
     const name = `NATS_${kind.toUpperCase()}`;
     const path = address.options.get(kind) ?? fallbackVariable(name);
@@ -73,8 +73,8 @@ export async function loginOf(address: Address, dependencies: LoginDependencies)
       { kind, path, setting: hasLoginInAddress ? `?${kind}=` : name },
       dependencies,
     );
-    const reload = () => Promise.all([key.reload(), certificateFiles.reload()]);
-    return { options: { ...options, authenticator: key.authenticator }, certificates, reload };
+    const reloadFiles = () => Promise.all([key.reload(), certificateFiles.reload()]);
+    return { options: { ...options, authenticator: key.authenticator }, certificates, reload: reloadFiles };
   }
   return { options, certificates, reload: certificateFiles.reload };
 }
@@ -88,7 +88,7 @@ async function loadKeyFile(
   { library, platform }: LoginDependencies,
 ): Promise<{ readonly authenticator: Authenticator; readonly reload: Login["reload"] }> {
   const authenticatorOf = kind === "creds" ? library.credsAuthenticator : library.nkeyAuthenticator;
-  const read = async (): Promise<Uint8Array> => {
+  const readKeyFile = async (): Promise<Uint8Array> => {
     const content = await readNamedFile(path, { setting, platform });
     const bytes = utf8(kind === "creds" ? content : SEED_PATTERN.exec(content)?.[0] ?? "none");
     try {
@@ -100,6 +100,6 @@ async function loadKeyFile(
     }
     return bytes;
   };
-  const key = await loadRotating(read);
+  const key = await loadRotating(readKeyFile);
   return { authenticator: authenticatorOf(() => key.current), reload: key.reload };
 }

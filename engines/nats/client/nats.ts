@@ -140,25 +140,26 @@ export async function connectNats(options: NatsOptions): Promise<Nats> {
     addressText,
     protocol === "TCP" ? TCP_ADDRESS_FORMAT : WEB_SOCKET_ADDRESS_FORMAT,
   );
-  // The number in this key is the version of the structure of `Shared`, because another release of muon in this process
+  // The number in this key is the version of the structure of `SharedConnectionState`, because another release of muon in this process
   // may share its connections too.
   const sharingKey = `nats 4 ${addressText}`;
-  const createSharedState = (): Shared => ({ users: 0, opening: undefined });
+  const createSharedState = (): SharedConnectionState => ({ users: 0, opening: undefined });
   // Do not share connections on the edge, where a connection belongs to one request.
-  const shared = options.platform?.runtime === "workers"
+  const sharedState = options.platform?.runtime === "workers"
     ? createSharedState()
     : sharedBy(options.clock, sharingKey, createSharedState);
-  shared.users++;
+  sharedState.users++;
   try {
-    const opened = await (shared.opening ??= openCountedConnection(protocol, address, options));
-    return new Nats(opened, shared);
+    const openedConnection =
+      await (sharedState.opening ??= openCountedConnection(protocol, address, options));
+    return new Nats(openedConnection, sharedState);
   } catch (error) {
-    if (--shared.users === 0) shared.opening = undefined;
+    if (--sharedState.users === 0) sharedState.opening = undefined;
     throw error;
   }
 }
 
-interface Shared {
+interface SharedConnectionState {
   users: number;
   opening: Promise<OpenConnection> | undefined;
 }
@@ -185,13 +186,13 @@ interface OpenConnection {
  */
 export class Nats implements AsyncDisposable {
   readonly #openConnection: OpenConnection;
-  readonly #shared: Shared;
+  readonly #sharedState: SharedConnectionState;
   readonly #startingConsumers = new Set<Promise<unknown>>();
   #isDisposed = false;
 
-  constructor(opened: OpenConnection, shared: Shared) {
-    this.#openConnection = opened;
-    this.#shared = shared;
+  constructor(openedConnection: OpenConnection, sharedState: SharedConnectionState) {
+    this.#openConnection = openedConnection;
+    this.#sharedState = sharedState;
   }
 
   /** The underlying connection. Do not close it, because it is shared. */
@@ -226,12 +227,12 @@ export class Nats implements AsyncDisposable {
    */
   async startConsumer<T>(start: () => Promise<T>): Promise<T> {
     if (this.#isDisposed) throw new Error("the connection is closed");
-    const starting = start();
-    this.#startingConsumers.add(starting);
+    const pendingStart = start();
+    this.#startingConsumers.add(pendingStart);
     try {
-      return await starting;
+      return await pendingStart;
     } finally {
-      this.#startingConsumers.delete(starting);
+      this.#startingConsumers.delete(pendingStart);
     }
   }
 
@@ -264,23 +265,23 @@ export class Nats implements AsyncDisposable {
    */
   checkAllowed(doing: string, subjects: readonly string[]): void {
     const { denied } = this.#openConnection;
-    const refusal = subjects.map((subject) => denied.get(subject)).find(Boolean);
-    if (refusal === undefined) return;
+    const refusalError = subjects.map((subject) => denied.get(subject)).find(Boolean);
+    if (refusalError === undefined) return;
     // Clear the denials for publishing, because that permission may be granted later. Keep the denials for subscribing,
     // because a denied subscription stays closed.
     for (const subject of subjects) {
       if (Object(denied.get(subject)).operation === "publish") denied.delete(subject);
     }
-    throw this.error(doing, refusal, true);
+    throw this.error(doing, refusalError, true);
   }
 
   /** Returns an error for a failed operation. `doing` completes the sentence "NATS at … cannot …". */
   error(doing: string, cause: unknown, notProcessed = false): MuonError {
     if (cause instanceof MuonError) return cause;
-    const [, failure] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(cause))) ?? [];
-    if (failure !== undefined) {
-      const advice = failure === "denied" ? NATS_PERMISSION_ADVICE : "";
-      return new EngineError(failure, `cannot ${doing}: ${messageOf(cause)}${advice}`, {
+    const [, failureKind] = FAILURE_PATTERNS.find(([pattern]) => pattern.test(messageOf(cause))) ?? [];
+    if (failureKind !== undefined) {
+      const advice = failureKind === "denied" ? NATS_PERMISSION_ADVICE : "";
+      return new EngineError(failureKind, `cannot ${doing}: ${messageOf(cause)}${advice}`, {
         engine: "NATS",
         servers: this.servers,
         cause,
@@ -299,8 +300,8 @@ export class Nats implements AsyncDisposable {
     if (this.#startingConsumers.size > 0) {
       await this.#waitBriefly(() => Promise.allSettled(this.#startingConsumers));
     }
-    if (--this.#shared.users > 0) return;
-    this.#shared.opening = undefined;
+    if (--this.#sharedState.users > 0) return;
+    this.#sharedState.opening = undefined;
     // Send the messages that are still buffered.
     await this.#waitBriefly(() => this.connection.flush());
     await this.connection.close().finally(this.#openConnection.closed);
@@ -379,14 +380,19 @@ function webSocketOptionsOf(
     throw new TypeError("NATS over WebSocket needs the option platform");
   }
   const dialer = { dialWebSocket: platform.dialWebSocket.bind(platform) };
-  const encrypted = tls !== undefined;
+  const isEncrypted = tls !== undefined;
   return {
-    servers: servers.map((server) => `${encrypted ? "wss" : "ws"}://${hostAndPort(server)}`),
+    servers: servers.map((server) => `${isEncrypted ? "wss" : "ws"}://${hostAndPort(server)}`),
     tls: undefined,
     // Build the URL here, so that the path and TLS also apply to the servers that the cluster announces.
     wsFactory(server: string) {
-      const url = `${encrypted ? "wss" : "ws"}://${server.replace(/^\w+:\/\/|\/.*/g, "")}/${encodeURI(path)}`;
-      return Promise.resolve({ socket: new NatsSocket(url, { platform: dialer, tls }), encrypted });
+      const url = `${isEncrypted ? "wss" : "ws"}://${server.replace(/^\w+:\/\/|\/.*/g, "")}/${
+        encodeURI(path)
+      }`;
+      return Promise.resolve({
+        socket: new NatsSocket(url, { platform: dialer, tls }),
+        encrypted: isEncrypted,
+      });
     },
   };
 }
@@ -408,12 +414,12 @@ async function openConnection(
     { handshakeFirst },
     (part) => login.certificates[part] ?? tls?.[part],
   );
-  const secure = address.secure || handshakeFirst ||
+  const usesTls = address.secure || handshakeFirst ||
     Object.values(login.certificates).some((pem) => pem !== undefined);
   const options: NodeConnectionOptions = {
     servers: address.servers.map(hostAndPort),
     ...login.options,
-    ...(secure ? { tls: certificates } : {}),
+    ...(usesTls ? { tls: certificates } : {}),
     ...(inboxPrefix === undefined ? {} : { inboxPrefix }),
     ...CONNECTION_TIMEOUTS[address.servers.length === 1 ? "alone" : "several"],
     name: "muon",
@@ -427,7 +433,7 @@ async function openConnection(
   };
   const webSocketOptions = protocol === "TCP"
     ? undefined
-    : webSocketOptionsOf(address, { platform, tls: secure ? certificates : undefined });
+    : webSocketOptionsOf(address, { platform, tls: usesTls ? certificates : undefined });
   // Apply the workaround on Deno, and also if no platform is given, because the runtime may then be Deno.
   if (protocol === "TCP" && (platform?.runtime ?? "deno") === "deno") guardAgainstEarlySocketErrors();
   const deadline = clock.now() + STARTUP_TIMEOUT;
@@ -436,7 +442,7 @@ async function openConnection(
       const connection = await (webSocketOptions === undefined
         ? library.connect(options)
         : library.wsconnect({ ...options, ...webSocketOptions }));
-      const opened: OpenConnection = {
+      const openedConnection: OpenConnection = {
         createInbox: () =>
           library.createInbox(inboxPrefix),
         createHeaders: () => library.headers(),
@@ -450,8 +456,8 @@ async function openConnection(
         disconnected: new Set(),
         connected: true,
       };
-      void watchConnectionStatus(opened, login, log);
-      return opened;
+      void watchConnectionStatus(openedConnection, login, log);
+      return openedConnection;
     } catch (cause) {
       if (isServerUnavailable(cause) && clock.now() < deadline) {
         await sleep(clock, RECONNECT_DELAY);
@@ -500,11 +506,15 @@ function isLoginRefused(error: unknown): boolean {
   return isError(error) && /^(Authorization|UserAuthenticationExpired)Error$/.test(error.name);
 }
 
-async function watchConnectionStatus(opened: OpenConnection, login: Login, log: Logger): Promise<void> {
-  const { connection, servers, reconnected, disconnected } = opened;
+async function watchConnectionStatus(
+  openedConnection: OpenConnection,
+  login: Login,
+  log: Logger,
+): Promise<void> {
+  const { connection, servers, reconnected, disconnected } = openedConnection;
   for await (const status of connection.status()) {
-    if (status.type === "disconnect" && opened.connected) {
-      opened.connected = false;
+    if (status.type === "disconnect" && openedConnection.connected) {
+      openedConnection.connected = false;
       log.warn("the connection to NATS is lost, and is opened again", { servers });
       for (const listener of [...disconnected]) listener();
     } else if (status.type === "reconnecting") {
@@ -512,23 +522,23 @@ async function watchConnectionStatus(opened: OpenConnection, login: Login, log: 
       // faster than the reload, the next attempt uses the new files.
       void login.reload();
     } else if (status.type === "reconnect") {
-      if (!opened.connected) log.info("connected to NATS again", { servers });
-      opened.connected = true;
-      opened.denied.clear();
+      if (!openedConnection.connected) log.info("connected to NATS again", { servers });
+      openedConnection.connected = true;
+      openedConnection.denied.clear();
       for (const listener of [...reconnected]) listener();
     } else if (status.type === "error") {
       const { subject, operation } = status.error as {
         readonly subject?: string;
         readonly operation?: string;
       };
-      if (subject !== undefined && opened.denied.size < MAX_DENIED_SUBJECTS) {
-        opened.denied.set(subject, status.error);
+      if (subject !== undefined && openedConnection.denied.size < MAX_DENIED_SUBJECTS) {
+        openedConnection.denied.set(subject, status.error);
       }
       if (operation === "publish") {
-        for (const listener of opened.denialListeners) listener(subject!, status.error);
+        for (const listener of openedConnection.denialListeners) listener(subject!, status.error);
       }
       log.warn("NATS reports an error", { servers, error: status.error });
     }
   }
-  opened.connected = false;
+  openedConnection.connected = false;
 }

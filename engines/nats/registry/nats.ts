@@ -214,10 +214,10 @@ class NatsBackend implements PolledBackend {
     this.#queriedServices = services;
     this.#respondedKeys = new Set();
     this.#hasNoResponders = false;
-    const queries = services === undefined
+    const queryMessages = services === undefined
       ? [encodeRegistryMessage("list", null)]
       : Array.from(services, (name) => encodeRegistryMessage("get", { name }));
-    for (const query of queries) {
+    for (const query of queryMessages) {
       this.#nats.connection.publish(this.#subjects.query, query, { reply: this.#inbox });
     }
     await this.#flush();
@@ -233,9 +233,9 @@ class NatsBackend implements PolledBackend {
         ? FIRST_RESPONSE_TIMEOUT
         : KNOWN_NODE_TIMEOUT;
       if (this.#clock.now() - startedAt >= timeout) break;
-      const count = this.#respondedKeys.size;
+      const respondedCount = this.#respondedKeys.size;
       await sleep(this.#clock, QUIET_PERIOD);
-      isQuiet = this.#respondedKeys.size === count;
+      isQuiet = this.#respondedKeys.size === respondedCount;
     }
     // Check for denied subjects, because a missing permission would otherwise look like a mesh without services.
     this.#nats.checkAllowed("be used as a registry", [this.#subjects.query, this.#inbox]);

@@ -35,16 +35,16 @@ export class Responder {
   put(record: ServiceRecord, ttl: number): void {
     this.#querySubscription ??= this.#nats.connection.subscribe(this.#subjects.query, {
       callback: (error, message) => {
-        if (error === null) this.#respond(message);
+        if (error === null) this.#respondToQuery(message);
       },
     });
     for (const nodeRecord of byNode(record)) {
-      const previous = this.#registeredNodes.get(keyOf(nodeRecord))?.record;
+      const previousRecord = this.#registeredNodes.get(keyOf(nodeRecord))?.record;
       this.#storeWithExpiry(nodeRecord, ttl);
-      if (previous === undefined || !sameRecord(previous, nodeRecord)) {
+      if (previousRecord === undefined || !sameRecord(previousRecord, nodeRecord)) {
         this.#nats.connection.publish(
           this.#subjects.changes,
-          encodeRegistryMessage(previous === undefined ? "create" : "update", nodeRecord),
+          encodeRegistryMessage(previousRecord === undefined ? "create" : "update", nodeRecord),
         );
       }
     }
@@ -64,8 +64,8 @@ export class Responder {
   renew(record: ServiceRecord, ttl: number): boolean {
     const nodes = byNode(record);
     for (const nodeRecord of nodes) {
-      const previous = this.#registeredNodes.get(keyOf(nodeRecord))?.record;
-      if (previous === undefined || !sameRecord(previous, nodeRecord)) return false;
+      const previousRecord = this.#registeredNodes.get(keyOf(nodeRecord))?.record;
+      if (previousRecord === undefined || !sameRecord(previousRecord, nodeRecord)) return false;
     }
     for (const nodeRecord of nodes) this.#storeWithExpiry(nodeRecord, ttl);
     return true;
@@ -74,13 +74,13 @@ export class Responder {
   /** Removes the record's nodes. */
   remove(record: ServiceRecord): void {
     for (const nodeRecord of byNode(record)) {
-      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
-      if (registered === undefined) continue;
-      registered.expiry.cancel();
+      const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
+      if (registeredNode === undefined) continue;
+      registeredNode.expiry.cancel();
       this.#registeredNodes.delete(keyOf(nodeRecord));
       this.#nats.connection.publish(
         this.#subjects.changes,
-        encodeRegistryMessage("delete", registered.record),
+        encodeRegistryMessage("delete", registeredNode.record),
       );
     }
   }
@@ -100,7 +100,7 @@ export class Responder {
     });
   }
 
-  #respond(query: Msg): void {
+  #respondToQuery(query: Msg): void {
     let requestedName: string | undefined;
     try {
       const { action, service } = decodeRegistryMessage(query.data);
@@ -109,10 +109,10 @@ export class Responder {
     } catch {
       return; // Ignore an invalid query, because any client can publish anything here.
     }
-    const registered = Array.from(this.#registeredNodes.values(), ({ record }) => record);
+    const registeredRecords = Array.from(this.#registeredNodes.values(), ({ record }) => record);
     const records = requestedName === undefined
-      ? registered
-      : registered.filter(({ name }) => name === requestedName);
+      ? registeredRecords
+      : registeredRecords.filter(({ name }) => name === requestedName);
     // Respond with a separate record for each node. In a merged record, a node would keep the endpoints of another node
     // after that node has left.
     for (const record of records) query.respond(utf8(JSON.stringify(record)));

@@ -66,12 +66,12 @@ export async function openBucket(
   name: string,
   { nats, api, replicas }: BucketOptions,
 ): Promise<{ readonly isNew: boolean; readonly warnings: readonly string[] }> {
-  const server = nats.connection.info ?? {} as Partial<ServerInfo>;
-  const supportsReplicas = isVersionAtLeast(server, MIN_VERSION_FOR_REPLICAS);
+  const serverInfo = nats.connection.info ?? {} as Partial<ServerInfo>;
+  const supportsReplicas = isVersionAtLeast(serverInfo, MIN_VERSION_FOR_REPLICAS);
   const checkReplicaCount = (count = 1): void => {
     if (count <= 1 || supportsReplicas) return;
     const reason =
-      `version ${server.version} loses updates in a bucket with replicas. Update it to ${MIN_VERSION_FOR_REPLICAS} or later`;
+      `version ${serverInfo.version} loses updates in a bucket with replicas. Update it to ${MIN_VERSION_FOR_REPLICAS} or later`;
     throw api.error("refused", reason);
   };
   const fetchConfig = async (expected: number[]) =>
@@ -94,7 +94,7 @@ export async function openBucket(
     config = (await fetchConfig([]))!;
   }
   checkReplicaCount(config.num_replicas);
-  const warnings = SETTING_WARNINGS.filter(([applies]) => applies(config, server)).map(([, message]) =>
+  const warnings = SETTING_WARNINGS.filter(([applies]) => applies(config, serverInfo)).map(([, message]) =>
     message
   );
   return { isNew: config.description === FORMAT_2_DESCRIPTION, warnings };

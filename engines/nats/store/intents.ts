@@ -75,10 +75,10 @@ export class IntentBackend implements Backend {
   }
 
   async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
-    const found = (await this.#backend.scan(prefix, options)).filter(({ key }) =>
+    const foundEntries = (await this.#backend.scan(prefix, options)).filter(({ key }) =>
       !key.startsWith(COMMIT_RECORD_PREFIX)
     );
-    return await Promise.all(found.map((entry) => this.#resolveIntent(entry)));
+    return await Promise.all(foundEntries.map((entry) => this.#resolveIntent(entry)));
   }
 
   async swap(steps: readonly Swap[], options: KvOptions = {}): Promise<number | undefined> {
@@ -90,9 +90,9 @@ export class IntentBackend implements Backend {
     const startedAt = clock.now();
     if (startedAt - this.#lastSweepAt >= SWEEP_INTERVAL) {
       this.#lastSweepAt = startedAt;
-      this.#sweep().catch(() => {}); // If the sweep fails, readers resolve the remaining intents until the next sweep.
+      this.#sweepCommitRecords().catch(() => {}); // If the sweep fails, readers resolve the remaining intents until the next sweep.
     }
-    const revision = await this.#commit(steps, options);
+    const revision = await this.#commitSteps(steps, options);
     // Wait a random time after a conflict, so that commits that have aborted each other do not retry at the same
     // moment.
     if (revision === undefined) {
@@ -115,15 +115,15 @@ export class IntentBackend implements Backend {
     await this.#backend[Symbol.asyncDispose]();
   }
 
-  async #commit(steps: readonly Swap[], options: KvOptions): Promise<number | undefined> {
+  async #commitSteps(steps: readonly Swap[], options: KvOptions): Promise<number | undefined> {
     // If several steps write the same key, only the last write is applied.
     const writes = [
       ...new Map(steps.filter(({ data }) => data !== undefined).map((step) => [step.key, step])).values(),
     ];
     const keys = writes.map(({ key }) => key);
-    const found = await Promise.all(keys.map((key) => this.read(key)));
+    const currentEntries = await Promise.all(keys.map((key) => this.read(key)));
     const hasVersionConflict = ({ key, version }: Swap) =>
-      version !== undefined && version !== found[keys.indexOf(key)]!.version;
+      version !== undefined && version !== currentEntries[keys.indexOf(key)]!.version;
     if (steps.some((step) => keys.includes(step.key) && hasVersionConflict(step))) return undefined;
     const recordKey = COMMIT_RECORD_PREFIX + uuid(this.#system.entropy);
     const pendingRecordVersion = await this.#backend.swap([{
@@ -132,11 +132,11 @@ export class IntentBackend implements Backend {
       version: 0,
     }], options);
     if (pendingRecordVersion === undefined) return undefined;
-    const intents = found.map(({ data, version }, i): Intent => (
+    const intents = currentEntries.map(({ data, version }, i): Intent => (
       { record: recordKey, before: data ? withRevision(data, version) : null, after: writes[i]!.data ?? null }
     ));
     const results = await Promise.allSettled(
-      found.map(({ key, version }, i) =>
+      currentEntries.map(({ key, version }, i) =>
         this.#backend.swap([{ key, version, data: encodeIntent(intents[i]!) }], options)
       ),
     );
@@ -182,8 +182,8 @@ export class IntentBackend implements Backend {
 
   async #areVersionsCurrent(checks: readonly Omit<Swap, "data">[]): Promise<boolean> {
     const conditions = checks.filter(({ version }) => version !== undefined);
-    const found = await Promise.all(conditions.map(({ key }) => this.#backend.read(key)));
-    return conditions.every(({ version }, i) => version === found[i]!.version);
+    const currentEntries = await Promise.all(conditions.map(({ key }) => this.#backend.read(key)));
+    return conditions.every(({ version }, i) => version === currentEntries[i]!.version);
   }
 
   /**
@@ -213,8 +213,8 @@ export class IntentBackend implements Backend {
    */
   async #replaceIntent({ key, version }: Omit<Swap, "data">, data: Uint8Array | null): Promise<void> {
     while (await this.#backend.swap([{ key, version, data }]) === undefined) {
-      const current = await this.#backend.read(key);
-      if (current.version === 0 || current.version > version!) return;
+      const currentEntry = await this.#backend.read(key);
+      if (currentEntry.version === 0 || currentEntry.version > version!) return;
     }
   }
 
@@ -229,8 +229,8 @@ export class IntentBackend implements Backend {
       const { key, version } = found;
       const revision = (await this.#waitForDecision(intent.record))?.revision;
       const data = outcomeOf(intent, revision);
-      const resolved = { key, version, data: data ?? undefined };
-      if (revision !== undefined) return resolved;
+      const resolvedEntry = { key, version, data: data ?? undefined };
+      if (revision !== undefined) return resolvedEntry;
       // Read the key again before treating the commit as aborted, because the record is also missing if the commit has
       // just been cleaned up.
       found = await this.#backend.read(key);
@@ -239,7 +239,7 @@ export class IntentBackend implements Backend {
         if (await this.#isRecordDeleted(intent.record)) await this.#backend.swap([{ key, version, data }]);
       } catch (error) {
         if (isUnavailable(error)) throw error;
-        return resolved; // The intent cannot be undone, because the store is full or read-only.
+        return resolvedEntry; // The intent cannot be undone, because the store is full or read-only.
       }
       found = await this.#backend.read(key);
     }
@@ -252,9 +252,13 @@ export class IntentBackend implements Backend {
   async #isRecordDeleted(key: string): Promise<boolean> {
     const { data, version } = await this.#backend.read(key);
     if (data !== undefined) return false;
-    const probe = await this.#backend.swap([{ key, version, data: utf8(JSON.stringify({ keys: [] })) }]);
-    if (probe !== undefined) await this.#backend.swap([{ key, version: probe, data: null }]);
-    return probe !== undefined;
+    const probeResult = await this.#backend.swap([{
+      key,
+      version,
+      data: utf8(JSON.stringify({ keys: [] })),
+    }]);
+    if (probeResult !== undefined) await this.#backend.swap([{ key, version: probeResult, data: null }]);
+    return probeResult !== undefined;
   }
 
   /**
@@ -273,7 +277,7 @@ export class IntentBackend implements Backend {
     }
   }
 
-  async #sweep(): Promise<void> {
+  async #sweepCommitRecords(): Promise<void> {
     for (const { key: recordKey, data } of await this.#backend.scan(COMMIT_RECORD_PREFIX)) {
       if (data === undefined || !recordKey.startsWith(COMMIT_RECORD_PREFIX)) continue;
       const committedRecord = await this.#waitForDecision(recordKey);
@@ -317,7 +321,7 @@ function decodeIntent(data: Uint8Array | undefined): Intent | undefined {
   if (data === undefined || data[0] !== INTENT_MARKER[0] || data[1] !== INTENT_MARKER[1]) return undefined;
   let offset = data.indexOf(0x0a) + 1;
   const { record, before, after } = JSON.parse(text(data.subarray(INTENT_MARKER.length, offset)));
-  const take = (size: number | undefined) =>
+  const takeBytes = (size: number | undefined) =>
     size === undefined ? null : data.subarray(offset, offset += size);
-  return { record, before: take(before), after: take(after) };
+  return { record, before: takeBytes(before), after: takeBytes(after) };
 }

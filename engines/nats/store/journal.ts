@@ -71,11 +71,13 @@ export class Journal implements Backend {
 
   swap(steps: readonly Swap[], options: KvOptions = {}): Promise<number | undefined> {
     if (this.#state.retired) return this.#backend.swap(steps, options);
-    const commit = this.#lastCommit.then(() => this.#commit(steps, options)).catch((error) =>
+    const pendingCommit = this.#lastCommit.then(() => this.#commitSteps(steps, options)).catch((error) =>
       this.#deleteWhileFull(steps, error)
     );
-    this.#lastCommit = commit.catch(() => {});
-    return commit.then((version) => version === "retired" ? this.#backend.swap(steps, options) : version);
+    this.#lastCommit = pendingCommit.catch(() => {});
+    return pendingCommit.then((version) =>
+      version === "retired" ? this.#backend.swap(steps, options) : version
+    );
   }
 
   /**
@@ -84,11 +86,11 @@ export class Journal implements Backend {
    */
   async migrate({ dryRun, signal }: KvMigrateOptions = {}): Promise<KvMigration> {
     let emptyVersion = await this.#drainJournal();
-    const from = emptyVersion === undefined || (emptyVersion === 0 && this.#state.isNew) ? 2 : 1;
+    const fromFormat = emptyVersion === undefined || (emptyVersion === 0 && this.#state.isNew) ? 2 : 1;
     for (; !dryRun && emptyVersion !== undefined; emptyVersion = await this.#drainJournal()) {
       await this.#switchToFormat2(emptyVersion, signal);
     }
-    return { from, to: 2 };
+    return { from: fromFormat, to: 2 };
   }
 
   async isCreated(options?: KvOptions): Promise<boolean> {
@@ -109,7 +111,7 @@ export class Journal implements Backend {
     });
   }
 
-  async #commit(steps: readonly Swap[], { signal }: KvOptions): Promise<number | undefined | "retired"> {
+  async #commitSteps(steps: readonly Swap[], { signal }: KvOptions): Promise<number | undefined | "retired"> {
     for (;;) {
       signal?.throwIfAborted();
       const emptyVersion = await this.#drainJournal();
@@ -120,11 +122,11 @@ export class Journal implements Backend {
       }
       // Keys change only through the journal. So if the journal still has the same version at the swap below, the keys
       // are still as they are read here.
-      const found = await Promise.all(steps.map(({ key }) => this.#backend.read(key)));
-      if (steps.some(({ version }, i) => version !== undefined && version !== found[i]!.version)) {
+      const currentEntries = await Promise.all(steps.map(({ key }) => this.#backend.read(key)));
+      if (steps.some(({ version }, i) => version !== undefined && version !== currentEntries[i]!.version)) {
         return undefined;
       }
-      const writes = steps.map((step, i) => ({ ...step, version: found[i]!.version }))
+      const writes = steps.map((step, i) => ({ ...step, version: currentEntries[i]!.version }))
         .filter(({ data }) => data !== undefined);
       signal?.throwIfAborted();
       const version = await this.#backend.swap([{

@@ -69,14 +69,14 @@ class NatsBackend implements Backend {
   readonly #api: JetStreamApi;
   readonly #options: NatsBackendOptions;
   readonly #removeReconnectListener: () => void;
-  readonly #feeds = new SharedChangeFeeds((prefix, signal) => this.#watchEntries(prefix, signal));
+  readonly #changeFeeds = new SharedChangeFeeds((prefix, signal) => this.#watchEntries(prefix, signal));
   readonly #loggedWarnings = new Set<string>();
   /**
    * The delete markers that this process has written and still has to remove. For each marker lifetime, it has the
    * markers' versions by key.
    */
   readonly #markersToPurge = new Map<number, Map<string, number>>();
-  #opening: Promise<KV> | undefined;
+  #bucketPromise: Promise<KV> | undefined;
 
   constructor(nats: Nats, options: NatsBackendOptions) {
     const maxValue = (nats.connection.info?.max_payload ?? 2 ** 20) - RESERVED_HEADER_BYTES -
@@ -100,28 +100,30 @@ class NatsBackend implements Backend {
   scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
     return this.#withBucket("list", async (bucket) => {
       const filter = filterOf(prefix);
-      const latest = new Map<string, Versioned>();
+      const latestByKey = new Map<string, Versioned>();
       // Repeat the list until it includes the latest version. The client ends a list without an error if its server is
       // lost, and that server may be a lagging replica.
       for (
-        let seenVersion = 0, endVersion = await this.#lastVersion(filter), tries = 0;
+        let seenVersion = 0, endVersion = await this.#lastVersion(filter), attemptCount = 0;
         seenVersion < endVersion;
-        tries++
+        attemptCount++
       ) {
-        if (tries === MAX_LIST_ATTEMPTS) throw new Error("the list stays incomplete");
+        if (attemptCount === MAX_LIST_ATTEMPTS) throw new Error("the list stays incomplete");
         const entries = await this.#nats.startConsumer(() => bucket.history({ key: filter }));
         const removeDisconnectListener = this.#nats.onDisconnect(() =>
           entries.stop(new Error("the connection was lost"))
         );
         try {
-          latest.clear();
+          latestByKey.clear();
           for await (const entry of entries) {
             options?.progressed?.();
-            const found = versionedOf(entry);
-            latest.set(found.key, found);
-            seenVersion = found.version;
+            const versionedEntry = versionedOf(entry);
+            latestByKey.set(versionedEntry.key, versionedEntry);
+            seenVersion = versionedEntry.version;
             const age = this.#options.clock.wall() - entry.created.getTime();
-            if (found.data === undefined && age >= this.#markerTtlOf(found.key)) this.#dropMarker(found);
+            if (versionedEntry.data === undefined && age >= this.#markerTtlOf(versionedEntry.key)) {
+              this.#dropMarker(versionedEntry);
+            }
             // Stop at the latest version. If keys are overwritten during the list, the server counts too many pending
             // entries, and the client would keep waiting for them.
             if (seenVersion >= endVersion && seenVersion >= (endVersion = await this.#lastVersion(filter))) {
@@ -133,7 +135,7 @@ class NatsBackend implements Backend {
         }
         if (seenVersion < endVersion) endVersion = Math.min(endVersion, await this.#lastVersion(filter));
       }
-      return [...latest.values()];
+      return [...latestByKey.values()];
     });
   }
 
@@ -160,7 +162,10 @@ class NatsBackend implements Backend {
 
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {
     // Watch the whole bucket of the prefix, because the server can filter only by bucket.
-    return this.#feeds.keys(prefix.slice(0, prefix.indexOf("/") + 1), { signal, clock: this.#options.clock });
+    return this.#changeFeeds.keys(prefix.slice(0, prefix.indexOf("/") + 1), {
+      signal,
+      clock: this.#options.clock,
+    });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -192,7 +197,7 @@ class NatsBackend implements Backend {
     const { version } = await this.read(key);
     if (expectedVersion !== undefined && expectedVersion !== version) return undefined;
     if (version === 0) return 0;
-    if (await this.#purge({ key, version }) === 0) return undefined;
+    if (await this.#purgeKey({ key, version }) === 0) return undefined;
     // Write a delete marker, so that watches see the deletion.
     return await this.#publish({ key, data: null, version: 0 }).catch(() => 0) ?? 0;
   }
@@ -244,8 +249,8 @@ class NatsBackend implements Backend {
   async #lastMessage(filter: string): Promise<StreamMessage | undefined> {
     const { bucket } = this.#options;
     const body = { last_by_subj: `$KV.${bucket}.${filter}` };
-    const operation = `STREAM.MSG.GET.KV_${bucket}`;
-    const { message, error } = await this.#api.call<{ message: StreamMessage }>(operation, {
+    const apiOperation = `STREAM.MSG.GET.KV_${bucket}`;
+    const { message, error } = await this.#api.call<{ message: StreamMessage }>(apiOperation, {
       body,
       expected: [JETSTREAM_CODES.noMessage, JETSTREAM_CODES.noStream],
     });
@@ -292,8 +297,10 @@ class NatsBackend implements Backend {
       for (const [key, version] of markers) {
         // Check that the marker is still there. The key may have been written since, and a bucket that was replaced
         // reuses the same versions.
-        const found = await this.read(key);
-        if (found.data === undefined && found.version === version) await this.#purge(found);
+        const currentEntry = await this.read(key);
+        if (currentEntry.data === undefined && currentEntry.version === version) {
+          await this.#purgeKey(currentEntry);
+        }
       }
     } catch {
       // Ignore the error. The next list of the bucket removes the remaining markers.
@@ -301,11 +308,11 @@ class NatsBackend implements Backend {
   }
 
   #dropMarker(marker: Versioned): void {
-    this.#purge(marker).catch(() => {}); // If the purge fails, the next list tries again.
+    this.#purgeKey(marker).catch(() => {}); // If the purge fails, the next list tries again.
   }
 
   /** Removes the messages of a key up to a version, and returns how many were removed. Later writes are kept. */
-  async #purge({ key, version }: Pick<Versioned, "key" | "version">): Promise<number> {
+  async #purgeKey({ key, version }: Pick<Versioned, "key" | "version">): Promise<number> {
     const { bucket } = this.#options;
     const body = { filter: `$KV.${bucket}.${subjectOf(key)}`, seq: version + 1 };
     return (await this.#api.call<{ purged: number }>(`STREAM.PURGE.KV_${bucket}`, { body })).purged ?? 0;
@@ -313,17 +320,19 @@ class NatsBackend implements Backend {
 
   async #withBucket<T>(action: string, work: (bucket: KV) => Promise<T>): Promise<T> {
     try {
-      if (this.#opening === undefined) {
-        this.#opening = this.#open().catch((error) => (this.#resetBucketState(), Promise.reject(error)));
+      if (this.#bucketPromise === undefined) {
+        this.#bucketPromise = this.#openBucket().catch((
+          error,
+        ) => (this.#resetBucketState(), Promise.reject(error)));
       }
-      return await work(await this.#opening);
+      return await work(await this.#bucketPromise);
     } catch (error) {
       if (failureOf(error) === "unreachable") this.#resetBucketState();
       throw this.#nats.error(action, error);
     }
   }
 
-  async #open(): Promise<KV> {
+  async #openBucket(): Promise<KV> {
     const { bucket, replicas, manager, log } = this.#options;
     const { isNew, warnings } = await openBucket(bucket, { nats: this.#nats, api: this.#api, replicas });
     this.state.isNew = isNew;
@@ -335,7 +344,7 @@ class NatsBackend implements Backend {
   }
 
   #resetBucketState(): void {
-    this.#opening = undefined;
+    this.#bucketPromise = undefined;
     this.state.retired = false;
   }
 }

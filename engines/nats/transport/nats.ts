@@ -41,11 +41,11 @@ export function createNatsTransport(nats: Nats, context: TransportContext): Tran
       const inbox = new Inbox(nats);
       try {
         // The reply subject of the response is the subject on which the node listens for this connection.
-        const accepted = await untilAborted(
+        const acceptReply = await untilAborted(
           nats.connection.request(address, utf8(inbox.subject), { timeout: ACCEPT_TIMEOUT }),
           signal,
         );
-        return inbox.connect(accepted.reply!);
+        return inbox.connect(acceptReply.reply!);
       } catch (error) {
         inbox.close();
         throw error;

@@ -106,7 +106,7 @@ export interface NsqSubscribeOptions {
 
 /** Loads the package `nsqjs`. */
 export async function loadNsq(): Promise<NsqLibrary> {
-  const module = await loadPackage<NsqLibrary & { readonly default?: NsqLibrary }>("nsqjs", {
+  const loadedPackage = await loadPackage<NsqLibrary & { readonly default?: NsqLibrary }>("nsqjs", {
     neededBy: "NSQ",
     load: async () => {
       try {
@@ -116,7 +116,7 @@ export async function loadNsq(): Promise<NsqLibrary> {
       }
     },
   });
-  return module.default ?? module;
+  return loadedPackage.default ?? loadedPackage;
 }
 
 /** A connection to one nsqd. It does not reconnect after it has ended. */
@@ -125,7 +125,7 @@ export class NsqConnection {
   ended: Error | undefined;
   readonly #client: NsqjsConnection;
   readonly #clock: Clock;
-  readonly #closed = Promise.withResolvers<void>();
+  readonly #closeCompletion = Promise.withResolvers<void>();
   #timer: Timer | undefined;
 
   private constructor(client: NsqjsConnection, clock: Clock) {
@@ -155,8 +155,8 @@ export class NsqConnection {
       ? new library.WriterNSQDConnection(host, port, options)
       : new library.NSQDConnection(host, port, subscribe.topic, subscribe.channel, options);
     const connection = new NsqConnection(client, clock);
-    const ready = Promise.withResolvers<void>();
-    client.on("ready", ready.resolve)
+    const readiness = Promise.withResolvers<void>();
+    client.on("ready", readiness.resolve)
       // Set the host explicitly. Otherwise TLS would check the certificate of an IP address against "localhost".
       .on("connected", () => client.conn!._host = host)
       .on("message", (message) => subscribe?.receive(message, connection))
@@ -172,7 +172,7 @@ export class NsqConnection {
       () => connection.abort(new Error("it does not respond")),
     );
     client.connect();
-    await Promise.race([ready.promise, connection.#closed.promise]);
+    await Promise.race([readiness.promise, connection.#closeCompletion.promise]);
     connection.#timer.cancel();
     if (connection.ended !== undefined) throw nsqError("connect", connection.ended, { host, port });
     coalesceWrites(client.conn!);
@@ -214,7 +214,7 @@ export class NsqConnection {
       this.#client.conn!.end();
       this.#timer = this.#clock.after(CLOSE_TIMEOUT, () => this.#client.close());
     });
-    await this.#closed.promise;
+    await this.#closeCompletion.promise;
   }
 
   #watchForSilence(previousReceivedAt: number | null = null): void {
@@ -229,7 +229,7 @@ export class NsqConnection {
     this.ended ??= new Error("the connection is lost");
     this.#timer?.cancel();
     this.#client.clearIdentifyTimeout();
-    this.#closed.resolve();
+    this.#closeCompletion.resolve();
   }
 }
 

@@ -49,18 +49,18 @@ export class NsqDeadLetters implements AsyncDisposable {
       time: Math.floor(this.#connectOptions.clock.wall()),
     });
     const deadLetter = { ...message, header: { ...message.header, "Muon-Letter": metadata } };
-    const sent = this.#lastSend.then(() =>
-      this.#send(writeNative(topic, deadLetter, { format: "micro" }).body)
+    const pendingSend = this.#lastSend.then(() =>
+      this.#sendDeadLetter(writeNative(topic, deadLetter, { format: "micro" }).body)
     );
-    this.#lastSend = sent.catch(() => {});
-    await sent;
+    this.#lastSend = pendingSend.catch(() => {});
+    await pendingSend;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.#writer[Symbol.asyncDispose]();
   }
 
-  async #send(body: Uint8Array): Promise<void> {
+  async #sendDeadLetter(body: Uint8Array): Promise<void> {
     const { clock, address } = this.#connectOptions;
     if (this.#cachedRefusal !== undefined && clock.now() < this.#cachedRefusal.until) {
       throw this.#cachedRefusal.error;

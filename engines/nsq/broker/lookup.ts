@@ -35,11 +35,11 @@ export async function lookUpNsqd(
   const results = await Promise.allSettled(
     options.servers.map((server) => queryLookupd(server, topic, options)),
   );
-  const failed = results.filter((result) => result.status === "rejected");
-  if (failed.length === 0 || failed.length < results.length) {
+  const rejectedResults = results.filter((result) => result.status === "rejected");
+  if (rejectedResults.length === 0 || rejectedResults.length < results.length) {
     return results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
   }
-  const { reason: cause } = failed[0]!;
+  const { reason: cause } = rejectedResults[0]!;
   const lookupTarget = topic === undefined ? "the nsqd" : `"${topic}"`;
   throw new EngineError("unreachable", `nsqlookupd cannot look up ${lookupTarget}: ${reasonOf(cause)}`, {
     engine: "NSQ",
@@ -54,10 +54,12 @@ export async function lookUpNsqd(
  * @throws {EngineError} If no nsqlookupd responds, or none knows any nsqd.
  */
 export async function lookUpAllNsqd(options: LookupOptions): Promise<readonly Server[]> {
-  const found = await lookUpNsqd(undefined, options);
-  if (found.length > 0) return found.toSorted((a, b) => hostAndPort(a) < hostAndPort(b) ? -1 : 1);
-  const servers = options.servers.map(hostAndPort).join(", ");
-  throw new EngineError("unreachable", "nsqlookupd knows no nsqd", { engine: "NSQ", servers });
+  const foundServers = await lookUpNsqd(undefined, options);
+  if (foundServers.length > 0) {
+    return foundServers.toSorted((a, b) => hostAndPort(a) < hostAndPort(b) ? -1 : 1);
+  }
+  const serverList = options.servers.map(hostAndPort).join(", ");
+  throw new EngineError("unreachable", "nsqlookupd knows no nsqd", { engine: "NSQ", servers: serverList });
 }
 
 async function queryLookupd(

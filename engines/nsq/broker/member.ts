@@ -51,7 +51,7 @@ export class NsqConsumer implements Member<HeldMessage> {
   readonly #connectOptions: NsqConnectOptions;
   readonly #options: NsqConsumerOptions;
   readonly #readers: NsqReaders;
-  readonly #changes: ChangeNotifier;
+  readonly #changeNotifier: ChangeNotifier;
   readonly #readyMessages: HeldMessage[] = [];
   /** The latest delivery of each message whose dead letter was refused, by the message's position. */
   readonly #refusedDeliveries = new Map<string, LatestDelivery>();
@@ -69,10 +69,10 @@ export class NsqConsumer implements Member<HeldMessage> {
     this.lease = options.lease;
     this.#connectOptions = connectOptions;
     this.#options = options;
-    this.#changes = new ChangeNotifier(connectOptions.clock, TAKE_TIMEOUT);
+    this.#changeNotifier = new ChangeNotifier(connectOptions.clock, TAKE_TIMEOUT);
     this.#readers = new NsqReaders(connectOptions, {
       ...options,
-      receive: (message, from) => this.#receive(message, from),
+      receive: (message, from) => this.#receiveMessage(message, from),
       aside: (connection) =>
         [...this.#refusedDeliveries.values()].filter(({ from }) => from === connection).length,
     });
@@ -89,7 +89,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     if (this.#readyMessages.length === 0) {
       const isDraining = this.#drainStartedAt !== undefined;
       this.#throwIfNotReceiving();
-      await this.#changes.after(this.#changes.count, {
+      await this.#changeNotifier.after(this.#changeNotifier.count, {
         signal,
         within: isDraining ? QUIET_PERIOD : TAKE_TIMEOUT,
       });
@@ -107,7 +107,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     const hasQueue = this.#options.about.queue !== undefined;
     if (hasQueue) this.#readers.allow(0);
     this.#drainStartedAt = hasQueue ? Infinity : this.#connectOptions.clock.wall();
-    this.#changes.wake();
+    this.#changeNotifier.wake();
     return Promise.resolve();
   }
 
@@ -132,7 +132,7 @@ export class NsqConsumer implements Member<HeldMessage> {
       previousCount < this.#readyMessages.length && this.#readyMessages.length < MAX_DEAD_LETTERS_ON_CLOSE;
     ) {
       previousCount = this.#readyMessages.length;
-      await this.#changes.after(this.#changes.count, { within: QUIET_PERIOD });
+      await this.#changeNotifier.after(this.#changeNotifier.count, { within: QUIET_PERIOD });
     }
     await Promise.all(this.#readyMessages.splice(0).map((held) => held.release({ begun: false })));
   }
@@ -140,7 +140,7 @@ export class NsqConsumer implements Member<HeldMessage> {
   #stop(): void {
     this.#readers.allow(0);
     if (this.#options.about.queue === undefined) return;
-    for (const held of this.#readyMessages.splice(0)) void held.release({ begun: false });
+    for (const heldMessage of this.#readyMessages.splice(0)) void heldMessage.release({ begun: false });
   }
 
   #throwIfNotReceiving(): void {
@@ -148,14 +148,14 @@ export class NsqConsumer implements Member<HeldMessage> {
     if (problem !== undefined) throw problem;
   }
 
-  #receive(raw: NsqMessage, from: NsqConnection): void {
-    const refused = this.#refusedDeliveries.size === 0
+  #receiveMessage(raw: NsqMessage, from: NsqConnection): void {
+    const refusedDelivery = this.#refusedDeliveries.size === 0
       ? undefined
       : this.#refusedDeliveries.get(positionOf(raw));
-    if (refused !== undefined) {
+    if (refusedDelivery !== undefined) {
       // The message was redelivered because its reservation has reached --max-msg-timeout. Only update its delivery,
       // because handling it again would create a second dead letter.
-      Object.assign(refused, { raw, from });
+      Object.assign(refusedDelivery, { raw, from });
       return this.#readers.allow();
     }
     if (this.#drainStartedAt !== undefined && Number(raw.timestamp / 1_000_000n) > this.#drainStartedAt) {
@@ -163,7 +163,7 @@ export class NsqConsumer implements Member<HeldMessage> {
     }
     if (this.#signal?.aborted && this.#options.about.queue !== undefined) return raw.requeue(0, false);
     this.#readyMessages.push(this.#createReservation(raw, from));
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 
   /**
@@ -180,16 +180,16 @@ export class NsqConsumer implements Member<HeldMessage> {
       id: position,
       envelope,
     });
-    const latest: LatestDelivery = { raw, from };
+    const latestDelivery: LatestDelivery = { raw, from };
     const settle = (respond: (raw: NsqMessage) => void): void => {
       if (this.#refusedDeliveries.delete(position)) this.#readers.allow();
-      if (latest.from.ended === undefined) respond(latest.raw);
+      if (latestDelivery.from.ended === undefined) respond(latestDelivery.raw);
     };
-    const done = (): void => settle((raw) => raw.finish());
-    const retry = (delay: number): void => settle((raw) => raw.requeue(Math.ceil(delay), false));
+    const finishMessage = (): void => settle((raw) => raw.finish());
+    const requeueMessage = (delay: number): void => settle((raw) => raw.requeue(Math.ceil(delay), false));
     const setAside = (error: unknown): never => {
       if (!this.#refusedDeliveries.has(position)) {
-        this.#refusedDeliveries.set(position, latest);
+        this.#refusedDeliveries.set(position, latestDelivery);
         this.#readers.allow();
       }
       throw error;
@@ -199,13 +199,16 @@ export class NsqConsumer implements Member<HeldMessage> {
       message,
       attempt: attempts,
       position,
-      touch: () => void (latest.from.ended ?? latest.raw.touch()),
-      done,
-      retry,
+      touch: () => void (latestDelivery.from.ended ?? latestDelivery.raw.touch()),
+      done: finishMessage,
+      retry: requeueMessage,
       giveUp: (reason, attemptsMade = attempts) =>
-        storeDeadLetter({ ...topicAndQueue, message, attempts: attemptsMade, reason }).then(done, setAside),
+        storeDeadLetter({ ...topicAndQueue, message, attempts: attemptsMade, reason }).then(
+          finishMessage,
+          setAside,
+        ),
       release: async ({ begun }) => {
-        if (topicAndQueue.queue !== undefined || !this.#signal?.aborted) return retry(0);
+        if (topicAndQueue.queue !== undefined || !this.#signal?.aborted) return requeueMessage(0);
         const deadLetter = {
           ...topicAndQueue,
           message,
@@ -213,7 +216,7 @@ export class NsqConsumer implements Member<HeldMessage> {
           reason: "its subscription was closed",
         };
         if (begun || !await storeDeadLetter(deadLetter).then(() => true, () => false)) this.#droppedCount++;
-        done();
+        finishMessage();
       },
     };
   }

@@ -117,15 +117,23 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   });
   const { system: { clock, platform } } = options;
   const address = parseNsqAddress(options.address ?? "127.0.0.1");
-  const lookupd = address.options.get("lookupd");
-  const servers = lookupd === undefined ? [] : parseAddress(lookupd, LOOKUPD_ADDRESS_FORMAT).servers;
-  const lookup = { servers, fetch: fetchOf(platform, options.tls), clock };
-  const destinations: NsqConnectOptions["destinations"] = async () =>
-    address.servers.length > 0 ? address.servers : await lookUpAllNsqd(lookup);
+  const lookupdAddress = address.options.get("lookupd");
+  const servers = lookupdAddress === undefined
+    ? []
+    : parseAddress(lookupdAddress, LOOKUPD_ADDRESS_FORMAT).servers;
+  const lookupOptions = { servers, fetch: fetchOf(platform, options.tls), clock };
+  const findDestinations: NsqConnectOptions["destinations"] = async () =>
+    address.servers.length > 0 ? address.servers : await lookUpAllNsqd(lookupOptions);
   const tls = address.options.get("tls") === "true" ? options.tls ?? {} : undefined;
-  const connectOptions: NsqConnectOptions = { library: await loadNsq(), address, destinations, tls, clock };
+  const connectOptions: NsqConnectOptions = {
+    library: await loadNsq(),
+    address,
+    destinations: findDestinations,
+    tls,
+    clock,
+  };
   const writer = createWriter(connectOptions);
-  const driver = createNsqDriver(connectOptions, { ...options, writer, lookup });
+  const driver = createNsqDriver(connectOptions, { ...options, writer, lookup: lookupOptions });
   await writer.connection(clock.now() + STARTUP_TIMEOUT).catch((cause) => {
     const advice = failureOf(cause) === "unreachable"
       ? "Start nsqd, or say where it is, as in --broker_address"
@@ -164,7 +172,7 @@ function createNsqDriver(
     throw new RangeError(`On NSQ, lease (--broker_lease) must be at least 1 s: current value is ${lease} ms`);
   }
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-  const encode = address.options.get("format") === "raw" ? encodeAsRawBody : encodeAsEnvelope;
+  const encodeEvent = address.options.get("format") === "raw" ? encodeAsRawBody : encodeAsEnvelope;
   const deadLetters = new NsqDeadLetters(connectOptions, { writer: createWriter(connectOptions), prefix });
   return {
     name: "nsq",
@@ -174,7 +182,7 @@ function createNsqDriver(
     checkTopic: (topic) => checkName("topic", prefix + topic),
 
     ...createPipelinedPublishers((topic, message) => {
-      const body = encode(topic, message);
+      const body = encodeEvent(topic, message);
       return (signal) => writer.publish(prefix + topic, body, signal).then(() => 1);
     }),
 

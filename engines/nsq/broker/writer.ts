@@ -26,7 +26,7 @@ export class NsqWriter implements AsyncDisposable {
   readonly #connectOptions: NsqConnectOptions;
   readonly #maxSize: number;
   #connection: NsqConnection | undefined;
-  #opening: Promise<NsqConnection> | undefined;
+  #pendingConnection: Promise<NsqConnection> | undefined;
   /** The index of the server that is in use, or is tried next. */
   #serverIndex = 0;
   #server: Server | undefined;
@@ -52,7 +52,9 @@ export class NsqWriter implements AsyncDisposable {
     for (;; await sleep(clock, RETRY_DELAY)) {
       if (this.#connection !== undefined && this.#connection.ended === undefined) return this.#connection;
       try {
-        return await (this.#opening ??= this.#open().finally(() => this.#opening = undefined));
+        return await (this.#pendingConnection ??= this.#openConnection().finally(() =>
+          this.#pendingConnection = undefined
+        ));
       } catch (error) {
         if (failureOf(error) !== "unreachable" || clock.now() > deadline || this.#isClosed) throw error;
       }
@@ -106,13 +108,13 @@ export class NsqWriter implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
-    await this.#opening?.catch(() => {});
+    await this.#pendingConnection?.catch(() => {});
     await this.#connection?.close();
   }
 
-  async #open(): Promise<NsqConnection> {
+  async #openConnection(): Promise<NsqConnection> {
     const servers = await this.#connectOptions.destinations();
-    for (let tries = 1;; tries++) {
+    for (let attemptCount = 1;; attemptCount++) {
       const server = servers[this.#serverIndex % servers.length]!;
       try {
         if (this.#isClosed) throw nsqError("publish", "the broker is closed", server);
@@ -121,7 +123,7 @@ export class NsqWriter implements AsyncDisposable {
         return this.#connection;
       } catch (error) {
         this.#serverIndex = (this.#serverIndex + 1) % servers.length;
-        if (tries === servers.length) throw error;
+        if (attemptCount === servers.length) throw error;
       }
     }
   }

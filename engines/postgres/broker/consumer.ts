@@ -121,7 +121,7 @@ export async function joinQueue(
   options: PostgresConsumerOptions,
 ): Promise<Member<ReservedEvent>> {
   const { topic, queue, lease, log, system: { clock, random, platform } } = options;
-  const changes = server.changesOf(topic);
+  const changeNotifier = server.changesOf(topic);
   const runPrepared = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
     server.members.run((session) => session.prepared<Row>(statement, parameters));
   // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
@@ -129,7 +129,7 @@ export async function joinQueue(
   const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
   const retryShare = new RetryShare();
   let membership = await join(undefined);
-  let joining: Promise<void> | undefined;
+  let pendingJoin: Promise<void> | undefined;
   let renewAt = clock.now() + idleTtl / 3;
   let shouldYield = false;
   let hasWaitedForResults = false;
@@ -140,19 +140,25 @@ export async function joinQueue(
   async function join(previous: Membership | undefined): Promise<Membership> {
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     const start = startArgumentsOf(options.from);
-    const joined = await server.members.run(async (session, origin) => {
+    const joinResult = await server.members.run(async (session, origin) => {
       await server.listen(session);
-      const from = previous === undefined ? start : ["resume", await resumeAfter(session, previous, origin)];
+      const startPosition = previous === undefined
+        ? start
+        : ["resume", await resumeAfter(session, previous, origin)];
       const [row] = await session.query<{ id: string; next: string; since: number }>(
         `SELECT id, next, ${epochMsSql("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
-        [topic, queue ?? null, id, idleLease, ...from],
+        [topic, queue ?? null, id, idleLease, ...startPosition],
       );
       return row && { id, queue: row.id, origin, since: row.since, next: Number(row.next) };
     });
-    if (joined === undefined) throw await createDeletedEventsError(server, topic, options.from);
+    if (joinResult === undefined) throw await createDeletedEventsError(server, topic, options.from);
     return {
-      ...joined,
-      results: new OrderedBatches({ platform, most: BATCH_ROWS, send: (results) => report(joined, results) }),
+      ...joinResult,
+      results: new OrderedBatches({
+        platform,
+        most: BATCH_ROWS,
+        send: (results) => reportResults(joinResult, results),
+      }),
     };
   }
 
@@ -173,24 +179,24 @@ export async function joinQueue(
   function rejoin(lost: Membership): Promise<void> | undefined {
     if (lost !== membership) return undefined;
     server.members.forget();
-    return joining ??= join(lost).then((joined) => {
-      membership = joined;
+    return pendingJoin ??= join(lost).then((joinResult) => {
+      membership = joinResult;
       log.error("the server has lost a queue, which is created again: events may be missing", {
         topic,
         queue,
       });
-    }).finally(() => joining = undefined);
+    }).finally(() => pendingJoin = undefined);
   }
 
-  async function report(
+  async function reportResults(
     { id, queue }: Pick<Membership, "id" | "queue">,
     results: readonly EventResult[],
   ): Promise<(result: EventResult) => MuonError | undefined> {
-    const refused = await storeResults(server, { id, queue, buried: options.buried }, results);
-    return (result) => refused.get(result);
+    const refusedResults = await storeResults(server, { id, queue, buried: options.buried }, results);
+    return (result) => refusedResults.get(result);
   }
 
-  function reserve(takenUnder: Membership, row: TakenRow & MessageRow): ReservedEvent {
+  function createReservedEvent(takenUnder: Membership, row: TakenRow & MessageRow): ReservedEvent {
     const { attempt, interrupted } = row;
     const position = row.position!;
     const message = messageOf(row);
@@ -198,7 +204,7 @@ export async function joinQueue(
       takenUnder.results.add({ position, ...result }).then(throwRefusal);
     /** Reports a result and then wakes the consumers, because this event or the next event with its key may now be due. */
     const sendResultAndWake = (result: Omit<EventResult, "position">): Promise<void> =>
-      sendResult(result).then(() => changes.wake());
+      sendResult(result).then(() => changeNotifier.wake());
     let isAttemptCounted = !interrupted;
     return {
       topic,
@@ -226,16 +232,18 @@ export async function joinQueue(
 
   /** Loads the messages that were too large to be returned inline. */
   async function loadLargeMessages(rows: readonly TakenRow[]): Promise<(TakenRow & MessageRow)[]> {
-    const missing = rows.flatMap(({ position, header }): string | [] => header === null ? position! : []);
-    if (missing.length === 0) return rows as (TakenRow & MessageRow)[];
-    const found = await server.members.run((session) =>
+    const missingPositions = rows.flatMap(({ position, header }): string | [] =>
+      header === null ? position! : []
+    );
+    if (missingPositions.length === 0) return rows as (TakenRow & MessageRow)[];
+    const messageRows = await server.members.run((session) =>
       session.query<MessageRow & { position: string }>(
         "SELECT position, id, key, header, body FROM muon_broker_event WHERE topic = $1 AND position = ANY ($2::text::bigint[])",
-        [topic, `{${missing}}`],
+        [topic, `{${missingPositions}}`],
       )
     );
-    const messages = new Map(found.map((row) => [row.position, row]));
-    return rows.map((row) => ({ ...row, ...messages.get(row.position!) }))
+    const messagesByPosition = new Map(messageRows.map((row) => [row.position, row]));
+    return rows.map((row) => ({ ...row, ...messagesByPosition.get(row.position!) }))
       .filter((row): row is TakenRow & MessageRow => row.header !== null);
   }
 
@@ -244,7 +252,7 @@ export async function joinQueue(
    * announced.
    */
   async function waitForWork(seen: number, within: number, signal: AbortSignal): Promise<void> {
-    const due = clock.now() + within;
+    const dueAt = clock.now() + within;
     // Poll often behind a pooler: another consumer may give its event back, and a pooler does not forward that
     // notification.
     const pollIntervalWhileHeld = isPooled ? POOLER_POLL_INTERVAL : FALLBACK_POLL_INTERVAL;
@@ -255,9 +263,9 @@ export async function joinQueue(
       : FALLBACK_POLL_INTERVAL;
     const pollInterval = within <= lease ? pollIntervalWhileHeld : pollIntervalWhileIdle;
     for (let mayHaveWork = false; !mayHaveWork;) {
-      const [untilDue, untilPoll] = [due - clock.now(), timeUntilPollTick(clock, pollInterval)];
-      await changes.after(seen, { within: Math.min(untilDue, untilPoll), signal });
-      if (untilDue <= untilPoll || changes.count !== seen || signal.aborted) return;
+      const [untilDue, untilPoll] = [dueAt - clock.now(), timeUntilPollTick(clock, pollInterval)];
+      await changeNotifier.after(seen, { within: Math.min(untilDue, untilPoll), signal });
+      if (untilDue <= untilPoll || changeNotifier.count !== seen || signal.aborted) return;
       // Treat an error as possible work, so that the next `take` reports the unreachable server.
       mayHaveWork = await server.members.run(async (session) => {
         await server.listen(session);
@@ -278,7 +286,7 @@ export async function joinQueue(
       hasWaitedForResults = resultsSent !== undefined;
       if (resultsSent !== undefined) return await resultsSent.then((): never[] => []);
       for (;;) {
-        const [currentMembership, seen] = [membership, changes.count];
+        const [currentMembership, seenChangeCount] = [membership, changeNotifier.count];
         const rows = await server.members.run(async (session, { sharesRetries }) => {
           await server.listen(session);
           isPooled = session.pooled;
@@ -293,15 +301,15 @@ export async function joinQueue(
             ? session.prepared<TakenRow>(TAKE_SQL, [...parameters, retryShare.prefersNew])
             : session.prepared<TakenRow>(TAKE_WITHOUT_RETRY_SHARE_SQL, parameters));
         });
-        const [first] = rows;
-        if (first === undefined) await rejoin(currentMembership);
-        else if (first.position !== null) {
+        const [firstRow] = rows;
+        if (firstRow === undefined) await rejoin(currentMembership);
+        else if (firstRow.position !== null) {
           currentMembership.next = Math.max(currentMembership.next, Number(rows.at(-1)!.position));
-          retryShare.record(first.retries ?? 0, rows.length);
-          shouldYield = first.members > 1;
-          return (await loadLargeMessages(rows)).map((row) => reserve(currentMembership, row));
-        } else if (first.wait !== 0) {
-          if (drainLimit === undefined) await waitForWork(seen, first.wait ?? Infinity, signal);
+          retryShare.record(firstRow.retries ?? 0, rows.length);
+          shouldYield = firstRow.members > 1;
+          return (await loadLargeMessages(rows)).map((row) => createReservedEvent(currentMembership, row));
+        } else if (firstRow.wait !== 0) {
+          if (drainLimit === undefined) await waitForWork(seenChangeCount, firstRow.wait ?? Infinity, signal);
           if (shouldYield) await sleep(clock, YIELD_DELAY, { signal }).catch(() => {});
           shouldYield = false;
           return [];
@@ -327,7 +335,7 @@ export async function joinQueue(
         ],
       );
       if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : CONSUMER_TTL) / 3;
-      else changes.wake();
+      else changeNotifier.wake();
     },
 
     async retire() {
@@ -335,7 +343,7 @@ export async function joinQueue(
         (await runPrepared<{ last: string }>(STOP_CONSUMING_SQL, [membership.queue, membership.id, topic]))[
           0
         ]!.last;
-      changes.wake();
+      changeNotifier.wake();
     },
 
     async leave() {

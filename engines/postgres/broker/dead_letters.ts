@@ -17,7 +17,7 @@ SELECT * FROM (
   FROM muon_broker_dead d JOIN muon_broker_event e USING (topic, position) WHERE d.id > $1::bigint ORDER BY d.id LIMIT 256
 ) letters WHERE before < ${BATCH_BYTES} ORDER BY number`;
 
-interface Row extends MessageRow, Readonly<Record<"number" | "topic" | "reason", string>> {
+interface DeadLetterRow extends MessageRow, Readonly<Record<"number" | "topic" | "reason", string>> {
   readonly name: string | null;
   readonly attempts: number;
   readonly time: number;
@@ -46,8 +46,8 @@ export class PostgresDeadLetters implements LetterStore {
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
-    for (let after = "0";;) {
-      const rows = await this.#server.query<Row>(PAGE_SQL, [after]);
+    for (let lastNumber = "0";;) {
+      const rows = await this.#server.query<DeadLetterRow>(PAGE_SQL, [lastNumber]);
       if (rows.length === 0) return await this.count();
       for (const row of rows) {
         const { topic, name, attempts, reason, time } = row;
@@ -59,7 +59,7 @@ export class PostgresDeadLetters implements LetterStore {
           reason,
           time,
         };
-        yield { id: after = row.number, letter: deadLetter };
+        yield { id: lastNumber = row.number, letter: deadLetter };
       }
     }
   }

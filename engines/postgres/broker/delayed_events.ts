@@ -54,12 +54,12 @@ UPDATE muon_broker_later SET at = least(at, ${
 
 /** Identifies a delayed event. */
 type DelayedEventId = Readonly<Record<"topic" | "id", string>>;
-type Addition = DelayedEventId & ReturnType<typeof messageColumnsOf> & {
+type ScheduleAddition = DelayedEventId & ReturnType<typeof messageColumnsOf> & {
   readonly at: number;
   readonly delay: number | undefined;
 };
 /** A change to the schedule. A change that has only a topic and an id cancels that event. */
-type Change = Addition | DelayedEventId;
+type ScheduleChange = ScheduleAddition | DelayedEventId;
 
 /**
  * Returns the statement that creates `muon_broker_release`. This function moves due events to their topics, and returns
@@ -98,7 +98,7 @@ export function postgresSchedule(
 ): ScheduleStore {
   const pollInterval = idlePollInterval(clock, POLL_INTERVAL);
   let isIdle = false;
-  const changes = new OrderedBatches<Change, boolean>({
+  const changeBatches = new OrderedBatches<ScheduleChange, boolean>({
     platform,
     most: BATCH_ROWS,
     sizeOf: (change) =>
@@ -107,10 +107,14 @@ export function postgresSchedule(
   });
   return {
     async add(topic, message, { at, delay, signal }) {
-      await untilAborted(changes.add({ ...messageColumnsOf(message), topic, at, delay }, signal), signal);
+      await untilAborted(
+        changeBatches.add({ ...messageColumnsOf(message), topic, at, delay }, signal),
+        signal,
+      );
     },
 
-    cancel: async (topic, id) => !id.includes("\0") && await changes.add({ topic, id: id.toWellFormed() }),
+    cancel: async (topic, id) =>
+      !id.includes("\0") && await changeBatches.add({ topic, id: id.toWellFormed() }),
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
       const sizes = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);
@@ -136,9 +140,9 @@ export function postgresSchedule(
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
         signal,
       });
-      const wait = row!.wait ?? Infinity;
-      isIdle = wait > pollInterval;
-      return Math.min(timeUntilPollTick(clock, pollInterval), wait);
+      const waitDuration = row!.wait ?? Infinity;
+      isIdle = waitDuration > pollInterval;
+      return Math.min(timeUntilPollTick(clock, pollInterval), waitDuration);
     },
 
     list: async () => [
@@ -155,10 +159,13 @@ export function postgresSchedule(
  */
 async function applyChanges(
   server: BrokerDatabase,
-  changes: readonly Change[],
-): Promise<(change: Change) => boolean> {
+  changes: readonly ScheduleChange[],
+): Promise<(change: ScheduleChange) => boolean> {
   const keyOf = ({ topic, id }: DelayedEventId): string => `${topic} ${id}`;
-  const write = async (statement: string, rows: readonly Change[]): Promise<DelayedEventId[]> => {
+  const writeChanges = async (
+    statement: string,
+    rows: readonly ScheduleChange[],
+  ): Promise<DelayedEventId[]> => {
     if (rows.length === 0) return [];
     const parameters = [JSON.stringify([...new Set(rows.map(({ topic }) => topic))]), JSON.stringify(rows)];
     // Do not prepare the statement for cancellations, because its best plan depends on the size of the table.
@@ -168,18 +175,18 @@ async function applyChanges(
       sends: parameters[1]!.length,
     });
   };
-  const deleted = new Set(
-    (await write(CANCEL_SQL, changes.filter((change) => !("at" in change)))).map(keyOf),
+  const deletedKeys = new Set(
+    (await writeChanges(CANCEL_SQL, changes.filter((change) => !("at" in change)))).map(keyOf),
   );
-  const additions = new Map<string, Addition>();
-  const successfulCancellations = new Set<Change>();
+  const additionsByKey = new Map<string, ScheduleAddition>();
+  const successfulCancellations = new Set<ScheduleChange>();
   for (const change of changes) {
     const key = keyOf(change);
-    const wasStored = deleted.delete(key);
-    const wasAdded = additions.delete(key);
-    if ("at" in change) additions.set(key, change);
+    const wasStored = deletedKeys.delete(key);
+    const wasAdded = additionsByKey.delete(key);
+    if ("at" in change) additionsByKey.set(key, change);
     else if (wasStored || wasAdded) successfulCancellations.add(change);
   }
-  await write(ADD_SQL, [...additions.values()]);
+  await writeChanges(ADD_SQL, [...additionsByKey.values()]);
   return (change) => successfulCancellations.has(change);
 }

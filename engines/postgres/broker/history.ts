@@ -27,7 +27,7 @@ FROM (SELECT (SELECT deleted FROM muon_broker_topic WHERE name = $1) AS deleted,
   WHERE topic = $1 AND position > $2::bigint ORDER BY position LIMIT 256
 ) events ON before < ${BATCH_BYTES} ORDER BY position`;
 
-interface Row extends MessageRow {
+interface HistoryRow extends MessageRow {
   readonly deleted: string | null;
   readonly reached: number | null;
   readonly position: string | null;
@@ -67,7 +67,7 @@ export async function createDeletedEventsError(
   topic: string,
   from: ReadFrom,
 ): Promise<MuonError> {
-  const [found] = await server.query<{ retention: number | null; oldest: string | null }>(
+  const [topicRow] = await server.query<{ retention: number | null; oldest: string | null }>(
     `SELECT (SELECT retention FROM muon_broker_topic WHERE name = $1),
       (SELECT min(position) FROM muon_broker_event WHERE topic = $1) AS oldest`,
     [topic],
@@ -77,8 +77,8 @@ export async function createDeletedEventsError(
     ? `since ${new Date(value).toISOString()}`
     : `after position ${value}`;
   return eventsDeletedError(topic, rangeText, {
-    retention: found!.retention || DISK_RETENTION,
-    oldest: found!.oldest ?? undefined,
+    retention: topicRow!.retention || DISK_RETENTION,
+    oldest: topicRow!.oldest ?? undefined,
   });
 }
 
@@ -95,24 +95,24 @@ export async function* readTopic(
       { signal },
     );
     if (start!.after === null) throw await createDeletedEventsError(server, topic, from);
-    const changes = follow ? server.changesOf(topic) : undefined;
+    const changeNotifier = follow ? server.changesOf(topic) : undefined;
     let lastEventTime: number | null = null;
     // With "first", reading starts at the oldest event that still exists when the first page is read. After the first
     // page, deleted events are a gap, which is an error.
-    for (let after = start!.after, failsOnGap = from !== "first"; !signal.aborted;) {
+    for (let afterPosition = start!.after, failsOnGap = from !== "first"; !signal.aborted;) {
       if (follow) await server.members.run((session) => server.listen(session), { signal });
-      const seenChanges = changes?.count ?? 0;
-      const rows: Row[] = await server.query<Row>(PAGE_SQL, [topic, after], { signal });
-      if (Number(rows[0]!.deleted) > Number(after)) {
-        if (failsOnGap) throw await createDeletedEventsError(server, topic, { after });
-        after = rows[0]!.deleted!;
+      const seenChanges = changeNotifier?.count ?? 0;
+      const rows: HistoryRow[] = await server.query<HistoryRow>(PAGE_SQL, [topic, afterPosition], { signal });
+      if (Number(rows[0]!.deleted) > Number(afterPosition)) {
+        if (failsOnGap) throw await createDeletedEventsError(server, topic, { after: afterPosition });
+        afterPosition = rows[0]!.deleted!;
         continue;
       }
       failsOnGap = true;
       if (lastEventTime !== null && lastEventTime !== rows[0]!.reached) {
         // Find the position again by time. The last event that was read is gone, so its position may be assigned to
         // another event.
-        after = await positionAtTime(server, topic, lastEventTime);
+        afterPosition = await positionAtTime(server, topic, lastEventTime);
         lastEventTime = null;
         continue;
       }
@@ -120,10 +120,10 @@ export async function* readTopic(
       if (rows[0]!.position !== null) {
         lastEventTime = rows.at(-1)!.time;
         for (const row of rows) {
-          yield { position: after = row.position!, time: row.time, message: messageOf(row) };
+          yield { position: afterPosition = row.position!, time: row.time, message: messageOf(row) };
         }
-      } else if (changes === undefined) return;
-      else await changes.after(seenChanges, { signal });
+      } else if (changeNotifier === undefined) return;
+      else await changeNotifier.after(seenChanges, { signal });
     }
   } catch (error) {
     if (!signal.aborted) throw error;

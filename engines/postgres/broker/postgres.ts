@@ -109,11 +109,11 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
   const schema = schemaOf(namespace);
-  const postgres = await loadPostgres();
+  const postgresPackage = await loadPostgres();
   const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
   const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
   const server = new BrokerDatabase({
-    postgres,
+    postgres: postgresPackage,
     address,
     prepare: (session) => tables.prepare(session),
     clock,
@@ -131,7 +131,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     server.members.run(async (session) => session.pooled || await server.listen(session)).catch(() => {});
   }
 
-  const outgoing = new OrderedBatches<OutgoingEvent, number>({
+  const outgoingBatches = new OrderedBatches<OutgoingEvent, number>({
     platform,
     most: BATCH_ROWS,
     sizeOf: ({ key, header, body }) => (key?.length ?? 0) + header.length + body.length,
@@ -142,9 +142,12 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
         events.map((event) => ({ ...event, topic: topics.indexOf(event.topic) + 1 })),
       );
       const rows = await server.publisher.run((session) => {
-        const appending = session.prepared<{ receivers: number }>(APPEND_SQL, [JSON.stringify(topics), json]);
+        const pendingAppend = session.prepared<{ receivers: number }>(APPEND_SQL, [
+          JSON.stringify(topics),
+          json,
+        ]);
         server.announce(session, topics);
-        return appending;
+        return pendingAppend;
       }, { writes: true, sends: json.length });
       return ({ topic }) => rows[topics.indexOf(topic)]!.receivers;
     },
@@ -163,10 +166,10 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       }
     },
     publish: (topic, message, { signal }) =>
-      untilAborted(outgoing.add({ ...messageColumnsOf(message), topic }, signal), signal),
+      untilAborted(outgoingBatches.add({ ...messageColumnsOf(message), topic }, signal), signal),
     publishAll(messages, { signal }) {
       const events = messages.map(({ topic, message }) => ({ ...messageColumnsOf(message), topic }));
-      return untilAborted(Promise.all(events.map((event) => outgoing.add(event, signal))), signal);
+      return untilAborted(Promise.all(events.map((event) => outgoingBatches.add(event, signal))), signal);
     },
 
     async join(topic, join) {

@@ -35,9 +35,9 @@ export function lastPositionSql(topic: string): string {
  * @param schema The quoted name of the functions' schema.
  */
 export function queueSql(schema: string): string {
-  const language = functionSettingsSql(schema);
+  const functionSettings = functionSettingsSql(schema);
   return `
-CREATE OR REPLACE FUNCTION muon_broker_start(subject text, how text, value float8) RETURNS bigint STABLE ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_start(subject text, how text, value float8) RETURNS bigint STABLE ${functionSettings} AS $$
 DECLARE
   known muon_broker_topic; low bigint; high bigint := ${
     lastPositionSql("subject")
@@ -63,7 +63,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION muon_broker_join(subject text, wanted text, me bigint, lease float8, how text, value float8)
-RETURNS SETOF muon_broker_queue ${language} AS $$
+RETURNS SETOF muon_broker_queue ${functionSettings} AS $$
 DECLARE own muon_broker_queue; start bigint;
 BEGIN
   INSERT INTO muon_broker_topic(name) VALUES (subject) ON CONFLICT DO NOTHING;
@@ -83,7 +83,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION muon_broker_renew(q bigint, me bigint, lease float8, held bigint[], counted bool)
-RETURNS bool ${language} AS $$
+RETURNS bool ${functionSettings} AS $$
 BEGIN
   ${ASYNC_COMMIT_SQL};
   UPDATE muon_broker_queue SET seen = clock_timestamp() WHERE id = q;
@@ -98,7 +98,7 @@ BEGIN
   RETURN true;
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_broker_report(q bigint, me bigint, done bigint[], others json) RETURNS int ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_report(q bigint, me bigint, done bigint[], others json) RETURNS int ${functionSettings} AS $$
 DECLARE own muon_broker_queue; one record; lanes bigint[]; buried int := 0;
 BEGIN
   ${ASYNC_COMMIT_SQL};
@@ -130,7 +130,7 @@ BEGIN
   RETURN buried;
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_broker_redrive(letter bigint) RETURNS text ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_redrive(letter bigint) RETURNS text ${functionSettings} AS $$
 DECLARE dead muon_broker_dead; q bigint; hash bigint;
 BEGIN
   SELECT * INTO dead FROM muon_broker_dead WHERE id = letter FOR UPDATE;

@@ -46,23 +46,23 @@ export async function storeResults(
   consumer: ReportingConsumer,
   results: readonly EventResult[],
 ): Promise<ReadonlyMap<EventResult, MuonError>> {
-  const refused = new Map<EventResult, MuonError>();
+  const errorsByResult = new Map<EventResult, MuonError>();
   const batches = [results];
   for (const batch of batches) {
     try {
-      await report(server, consumer, batch);
+      await reportBatch(server, consumer, batch);
     } catch (thrown) {
       const error = MuonError.from(thrown);
       if (error.status === "unavailable" || error.status === "canceled") throw error;
       const smallerBatches = splitRefusedBatch(batch, error);
       if (smallerBatches.length > 1) batches.push(...smallerBatches);
-      else for (const result of batch) refused.set(result, toRefusalError(server, error));
+      else for (const result of batch) errorsByResult.set(result, toRefusalError(server, error));
     }
   }
-  return refused;
+  return errorsByResult;
 }
 
-async function report(
+async function reportBatch(
   server: BrokerDatabase,
   consumer: ReportingConsumer,
   results: readonly EventResult[],
@@ -83,8 +83,10 @@ async function report(
  * a full disk refuses all results of a kind, while a trigger or a constraint may refuse a single row.
  */
 function splitRefusedBatch(results: readonly EventResult[], error: MuonError): (readonly EventResult[])[] {
-  const kinds = [...Map.groupBy(results, kindOf).values()];
-  return kinds.length > 1 || failureOf(error) !== undefined ? kinds : results.map((result) => [result]);
+  const resultsOfEachKind = [...Map.groupBy(results, kindOf).values()];
+  return resultsOfEachKind.length > 1 || failureOf(error) !== undefined
+    ? resultsOfEachKind
+    : results.map((result) => [result]);
 }
 
 function kindOf({ attempt, reason }: EventResult): "success" | "retry" | "dead letter" {
@@ -94,7 +96,9 @@ function kindOf({ attempt, reason }: EventResult): "success" | "retry" | "dead l
 
 function toRefusalError({ members }: BrokerDatabase, error: MuonError): MuonError {
   const { cause } = error;
-  const failure = failureOf(error);
-  if (failure === undefined) return members.error("refused", messageOf(cause), cause);
-  return failure === "denied" ? members.error(failure, `${messageOf(cause)}. ${GRANT_ADVICE}`, cause) : error;
+  const failureKind = failureOf(error);
+  if (failureKind === undefined) return members.error("refused", messageOf(cause), cause);
+  return failureKind === "denied"
+    ? members.error(failureKind, `${messageOf(cause)}. ${GRANT_ADVICE}`, cause)
+    : error;
 }

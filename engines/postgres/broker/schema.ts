@@ -141,12 +141,12 @@ export class BrokerSchema {
       ? await session.query<TablesOrigin & { moved: boolean }>(FAST_PATH_SQL).catch(ignoreUndefinedObject)
       : [];
     if (fastPathRow !== undefined) {
-      if (fastPathRow.moved) this.#warn(session, SEQUENCES_ADVANCED_WARNING);
+      if (fastPathRow.moved) this.#warnOnce(session, SEQUENCES_ADVANCED_WARNING);
       return this.#recordOrigin(session, fastPathRow, { isAdded: false });
     }
-    if (await this.#update(session, schema, found) >= CATCH_UP_REVISION) {
+    if (await this.#updateSchema(session, schema, found) >= CATCH_UP_REVISION) {
       const [row] = await session.query<{ moved: boolean }>("SELECT muon_broker_catch_up(NULL) AS moved");
-      if (row!.moved) this.#warn(session, SEQUENCES_ADVANCED_WARNING);
+      if (row!.moved) this.#warnOnce(session, SEQUENCES_ADVANCED_WARNING);
     } else if (await isSequenceBehind(session)) {
       throw createRefusalError(
         session,
@@ -172,7 +172,7 @@ export class BrokerSchema {
         check: (settings) => checkServer(session, settings),
       },
     });
-    for (const warning of warnings) this.#warn(session, warning);
+    for (const warning of warnings) this.#warnOnce(session, warning);
     return { schema, found: catalog.relations.filter((relation) => relation.schema === schema) };
   }
 
@@ -180,16 +180,18 @@ export class BrokerSchema {
    * Creates the missing relations and updates the functions, if necessary. Returns the revision that the functions have
    * afterwards.
    */
-  async #update(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<number> {
+  async #updateSchema(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<number> {
     if (found.some(({ name }) => name === "muon_broker")) {
       for (const { version } of await session.query<{ version: number }>("SELECT version FROM muon_broker")) {
         checkFormat("the table muon_broker", version, BROKER_FORMAT_VERSION);
       }
     }
-    const missing = BROKER_RELATIONS.filter((relation) => !found.some(({ name }) => name === relation));
-    if (revisionOf(found) >= FUNCTIONS_REVISION && missing.length === 0) return FUNCTIONS_REVISION;
+    const missingRelations = BROKER_RELATIONS.filter((relation) =>
+      !found.some(({ name }) => name === relation)
+    );
+    if (revisionOf(found) >= FUNCTIONS_REVISION && missingRelations.length === 0) return FUNCTIONS_REVISION;
 
-    const lostTables = missing.filter((name) => !EXTERNAL_USE_RELATIONS.includes(name));
+    const lostTables = missingRelations.filter((name) => !EXTERNAL_USE_RELATIONS.includes(name));
     // Create the functions as the owner of the tables, because some functions run with the privileges of their owner.
     const asOwner = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {
@@ -200,12 +202,14 @@ export class BrokerSchema {
       );
     } catch (error) {
       // Check whether another process has created the relations in the meantime.
-      const latest = await this.#findRelations(session);
-      if (latest.found.length > found.length) return await this.#update(session, latest.schema, latest.found);
+      const latestRelations = await this.#findRelations(session);
+      if (latestRelations.found.length > found.length) {
+        return await this.#updateSchema(session, latestRelations.schema, latestRelations.found);
+      }
       if (lostTables.length > 0) throw explainDenial(session, error, { part: "broker", schema });
       if (!POSTPONING_ERROR_CODES.includes(Object(error).code)) throw error;
       const advice = tableCreationAdvice("broker", "postgres", schema);
-      this.#warn(session, `the broker's functions could not be updated (${messageOf(error)}). ${advice}`);
+      this.#warnOnce(session, `the broker's functions could not be updated (${messageOf(error)}). ${advice}`);
       return revisionOf(found);
     }
     if (lostTables.length > 0 && found.length > 0) {
@@ -221,10 +225,10 @@ export class BrokerSchema {
   }
 
   async #readOrigin(session: PostgresSession): Promise<TablesOrigin> {
-    const [found] = await session.query<TablesOrigin>(SELECT_ORIGIN_SQL);
-    if (found === undefined) await session.query(ADD_ORIGIN_SQL);
-    const origin = found ?? (await session.query<TablesOrigin>(SELECT_ORIGIN_SQL))[0]!;
-    return this.#recordOrigin(session, origin, { isAdded: found === undefined });
+    const [originRow] = await session.query<TablesOrigin>(SELECT_ORIGIN_SQL);
+    if (originRow === undefined) await session.query(ADD_ORIGIN_SQL);
+    const origin = originRow ?? (await session.query<TablesOrigin>(SELECT_ORIGIN_SQL))[0]!;
+    return this.#recordOrigin(session, origin, { isAdded: originRow === undefined });
   }
 
   #recordOrigin(
@@ -242,7 +246,7 @@ export class BrokerSchema {
     return origin;
   }
 
-  #warn({ server }: PostgresSession, warning: string): void {
+  #warnOnce({ server }: PostgresSession, warning: string): void {
     if (this.#loggedWarnings.has(warning)) return;
     this.#loggedWarnings.add(warning);
     this.#options.log.warn(warning, { broker: "postgres", server });

@@ -45,7 +45,7 @@ function advanceSequenceSql(table: string, column: string, highest: string): str
  * @param schema The quoted name of the function's schema.
  */
 export function sequencesSql(schema: string): string {
-  const position = lastSequenceValueSql("muon_broker_event", "position");
+  const lastPositionSql = lastSequenceValueSql("muon_broker_event", "position");
   return `
 CREATE OR REPLACE FUNCTION muon_broker_catch_up(topics text[]) RETURNS bool SECURITY DEFINER ${
     functionSettingsSql(schema)
@@ -60,7 +60,7 @@ BEGIN
       CASE WHEN reads_events THEN (SELECT max(position) FROM muon_broker_event WHERE topic = subject) END))
     INTO highest FROM unnest(topics) subject;
   END IF;
-  IF coalesce(highest, 0) <= ${position} AND (topics IS NOT NULL OR
+  IF coalesce(highest, 0) <= ${lastPositionSql} AND (topics IS NOT NULL OR
     coalesce((SELECT max(id) FROM muon_broker_dead), 0) <= ${
     lastSequenceValueSql("muon_broker_dead", "id")
   }) THEN
@@ -81,10 +81,10 @@ GRANT EXECUTE ON FUNCTION muon_broker_catch_up TO PUBLIC;`;
  * same transaction.
  */
 export async function isSequenceBehind(session: PostgresSession): Promise<boolean> {
-  const [inserted] = await session.query<{ behind: boolean | null }[]>(
+  const [insertResult] = await session.query<{ behind: boolean | null }[]>(
     `INSERT INTO muon_broker_event(topic, id, header, body) VALUES ('', '', '', '')
       RETURNING position <= ${HIGHEST_POSITION_SQL} AS behind;
     DELETE FROM muon_broker_event WHERE topic = '' RETURNING position`,
   );
-  return inserted![0]!.behind === true;
+  return insertResult![0]!.behind === true;
 }

@@ -118,11 +118,11 @@ export class BrokerDatabase implements AsyncDisposable {
   readonly #generalClient: PostgresClient<TablesOrigin>;
   readonly #clients = new PostgresClientGroup<TablesOrigin>();
   readonly #options: BrokerDatabaseOptions;
-  readonly #changes = new Map<string, ChangeNotifier>();
-  readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
-  readonly #closing = new AbortController();
+  readonly #notifiersByTopic = new Map<string, ChangeNotifier>();
+  readonly #listenPromisesBySession = new WeakMap<PostgresSession, Promise<unknown>>();
+  readonly #closeController = new AbortController();
   #lastAnnouncement: Promise<unknown> | undefined;
-  #polling: Promise<void> | undefined;
+  #pollLoop: Promise<void> | undefined;
 
   /** Does not connect yet. */
   constructor(options: BrokerDatabaseOptions) {
@@ -150,26 +150,26 @@ export class BrokerDatabase implements AsyncDisposable {
    * {@link BrokerDatabase.listen}.
    */
   changesOf(topic: string): ChangeNotifier {
-    let changes = this.#changes.get(topic);
+    let changeNotifier = this.#notifiersByTopic.get(topic);
     const { clock } = this.#options;
-    if (changes === undefined) {
-      this.#changes.set(
+    if (changeNotifier === undefined) {
+      this.#notifiersByTopic.set(
         topic,
-        changes = new ChangeNotifier(clock, idlePollInterval(clock, FALLBACK_POLL_INTERVAL)),
+        changeNotifier = new ChangeNotifier(clock, idlePollInterval(clock, FALLBACK_POLL_INTERVAL)),
       );
     }
-    return changes;
+    return changeNotifier;
   }
 
   /** Starts listening for announcements of new events. `session` must be a session of `members`. */
   async listen(session: PostgresSession): Promise<void> {
-    if (session.pooled) return void (this.#polling ??= this.#poll());
-    if (!this.#listening.has(session)) {
-      const listening = session.listen(NOTIFY_CHANNEL, (payload) => this.#handleNotification(payload));
-      this.#listening.set(session, listening);
-      listening.catch(() => this.#listening.delete(session));
+    if (session.pooled) return void (this.#pollLoop ??= this.#pollForEvents());
+    if (!this.#listenPromisesBySession.has(session)) {
+      const listenPromise = session.listen(NOTIFY_CHANNEL, (payload) => this.#handleNotification(payload));
+      this.#listenPromisesBySession.set(session, listenPromise);
+      listenPromise.catch(() => this.#listenPromisesBySession.delete(session));
     }
-    await this.#listening.get(session);
+    await this.#listenPromisesBySession.get(session);
   }
 
   /**
@@ -184,9 +184,9 @@ export class BrokerDatabase implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closing.abort();
+    this.#closeController.abort();
     this.#clients.close();
-    for (const changes of this.#changes.values()) changes.close();
+    for (const changeNotifier of this.#notifiersByTopic.values()) changeNotifier.close();
     await waitAtMost(this.#options.clock, FALLBACK_POLL_INTERVAL / 2, this.#lastAnnouncement);
     await Promise.all(
       [this.members, this.publisher, this.#generalClient].map((client) => client[Symbol.asyncDispose]()),
@@ -194,24 +194,24 @@ export class BrokerDatabase implements AsyncDisposable {
   }
 
   #handleNotification(payload: string | undefined): void {
-    if (!payload?.startsWith(TRUNCATED_PREFIX)) return this.#wake(payload);
+    if (!payload?.startsWith(TRUNCATED_PREFIX)) return this.#wakeTopic(payload);
     this.#options.log.error("a table of the broker was emptied: its rows are lost", {
       table: payload.slice(TRUNCATED_PREFIX.length),
     });
   }
 
-  #wake(topic: string | undefined): void {
-    if (topic !== undefined) this.#changes.get(topic)?.wake();
-    else for (const changes of this.#changes.values()) changes.wake();
+  #wakeTopic(topic: string | undefined): void {
+    if (topic !== undefined) this.#notifiersByTopic.get(topic)?.wake();
+    else for (const changeNotifier of this.#notifiersByTopic.values()) changeNotifier.wake();
   }
 
   /** Polls for new events as a substitute for notifications, which a pooler does not forward. */
-  async #poll(): Promise<void> {
-    const { signal } = this.#closing;
+  async #pollForEvents(): Promise<void> {
+    const { signal } = this.#closeController;
     const lastPositions = new Map<string, string>();
     const { clock } = this.#options;
     for (let isIdle = false; !signal.aborted;) {
-      const topics = [...this.#changes.keys()];
+      const topics = [...this.#notifiersByTopic.keys()];
       const knownPositionsJson = isIdle && topics.length === lastPositions.size &&
         JSON.stringify(Object.fromEntries(lastPositions));
       // Ignore errors here, because the consumers report an unreachable server.
@@ -221,12 +221,12 @@ export class BrokerDatabase implements AsyncDisposable {
           JSON.stringify(topics),
         ]);
       }).catch((): never[] => []);
-      const grown = rows.filter(({ subject, head }) => lastPositions.get(subject) !== head);
-      for (const { subject, head } of grown) {
-        this.#wake(subject);
+      const rowsWithNewEvents = rows.filter(({ subject, head }) => lastPositions.get(subject) !== head);
+      for (const { subject, head } of rowsWithNewEvents) {
+        this.#wakeTopic(subject);
         lastPositions.set(subject, head);
       }
-      isIdle = grown.length === 0;
+      isIdle = rowsWithNewEvents.length === 0;
       await sleep(clock, timeUntilPollTick(clock, POOLER_POLL_INTERVAL), { signal, background: true }).catch(
         () => {},
       );

@@ -30,9 +30,9 @@ const LAST_ROW_SETTING_SQL = "'muon.last_' || 'muon_broker_outgoing'::regclass::
  * @param schema The quoted name of the schema of the function and the trigger.
  */
 export function publishSql(schema: string): string {
-  const language = functionSettingsSql(schema);
+  const functionSettings = functionSettingsSql(schema);
   // Revoke the privileges only when the trigger is first created, so that an update keeps what an operator has granted.
-  const trigger = triggerSql(
+  const commitTriggerSql = triggerSql(
     { schema, table: "muon_broker_outgoing", name: "muon_broker_commit" },
     `CREATE CONSTRAINT TRIGGER muon_broker_commit AFTER INSERT ON muon_broker_outgoing INITIALLY DEFERRED
   FOR EACH ROW EXECUTE FUNCTION muon_broker_commit();
@@ -42,7 +42,7 @@ REVOKE ALL ON FUNCTION muon_publish, muon_broker_commit FROM PUBLIC`,
 ALTER TABLE muon_broker_outgoing ADD IF NOT EXISTS previous tid, ADD IF NOT EXISTS rounds int NOT NULL DEFAULT 0;
 
 CREATE OR REPLACE FUNCTION muon_publish(topic text, body jsonb, key text DEFAULT NULL) RETURNS text
-SECURITY DEFINER ${language} AS $$
+SECURITY DEFINER ${functionSettings} AS $$
 DECLARE
   id text := gen_random_uuid();
   lock text := muon_broker_lock_of(topic) || ' ';
@@ -65,7 +65,7 @@ BEGIN
   RETURN id;
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_broker_commit() RETURNS trigger SECURITY DEFINER ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_commit() RETURNS trigger SECURITY DEFINER ${functionSettings} AS $$
 DECLARE
   is_early bool := pg_trigger_depth() > 1;
   old_command bigint; new_command bigint; place tid; noted muon_broker_outgoing; places tid[]; topics text[];
@@ -101,5 +101,5 @@ BEGIN
   PERFORM pg_notify('${NOTIFY_CHANNEL}', topic) FROM unnest(topics) topic;
   RETURN NULL;
 END $$;
-${trigger}`;
+${commitTriggerSql}`;
 }

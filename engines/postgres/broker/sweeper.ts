@@ -106,8 +106,8 @@ export class Sweeper implements Disposable {
   readonly #options: SweeperOptions;
   readonly #mayDeleteQueues: () => boolean;
   readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
-  readonly #stopped = new AbortController();
-  #running: Promise<void> | undefined;
+  readonly #stopController = new AbortController();
+  #runningSweeps: Promise<void> | undefined;
 
   constructor(server: BrokerDatabase, options: SweeperOptions) {
     this.#server = server;
@@ -119,7 +119,7 @@ export class Sweeper implements Disposable {
   async retain(topic: string, role: TopicRole): Promise<void> {
     const { retention: ownRetention, log } = this.#options;
     const topicsWithRetention = this.#topicsWithRetention[role];
-    this.#running ??= this.#run();
+    this.#runningSweeps ??= this.#run();
     if (ownRetention === undefined || topicsWithRetention.has(topic)) return;
     topicsWithRetention.add(topic);
     // Do not use the general connection: a publish waits for these statements, so they must not queue behind a count or
@@ -128,16 +128,22 @@ export class Sweeper implements Disposable {
     const query = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
       client.run((session) => session.query<Row>(statement, parameters));
     try {
-      const [found] = await query<{ retention: number | null }>(
+      const [topicRow] = await query<{ retention: number | null }>(
         "SELECT retention FROM muon_broker_topic WHERE name = $1",
         [topic],
       );
-      const stored = found?.retention ?? undefined;
-      const next = nextRetention(stored, { topic, role, own: ownRetention, usual: DISK_RETENTION, log });
-      if (next === (stored ?? 0)) return;
+      const storedRetention = topicRow?.retention ?? undefined;
+      const newRetention = nextRetention(storedRetention, {
+        topic,
+        role,
+        own: ownRetention,
+        usual: DISK_RETENTION,
+        log,
+      });
+      if (newRetention === (storedRetention ?? 0)) return;
       await query(
         "INSERT INTO muon_broker_topic VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET retention = excluded.retention",
-        [topic, next],
+        [topic, newRetention],
       );
     } catch {
       topicsWithRetention.delete(topic);
@@ -145,12 +151,12 @@ export class Sweeper implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#stopped.abort();
+    this.#stopController.abort();
   }
 
   async #run(): Promise<void> {
     const { clock, log, retention = Infinity } = this.#options;
-    const { signal } = this.#stopped;
+    const { signal } = this.#stopController;
     let maxInterval: number = SWEEP_INTERVAL.most;
     for (let isFailing = false; !signal.aborted;) {
       try {
@@ -159,7 +165,7 @@ export class Sweeper implements Disposable {
           background: true,
         });
         if (savesStatements(clock)) maxInterval = LOW_TRAFFIC_SWEEP_INTERVAL;
-        await this.#sweep(signal);
+        await this.#deleteExpiredRows(signal);
         isFailing = false;
       } catch (error) {
         if (!isFailing && !signal.aborted) {
@@ -170,15 +176,15 @@ export class Sweeper implements Disposable {
     }
   }
 
-  async #sweep(signal: AbortSignal): Promise<void> {
+  async #deleteExpiredRows(signal: AbortSignal): Promise<void> {
     const { letters: deadLetters, log } = this.#options;
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
       this.#server.query<Row>(statement, parameters, { signal });
     this.#server.checkAgain();
-    const deleted = await query<{ topic: string; name: string | null }>(DELETE_OLD_QUEUES_SQL, [
+    const deletedQueues = await query<{ topic: string; name: string | null }>(DELETE_OLD_QUEUES_SQL, [
       this.#mayDeleteQueues(),
     ]);
-    for (const { topic, name: queue } of deleted) {
+    for (const { topic, name: queue } of deletedQueues) {
       if (queue === null) continue;
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
         topic,

@@ -126,9 +126,11 @@ export function triggerSql(
   { schema, table, name }: Readonly<Record<"schema" | "table" | "name", string>>,
   create: string,
 ): string {
-  const found = `SELECT FROM pg_trigger WHERE tgrelid = ${relationIn(schema, table)} AND tgname = '${name}'`;
+  const findTriggerSql = `SELECT FROM pg_trigger WHERE tgrelid = ${
+    relationIn(schema, table)
+  } AND tgname = '${name}'`;
   return `${
-    onlyIf(`NOT EXISTS (${found})`, `${create};`)
+    onlyIf(`NOT EXISTS (${findTriggerSql})`, `${create};`)
   }\nALTER TABLE ${table} ENABLE ALWAYS TRIGGER ${name};`;
 }
 
@@ -181,24 +183,24 @@ ${triggers.join("\n")}`;
  * @param schema The quoted name of the schema of the functions and the view.
  */
 export function eventsSql(schema: string): string {
-  const language = functionSettingsSql(schema);
-  const view = `
+  const functionSettings = functionSettingsSql(schema);
+  const viewSql = `
 CREATE VIEW muon_events AS SELECT topic, position, time, id, key, muon_broker_json(convert_to(header, 'UTF8')) AS header,
   muon_broker_json(body) AS event, body FROM muon_broker_event;`;
   return `
-CREATE OR REPLACE FUNCTION muon_broker_lock_of(topic text) RETURNS bigint STABLE ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_lock_of(topic text) RETURNS bigint STABLE ${functionSettings} AS $$
 BEGIN
   RETURN hashtextextended(topic, 'muon_broker_event'::regclass::oid::bigint);
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_broker_lock(topics text[]) RETURNS void ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_lock(topics text[]) RETURNS void ${functionSettings} AS $$
 BEGIN
   PERFORM pg_advisory_xact_lock(id)
     FROM (SELECT DISTINCT muon_broker_lock_of(topic) AS id FROM unnest(topics) topic ORDER BY 1) locks;
   PERFORM muon_broker_catch_up(topics);
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_broker_append(topics jsonb, events json) RETURNS SETOF int ${language} AS $$
+CREATE OR REPLACE FUNCTION muon_broker_append(topics jsonb, events json) RETURNS SETOF int ${functionSettings} AS $$
 DECLARE names text[] := ARRAY(SELECT jsonb_array_elements_text(topics));
 BEGIN
   PERFORM muon_broker_lock(names);
@@ -215,5 +217,5 @@ BEGIN
   RETURN convert_from(bytes, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception THEN RETURN NULL;
 END $$;
-${onlyIf(`${relationIn(schema, "muon_events")} IS NULL`, view)}`;
+${onlyIf(`${relationIn(schema, "muon_events")} IS NULL`, viewSql)}`;
 }

@@ -63,10 +63,10 @@ const ADDRESS_FORMAT: AddressFormat = {
 };
 
 const ANY_VALUE = /^/;
-const NUMBER = /^\d{1,9}$/;
+const NUMBER_PATTERN = /^\d{1,9}$/;
 const TLS_VERSION = /^TLSv1(\.[123])?$/;
 /** A pattern that matches nothing, for parameters that demand a feature that the package `postgres` lacks. */
-const UNSUPPORTED = /(?!)/;
+const UNSUPPORTED_PATTERN = /(?!)/;
 
 /**
  * The known connection parameters, each with a pattern for its valid values and its environment variable. Any other
@@ -84,7 +84,7 @@ const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: s
   application_name: [ANY_VALUE, "PGAPPNAME"],
   fallback_application_name: [ANY_VALUE],
   client_encoding: [/^(utf-?8|unicode|auto)$/i],
-  connect_timeout: [NUMBER, "PGCONNECT_TIMEOUT"],
+  connect_timeout: [NUMBER_PATTERN, "PGCONNECT_TIMEOUT"],
   target_session_attrs: [
     /^(any|read-write|read-only|primary|standby|prefer-standby)$/,
     "PGTARGETSESSIONATTRS",
@@ -100,30 +100,30 @@ const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: s
   ssl_max_protocol_version: [TLS_VERSION, "PGSSLMAXPROTOCOLVERSION"],
   channel_binding: [/^(disable|prefer|require)$/, "PGCHANNELBINDING"],
   keepalives: [/^[01]$/],
-  keepalives_idle: [NUMBER],
+  keepalives_idle: [NUMBER_PATTERN],
   // These are accepted but ignored: muon has its own timeout for an unresponsive server, and only one server of a list
   // accepts writes.
-  keepalives_interval: [NUMBER],
-  keepalives_count: [NUMBER],
-  tcp_user_timeout: [NUMBER],
+  keepalives_interval: [NUMBER_PATTERN],
+  keepalives_count: [NUMBER_PATTERN],
+  tcp_user_timeout: [NUMBER_PATTERN],
   load_balance_hosts: [/^(disable|random)$/],
   sslsni: [/^1$/],
   sslcompression: [/^0$/],
   gssencmode: [/^(disable|prefer)$/, "PGGSSENCMODE"],
-  sslcrl: [UNSUPPORTED, "PGSSLCRL"],
-  sslcrldir: [UNSUPPORTED, "PGSSLCRLDIR"],
-  require_auth: [UNSUPPORTED, "PGREQUIREAUTH"],
-  requirepeer: [UNSUPPORTED, "PGREQUIREPEER"],
-  service: [UNSUPPORTED],
-  replication: [UNSUPPORTED],
+  sslcrl: [UNSUPPORTED_PATTERN, "PGSSLCRL"],
+  sslcrldir: [UNSUPPORTED_PATTERN, "PGSSLCRLDIR"],
+  require_auth: [UNSUPPORTED_PATTERN, "PGREQUIREAUTH"],
+  requirepeer: [UNSUPPORTED_PATTERN, "PGREQUIREPEER"],
+  service: [UNSUPPORTED_PATTERN],
+  replication: [UNSUPPORTED_PATTERN],
   // Parameters of the package `postgres`.
   ssl: [/^(true|false|disable|allow|prefer|require|verify-full)$/, "PGSSL"],
   max: [/^[1-9]\d{0,3}$/],
   prepare: [/^(true|false|disable)$/],
-  idle_timeout: [NUMBER],
-  max_lifetime: [NUMBER],
-  max_pipeline: [NUMBER],
-  keep_alive: [NUMBER],
+  idle_timeout: [NUMBER_PATTERN],
+  max_lifetime: [NUMBER_PATTERN],
+  max_pipeline: [NUMBER_PATTERN],
+  keep_alive: [NUMBER_PATTERN],
   fetch_types: [/^(true|false)$/],
   // Parameters of Prisma, because hosting providers hand out URLs in Prisma's format.
   pgbouncer: [/^(true|false)$/],
@@ -131,7 +131,7 @@ const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: s
   connection_limit: [/^[1-9]\d{0,3}$/],
 };
 
-type Parameters = Readonly<Record<string, string | undefined>>;
+type ConnectionParameters = Readonly<Record<string, string | undefined>>;
 
 /** Options of {@link readPostgresAddress}. */
 export interface PostgresAddressOptions {
@@ -157,37 +157,38 @@ export async function readPostgresAddress(
   options: PostgresAddressOptions,
 ): Promise<PostgresAddress> {
   const { platform } = options;
-  const { given, settings } = parametersOf(address, platform);
-  const [hosts, addresses, ports] = [given.host, given.hostaddr, given.port].map((list) =>
-    list?.split(",") ?? []
-  );
-  const count = Math.max(1, hosts!.length, addresses!.length);
-  if (ports!.length > 1 && ports!.length !== count) {
+  const { given: givenParameters, settings } = parametersOf(address, platform);
+  const [hosts, addresses, ports] = [givenParameters.host, givenParameters.hostaddr, givenParameters.port]
+    .map((list) => list?.split(",") ?? []);
+  const serverCount = Math.max(1, hosts!.length, addresses!.length);
+  if (ports!.length > 1 && ports!.length !== serverCount) {
     throw invalidAddressError("It needs one port, or one for each host");
   }
-  const user = given.user ?? platform?.env("PGUSERNAME") ?? platform?.env("USER");
-  const database = given.dbname ?? user;
-  const encryption = await tlsOf(given, options);
+  const user = givenParameters.user ?? platform?.env("PGUSERNAME") ?? platform?.env("USER");
+  const database = givenParameters.dbname ?? user;
+  const encryption = await tlsOf(givenParameters, options);
   const connection = {
-    application_name: given.application_name ?? given.fallback_application_name ?? "muon",
-    options: given.options,
-    ...(given.schema === undefined ? {} : { search_path: `"${given.schema.replaceAll('"', '""')}"` }),
+    application_name: givenParameters.application_name ?? givenParameters.fallback_application_name ?? "muon",
+    options: givenParameters.options,
+    ...(givenParameters.schema === undefined
+      ? {}
+      : { search_path: `"${givenParameters.schema.replaceAll('"', '""')}"` }),
     ...settings,
   };
-  const pooled = given.pgbouncer === "true" || (given.prepare ?? "true") !== "true";
+  const isPooled = givenParameters.pgbouncer === "true" || (givenParameters.prepare ?? "true") !== "true";
   // Keep a search path that the address sets, so that the store can refuse it if it contradicts the namespace.
-  const hasSearchPath = "search_path" in connection || /search[_-]path/i.test(given.options ?? "");
+  const hasSearchPath = "search_path" in connection || /search[_-]path/i.test(givenParameters.options ?? "");
   const schema = hasSearchPath ? undefined : options.schema;
-  if (schema !== undefined && !pooled) Object.assign(connection, { search_path: schema });
-  const target = given.target_session_attrs ?? "any";
-  const timeout = Number(given.connect_timeout) || 4;
-  const servers = Array.from({ length: count }, async (_, index): Promise<PostgresServer> => {
+  if (schema !== undefined && !isPooled) Object.assign(connection, { search_path: schema });
+  const target = givenParameters.target_session_attrs ?? "any";
+  const timeout = Number(givenParameters.connect_timeout) || 4;
+  const servers = Array.from({ length: serverCount }, async (_, index): Promise<PostgresServer> => {
     const host = hosts![index] || addresses![index] || "localhost";
     const port = Number(ports![index] ?? ports![0]) || ADDRESS_FORMAT.port;
     const isSocket = host.startsWith("/") && !addresses![index];
-    const login = [isSocket ? "localhost" : host, `${port}`, database, user];
+    const loginFields = [isSocket ? "localhost" : host, `${port}`, database, user];
     const password = await loadRotating(async () =>
-      given.password ?? passwordIn(await fileOf(given, "passfile", platform), login)
+      givenParameters.password ?? passwordIn(await fileOf(givenParameters, "passfile", platform), loginFields)
     );
     const commonOptions = {
       host: [addresses![index] || host],
@@ -197,17 +198,23 @@ export async function readPostgresAddress(
       database,
       connection,
       connect_timeout: timeout,
-      idle_timeout: Number(given.idle_timeout ?? 30),
-      keep_alive: given.keepalives === "0" ? 0 : Number(given.keepalives_idle ?? given.keep_alive ?? 60),
-      sslnegotiation: given.sslnegotiation,
-      ...(given.max_lifetime === undefined ? {} : { max_lifetime: Number(given.max_lifetime) }),
-      ...(given.max_pipeline === undefined ? {} : { max_pipeline: Number(given.max_pipeline) }),
+      idle_timeout: Number(givenParameters.idle_timeout ?? 30),
+      keep_alive: givenParameters.keepalives === "0"
+        ? 0
+        : Number(givenParameters.keepalives_idle ?? givenParameters.keep_alive ?? 60),
+      sslnegotiation: givenParameters.sslnegotiation,
+      ...(givenParameters.max_lifetime === undefined
+        ? {}
+        : { max_lifetime: Number(givenParameters.max_lifetime) }),
+      ...(givenParameters.max_pipeline === undefined
+        ? {}
+        : { max_pipeline: Number(givenParameters.max_pipeline) }),
       // Override the variable, because the package `postgres` reads it by itself, and refuses the value "any".
       ...(platform?.env("PGTARGETSESSIONATTRS")
         ? { target_session_attrs: /only|^standby/.test(target) ? "read-only" : "read-write" }
         : {}),
     };
-    const attempts = (isSocket ? [false] : encryption.attemptsFor(host)).map((ssl) => ({
+    const attemptOptions = (isSocket ? [false] : encryption.attemptsFor(host)).map((ssl) => ({
       ...commonOptions,
       ssl,
       get pass() {
@@ -215,16 +222,16 @@ export async function readPostgresAddress(
       },
     }));
     const reload = () => Promise.all([password.reload(), encryption.reload?.()]);
-    return { text: hostAndPort({ host, port }), attempts, reload };
+    return { text: hostAndPort({ host, port }), attempts: attemptOptions, reload };
   });
   return {
     servers: await Promise.all(servers),
     database,
     target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
-    pooled,
+    pooled: isPooled,
     schema,
-    max: Number(given.max ?? given.connection_limit ?? 3),
-    hasMax: (given.max ?? given.connection_limit) !== undefined,
+    max: Number(givenParameters.max ?? givenParameters.connection_limit ?? 3),
+    hasMax: (givenParameters.max ?? givenParameters.connection_limit) !== undefined,
     timeout: timeout * 1_000,
   };
 }
@@ -236,49 +243,52 @@ export async function readPostgresAddress(
 function parametersOf(
   address: string,
   platform: Environment | undefined,
-): { readonly given: Parameters; readonly settings: Parameters } {
-  const [, login = "", list = "", rest = ""] = /^(?:postgres(?:ql)?:\/\/)?([^/?#]*@)?([^/?#]*)(.*)$/s.exec(
-    address,
-  )!;
+): { readonly given: ConnectionParameters; readonly settings: ConnectionParameters } {
+  const [, login = "", hostList = "", addressTail = ""] =
+    /^(?:postgres(?:ql)?:\/\/)?([^/?#]*@)?([^/?#]*)(.*)$/s.exec(
+      address,
+    )!;
   // Split the hosts here, because a host may be empty or the directory of a socket, and its port may come from an
   // environment variable.
-  const hostsInUrl = list.split(",").map((server) => /^(.*?)(?::(\d*))?$/s.exec(server)!);
+  const hostsInUrl = hostList.split(",").map((server) => /^(.*?)(?::(\d*))?$/s.exec(server)!);
   const normalizedHosts = hostsInUrl.map(([, host, port]) =>
     `${/^(%2f|$)/i.test(host!) ? "localhost" : host}:${port ?? ""}`
   );
   const { user, password, path, options } = parseAddress(
-    login + normalizedHosts.join() + rest,
+    login + normalizedHosts.join() + addressTail,
     ADDRESS_FORMAT,
   );
-  const inUrl: Parameters = {
+  const inUrl: ConnectionParameters = {
     host: hostsInUrl.map(([, host]) => decodeURIComponent(host!).replace(/^\[|\]$/g, "")).join(),
     port: hostsInUrl.some(([, , port]) => port) ? hostsInUrl.map(([, , port]) => port).join() : "",
     dbname: path,
     user,
     password,
   };
-  const given: Record<string, string> = {};
+  const givenParameters: Record<string, string> = {};
   for (const [name, [values, variable]] of Object.entries(PARAMETERS)) {
     const valueInUrl = options.get(name) || inUrl[name];
     const value = valueInUrl || (variable && platform?.env(variable));
     if (!value) continue;
     if (!values.test(value)) {
       throw invalidAddressError(
-        `muon ${values === UNSUPPORTED ? "does not support" : "cannot use this value of"} ${
+        `muon ${values === UNSUPPORTED_PATTERN ? "does not support" : "cannot use this value of"} ${
           valueInUrl ? name : variable
         }`,
       );
     }
     // Turn "+" back into a space between options, because libraries that build URLs write a space as "+".
-    given[name] = name === "options" && valueInUrl ? value.replaceAll(/(?<=-c)\+|\+(?=-)/g, " ") : value;
+    givenParameters[name] = name === "options" && valueInUrl
+      ? value.replaceAll(/(?<=-c)\+|\+(?=-)/g, " ")
+      : value;
   }
   // There are several ways to demand TLS. A parameter in the URL takes precedence over an environment variable.
-  const ssl = { true: "verify-full", false: "disable" }[given.ssl!] ?? given.ssl;
-  const mode = options.get("sslmode") || options.has("ssl") && ssl ||
+  const ssl = { true: "verify-full", false: "disable" }[givenParameters.ssl!] ?? givenParameters.ssl;
+  const sslMode = options.get("sslmode") || options.has("ssl") && ssl ||
     options.get("requiressl") === "1" && "require" ||
-    given.sslmode || ssl || given.requiressl === "1" && "require" || undefined;
+    givenParameters.sslmode || ssl || givenParameters.requiressl === "1" && "require" || undefined;
   const settings = Object.fromEntries([...options].filter(([name]) => !Object.hasOwn(PARAMETERS, name)));
-  return { given: { ...given, sslmode: mode }, settings };
+  return { given: { ...givenParameters, sslmode: sslMode }, settings };
 }
 
 interface Encryption {
@@ -288,49 +298,56 @@ interface Encryption {
   readonly reload?: () => Promise<unknown>;
 }
 
-async function tlsOf(given: Parameters, { platform, tls }: PostgresAddressOptions): Promise<Encryption> {
+async function tlsOf(
+  givenParameters: ConnectionParameters,
+  { platform, tls }: PostgresAddressOptions,
+): Promise<Encryption> {
   // Use "verify-full" in place of channel binding, which the package `postgres` does not support. A verified
   // certificate also prevents a man-in-the-middle attack.
-  const needsFullVerification = given.channel_binding === "require" || given.sslrootcert === "system";
-  const mode = needsFullVerification
+  const needsFullVerification = givenParameters.channel_binding === "require" ||
+    givenParameters.sslrootcert === "system";
+  const sslMode = needsFullVerification
     ? "verify-full"
-    : given.sslmode ?? (given.sslnegotiation === "direct" ? "require" : "prefer");
-  if (mode === "disable") return { attemptsFor: () => [false] };
-  const mayBePlain = mode === "allow" || mode === "prefer";
-  const verifies = mode.startsWith("verify");
-  const usesRoot = !mayBePlain && given.sslrootcert !== "system";
-  const hasCert = await fileOf(given, "sslcert", platform) !== undefined;
+    : givenParameters.sslmode ?? (givenParameters.sslnegotiation === "direct" ? "require" : "prefer");
+  if (sslMode === "disable") return { attemptsFor: () => [false] };
+  const mayBePlain = sslMode === "allow" || sslMode === "prefer";
+  const shouldVerify = sslMode.startsWith("verify");
+  const usesRoot = !mayBePlain && givenParameters.sslrootcert !== "system";
+  const hasCert = await fileOf(givenParameters, "sslcert", platform) !== undefined;
   const { current: files, reload } = await rotatingCertificates(async (part) => {
-    if (part === "ca") return usesRoot ? await fileOf(given, "sslrootcert", platform) : undefined;
-    return hasCert ? await fileOf(given, `ssl${part}`, platform) : undefined;
+    if (part === "ca") return usesRoot ? await fileOf(givenParameters, "sslrootcert", platform) : undefined;
+    return hasCert ? await fileOf(givenParameters, `ssl${part}`, platform) : undefined;
   }, { platform });
-  const certificate = (part: keyof DialTlsOptions): string | undefined => {
-    const mayFallBack = verifies && (part === "ca" ? usesRoot : !hasCert);
+  const certificatePartOf = (part: keyof DialTlsOptions): string | undefined => {
+    const mayFallBack = shouldVerify && (part === "ca" ? usesRoot : !hasCert);
     return files[part] ?? (mayFallBack ? tls?.[part] : undefined);
   };
-  const hasCa = certificate("ca") !== undefined;
-  const versions = { minVersion: given.ssl_min_protocol_version, maxVersion: given.ssl_max_protocol_version };
-  const verification = verifies || hasCa
+  const hasCa = certificatePartOf("ca") !== undefined;
+  const tlsVersions = {
+    minVersion: givenParameters.ssl_min_protocol_version,
+    maxVersion: givenParameters.ssl_max_protocol_version,
+  };
+  const verificationOptions = shouldVerify || hasCa
     // Always check the host name when the system's authorities are trusted, because anybody can get a certificate from
     // a public authority.
-    ? mode === "verify-full" || !hasCa ? {} : { checkServerIdentity: (): undefined => undefined }
+    ? sslMode === "verify-full" || !hasCa ? {} : { checkServerIdentity: (): undefined => undefined }
     : { rejectUnauthorized: false };
   const attemptsFor = (host: string): unknown[] => {
     const name = /^[\d.]+$|:/.test(host) ? { host } : { host, servername: host };
     const staticOptions = Object.entries({
       ...name,
-      passphrase: given.sslpassword,
-      ...versions,
-      ...verification,
+      passphrase: givenParameters.sslpassword,
+      ...tlsVersions,
+      ...verificationOptions,
     });
     const ssl = withCertificates(
       Object.fromEntries(staticOptions.filter(([, value]) => value !== undefined)),
-      certificate,
+      certificatePartOf,
     );
     if (!mayBePlain) return [ssl];
     // With "prefer", the package `postgres` continues without TLS if the server has none, but it cannot send a client
     // certificate. So a client certificate needs a second attempt.
-    return mode === "allow" ? [false, ssl] : ["prefer", hasCert ? ssl : false];
+    return sslMode === "allow" ? [false, ssl] : ["prefer", hasCert ? ssl : false];
   };
   return { attemptsFor, reload };
 }
@@ -347,11 +364,11 @@ const DEFAULT_FILES = {
 } as const;
 
 async function fileOf(
-  given: Parameters,
+  givenParameters: ConnectionParameters,
   setting: keyof typeof DEFAULT_FILES,
   platform: Environment | undefined,
 ): Promise<string | undefined> {
-  const configuredPath = given[setting];
+  const configuredPath = givenParameters[setting];
   if (configuredPath !== undefined && setting !== "passfile") {
     return await readNamedFile(configuredPath, { setting, platform });
   }
@@ -363,8 +380,8 @@ async function fileOf(
       // the root certificate, because the server would then go unverified.
       if (isDenied(cause) && setting !== "sslrootcert") return;
       // As in libpq, treat a home directory that this user cannot enter as having no files.
-      const found = await files.stat(path).catch((): undefined => undefined);
-      if (found === undefined || found.kind === "directory") return;
+      const fileInfo = await files.stat(path).catch((): undefined => undefined);
+      if (fileInfo === undefined || fileInfo.kind === "directory") return;
       const reason = withCure(cause, `let this user read the file, or name another with ${setting}`);
       throw new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`, { cause });
     });

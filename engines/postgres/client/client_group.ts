@@ -29,7 +29,7 @@ const CHECK_REUSE_TIME = 15_000;
  */
 export class PostgresClientGroup<State> {
   readonly #clients: Pick<PostgresClient<State>, "follow">[] = [];
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   /**
    * Whether any client has connected. The periodic check waits for that, because connecting would create the tables of
    * a store that is never used.
@@ -62,7 +62,7 @@ export class PostgresClientGroup<State> {
 
   /** Stops the periodic checks. */
   close(): void {
-    this.#closing.abort();
+    this.#closeController.abort();
   }
 
   readonly #onPrimaryFound = (server: string): void => {
@@ -74,7 +74,7 @@ export class PostgresClientGroup<State> {
     client: PostgresClient<State>,
     { postgres, address, clock }: PostgresOptions<State>,
   ): Promise<void> {
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     const doNothing = (): Promise<void> => Promise.resolve();
     while (!signal.aborted) {
       try {
@@ -88,7 +88,7 @@ export class PostgresClientGroup<State> {
           { signal },
         );
         if (!isDemoted) continue;
-        await using probe = new PostgresClient({
+        await using probeClient = new PostgresClient({
           postgres,
           address,
           clock,
@@ -96,7 +96,7 @@ export class PostgresClientGroup<State> {
           prepare: doNothing,
           foundPrimary: this.#onPrimaryFound,
         });
-        await probe.run(doNothing, { signal, patience: 0 });
+        await probeClient.run(doNothing, { signal, patience: 0 });
       } catch {
         // There is no primary yet. The callers of the clients report that, and the next check tries again.
       }

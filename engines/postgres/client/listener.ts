@@ -40,7 +40,7 @@ export class PostgresListener {
   /** Adds a subscription. Resolves once the server has confirmed it, and will send its notifications. */
   async add(subscription: Subscription): Promise<void> {
     try {
-      await this.#listen(subscription);
+      await this.#startListening(subscription);
     } catch (error) {
       this.#subscriptions.delete(subscription);
       throw error;
@@ -64,12 +64,12 @@ export class PostgresListener {
     }
   }
 
-  async #listen(subscription: Subscription): Promise<void> {
+  async #startListening(subscription: Subscription): Promise<void> {
     const connection = this.#connection ??= this.#connect();
-    const listening = connection.listen(subscription.channel, subscription.notified);
-    this.#subscriptions.set(subscription, { connection, listening });
+    const listenPromise = connection.listen(subscription.channel, subscription.notified);
+    this.#subscriptions.set(subscription, { connection, listening: listenPromise });
     try {
-      await listening;
+      await listenPromise;
     } catch (error) {
       // Replace the connection, because version 3 of the driver would keep returning this error.
       if (this.#connection === connection) void this.#replaceConnection();
@@ -90,7 +90,7 @@ export class PostgresListener {
 
   readonly #listenAgain = (): void => {
     for (const [subscription, { connection }] of this.#subscriptions) {
-      if (connection !== this.#connection) this.#listen(subscription).catch(() => {});
+      if (connection !== this.#connection) this.#startListening(subscription).catch(() => {});
     }
   };
 }

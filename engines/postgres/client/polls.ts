@@ -96,9 +96,12 @@ export class PostgresPolls {
 function selectOf(conditions: readonly Condition[]): Parameters<Query> {
   const allParameters: unknown[] = [];
   const columns = conditions.map(([sql, parameters], index) => {
-    const renumbered = sql.replaceAll(/\$(\d+)/g, (_, number) => `$${Number(number) + allParameters.length}`);
+    const renumberedSql = sql.replaceAll(
+      /\$(\d+)/g,
+      (_, number) => `$${Number(number) + allParameters.length}`,
+    );
     allParameters.push(...parameters);
-    return `(${renumbered}) AS holds${index}`;
+    return `(${renumberedSql}) AS holds${index}`;
   });
   return [`SELECT ${columns.join(",\n")}`, allParameters];
 }

@@ -77,14 +77,14 @@ export class PostgresPool {
   readonly listener: PostgresListener;
   readonly #borrowers = new Set<Borrower>();
   /** The borrowers with waiting statements, in the order in which they are served. */
-  readonly #waiting = new Set<Borrower>();
+  readonly #waitingBorrowers = new Set<Borrower>();
   readonly #openConnections = new Set<PostgresConnection>();
   /**
    * The idle connections. The most recently used is lent first, so that surplus connections stay idle and the driver
    * closes them.
    */
-  #idle: PostgresConnection[] = [];
-  #opening: PostgresConnection | undefined;
+  #idleConnections: PostgresConnection[] = [];
+  #openingConnection: PostgresConnection | undefined;
   readonly #sizing: PoolSizing;
   readonly #capacityCheckBorrower: Borrower = {
     max: 1,
@@ -107,7 +107,7 @@ export class PostgresPool {
       open: this.#openConnections,
       wanted: () => [...this.#borrowers].reduce((sum, { isSlow, max }) => isSlow ? sum : sum + max, 0),
       askForRoom: () => this.run(this.#capacityCheckBorrower, CONNECTION_USAGE_STATEMENT),
-      resized: () => this.#dispatch(),
+      resized: () => this.#serveWaitingBorrowers(),
     });
   }
 
@@ -120,8 +120,8 @@ export class PostgresPool {
   run<Row>(borrower: Borrower, statement: Statement): Promise<QueryResult<Row>> {
     return new Promise((resolve, reject) => {
       borrower.queue.add({ statement, resolve, reject });
-      this.#waiting.add(borrower);
-      this.#dispatch();
+      this.#waitingBorrowers.add(borrower);
+      this.#serveWaitingBorrowers();
     });
   }
 
@@ -142,9 +142,9 @@ export class PostgresPool {
       );
     }
     for (const connection of held) connection.isRetired = true;
-    const closing = [...held].map((connection) => this.#remove(connection));
-    this.#dispatch();
-    await Promise.all([...closing, this.listener.remove(borrower, { hasFailed: false })]);
+    const pendingCloses = [...held].map((connection) => this.#removeConnection(connection));
+    this.#serveWaitingBorrowers();
+    await Promise.all([...pendingCloses, this.listener.remove(borrower, { hasFailed: false })]);
   }
 
   /**
@@ -161,14 +161,17 @@ export class PostgresPool {
       this.#rejectQueued(this.#capacityCheckBorrower, createNotSentError());
       this.options.unused();
     }
-    const opening = this.#opening;
-    this.#opening = undefined;
+    const openingConnection = this.#openingConnection;
+    this.#openingConnection = undefined;
     for (const connection of this.#openConnections) connection.isRetired = true;
-    const closing = [...borrower.held, ...this.#capacityCheckBorrower.held, ...this.#idle].map((connection) =>
-      this.#remove(connection)
-    );
-    this.#dispatch();
-    await Promise.all([...closing, opening?.close(), this.listener.remove(borrower, { hasFailed: true })]);
+    const pendingCloses = [...borrower.held, ...this.#capacityCheckBorrower.held, ...this.#idleConnections]
+      .map((connection) => this.#removeConnection(connection));
+    this.#serveWaitingBorrowers();
+    await Promise.all([
+      ...pendingCloses,
+      openingConnection?.close(),
+      this.listener.remove(borrower, { hasFailed: true }),
+    ]);
   }
 
   /**
@@ -196,7 +199,7 @@ export class PostgresPool {
 
   /** Whether any waiting borrower could use an additional connection. */
   get #needsMoreConnections(): boolean {
-    for (const { held, max } of this.#waiting) if (held.size < max) return true;
+    for (const { held, max } of this.#waitingBorrowers) if (held.size < max) return true;
     return false;
   }
 
@@ -204,26 +207,29 @@ export class PostgresPool {
   readonly #mayTake = ({ held, max, isSlow }: Borrower): boolean =>
     held.size < max && (!isSlow || this.#slowConnectionCount < Math.max(1, this.#openConnections.size - 1));
 
-  #dispatch(): void {
+  #serveWaitingBorrowers(): void {
     const { size } = this.#sizing;
     while (
-      this.#idle.length > 0 && this.#openConnections.size > size &&
+      this.#idleConnections.length > 0 && this.#openConnections.size > size &&
       this.#openConnections.size > this.#blockedConnectionCount + 1
     ) {
-      void this.#remove(this.#idle[0]!);
+      void this.#removeConnection(this.#idleConnections[0]!);
     }
-    if (this.#waiting.size === 0) return;
-    for (const borrower of [...this.#waiting]) this.#serve(borrower);
-    if (this.#opening !== undefined) return;
+    if (this.#waitingBorrowers.size === 0) return;
+    for (const borrower of [...this.#waitingBorrowers]) this.#serveBorrower(borrower);
+    if (this.#openingConnection !== undefined) return;
     const needsMoreConnections = this.#needsMoreConnections;
     if (needsMoreConnections && this.#openConnections.size < size) return void this.#connect();
     if (needsMoreConnections) this.#stallTimer ??= this.#growIfStalled();
-    if (needsMoreConnections || this.#openConnections.size - this.#idle.length > this.options.size.usual) {
+    if (
+      needsMoreConnections ||
+      this.#openConnections.size - this.#idleConnections.length > this.options.size.usual
+    ) {
       this.#sizing.busy();
     }
   }
 
-  #serve(borrower: Borrower): void {
+  #serveBorrower(borrower: Borrower): void {
     const { held, queue, max } = borrower;
     const heldBefore = held.size;
     // If the process minimizes SQL statements, pipeline on its single connection, because opening another would take
@@ -234,25 +240,29 @@ export class PostgresPool {
     const exceedsConnections = keepsSingleConnection || held.size + queue.size > max;
     const wantsConnection = (other: Borrower): boolean =>
       !(keepsSingleConnection && other === borrower) && this.#mayTake(other);
-    for (const queued of queue) {
-      if (queued.statement.signal?.aborted) queued.reject(createNotSentError());
-      else if (this.#idle.length > 0 && this.#mayTake(borrower)) {
-        this.#send(borrower, queued, this.#idle.pop()!);
+    for (const queuedStatement of queue) {
+      if (queuedStatement.statement.signal?.aborted) queuedStatement.reject(createNotSentError());
+      else if (this.#idleConnections.length > 0 && this.#mayTake(borrower)) {
+        this.#sendStatement(borrower, queuedStatement, this.#idleConnections.pop()!);
       } // Do not pipeline on a connection from an earlier round while other borrowers wait: a connection that keeps getting statements never becomes free for them.
       else if (
         borrower.pipelines && exceedsConnections &&
-        (held.size > heldBefore || held.size > 0 && !this.#waiting.values().some(wantsConnection))
+        (held.size > heldBefore || held.size > 0 && !this.#waitingBorrowers.values().some(wantsConnection))
       ) {
-        this.#send(borrower, queued, [...held].reduce((a, b) => b.running < a.running ? b : a));
+        this.#sendStatement(
+          borrower,
+          queuedStatement,
+          [...held].reduce((a, b) => b.running < a.running ? b : a),
+        );
       } else break;
-      queue.delete(queued);
+      queue.delete(queuedStatement);
     }
     this.#borrowCount += held.size - heldBefore;
-    if (queue.size === 0 || held.size > heldBefore) this.#waiting.delete(borrower);
-    if (queue.size > 0) this.#waiting.add(borrower);
+    if (queue.size === 0 || held.size > heldBefore) this.#waitingBorrowers.delete(borrower);
+    if (queue.size > 0) this.#waitingBorrowers.add(borrower);
   }
 
-  #send(
+  #sendStatement(
     { held }: Borrower,
     { statement, resolve, reject }: QueuedStatement,
     connection: PostgresConnection,
@@ -260,22 +270,24 @@ export class PostgresPool {
     held.add(connection);
     connection.running++;
     connection.sentAt = this.options.login.clock.now();
-    const ended = <T>(settle: (outcome: T) => void) => (outcome: T): void => {
+    const wrapSettle = <T>(settle: (outcome: T) => void) => (outcome: T): void => {
       settle(outcome);
       if (--connection.running > 0) return;
       held.delete(connection);
-      if (connection.isRetired) void this.#remove(connection);
-      else this.#idle.push(connection);
-      this.#dispatch();
+      if (connection.isRetired) void this.#removeConnection(connection);
+      else this.#idleConnections.push(connection);
+      this.#serveWaitingBorrowers();
     };
-    (connection.send(statement) as Promise<QueryResult<never>>).then(ended(resolve), ended(reject));
+    (connection.send(statement) as Promise<QueryResult<never>>).then(wrapSettle(resolve), wrapSettle(reject));
   }
 
   #growIfStalled(): Timer {
     const borrowCountBefore = this.#borrowCount;
     return this.options.login.clock.after(STALL_TIMEOUT, () => {
       this.#stallTimer = undefined;
-      if (this.#borrowCount !== borrowCountBefore || !this.#needsMoreConnections) return this.#dispatch();
+      if (this.#borrowCount !== borrowCountBefore || !this.#needsMoreConnections) {
+        return this.#serveWaitingBorrowers();
+      }
       this.#sizing.stalled();
     });
   }
@@ -285,9 +297,9 @@ export class PostgresPool {
     if (this.#openConnections.size < 2 || !savesStatements(clock)) return;
     this.#spareTimer ??= clock.after(SPARE_IDLE_TIMEOUT, () => {
       this.#spareTimer = undefined;
-      for (const connection of this.#idle) {
+      for (const connection of this.#idleConnections) {
         if (this.#openConnections.size > 1 && connection.sentAt <= clock.now() - SPARE_IDLE_TIMEOUT) {
-          void this.#remove(connection);
+          void this.#removeConnection(connection);
         }
       }
       this.#closeSpareLater();
@@ -299,45 +311,48 @@ export class PostgresPool {
    * might send a write long after its caller has timed out.
    */
   async #connect(): Promise<void> {
-    const refused = (): void => void (this.#openConnections.size === 0 && this.options.needsRoom());
-    const connection: PostgresConnection = this.#opening = new PostgresConnection(this.options.login, {
-      closed: () => this.#handleLostConnection(connection),
-      refused,
-    });
+    const onRefused = (): void => void (this.#openConnections.size === 0 && this.options.needsRoom());
+    const connection: PostgresConnection = this.#openingConnection = new PostgresConnection(
+      this.options.login,
+      {
+        closed: () => this.#handleLostConnection(connection),
+        refused: onRefused,
+      },
+    );
     const outcome = await connection.open().then((identity) => ({ identity }), (error) => ({ error }));
-    if (this.#opening !== connection) return;
-    this.#opening = undefined;
+    if (this.#openingConnection !== connection) return;
+    this.#openingConnection = undefined;
     if ("identity" in outcome) {
       this.#openConnections.add(connection);
-      this.#idle.push(connection);
+      this.#idleConnections.push(connection);
       this.#closeSpareLater();
       // Resolve queued {@link IDENTIFY_STATEMENT} statements without sending them: the new connection has just run that
       // statement.
-      for (const { queue } of this.#waiting) {
-        for (const queued of queue) {
-          if (queued.statement === IDENTIFY_STATEMENT && queue.delete(queued)) {
-            queued.resolve(outcome.identity as never);
+      for (const { queue } of this.#waitingBorrowers) {
+        for (const queuedStatement of queue) {
+          if (queuedStatement.statement === IDENTIFY_STATEMENT && queue.delete(queuedStatement)) {
+            queuedStatement.resolve(outcome.identity as never);
           }
         }
       }
-      return this.#dispatch();
+      return this.#serveWaitingBorrowers();
     }
     void connection.close();
     if (this.#openConnections.size > 0) return this.#sizing.limit(this.#openConnections.size, "briefly");
-    if (Object(outcome.error).code === TOO_MANY_CONNECTIONS) refused();
-    for (const borrower of this.#waiting) this.#rejectQueued(borrower, outcome.error);
+    if (Object(outcome.error).code === TOO_MANY_CONNECTIONS) onRefused();
+    for (const borrower of this.#waitingBorrowers) this.#rejectQueued(borrower, outcome.error);
   }
 
   #handleLostConnection(connection: PostgresConnection): void {
     if (!this.#openConnections.has(connection)) return;
     connection.isRetired = true;
     for (const { onLoss } of this.#borrowers) onLoss();
-    if (connection.running === 0) void this.#remove(connection);
+    if (connection.running === 0) void this.#removeConnection(connection);
   }
 
-  async #remove(connection: PostgresConnection): Promise<void> {
+  async #removeConnection(connection: PostgresConnection): Promise<void> {
     if (!this.#openConnections.delete(connection)) return;
-    this.#idle = this.#idle.filter((other) => other !== connection);
+    this.#idleConnections = this.#idleConnections.filter((other) => other !== connection);
     // If no connection is left, reject all waiting statements, because the server may be unreachable for long. The
     // borrowers then check the server first, and decide which statements are still needed.
     for (const borrower of this.#openConnections.size === 0 ? this.#borrowers : []) {
@@ -350,7 +365,7 @@ export class PostgresPool {
   #rejectQueued(borrower: Borrower, error: unknown): void {
     for (const { reject } of borrower.queue) reject(error);
     borrower.queue.clear();
-    this.#waiting.delete(borrower);
+    this.#waitingBorrowers.delete(borrower);
   }
 }
 

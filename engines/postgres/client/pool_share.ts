@@ -17,7 +17,7 @@ import type { PoolSize } from "./pool_sizing.ts";
 const DEFAULT_SIZE: PoolSize = { usual: 3, most: Infinity };
 
 /** The pools of each process, by the process's clock. Each pool maps to its serialized connection settings. */
-const POOLS = new WeakMap<Clock, Map<PostgresPool, string>>();
+const POOLS_BY_CLOCK = new WeakMap<Clock, Map<PostgresPool, string>>();
 
 /**
  * Returns the size of the pool for a store or a broker. If the address sets `max`, the store or broker gets a pool of
@@ -98,8 +98,8 @@ export class PoolShare implements Borrower {
 }
 
 function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
-  const pools = POOLS.get(login.clock) ?? new Map<PostgresPool, string>();
-  POOLS.set(login.clock, pools);
+  const pools = POOLS_BY_CLOCK.get(login.clock) ?? new Map<PostgresPool, string>();
+  POOLS_BY_CLOCK.set(login.clock, pools);
   // Serialize functions too, because two settings are functions: the password, and the option that turns off the check
   // of the server's name.
   const identity = JSON.stringify(
@@ -110,7 +110,9 @@ function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
     if (pool.options.size === size && poolIdentity === identity) return pool;
   }
   const onConnectionLimit = (): void => {
-    for (const other of pools.keys()) if (other.options.login.server === login.server) other.shrinkToOne();
+    for (const otherPool of pools.keys()) {
+      if (otherPool.options.login.server === login.server) otherPool.shrinkToOne();
+    }
   };
   const pool: PostgresPool = new PostgresPool({
     login,

@@ -60,13 +60,13 @@ export class PoolSizing {
 
   /** Allows one more connection, because no connection is becoming free. */
   stalled(): void {
-    this.#resize(Math.min(this.#pool.open.size + 1, this.#bounds.most), RESIZE_DURATION.briefly);
+    this.#resizeTemporarily(Math.min(this.#pool.open.size + 1, this.#bounds.most), RESIZE_DURATION.briefly);
   }
 
   /** Resizes the pool because the server has refused a connection. */
   limit(size: number, time: keyof typeof RESIZE_DURATION): void {
     this.#nextCapacityCheckAt = this.#pool.clock.now() + RESIZE_DURATION[time];
-    this.#resize(size, RESIZE_DURATION[time]);
+    this.#resizeTemporarily(size, RESIZE_DURATION[time]);
   }
 
   /** Cancels the timer that ends a temporary size. */
@@ -85,16 +85,16 @@ export class PoolSizing {
       poolSizeForUsage(usage, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
     this.#nextCapacityCheckAt = clock.now() +
       (size !== undefined && size > this.size ? 0 : CAPACITY_CHECK_INTERVAL);
-    if (size !== undefined) this.#resize(size, RESIZE_DURATION.briefly);
+    if (size !== undefined) this.#resizeTemporarily(size, RESIZE_DURATION.briefly);
   }
 
-  #resize(size: number, ms: number): void {
+  #resizeTemporarily(size: number, ms: number): void {
     this.#temporarySize?.end.cancel();
-    const end = this.#pool.clock.after(ms, () => {
+    const endTimer = this.#pool.clock.after(ms, () => {
       this.#temporarySize = undefined;
       this.#pool.resized();
     });
-    this.#temporarySize = { size, end };
+    this.#temporarySize = { size, end: endTimer };
     this.#pool.resized();
   }
 }

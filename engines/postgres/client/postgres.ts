@@ -126,14 +126,17 @@ interface ConnectionSet<State> {
  * @throws {StartError} If the package is not installed.
  */
 export async function loadPostgres(): Promise<Postgres> {
-  const load = async () => {
+  const importDriver = async () => {
     try {
       return await import("postgres");
     } catch (error) {
       rethrow(error);
     }
   };
-  return (await loadPackage<{ default: Postgres }>("postgres", { neededBy: "PostgreSQL", load })).default;
+  return (await loadPackage<{ default: Postgres }>("postgres", {
+    neededBy: "PostgreSQL",
+    load: importDriver,
+  })).default;
 }
 
 /**
@@ -186,7 +189,7 @@ export class PostgresClient<State> implements AsyncDisposable {
           { timeout: address.timeout + CONNECT_TIMEOUT_MARGIN + RETRY_DELAY * (address.servers.length - 1) },
         );
         pool.state ??= pool.session.then((session) =>
-          this.#dropOnFailure(pool, this.#prepare(pool, session), {
+          this.#dropOnFailure(pool, this.#prepareSession(pool, session), {
             timeout: address.timeout + CONNECT_TIMEOUT_MARGIN,
           })
         );
@@ -202,15 +205,15 @@ export class PostgresClient<State> implements AsyncDisposable {
         if (!wasSent) {
           pool.state = undefined;
           if (pool.opened.size === 0 || !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(cause))) {
-            void this.#drop(pool);
+            void this.#dropPool(pool);
           }
         }
         if (cause instanceof MuonError) throw cause;
-        const failure = failureOf(cause);
-        const isOutcomeUnknown = writes && wasSent && failure === "unreachable" &&
+        const failureKind = failureOf(cause);
+        const isOutcomeUnknown = writes && wasSent && failureKind === "unreachable" &&
           !NOT_PERFORMED_CODES.test(codeOf(cause));
-        if (failure === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
-        throw this.error(isOutcomeUnknown ? "unknown" : failure, reasonOf(cause), cause);
+        if (failureKind === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
+        throw this.error(isOutcomeUnknown ? "unknown" : failureKind, reasonOf(cause), cause);
       }
     }
   }
@@ -242,14 +245,17 @@ export class PostgresClient<State> implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
-    if (this.#pool !== undefined) await this.#drop(this.#pool);
+    if (this.#pool !== undefined) await this.#dropPool(this.#pool);
   }
 
   #createPool(): ConnectionSet<State> {
     const { clock, address, inherited } = this.#options;
-    const opened = new Set<PoolShare>();
-    const pending = new PendingWork(clock, () => [...opened].some((client) => client.hasReceived()));
-    const pool: ConnectionSet<State> = { opened, pending };
+    const openedClients = new Set<PoolShare>();
+    const pendingWork = new PendingWork(
+      clock,
+      () => [...openedClients].some((client) => client.hasReceived()),
+    );
+    const pool: ConnectionSet<State> = { opened: openedClients, pending: pendingWork };
     const checked = this.#isNew ? inherited?.() : undefined;
     this.#isNew = false;
     if (checked === undefined) return pool;
@@ -261,7 +267,7 @@ export class PostgresClient<State> implements AsyncDisposable {
     });
   }
 
-  async #prepare(pool: ConnectionSet<State>, session: PostgresSession): Promise<State> {
+  async #prepareSession(pool: ConnectionSet<State>, session: PostgresSession): Promise<State> {
     if (pool.mayBeDemoted) {
       // Check the server before leaving it, because two servers of an address may both accept writes, such as two
       // poolers of one database.
@@ -280,7 +286,7 @@ export class PostgresClient<State> implements AsyncDisposable {
     let hasConnected = false;
     for (const server of servers) {
       if (hasConnected || this.#pool !== pool) break;
-      const attempt = this.#open(pool, server);
+      const attempt = this.#openSession(pool, server);
       attempts.push(attempt);
       if (attempts.length === servers.length) break;
       await Promise.race([attempt.then(() => hasConnected = true, () => {}), sleep(clock, RETRY_DELAY)]);
@@ -289,8 +295,8 @@ export class PostgresClient<State> implements AsyncDisposable {
       // Prefer an error such as a refused login, which is more informative than that another server is down.
       throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
     });
-    for (const other of pool.opened) {
-      if (other !== client && pool.opened.delete(other)) void other.close();
+    for (const otherClient of pool.opened) {
+      if (otherClient !== client && pool.opened.delete(otherClient)) void otherClient.close();
     }
     pool.contact = contact;
     if (!session.readOnly) this.#options.foundPrimary?.(session.server);
@@ -319,7 +325,11 @@ export class PostgresClient<State> implements AsyncDisposable {
     return client;
   }
 
-  async #open(pool: ConnectionSet<State>, server: PostgresServer, attempt = 0): Promise<OpenedSession> {
+  async #openSession(
+    pool: ConnectionSet<State>,
+    server: PostgresServer,
+    attempt = 0,
+  ): Promise<OpenedSession> {
     const { address, clock } = this.#options;
     const attemptOptions = server.attempts[attempt]!;
     const { search_path: _, ...withoutPath } = attemptOptions.connection as Record<string, unknown>;
@@ -332,9 +342,11 @@ export class PostgresClient<State> implements AsyncDisposable {
     try {
       const contact = { server, login, identity: await client.query<SessionIdentity>(IDENTIFY_STATEMENT) };
       const session = createSession(client, { ...contact, address, clock });
-      const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
-      if (wanted === (session.readOnly ? "primary" : "standby")) {
-        throw new Error(`${server.text} is not a ${wanted}`);
+      const wantedTarget = address.target === "any" && address.servers.length > 1
+        ? "primary"
+        : address.target;
+      if (wantedTarget === (session.readOnly ? "primary" : "standby")) {
+        throw new Error(`${server.text} is not a ${wantedTarget}`);
       }
       return { client, session, contact };
     } catch (error) {
@@ -342,12 +354,12 @@ export class PostgresClient<State> implements AsyncDisposable {
       void client.close();
       if (isWanted && sendsPath && codeOf(error) === POOLER_ERROR_CODE) {
         SERVERS_REFUSING_SEARCH_PATH.add(server);
-        return await this.#open(pool, server, attempt);
+        return await this.#openSession(pool, server, attempt);
       }
       // After a refused authorization, try the next TLS setting, because pg_hba.conf may allow a user only with TLS, or
       // only without.
       if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
-      return await this.#open(pool, server, attempt + 1).catch((second) => {
+      return await this.#openSession(pool, server, attempt + 1).catch((second) => {
         throw failureOf(second) === "unreachable" ? error : second;
       });
     }
@@ -363,28 +375,28 @@ export class PostgresClient<State> implements AsyncDisposable {
     { timeout, sends, progressed }: TransferOptions & { readonly timeout: number },
   ): Promise<T> {
     return new Promise((resolve, reject) => {
-      const fail = (error: unknown): void => {
+      const onFailure = (error: unknown): void => {
         pool.pending.delete(work);
         const isLost = !(error instanceof MuonError) && failureOf(error) === "unreachable";
-        if (isLost && !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(error))) void this.#drop(pool);
+        if (isLost && !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(error))) void this.#dropPool(pool);
         reject(error);
       };
-      const work = { timeout, sends, progressed, fail };
+      const work = { timeout, sends, progressed, fail: onFailure };
       pool.pending.add(work);
       response.then((result) => {
         pool.pending.delete(work);
         resolve(result);
-      }, fail);
+      }, onFailure);
     });
   }
 
-  async #drop(pool: ConnectionSet<State>): Promise<void> {
+  async #dropPool(pool: ConnectionSet<State>): Promise<void> {
     if (this.#pool !== pool) return;
     this.#pool = undefined;
     this.#options.dropped?.();
-    const opened = [...pool.opened];
+    const openedClients = [...pool.opened];
     pool.opened.clear();
-    await Promise.all(opened.map((client) => this.#isClosed ? client.release() : client.close()));
+    await Promise.all(openedClients.map((client) => this.#isClosed ? client.release() : client.close()));
   }
 }
 
@@ -440,8 +452,8 @@ function failureOf(error: unknown): EngineFailure | undefined {
   ) {
     return "refused";
   }
-  const found = FAILURE_PATTERNS.find(([pattern]) => pattern.test(codeOf(error)));
-  return found === undefined ? "unreachable" : found[1];
+  const matchingPattern = FAILURE_PATTERNS.find(([pattern]) => pattern.test(codeOf(error)));
+  return matchingPattern === undefined ? "unreachable" : matchingPattern[1];
 }
 
 function reasonOf(error: unknown): string {

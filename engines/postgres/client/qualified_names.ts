@@ -33,7 +33,7 @@ const NAME_OR_QUOTED_TEXT = new RegExp(
 export function qualifyNames(sql: string, schema: string): string {
   return sql.replace(NAME_OR_QUOTED_TEXT, (token, lookedUp?: string, cast?: string, bare?: string) => {
     if (bare !== undefined) return `${schema}.${bare}`;
-    const quoted = lookedUp ?? cast;
-    return quoted === undefined ? token : `'${schema}.${quoted}'`;
+    const quotedName = lookedUp ?? cast;
+    return quotedName === undefined ? token : `'${schema}.${quotedName}'`;
   });
 }

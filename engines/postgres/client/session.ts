@@ -90,34 +90,34 @@ export function createSession(
   const { pid, only: readOnlySetting, path } = identity[0]!;
   // Detect a pooler by its process id: the id that a pooler announces to a client is made up, and differs from the
   // backend's.
-  const pooled = address.pooled || pid !== identity.state.pid;
+  const isPooled = address.pooled || pid !== identity.state.pid;
   // Do not pipeline through a pooler, because PgBouncer loses the response to a pipelined statement.
-  client.pipelines = !pooled;
-  const qualifier = pooled || path !== address.schema ? address.schema : undefined;
+  client.pipelines = !isPooled;
+  const qualifyingSchema = isPooled || path !== address.schema ? address.schema : undefined;
   const run = (prepare: boolean) =>
   <Row>(
     statement: string,
     parameters: readonly unknown[] = [],
     options?: Pick<Statement, "signal" | "lookups">,
   ): Promise<Row[]> => {
-    const sql = qualifier === undefined ? statement : qualifyNames(statement, qualifier);
+    const sql = qualifyingSchema === undefined ? statement : qualifyNames(statement, qualifyingSchema);
     return client.query({ sql, parameters, prepare, signal: options?.signal, lookups: options?.lookups });
   };
   const query = run(false);
   // The store and the broker merge their polls if polls are frequent or billed. A client with a single connection does
   // not take part, because a lock on the other component's table would block that connection.
-  const polls = (pooled || savesStatements(clock)) && client.max > 1
-    ? PostgresPolls.shared(clock, JSON.stringify([server, user, database, connection, qualifier]))
+  const sharedPolls = (isPooled || savesStatements(clock)) && client.max > 1
+    ? PostgresPolls.shared(clock, JSON.stringify([server, user, database, connection, qualifyingSchema]))
     : new PostgresPolls(clock);
   return {
     server,
-    pooled,
+    pooled: isPooled,
     readOnly: readOnlySetting === "on",
-    qualifier,
+    qualifier: qualifyingSchema,
     query,
-    prepared: run(!pooled),
+    prepared: run(!isPooled),
     script: (sql) => client.query({ sql, parameters: [], prepare: false }),
-    mayHold: (...condition) => polls.mayHold(condition, query),
+    mayHold: (...condition) => sharedPolls.mayHold(condition, query),
     listen: (channel, notified) => client.listen(channel, notified),
   };
 }

@@ -6,7 +6,7 @@
  */
 
 /** The options of the package `postgres` that give the server's location. */
-interface Target {
+interface ServerLocation {
   readonly host: readonly string[];
   readonly port: readonly number[];
   readonly path?: string | false | undefined;
@@ -36,16 +36,20 @@ export class PostgresSockets {
    * The `socket` option for the package `postgres`. It is left out on Cloudflare Workers, where the package must use
    * its own sockets.
    */
-  get option(): { readonly socket?: (target: Target) => Promise<Socket> } {
-    return globalThis.navigator?.userAgent === "Cloudflare-Workers" ? {} : { socket: (to) => this.#open(to) };
+  get option(): { readonly socket?: (target: ServerLocation) => Promise<Socket> } {
+    return globalThis.navigator?.userAgent === "Cloudflare-Workers"
+      ? {}
+      : { socket: (to) => this.#openSocket(to) };
   }
 
   /** Returns the number of sockets that have received bytes since the last call. */
   countReceiving(): number {
     this.#forgetClosed();
-    const receiving = [...this.#bytesReadBySocket].filter(([socket, before]) => socket.bytesRead > before);
-    for (const [socket] of receiving) this.#bytesReadBySocket.set(socket, socket.bytesRead);
-    return receiving.length;
+    const receivingSockets = [...this.#bytesReadBySocket].filter(([socket, before]) =>
+      socket.bytesRead > before
+    );
+    for (const [socket] of receivingSockets) this.#bytesReadBySocket.set(socket, socket.bytesRead);
+    return receivingSockets.length;
   }
 
   /** Closes all sockets at once. */
@@ -53,7 +57,7 @@ export class PostgresSockets {
     for (const socket of this.#bytesReadBySocket.keys()) socket.destroy();
   }
 
-  #open({ host: [host], port: [port], path }: Target): Promise<Socket> {
+  #openSocket({ host: [host], port: [port], path }: ServerLocation): Promise<Socket> {
     // deno-lint-ignore muon/globals no-process-global -- every runtime that loads the package has it
     const { connect } = process.getBuiltinModule("node:net");
     const socket = path ? connect(path) : connect(port!, host);

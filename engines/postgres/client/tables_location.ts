@@ -180,6 +180,6 @@ async function createSchema(session: PostgresSession, schema: string, part: stri
 }
 
 function firstSchemaOf(searchPath: string): string {
-  const [, quoted, bare = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(searchPath)!;
-  return quoted?.replaceAll('""', '"') ?? bare.toLowerCase();
+  const [, quotedName, unquotedName = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(searchPath)!;
+  return quotedName?.replaceAll('""', '"') ?? unquotedName.toLowerCase();
 }

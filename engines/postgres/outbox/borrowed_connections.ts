@@ -67,16 +67,16 @@ async function borrowFromPg(pool: PgPool): Promise<BorrowedConnection<RunSql>> {
 }
 
 async function borrowFromPostgres4(pool: Postgres4Pool): Promise<BorrowedConnection<RunSql>> {
-  const reserved = await pool.reserve();
+  const reservedConnection = await pool.reserve();
   let runningQuery: (PromiseLike<object[]> & { cancel(): Promise<unknown> }) | undefined;
   return {
     on: (sql, values) =>
-      runningQuery = reserved.unsafe(sql, values as never[]) as NonNullable<typeof runningQuery>,
+      runningQuery = reservedConnection.unsafe(sql, values as never[]) as NonNullable<typeof runningQuery>,
     end(outcome) {
-      if (outcome !== "silent") return reserved.release();
+      if (outcome !== "silent") return reservedConnection.release();
       // Cancel the statement. If it does not end after that request, the package `postgres` closes the connection.
       runningQuery?.cancel().catch(() => {});
-      void Promise.allSettled([runningQuery]).then(() => reserved.release());
+      void Promise.allSettled([runningQuery]).then(() => reservedConnection.release());
     },
   };
 }

@@ -22,8 +22,8 @@ export class CallOrder {
    * and a later write would survive that rollback.
    */
   async inTurn<T>(transaction: string, ready: Promise<T>): Promise<T> {
-    const earlier = this.#lastCalls.get(transaction);
-    const orderedReady = Promise.allSettled([earlier, ready]).then(() => earlier).then(() => ready);
+    const previousCall = this.#lastCalls.get(transaction);
+    const orderedReady = Promise.allSettled([previousCall, ready]).then(() => previousCall).then(() => ready);
     this.#lastCalls.set(transaction, orderedReady);
     try {
       return await orderedReady;

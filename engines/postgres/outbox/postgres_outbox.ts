@@ -126,7 +126,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   #pool: PostgresConnection;
   readonly #commitPolls: CommitPolls;
   readonly #writeCheck: WriteCheck;
-  #listening: Promise<{ unlisten(): Promise<void> } | undefined> | undefined;
+  #listenerPromise: Promise<{ unlisten(): Promise<void> } | undefined> | undefined;
   /** When an event was last written or found, on the steady clock. */
   #lastEventAt: number;
 
@@ -199,21 +199,21 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   override async look(broker: string): Promise<OutboxPollResult> {
-    const found = await super.look(broker);
+    const pollResult = await super.look(broker);
     const now = this.#options.clock.now();
-    if (found.lanes.length > 0) this.#lastEventAt = now;
-    return { ...found, isQuiet: now - this.#lastEventAt >= QUIET_AFTER };
+    if (pollResult.lanes.length > 0) this.#lastEventAt = now;
+    return { ...pollResult, isQuiet: now - this.#lastEventAt >= QUIET_AFTER };
   }
 
   override async backlog(): Promise<Backlog> {
     const backlog = await super.backlog();
     const { brokerName, clock } = this.#options;
-    const stranded = await findStrandedEvents(this.#pool, {
+    const eventsInOtherSchemas = await findStrandedEvents(this.#pool, {
       place: this.tables!,
       broker: brokerName(),
       now: clock.wall(),
     });
-    return stranded.length === 0 ? backlog : { ...backlog, stranded };
+    return eventsInOtherSchemas.length === 0 ? backlog : { ...backlog, stranded: eventsInOtherSchemas };
   }
 
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
@@ -242,12 +242,13 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   override watch(onChange: () => void): void {
     super.watch(onChange);
     if (!this.listens) return;
-    this.#listening = (this.#client as PostgresPool).listen(OUTBOX_CHANNEL, () => this.wakeRelays()).catch(
-      (error) => {
-        this.#options.log.debug("no notifications of the outbox; it is polled", { error });
-        return undefined;
-      },
-    );
+    this.#listenerPromise = (this.#client as PostgresPool).listen(OUTBOX_CHANNEL, () => this.wakeRelays())
+      .catch(
+        (error) => {
+          this.#options.log.debug("no notifications of the outbox; it is polled", { error });
+          return undefined;
+        },
+      );
   }
 
   /**
@@ -264,7 +265,9 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   override async [Symbol.asyncDispose](): Promise<void> {
     this.#commitPolls[Symbol.dispose]();
-    await this.#waitBriefly(Promise.resolve(this.#listening).then((listening) => listening?.unlisten()));
+    await this.#waitBriefly(
+      Promise.resolve(this.#listenerPromise).then((listening) => listening?.unlisten()),
+    );
     await super[Symbol.asyncDispose]();
   }
 

@@ -31,7 +31,7 @@ export async function findStrandedEvents(
   pool: PostgresConnection,
   { place, broker, now }: { readonly place: TableSchemas; readonly broker: string; readonly now: number },
 ): Promise<readonly EventsInOtherSchema[]> {
-  const stranded: EventsInOtherSchema[] = [];
+  const eventsInOtherSchemas: EventsInOtherSchema[] = [];
   for (const row of await pool.query([OTHER_SCHEMAS, place.muon_outbox])) {
     const schema = String(row.schema);
     const otherOutbox = pool.withSchemas({ muon_outbox: schema, muon_handled: schema });
@@ -40,7 +40,9 @@ export async function findStrandedEvents(
       waitingMarkOf(broker),
       waitingMarkOf(broker, now - 5_000),
     ]);
-    if (Number(count) > 0) stranded.push({ table: `${schema}.muon_outbox`, events: Number(count) });
+    if (Number(count) > 0) {
+      eventsInOtherSchemas.push({ table: `${schema}.muon_outbox`, events: Number(count) });
+    }
   }
-  return stranded;
+  return eventsInOtherSchemas;
 }

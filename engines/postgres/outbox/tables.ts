@@ -65,15 +65,15 @@ const SELECT_TABLE_STATE =
   has_schema_privilege(to_regnamespace($3), 'CREATE') AS "mayCreate",
   has_table_privilege(to_regclass($2), 'UPDATE') AS "mayLockRows"`;
 
-const SEQUENCE = "pg_get_serial_sequence($1, 'position')";
+const POSITION_SEQUENCE_SQL = "pg_get_serial_sequence($1, 'position')";
 /**
  * Moves the sequence past the highest position. The margin keeps the sequence from moving backwards if other
  * transactions draw values from it at the same time.
  */
-const ADVANCE_SEQUENCE = `SELECT setval(${SEQUENCE}, max(position) + 100000) FROM muon_outbox`;
+const ADVANCE_SEQUENCE = `SELECT setval(${POSITION_SEQUENCE_SQL}, max(position) + 100000) FROM muon_outbox`;
 const ADVANCE_IF_BEHIND = `${ADVANCE_SEQUENCE} HAVING CASE
-  WHEN has_sequence_privilege(${SEQUENCE}, 'UPDATE') AND has_sequence_privilege(${SEQUENCE}, 'SELECT, USAGE')
-  THEN max(position) > coalesce(pg_sequence_last_value(${SEQUENCE}), 0) END`;
+  WHEN has_sequence_privilege(${POSITION_SEQUENCE_SQL}, 'UPDATE') AND has_sequence_privilege(${POSITION_SEQUENCE_SQL}, 'SELECT, USAGE')
+  THEN max(position) > coalesce(pg_sequence_last_value(${POSITION_SEQUENCE_SQL}), 0) END`;
 
 /** Where a connection's search path finds the outbox tables, or would create them. */
 export interface OutboxLocation extends TableSchemas {
@@ -171,15 +171,15 @@ export async function addIndexes(
     readonly log: Logger;
   },
 ): Promise<void> {
-  const [state] = await pool.query([SELECT_INDEX_STATE, qualifiedTableName(tables, "muon_outbox")]);
-  if (state!.busy) return;
-  const invalidIndexes = state!.invalid as readonly string[];
+  const [indexState] = await pool.query([SELECT_INDEX_STATE, qualifiedTableName(tables, "muon_outbox")]);
+  if (indexState!.busy) return;
+  const invalidIndexes = indexState!.invalid as readonly string[];
   const buildInBackground = (): void => {
     buildConcurrently(patient, invalidIndexes).catch((error) =>
       log.debug("the outbox has no indexes yet", { error })
     );
   };
-  if (!state!.small || invalidIndexes.length > 0) return buildInBackground();
+  if (!indexState!.small || invalidIndexes.length > 0) return buildInBackground();
   await pool.runBlock(["SET LOCAL lock_timeout = 50", ...OUTBOX_INDEXES.postgres]).catch(buildInBackground);
 }
 

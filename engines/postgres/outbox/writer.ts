@@ -76,7 +76,7 @@ const INSERT_EVENTS = `INSERT INTO muon_outbox (id, topic, key, header, body, re
  * time on the whole server, each waiting for the disk and the standby. The relay finds the events of the other
  * transactions by polling.
  */
-const NOTIFY =
+const NOTIFY_SQL =
   `(SELECT pg_notify('${OUTBOX_CHANNEL}', '')::text WHERE pg_try_advisory_xact_lock(${ADVISORY_LOCK_KEYS.notify}, 0))`;
 
 const INSERT_HANDLED = `INSERT INTO muon_handled (event, handler, time)
@@ -116,10 +116,10 @@ export class PostgresWriter implements OutboxWriter {
     for (const { key } of events) checkKey(key);
     const timers = events.filter((event) => event.isNamedTimer);
     const rows = events.map((event) => ({ ...columnsOf(event), body: toBase64(event.body) }));
-    const transaction = await this.#prepare(keysToLock(events), timers);
+    const transaction = await this.#lockKeysAndTimers(keysToLock(events), timers);
     // Delete the old timers and insert the new timers in one statement, so that even concurrent calls within a
     // transaction leave only one timer for each id.
-    const addedCount = await this.#change([
+    const addedCount = await this.#runWrite([
       INSERT_EVENTS,
       transaction.id,
       toJson(rows),
@@ -133,8 +133,8 @@ export class PostgresWriter implements OutboxWriter {
   }
 
   async cancel(timer: EventName): Promise<boolean> {
-    const transaction = await this.#prepare([], [timer]);
-    return await this.#change([this.#deleteTimersSql("$2"), transaction.id, timerNamesJson([timer])]) > 0;
+    const transaction = await this.#lockKeysAndTimers([], [timer]);
+    return await this.#runWrite([this.#deleteTimersSql("$2"), transaction.id, timerNamesJson([timer])]) > 0;
   }
 
   async first(claim: Claim): Promise<boolean> {
@@ -146,7 +146,8 @@ export class PostgresWriter implements OutboxWriter {
     if (!canUseSearchPath) await this.#useOutboxTables(await this.#inspectAndLock([], this.#host.tables));
     return await recordClaim(claim, {
       insert: async ({ id, handler }, time) =>
-        await this.#change([INSERT_HANDLED, searchPathInfo.id, id, handler, time]).catch(explainLongKey) > 0,
+        await this.#runWrite([INSERT_HANDLED, searchPathInfo.id, id, handler, time]).catch(explainLongKey) >
+          0,
       timeOf: async ({ id, handler }) => {
         const [storedRow] = await this.#connection.query([SELECT_HANDLED_TIME, id, handler]);
         return storedRow && Number(storedRow.time);
@@ -155,14 +156,14 @@ export class PostgresWriter implements OutboxWriter {
   }
 
   /** Locks the event keys and timers. Resolves when the earlier calls of the transaction have taken their locks too. */
-  async #prepare(keys: readonly string[], timers: readonly EventName[]): Promise<OpenTransaction> {
-    const info = await this.#inspectAndLock(keys, this.#host.tables);
-    const ready = this.#useOutboxTables(info).then(async (tables) => {
-      const transaction = { id: info.id, tables };
+  async #lockKeysAndTimers(keys: readonly string[], timers: readonly EventName[]): Promise<OpenTransaction> {
+    const transactionInfo = await this.#inspectAndLock(keys, this.#host.tables);
+    const whenReady = this.#useOutboxTables(transactionInfo).then(async (tables) => {
+      const transaction = { id: transactionInfo.id, tables };
       if (timers.length > 0) await this.#lockTimers(transaction, timers);
       return transaction;
     });
-    return await this.#host.order.inTurn(info.id, ready);
+    return await this.#host.order.inTurn(transactionInfo.id, whenReady);
   }
 
   /**
@@ -188,10 +189,10 @@ export class PostgresWriter implements OutboxWriter {
 
   /** @param expectedTables The tables whose existence is checked. @default {the tables in the search path} */
   async #inspectAndLock(keys: readonly string[], expectedTables?: OutboxTables): Promise<TransactionInfo> {
-    const names = (["muon_outbox", "muon_handled"] as const).map((name) =>
+    const tableNames = (["muon_outbox", "muon_handled"] as const).map((name) =>
       expectedTables ? qualifiedTableName(expectedTables, name) : name
     );
-    const [row] = await this.#connection.query([INSPECT_AND_LOCK, toJson(keys), ...names]);
+    const [row] = await this.#connection.query([INSPECT_AND_LOCK, toJson(keys), ...tableNames]);
     return { ...row, expectedTables } as TransactionInfo;
   }
 
@@ -200,7 +201,7 @@ export class PostgresWriter implements OutboxWriter {
       id,
       handler: timerHandlerNameOf(topic, this.#host.namespace),
     }));
-    if (tables.mayLockRows) await this.#change([LOCK_TIMERS, id, toJson(locks)]);
+    if (tables.mayLockRows) await this.#runWrite([LOCK_TIMERS, id, toJson(locks)]);
     else await this.#inspectAndLock(locks.map(toJson));
   }
 
@@ -209,21 +210,24 @@ export class PostgresWriter implements OutboxWriter {
    * PostgreSQL use the index on `id`.
    */
   #deleteTimersSql(parameter: string): string {
-    const timers = `json_to_recordset(${parameter}::json) AS timer(id text, topic text)`;
-    return `DELETE FROM muon_outbox WHERE id = ANY(ARRAY(SELECT id FROM ${timers}))
-      AND (id, topic) IN (SELECT id, topic FROM ${timers}) AND ${
+    const timersSql = `json_to_recordset(${parameter}::json) AS timer(id text, topic text)`;
+    return `DELETE FROM muon_outbox WHERE id = ANY(ARRAY(SELECT id FROM ${timersSql}))
+      AND (id, topic) IN (SELECT id, topic FROM ${timersSql}) AND ${
       isTimerInNamespaceSql(this.#host.namespace)
     } AND ${IN_TRANSACTION}`;
   }
 
   /** Runs a write whose $1 is the transaction's id, and returns the number of changed rows. */
-  async #change(
+  async #runWrite(
     [sql, ...values]: Statement,
     { before = {}, notify = false }: { readonly before?: Record<string, string>; readonly notify?: boolean } =
       {},
   ): Promise<number> {
     const [row] = await this.#connection.query(
-      [`SELECT count(*), ${IN_TRANSACTION} AS open${notify ? `, ${NOTIFY}` : ""} FROM changed`, ...values],
+      [
+        `SELECT count(*), ${IN_TRANSACTION} AS open${notify ? `, ${NOTIFY_SQL}` : ""} FROM changed`,
+        ...values,
+      ],
       { ...before, changed: `${sql} RETURNING 1` },
     );
     if (row?.open !== true) throw noOpenTransactionError('await client.query("BEGIN")');

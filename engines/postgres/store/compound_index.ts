@@ -92,15 +92,15 @@ export async function readPage<Row extends { readonly value: Uint8Array | null }
   const size = `$${nextParameter + 2}::bigint` as const;
   // Hide the limit in a subquery. If the planner expected fewer rows than the limit, it would collect and sort them
   // all.
-  const walk = source.select((select) => `${select} LIMIT (SELECT $${nextParameter}::bigint)`);
-  const from = `FROM (${walk}) walk OFFSET $${nextParameter + 1}::bigint`;
+  const scanSql = source.select((select) => `${select} LIMIT (SELECT $${nextParameter}::bigint)`);
+  const fromClause = `FROM (${scanSql}) walk OFFSET $${nextParameter + 1}::bigint`;
   const parameters = [...source.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset];
   const rowsWithSmallValues = await run(
-    `SELECT key, CASE WHEN octet_length(value) <= ${size} THEN value END AS value, revision ${from}`,
+    `SELECT key, CASE WHEN octet_length(value) <= ${size} THEN value END AS value, revision ${fromClause}`,
     [...parameters, Math.floor(bytes / Math.max(1, limit))],
   );
   if (rowsWithSmallValues.every(({ value }) => value !== null)) return rowsWithSmallValues;
-  return await run(withinBytes(`SELECT key, value, revision ${from}`, size), [...parameters, bytes]);
+  return await run(withinBytes(`SELECT key, value, revision ${fromClause}`, size), [...parameters, bytes]);
 }
 
 /**
@@ -112,7 +112,7 @@ export function sourceOf(
   { table, order }: DbFilter & Partial<DbQuery>,
 ): RowSource {
   const expressions = expressionsOf(fields);
-  const last = expressions.pop()!;
+  const lastExpression = expressions.pop()!;
   const [beyondOperator, upToOperator, direction] = descending ? ["<", ">=", " DESC"] : [">", "<=", ""];
   const [start, end] = descending ? [AFTER_ALL_VALUES, utf8("")] : [utf8(""), AFTER_ALL_VALUES];
   const bounds = ranges.map((range) => [
@@ -122,34 +122,34 @@ export function sourceOf(
     ...range.equal.map((value) => toSortableBytes(value, INDEXED_BYTES.equal)),
   ]);
   /** Returns the `SELECT` for one range. `bound` returns the SQL for an item of that range's `bounds`. */
-  const walk = (bound: (index: number, type: string) => string): string =>
-    `SELECT muon_kv.*${isOrdered ? `, ${last} AS sorted` : ""} FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${
-      predicateOf(table, fields)
-    }
+  const scanSqlOf = (bound: (index: number, type: string) => string): string =>
+    `SELECT muon_kv.*${
+      isOrdered ? `, ${lastExpression} AS sorted` : ""
+    } FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${predicateOf(table, fields)}
       AND ${
       expressions.map((expression, index) => `${expression} = ${bound(3 + index, "bytea")}`).join(" AND ")
     }
-      AND (${last}, key) ${beyondOperator} (${bound(1, "bytea")}, ${
+      AND (${lastExpression}, key) ${beyondOperator} (${bound(1, "bytea")}, ${
       bound(0, "text")
-    }) AND ${last} ${upToOperator} ${bound(2, "bytea")}
+    }) AND ${lastExpression} ${upToOperator} ${bound(2, "bytea")}
       ${isOrdered ? `ORDER BY sorted${direction}, key${direction}` : ""}`;
   if (bounds.length === 1) {
     return {
-      select: (limit) => limit(walk((index, type) => `$${index + 1}::${type}`)),
+      select: (limit) => limit(scanSqlOf((index, type) => `$${index + 1}::${type}`)),
       parameters: bounds[0]!,
     };
   }
-  const merge = order === undefined ? "ORDER BY key" : `ORDER BY sorted${direction}, key${direction}`;
-  const listed = bounds.map((rangeBounds) =>
+  const mergeOrderSql = order === undefined ? "ORDER BY key" : `ORDER BY sorted${direction}, key${direction}`;
+  const encodedBounds = bounds.map((rangeBounds) =>
     rangeBounds.map((item) => typeof item === "string" ? item : `\\x${toHex(item)}`)
   );
   return {
     // `OFFSET 0` keeps the planner from reversing the order of the join.
     select: (limit) =>
       limit(`SELECT one.* FROM json_array_elements($1::text::json) AS listed(bounds),
-        LATERAL (${limit(walk((index, type) => `(listed.bounds ->> ${index})::${type}`))} OFFSET 0) one
-        ${isOrdered ? merge : ""}`),
-    parameters: [JSON.stringify(listed)],
+        LATERAL (${limit(scanSqlOf((index, type) => `(listed.bounds ->> ${index})::${type}`))} OFFSET 0) one
+        ${isOrdered ? mergeOrderSql : ""}`),
+    parameters: [JSON.stringify(encodedBounds)],
   };
 }
 

@@ -42,22 +42,22 @@ export class PostgresConstraints implements UniqueConstraints {
   async create({ table, field }: DbField): Promise<boolean> {
     const name = await findMissingIndex(this.#reader, table, `${field}/unique`);
     if (name === undefined) return true;
-    const definition = (schema: string): string => {
-      const [rank, text] = fieldExpressionsOf(dialectIn(schema), field);
-      return `(nullif(${rank}, '-Infinity'), ${text}) WHERE ${keyInTableSql(table)}`;
+    const definitionSqlIn = (schema: string): string => {
+      const [rankSql, textSql] = fieldExpressionsOf(dialectIn(schema), field);
+      return `(nullif(${rankSql}, '-Infinity'), ${textSql}) WHERE ${keyInTableSql(table)}`;
     };
     try {
-      await buildIndex(this.#maintenance, { name, definition, kind: "UNIQUE INDEX" });
+      await buildIndex(this.#maintenance, { name, definition: definitionSqlIn, kind: "UNIQUE INDEX" });
       return true;
     } catch (error) {
       if (!this.isViolation(error)) {
         throw await explainLongTexts(this.#maintenance, error, { name, table, field });
       }
       // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
-      const leftover = (await this.list()).find((constraint) =>
+      const incompleteConstraint = (await this.list()).find((constraint) =>
         constraint.name === name && !constraint.complete
       );
-      if (leftover !== undefined) await this.drop(leftover);
+      if (incompleteConstraint !== undefined) await this.drop(incompleteConstraint);
       return false;
     }
   }
@@ -65,10 +65,13 @@ export class PostgresConstraints implements UniqueConstraints {
   async drop({ name }: UniqueConstraint): Promise<void> {
     const { link: client } = this.#maintenance;
     const schema = await client.run((_, { schema }) => Promise.resolve(schema));
-    const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
-    await client.run((session) => session.query(drop), { timeout: INDEX_BUILD_TIMEOUT }).catch((error) => {
+    const dropSql = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
+    await client.run((session) => session.query(dropSql), { timeout: INDEX_BUILD_TIMEOUT }).catch((error) => {
       if (failureOf(error) !== "denied") throw error;
-      throw client.error("denied", `only the owner of muon_kv can drop an index. Run as the owner: ${drop}`);
+      throw client.error(
+        "denied",
+        `only the owner of muon_kv can drop an index. Run as the owner: ${dropSql}`,
+      );
     });
   }
 
@@ -77,11 +80,11 @@ export class PostgresConstraints implements UniqueConstraints {
   }
 
   async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
-    const [rank, text] = fieldExpressionsOf(DIALECT, field);
+    const [rankSql, textSql] = fieldExpressionsOf(DIALECT, field);
     const sql = `SELECT min(key) AS key FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${
       keyInTableSql(table)
-    } AND ${rank} > '-Infinity'
-      GROUP BY ${rank}, ${text} HAVING count(*) > 1 LIMIT ${limit}`;
+    } AND ${rankSql} > '-Infinity'
+      GROUP BY ${rankSql}, ${textSql} HAVING count(*) > 1 LIMIT ${limit}`;
     const rows = await this.#maintenance.link.run((session) => session.query<{ key: string }>(sql), {
       timeout: INDEX_BUILD_TIMEOUT,
     });
@@ -90,9 +93,9 @@ export class PostgresConstraints implements UniqueConstraints {
 
   async expired(filter: DbFilter, limit: number): Promise<string[]> {
     const { sql, parameters } = searchSql(DIALECT, filter);
-    const select = `SELECT key FROM muon_kv
+    const selectSql = `SELECT key FROM muon_kv
       WHERE value IS NOT NULL AND expires <= statement_timestamp() AND ${sql} LIMIT ${limit}`;
-    const rows = await this.#reader.run((session) => session.query<{ key: string }>(select, parameters));
+    const rows = await this.#reader.run((session) => session.query<{ key: string }>(selectSql, parameters));
     return rows.map(({ key }) => key);
   }
 }

@@ -80,10 +80,10 @@ export function indexScanSourceOf(walk: IndexScan): RowSource {
     where,
     limit: 0,
   });
-  const rank = isText ? `${fieldExpressionsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
+  const rankCondition = isText ? `${fieldExpressionsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
   return {
     select: (limit) =>
-      limit(`SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${rank}${sql.replace(/LIMIT 0$/, "")}`),
+      limit(`SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${rankCondition}${sql.replace(/LIMIT 0$/, "")}`),
     parameters,
   };
 }
@@ -93,9 +93,9 @@ export function indexScanSourceOf(walk: IndexScan): RowSource {
  * out the partial indexes of fields.
  */
 function scanByKeys({ table, after }: IndexScan): RowSource {
-  const select = `SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL}
+  const selectSql = `SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL}
     AND key >= (SELECT $1::text) AND key < (SELECT $2::text) AND key > $3 ORDER BY key`;
-  return { select: (limit) => limit(select), parameters: [`${table}/`, `${table}0`, after?.key ?? ""] };
+  return { select: (limit) => limit(selectSql), parameters: [`${table}/`, `${table}0`, after?.key ?? ""] };
 }
 
 /**
@@ -109,7 +109,7 @@ function scanByValues({ table, order, after }: IndexScan, values: readonly DbVal
   const remainingValues = [...new Set(values)].filter((value) =>
     after === undefined || compareInOrder(value, after.value) >= 0
   );
-  const listed = remainingValues.sort(compareInOrder).map((value) => ({
+  const listedValues = remainingValues.sort(compareInOrder).map((value) => ({
     rank: String(sortRankOf(value)),
     text: typeof value === "string" ? value : "",
     start: value === after?.value ? after.key : descending ? `${table}0` : table,
@@ -125,6 +125,6 @@ function scanByValues({ table, order, after }: IndexScan, values: readonly DbVal
         `SELECT one.* FROM json_to_recordset($1::text::json) AS listed(rank float8, text text, start text),
         LATERAL (${limit(rowsOfValueSql)}) one`,
       ),
-    parameters: [JSON.stringify(listed)],
+    parameters: [JSON.stringify(listedValues)],
   };
 }

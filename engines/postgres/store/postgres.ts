@@ -125,13 +125,13 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   readonly #options: PostgresKvOptions;
   readonly #clients = new PostgresClientGroup<StoreTables>();
   readonly #reader: PostgresStoreClient;
-  readonly #gets: SharedGets;
+  readonly #sharedGets: SharedGets;
   /** Runs the queries that may be slow. */
   readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
   /** The client that builds indexes, which may take minutes. Its connection closes soon after a build. */
   readonly #indexBuilder: PostgresStoreClient;
-  readonly #unique: SqlUniqueFields;
+  readonly #uniqueFields: SqlUniqueFields;
   readonly #watches: WatchRunner;
   readonly #changes: PostgresWatches;
   readonly #indexCreations = new SingleFlight<void>();
@@ -152,7 +152,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
       shared: sharedPoolSize,
       dropped: () => this.#changes.wake(),
     });
-    this.#gets = new SharedGets(
+    this.#sharedGets = new SharedGets(
       this.#reader,
       options.system.platform,
       (key, options) => this.#getAlone(key, options),
@@ -175,7 +175,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
       link: this.#indexBuilder,
       system: options.system,
     });
-    this.#unique = new SqlUniqueFields(constraints, {
+    this.#uniqueFields = new SqlUniqueFields(constraints, {
       get: (key) => this.get(key),
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
@@ -185,11 +185,11 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return options?.poll ? this.#getAlone(key, options) : this.#gets.get(key, options);
+    return options?.poll ? this.#getAlone(key, options) : this.#sharedGets.get(key, options);
   }
 
   async #getAlone(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
-    const [row] = await this.#read(`${SELECT_ALIVE_SQL} AND key = $1`, [key], {
+    const [row] = await this.#readRows(`${SELECT_ALIVE_SQL} AND key = $1`, [key], {
       options,
       ifFound: [HAS_KEY_SQL, [key]],
     });
@@ -197,7 +197,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   commit(steps: readonly KvStep[], options?: CommitOptions): Promise<number | undefined> {
-    return this.#unique.commit(steps, options).catch((error) => {
+    return this.#uniqueFields.commit(steps, options).catch((error) => {
       throw explainLongKey(error, steps);
     });
   }
@@ -208,7 +208,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
       // Cut the cursor at its first U+0000, which PostgreSQL's texts cannot contain. The same keys follow the shortened
       // cursor.
       const range = [after.split("\0", 1)[0], prefix, endOfRange(prefix, before)];
-      const rows = await this.#read(LIST_SQL, [...range, size], { options, ifFound: [HAS_RANGE_SQL, range] });
+      const rows = await this.#readRows(LIST_SQL, [...range, size], {
+        options,
+        ifFound: [HAS_RANGE_SQL, range],
+      });
       return rows.map(entryOf);
     });
   }
@@ -264,13 +267,16 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     if (this.#scansLists(query)) return await findAmongCandidates(this.#candidateFinder(options), query);
-    const plans = this.#plans(query);
-    const page = await this.#find({ ...query, plans }, options);
+    const plans = this.#indexPlansOf(query);
+    const page = await this.#findEntries({ ...query, plans }, options);
     if (!plans[0]?.isOrdered || isInOrder(page, query)) return page;
-    return await this.#find({ ...query, plans: this.#plans(query, { mayOrder: false }) }, options);
+    return await this.#findEntries(
+      { ...query, plans: this.#indexPlansOf(query, { mayOrder: false }) },
+      options,
+    );
   }
 
-  async #find(
+  async #findEntries(
     query: DbQuery & { readonly plans: readonly IndexPlan[] },
     options?: KvOptions,
   ): Promise<KvEntry[]> {
@@ -287,7 +293,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     // Run small indexed queries as ordinary reads. Readiness checks and writes with unique fields make such queries,
     // and must not wait behind searches.
     const isSmallQuery = isServedByOneIndex(query, hasIndex) && offset + limit <= MAX_ROWS_OF_SMALL_QUERY;
-    const rows = await findRows(this.#searcher(options, isSmallQuery), query, hasIndex);
+    const rows = await findRows(this.#createSearchSession(options, isSmallQuery), query, hasIndex);
     return withRowsRead(rows.map(entryOf), rowsReadFor(rows));
   }
 
@@ -295,23 +301,23 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     const filter = { table, where, has };
     if (this.#scansLists(filter)) return await countAmongCandidates(this.#candidateFinder(options), filter);
     return await countRows(
-      this.#searcher(options),
-      { ...filter, plans: this.#plans(filter) },
+      this.#createSearchSession(options),
+      { ...filter, plans: this.#indexPlansOf(filter) },
       this.#hasIndex(table),
     );
   }
 
   addUnique(unique: DbField): Promise<void> {
     this.#writer.uniqueTables.add(unique.table);
-    return this.#unique.add(unique);
+    return this.#uniqueFields.add(unique);
   }
 
   listUnique(): Promise<DbField[]> {
-    return this.#unique.list();
+    return this.#uniqueFields.list();
   }
 
   dropUnique(unique: DbField): Promise<boolean> {
-    return this.#unique.drop(unique);
+    return this.#uniqueFields.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {
@@ -328,14 +334,16 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   /** Reads rows. A poll first tests the condition `ifFound`, and skips the read if that is false. */
-  #read(
+  #readRows(
     statement: string,
     parameters: readonly unknown[],
     { options, ifFound }: { readonly options: KvOptions | undefined; readonly ifFound: Condition },
   ): Promise<Row[]> {
     return this.#reader.run((session) => {
-      const read = () => session.prepared<Row>(statement, parameters);
-      return options?.poll ? session.mayHold(...ifFound).then((mayHold) => mayHold ? read() : []) : read();
+      const runStatement = () => session.prepared<Row>(statement, parameters);
+      return options?.poll
+        ? session.mayHold(...ifFound).then((mayHold) => mayHold ? runStatement() : [])
+        : runStatement();
     }, options);
   }
 
@@ -346,12 +354,12 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   #candidateFinder(options?: KvOptions): FindCandidates {
     return async (query) =>
-      this.#plans(query).length > 0
+      this.#indexPlansOf(query).length > 0
         ? await this.find({ ...query, has: undefined }, options)
-        : (await selectRows(this.#searcher(options), query, CANDIDATES_DIALECT)).map(entryOf);
+        : (await selectRows(this.#createSearchSession(options), query, CANDIDATES_DIALECT)).map(entryOf);
   }
 
-  #plans(
+  #indexPlansOf(
     search: DbFilter & Partial<DbQuery>,
     { mayOrder = true }: { readonly mayOrder?: boolean } = {},
   ): IndexPlan[] {
@@ -365,7 +373,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
    * Returns an object that runs each statement of a search separately, so that no further statement runs after the
    * caller has canceled.
    */
-  #searcher(options?: KvOptions, isSmallQuery = false): Pick<PostgresSession, "query"> {
+  #createSearchSession(options?: KvOptions, isSmallQuery = false): Pick<PostgresSession, "query"> {
     return {
       query: <Result>(statement: string, parameters?: readonly unknown[]) =>
         isSmallQuery
@@ -412,10 +420,10 @@ export default definePlugin({
   namespaces: true,
   async create({ address = "", namespace, tls, system, log }) {
     const schema = schemaOf(namespace);
-    const [postgres, parsedAddress] = [
+    const [postgresPackage, parsedAddress] = [
       await loadPostgres(),
       await readPostgresAddress(address, { platform: system.platform, tls, schema }),
     ];
-    return new PostgresKv({ postgres, address: parsedAddress, schema, system, log });
+    return new PostgresKv({ postgres: postgresPackage, address: parsedAddress, schema, system, log });
   },
 });

@@ -61,7 +61,7 @@ export class RunningSearches implements AsyncDisposable {
   /** The tags for new statements. `#retiredTags` has the tags with a running statement whose caller has failed. */
   readonly #tags: StatementTag[] = [];
   readonly #retiredTags = new Set<StatementTag>();
-  #canceling: Promise<void> | undefined;
+  #pendingCancellation: Promise<void> | undefined;
 
   constructor(options: RunningSearchesOptions) {
     this.#options = options;
@@ -74,16 +74,16 @@ export class RunningSearches implements AsyncDisposable {
     tag.callers++;
     try {
       return await this.#options.link.run(async (session) => {
-        const send = (): Promise<Row[]> =>
+        const sendStatement = (): Promise<Row[]> =>
           session.query<Row>(`${tag.text} ${statement}`, parameters, options);
         tag.running++;
         try {
-          return await send();
+          return await sendStatement();
         } catch (error) {
           // Retry if a cancellation may have hit the wrong statement. If a statement ends by itself just before the
           // cancel signal arrives, the signal hits the next statement.
-          const mayBeCanceledByMistake = isWaiting && this.#canceling !== undefined;
-          if (mayBeCanceledByMistake && Object(error).code === QUERY_CANCELED) return await send();
+          const mayBeCanceledByMistake = isWaiting && this.#pendingCancellation !== undefined;
+          if (mayBeCanceledByMistake && Object(error).code === QUERY_CANCELED) return await sendStatement();
           throw error;
         } finally {
           tag.running--;
@@ -94,7 +94,9 @@ export class RunningSearches implements AsyncDisposable {
       throw error;
     } finally {
       isWaiting = false;
-      if (--tag.callers === 0 && this.#retiredTags.has(tag)) this.#canceling ??= this.#cancelAbandoned();
+      if (--tag.callers === 0 && this.#retiredTags.has(tag)) {
+        this.#pendingCancellation ??= this.#cancelAbandoned();
+      }
     }
   }
 
@@ -108,7 +110,7 @@ export class RunningSearches implements AsyncDisposable {
     await client[Symbol.asyncDispose]();
     if (running.length === 0) return;
     using deadline = deadlineIn(clock, CANCEL_RETRY_DELAY);
-    while (await this.#cancel(running, deadline.signal)) await sleep(clock, NEXT_STATEMENT_DELAY);
+    while (await this.#cancelStatements(running, deadline.signal)) await sleep(clock, NEXT_STATEMENT_DELAY);
   }
 
   #nextTag(): StatementTag {
@@ -128,20 +130,20 @@ export class RunningSearches implements AsyncDisposable {
    */
   async #cancelAbandoned(): Promise<void> {
     for (;;) {
-      const abandoned = [...this.#retiredTags].filter(({ callers }) => callers === 0);
-      if (abandoned.length === 0) break;
-      const pause = await this.#cancel(abandoned) ? NEXT_STATEMENT_DELAY : CANCEL_RETRY_DELAY;
+      const abandonedTags = [...this.#retiredTags].filter(({ callers }) => callers === 0);
+      if (abandonedTags.length === 0) break;
+      const pause = await this.#cancelStatements(abandonedTags) ? NEXT_STATEMENT_DELAY : CANCEL_RETRY_DELAY;
       await sleep(this.#options.system.clock, pause, { background: true });
-      for (const tag of abandoned) if (tag.running === 0) this.#retiredTags.delete(tag);
+      for (const tag of abandonedTags) if (tag.running === 0) this.#retiredTags.delete(tag);
     }
-    this.#canceling = undefined;
+    this.#pendingCancellation = undefined;
   }
 
   /** Cancels the statements with these tags. Returns whether the server was running any of them. */
-  async #cancel(tags: readonly StatementTag[], signal?: AbortSignal): Promise<boolean> {
+  async #cancelStatements(tags: readonly StatementTag[], signal?: AbortSignal): Promise<boolean> {
     const { reader, log } = this.#options;
-    const texts = JSON.stringify(tags.map(({ text }) => text));
-    const canceledRows = await reader.run((session) => session.query(CANCEL_SQL, [texts]), { signal })
+    const tagTextsJson = JSON.stringify(tags.map(({ text }) => text));
+    const canceledRows = await reader.run((session) => session.query(CANCEL_SQL, [tagTextsJson]), { signal })
       .catch((error) => log.debug("a search that nobody waits for could not be ended", { error }));
     return Boolean(canceledRows?.length);
   }

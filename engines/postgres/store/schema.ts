@@ -111,13 +111,13 @@ export async function prepareTables(
     what: "store",
     holds: "writes and locks",
   });
-  const create = (): Promise<unknown> =>
+  const createTables = (): Promise<unknown> =>
     session.script(`${SCHEMA_LOCK_SQL}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
       (error) => {
         throw explainDenial(session, error, { part: "store", schema });
       },
     );
-  if (!exists) await create();
+  if (!exists) await createTables();
   let [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
   if (storeState === undefined) {
     await session.query(`${SCHEMA_LOCK_SQL}; ${ADD_HEAD_ROW_SQL}`);
@@ -126,7 +126,7 @@ export async function prepareTables(
   checkFormat("the table muon_kv", String(storeState?.version), STORE_FORMAT_VERSION);
   const { version, writable, current, owner } = storeState!;
   if (version === 1) return { version, schema, canApply: false, warnings };
-  if (!writable) await create();
+  if (!writable) await createTables();
   else if (!current && owner !== null && !session.readOnly) await updateFunctions(session, { schema, owner });
   if (!writable || !current && owner !== null) {
     [storeState] = await session.query<StoreState>(STORE_STATE_SQL);
@@ -174,11 +174,11 @@ function adviceFor(
  * empty key, which is never removed because it does not expire.
  */
 export async function readOrigin(session: PostgresSession, create: boolean): Promise<number | undefined> {
-  const [found] = await session.query<{ origin: string | null; allowed: boolean }>(
+  const [originRow] = await session.query<{ origin: string | null; allowed: boolean }>(
     "SELECT (SELECT revision FROM muon_kv WHERE key = '') AS origin, has_table_privilege('muon_kv'::regclass, 'INSERT') AS allowed",
   );
-  if (found!.origin !== null) return Number(found!.origin);
-  if (!create || !found!.allowed || session.readOnly) return undefined;
+  if (originRow!.origin !== null) return Number(originRow!.origin);
+  if (!create || !originRow!.allowed || session.readOnly) return undefined;
   await session.query(
     "INSERT INTO muon_kv(key, revision) VALUES ('', -1 - random() * 1e15) ON CONFLICT DO NOTHING",
   );
@@ -230,7 +230,7 @@ export async function findMissingIndex(
   field: string,
 ): Promise<string | undefined> {
   // Name the index by a hash, because a name may have only 63 bytes.
-  const [missing] = await client.run((session) =>
+  const [missingIndex] = await client.run((session) =>
     session.query<{ name: string }>(
       `SELECT name FROM concat('muon_kv_', md5($1::text)) AS name WHERE (${
         indexValiditySql("name")
@@ -238,7 +238,7 @@ export async function findMissingIndex(
       [`${table}/${field}`],
     )
   );
-  return missing?.name;
+  return missingIndex?.name;
 }
 
 /**
@@ -251,8 +251,8 @@ export async function indexField(
   maintenance: MaintenanceDependencies,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
-  const list = listFieldOf(field);
-  if (list !== undefined) return await indexList(maintenance, { name, table, field: list });
+  const listField = listFieldOf(field);
+  if (listField !== undefined) return await indexList(maintenance, { name, table, field: listField });
   const fields = compoundFieldsOf(field);
   if (fields !== undefined) {
     return await buildIndex(maintenance, {
@@ -261,11 +261,11 @@ export async function indexField(
       needs: await createFunctionSqlIfMissing(maintenance, "muon_kv_sortable", sortableFunctionSql),
     });
   }
-  const definition = (schema: string): string =>
+  const definitionSqlIn = (schema: string): string =>
     `(${fieldExpressionsOf(dialectIn(schema), field).join()}, key) WHERE ${
       keyInTableSql(table)
     } AND ${NOT_DELETED_SQL}`;
-  await buildIndex(maintenance, { name, definition }).catch(async (error) => {
+  await buildIndex(maintenance, { name, definition: definitionSqlIn }).catch(async (error) => {
     throw await explainLongTexts(maintenance, error, { name, table, field });
   });
 }
@@ -283,8 +283,8 @@ export async function explainLongTexts(
   const [, text] = fieldExpressionsOf(DIALECT, field);
   const rows = await client.run(async (session, { schema }) => {
     // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
-    const [state] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
-    if (state!.valid === false && !state!.busy) {
+    const [indexState] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
+    if (indexState!.valid === false && !indexState!.busy) {
       await session.query(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`);
     }
     return await session.query<{ key: string }>(
@@ -314,12 +314,12 @@ async function indexList(
   maintenance: MaintenanceDependencies,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
-  const definition = (schema: string): string =>
+  const definitionSqlIn = (schema: string): string =>
     ` USING gin (${schema}.muon_kv_list(value, '${field}') jsonb_path_ops) WITH (fastupdate = off) WHERE ${
       keyInTableSql(table)
     }`;
   const prerequisiteSql = await createFunctionSqlIfMissing(maintenance, "muon_kv_list", listFunctionSql);
-  await buildIndex(maintenance, { name, definition, needs: prerequisiteSql });
+  await buildIndex(maintenance, { name, definition: definitionSqlIn, needs: prerequisiteSql });
 }
 
 /** Returns the statement that creates a function, or `undefined` if the function exists. */
@@ -329,8 +329,10 @@ function createFunctionSqlIfMissing(
   creation: (schema: string) => string,
 ): Promise<string | undefined> {
   return client.run(async (session, { schema }) => {
-    const found = await session.query("SELECT WHERE to_regproc($1) IS NOT NULL", [`${schema}.${name}`]);
-    return found.length === 0 ? creation(schema) : undefined;
+    const functionRows = await session.query("SELECT WHERE to_regproc($1) IS NOT NULL", [
+      `${schema}.${name}`,
+    ]);
+    return functionRows.length === 0 ? creation(schema) : undefined;
   });
 }
 
@@ -377,9 +379,9 @@ export async function buildIndex(
     // Name the schema explicitly, because errors show this statement to an operator, whose search path may lack the
     // schema.
     const index = `IF NOT EXISTS ${name} ON ${schema}.muon_kv${definition(schema)}`;
-    const create = `CREATE ${kind} CONCURRENTLY ${index}`;
+    const createSql = `CREATE ${kind} CONCURRENTLY ${index}`;
     const blockingCreate = `${SCHEMA_LOCK_SQL}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
-    const [state] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
+    const [indexState] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
     const {
       valid,
       owns: isOwner,
@@ -388,14 +390,16 @@ export async function buildIndex(
       ownerCreates,
       small: isSmall,
       busy: isBuildRunning,
-    } = state!;
+    } = indexState!;
     if (valid) return true;
     if (!isOwner || !mayCreate) {
-      const grant = ownerCreates ? "" : `, and first needs: GRANT CREATE ON SCHEMA ${schema} TO ${owner}`;
-      const statements = prerequisiteSql === undefined ? create : `${prerequisiteSql}; ${create}`;
+      const grantAdvice = ownerCreates
+        ? ""
+        : `, and first needs: GRANT CREATE ON SCHEMA ${schema} TO ${owner}`;
+      const statements = prerequisiteSql === undefined ? createSql : `${prerequisiteSql}; ${createSql}`;
       throw client.error(
         "denied",
-        `only the owner of muon_kv can create an index${grant}. Run as the owner: ${statements}`,
+        `only the owner of muon_kv can create an index${grantAdvice}. Run as the owner: ${statements}`,
       );
     }
     if (prerequisiteSql !== undefined && !isBuildRunning) {
@@ -414,11 +418,11 @@ export async function buildIndex(
     // Keep the timeouts behind a pooler, where the changed settings would stay in a session that other programs get.
     if (!session.pooled) await session.query(DISABLE_TIMEOUTS_SQL);
     // An interrupted build leaves an invalid index behind, which is not used and must be dropped first.
-    const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
-    if (await runUnlessTimedOut(session, valid === null ? create : drop)) return false;
+    const dropSql = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
+    if (await runUnlessTimedOut(session, valid === null ? createSql : dropSql)) return false;
     throw client.error(
       "refused",
-      `the server has canceled the build of an index. Run without timeouts: ${drop}; ${create}`,
+      `the server has canceled the build of an index. Run without timeouts: ${dropSql}; ${createSql}`,
     );
   };
   while (!await client.run(tryBuild, { signal, timeout: INDEX_BUILD_TIMEOUT }));

@@ -74,16 +74,18 @@ export async function findRows(
   const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
   if (isServedByOneIndex(query, hasIndex)) {
     const { select, parameters } = indexScanSourceOf({ ...query, condition: where[0] });
-    const page = `SELECT ${COLUMNS} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${Number(offset)}`;
-    return await session.query<Row>(withinBytes(page, bytes), parameters);
+    const pageSql = `SELECT ${COLUMNS} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${
+      Number(offset)
+    }`;
+    return await session.query<Row>(withinBytes(pageSql, bytes), parameters);
   }
   const probes = conditionProbes(query, hasIndex, COLUMNS);
   const isOrdered = order === undefined || hasIndex(order.field);
   const [bestPlan] = plans;
   if (bestPlan?.isOrdered) {
-    const ordered = plans.filter((plan) => plan.isOrdered)
+    const orderedProbes = plans.filter((plan) => plan.isOrdered)
       .map((plan) => probeInOrder(sourceOf(plan, query), { ...query, where: plan.rest }));
-    return await pageOf(session, [...ordered, ...probes]);
+    return await pageOf(session, [...orderedProbes, ...probes]);
   }
   if (bestPlan !== undefined) {
     return await pageOf(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
@@ -152,8 +154,8 @@ export async function selectRows(
   hasIndex: HasIndex = () => false,
 ): Promise<readonly Row[]> {
   const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
-  const select = `SELECT ${COLUMNS} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
-  return await session.query<Row>(withinBytes(select, query.bytes), parameters);
+  const selectSql = `SELECT ${COLUMNS} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
+  return await session.query<Row>(withinBytes(selectSql, query.bytes), parameters);
 }
 
 /**
@@ -166,25 +168,25 @@ function searchSqlWithSource(
   search: Search,
   hasIndex: HasIndex,
 ): { readonly from: string; readonly sql: string; readonly parameters: readonly unknown[] } {
-  const list = search.where.filter(isMultiValueCondition).find(({ field }) => hasIndex(field));
+  const listCondition = search.where.filter(isMultiValueCondition).find(({ field }) => hasIndex(field));
   const { sql, parameters } = searchSql(dialect, {
     ...search,
-    where: search.where.filter((candidate) => candidate !== list),
+    where: search.where.filter((candidate) => candidate !== listCondition),
   });
-  if (list === undefined) return { from: "muon_kv", sql, parameters };
-  const pairs = [...new Set(list.in)].map((value) => ({
+  if (listCondition === undefined) return { from: "muon_kv", sql, parameters };
+  const listedValues = [...new Set(listCondition.in)].map((value) => ({
     rank: String(sortRankOf(value)),
     text: typeof value === "string" ? value : "",
   }));
   // `OFFSET 0` keeps the planner from reversing the order of the join.
-  const from = `(SELECT one.* FROM json_to_recordset($${
+  const fromSql = `(SELECT one.* FROM json_to_recordset($${
     parameters.length + 1
   }::text::json) AS listed(rank float8, text text),
     LATERAL (SELECT * FROM muon_kv WHERE ${NOT_DELETED_SQL} AND ${keyInTableSql(search.table)}
       AND (${
-    fieldExpressionsOf(dialect, list.field).join()
+    fieldExpressionsOf(dialect, listCondition.field).join()
   }) = (listed.rank, listed.text) OFFSET 0) one) looked_up`;
-  return { from, sql, parameters: [...parameters, JSON.stringify(pairs)] };
+  return { from: fromSql, sql, parameters: [...parameters, JSON.stringify(listedValues)] };
 }
 
 /**
@@ -223,17 +225,19 @@ function conditionProbes(search: Search, hasIndex: HasIndex, columns: string): I
   const conditions = conditionsNotEnforcedBy(plans, where).filter((condition) =>
     hasIndex(condition.field) && !narrowsOrder(condition, order)
   );
-  const items = has.filter(({ field }) => hasIndex(`${field}[]`));
+  const itemConditions = has.filter(({ field }) => hasIndex(`${field}[]`));
   const fieldProbes = conditions.map((condition) => {
-    const rest = { ...search, where: where.filter((other) => other !== condition) };
-    const probe = probeAmongFew(sourceMatching({ table, where: [condition] }), rest, columns);
-    const headStart = conditions.length + items.length === 1 ? headStartRowsOf(condition, search) : 0;
+    const remainingSearch = { ...search, where: where.filter((other) => other !== condition) };
+    const probe = probeAmongFew(sourceMatching({ table, where: [condition] }), remainingSearch, columns);
+    const headStart = conditions.length + itemConditions.length === 1
+      ? headStartRowsOf(condition, search)
+      : 0;
     return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows + headStart);
   });
   // These probes get no higher limit, because the server parses each row that the index of a list field returns.
-  const listItemProbes = items.map((item) => {
-    const rest = { ...search, has: has.filter((other) => other !== item) };
-    return probeAmongFew(sourceMatching({ table, where: [], has: [item] }), rest, columns);
+  const listItemProbes = itemConditions.map((item) => {
+    const remainingSearch = { ...search, has: has.filter((other) => other !== item) };
+    return probeAmongFew(sourceMatching({ table, where: [], has: [item] }), remainingSearch, columns);
   });
   return [...planProbes, ...fieldProbes, ...listItemProbes];
 }
@@ -253,14 +257,14 @@ function sourceMatching(filter: DbFilter): RowSource {
  */
 function probeAmongFew(source: RowSource, rest: Search, columns: string): IndexProbe {
   const { sql: filterSql, parameters } = filterOf(source, rest);
-  const page = withinBytes(
+  const pageSql = withinBytes(
     `SELECT ${columns} FROM met WHERE complete AND ${IS_ALIVE_SQL} AND ${filterSql}`,
     rest.bytes,
   );
   return (rows) => ({
     sql: `WITH met AS MATERIALIZED (${source.select(limitOf(rows))})
       SELECT complete, page.* FROM (SELECT count(*) < ${rows} AS complete FROM met) counted
-      LEFT JOIN LATERAL (${page}) page ON true`,
+      LEFT JOIN LATERAL (${pageSql}) page ON true`,
     parameters,
     rows,
   });
@@ -282,7 +286,7 @@ function probeInOrder(
   { table, where, has, offset = 0, limit, bytes }: DbQuery,
 ): IndexProbe {
   const { sql: filterSql, parameters } = filterOf(source, { table, where, has });
-  const page = withinBytes(
+  const pageSql = withinBytes(
     `SELECT ${COLUMNS} FROM next WHERE ${IS_ALIVE_SQL} AND ${filterSql} LIMIT ${Number(limit)} OFFSET ${
       Number(offset)
     }`,
@@ -295,7 +299,7 @@ function probeInOrder(
     // The server evaluates `next` lazily, and reads only as many of its rows as are needed.
     const sql = `WITH next AS MATERIALIZED (
         ${source.select(limitOf(rows))}
-      ), page AS MATERIALIZED (${page})
+      ), page AS MATERIALIZED (${pageSql})
       SELECT complete, page.* FROM (
         SELECT CASE WHEN count(*) = ${Number(limit)} OR ${hasBytes} THEN true
           ELSE (SELECT count(*) < ${rows} FROM next) END AS complete FROM page
@@ -312,7 +316,7 @@ function filterOf(
   source: RowSource,
   search: Search,
 ): { readonly sql: string; readonly parameters: unknown[] } {
-  const placeholder = (position: number) => `$${source.parameters.length + position}`;
-  const { sql, parameters } = searchSql({ ...DIALECT, placeholder }, search);
+  const placeholderOf = (position: number) => `$${source.parameters.length + position}`;
+  const { sql, parameters } = searchSql({ ...DIALECT, placeholder: placeholderOf }, search);
   return { sql, parameters: [...source.parameters, ...parameters] };
 }

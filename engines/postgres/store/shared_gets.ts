@@ -46,9 +46,9 @@ export class SharedGets {
    * a second round trip.
    */
   readonly #bucketsWithLargeValues = new Set<string>();
-  #waiting: PendingGet[] = [];
+  #waitingGets: PendingGet[] = [];
   /** The number of reads that are in progress. */
-  #running = 0;
+  #runningReadCount = 0;
 
   constructor(client: PostgresStoreClient, platform: Pick<Platform, "endOfTurn">, getAlone: GetAlone) {
     this.#client = client;
@@ -58,7 +58,7 @@ export class SharedGets {
 
   /** Implements `Kv.get`. If no other read is in progress, the read is sent at once, without waiting for a batch. */
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const skipsBatch = this.#running++ === 0 || this.#bucketsWithLargeValues.has(bucketOf(key));
+    const skipsBatch = this.#runningReadCount++ === 0 || this.#bucketsWithLargeValues.has(bucketOf(key));
     try {
       const entry = await (skipsBatch ? this.#getAlone(key, options) : this.#getInBatch(key, options));
       if (entry !== undefined && entry.value.length > BATCH_LIMITS.bytes) {
@@ -68,41 +68,43 @@ export class SharedGets {
       }
       return entry;
     } finally {
-      this.#running--;
+      this.#runningReadCount--;
     }
   }
 
   #getInBatch(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
     const entry = new Promise<KvEntry | undefined>((resolve, reject) => {
-      if (this.#waiting.push({ key, options, resolve, reject }) === 1) this.#platform.endOfTurn(this.#flush);
+      if (this.#waitingGets.push({ key, options, resolve, reject }) === 1) {
+        this.#platform.endOfTurn(this.#sendWaitingGets);
+      }
     });
     return untilAborted(entry, options?.signal);
   }
 
-  readonly #flush = (): void => {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (let at = 0; at < waiting.length; at += BATCH_LIMITS.keys) {
-      void this.#send(waiting.slice(at, at + BATCH_LIMITS.keys));
+  readonly #sendWaitingGets = (): void => {
+    const waitingGets = this.#waitingGets;
+    this.#waitingGets = [];
+    for (let batchStart = 0; batchStart < waitingGets.length; batchStart += BATCH_LIMITS.keys) {
+      void this.#sendGets(waitingGets.slice(batchStart, batchStart + BATCH_LIMITS.keys));
     }
   };
 
-  async #send(gets: readonly PendingGet[]): Promise<void> {
+  async #sendGets(gets: readonly PendingGet[]): Promise<void> {
     const readSeparately = ({ key, options, resolve }: PendingGet): void =>
       resolve(this.#getAlone(key, options));
     if (gets.length === 1) return readSeparately(gets[0]!);
     const keys = JSON.stringify(gets.map(({ key }) => key));
-    const progressed = (): void => gets.forEach(({ options }) => options?.progressed?.());
+    const reportProgress = (): void => gets.forEach(({ options }) => options?.progressed?.());
     try {
       const rows = await this.#client.run(
         (session) =>
           session.prepared<Omit<Row, "key"> & { readonly at: number }>(GET_MANY_SQL, [keys], {
             lookups: gets.length,
           }),
-        { progressed },
+        { progressed: reportProgress },
       );
-      for (const { at, value, revision } of rows) {
-        const get = gets[at - 1]!;
+      for (const { at: keyNumber, value, revision } of rows) {
+        const get = gets[keyNumber - 1]!;
         if (value === null) readSeparately(get);
         else get.resolve(entryOf({ key: get.key, value, revision }));
       }

@@ -192,21 +192,21 @@ export function storeSql(schema: string): string {
  * @param schema The quoted name of the tables' schema.
  */
 export function writeFunctionsSql(schema: string): string {
-  const sequence = `'${schema.replaceAll("'", "''")}.muon_kv_revisions'`;
+  const sequenceLiteral = `'${schema.replaceAll("'", "''")}.muon_kv_revisions'`;
   return `
 CREATE SEQUENCE IF NOT EXISTS muon_kv_revisions;
-SELECT setval(${sequence}, greatest(revision, nextval(${sequence}))) FROM muon_kv_head WHERE version = 1;
+SELECT setval(${sequenceLiteral}, greatest(revision, nextval(${sequenceLiteral}))) FROM muon_kv_head WHERE version = 1;
 
 CREATE OR REPLACE FUNCTION muon_kv_next() RETURNS bigint LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $muon$
-DECLARE revision bigint := nextval(${sequence});
+DECLARE revision bigint := nextval(${sequenceLiteral});
 BEGIN
   IF revision >= ${NOW_MICROS_SQL} - ${MAX_REVISION_LAG} THEN RETURN revision; END IF;
   BEGIN
     PERFORM pg_advisory_xact_lock(1836412782, 2);
-    IF nextval(${sequence}) < ${NOW_MICROS_SQL} - ${MAX_REVISION_LAG} THEN PERFORM setval(${sequence}, ${NOW_MICROS_SQL}); END IF;
+    IF nextval(${sequenceLiteral}) < ${NOW_MICROS_SQL} - ${MAX_REVISION_LAG} THEN PERFORM setval(${sequenceLiteral}, ${NOW_MICROS_SQL}); END IF;
     RAISE EXCEPTION 'unlock';
-  EXCEPTION WHEN raise_exception THEN RETURN nextval(${sequence});
+  EXCEPTION WHEN raise_exception THEN RETURN nextval(${sequenceLiteral});
   END;
 END $muon$;
 
@@ -332,8 +332,8 @@ export const NARROW_RANGES_DIALECT: SqlSearchDialect = {
   ...DIALECT,
   range([rank, text], { from, to }, bind) {
     if (typeof from === "number") return `${rank} BETWEEN ${bind(from)} AND ${bind(to!)}`;
-    const end = to === undefined ? "" : ` AND ${text} <= ${bind(to)}`;
-    return `${rank} = 'Infinity' AND ${text} >= ${bind(from)}${end}`;
+    const upperBoundSql = to === undefined ? "" : ` AND ${text} <= ${bind(to)}`;
+    return `${rank} = 'Infinity' AND ${text} >= ${bind(from)}${upperBoundSql}`;
   },
 };
 

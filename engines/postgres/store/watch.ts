@@ -75,7 +75,7 @@ export class PostgresWatches {
   readonly #clock: Clock;
   /** The maximum time between two reads of a bucket's changes, in ms. */
   readonly #longestWait: number;
-  readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
+  readonly #listenPromisesBySession = new WeakMap<PostgresSession, Promise<unknown>>();
   /** The callbacks of {@link PostgresWatches.followAnnouncements}, with their buckets. */
   readonly #followers = new Map<() => void, string>();
   #isPolling = false;
@@ -125,43 +125,51 @@ export class PostgresWatches {
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
-    let seen: HeaderRow | undefined;
+    let seenHeader: HeaderRow | undefined;
     let readAheadRevisions = new Map<string, number>();
-    let expired = new Map<string, ChangedRow>();
+    let expiredRowsByKey = new Map<string, ChangedRow>();
     for (let mayWrite = true;;) {
       feed.beginRead();
       const ranges = rangesOf(feed);
-      const [head, ...found] = await this.#read(ranges, { seen, mayWrite, signal: feed.signal });
+      const [head, ...changedRows] = await this.#readChangedRows(ranges, {
+        seen: seenHeader,
+        mayWrite,
+        signal: feed.signal,
+      });
       if (head === undefined) return;
       if (
-        seen !== undefined && (head.origin !== seen.origin || head.now - seen.now > TOMBSTONE_RETENTION / 2)
+        seenHeader !== undefined &&
+        (head.origin !== seenHeader.origin || head.now - seenHeader.now > TOMBSTONE_RETENTION / 2)
       ) return;
-      const rows: ChangedRow[] = found.filter(({ key }) => feed.wants(key));
+      const rows: ChangedRow[] = changedRows.filter(({ key }) => feed.wants(key));
       const unreportedRows = rows.filter(({ key, revision, alive }) =>
-        alive ? readAheadRevisions.get(key) !== Number(revision) : expired.get(key)?.revision !== revision
+        alive
+          ? readAheadRevisions.get(key) !== Number(revision)
+          : expiredRowsByKey.get(key)?.revision !== revision
       );
       // Read the entries again that were expired and are no longer reported. A renewal that becomes visible only after
       // the expiry brings an entry back without marking it as changed.
-      for (const { key } of rows) expired.delete(key);
-      for (const row of expired.values()) {
+      for (const { key } of rows) expiredRowsByKey.delete(key);
+      for (const row of expiredRowsByKey.values()) {
         if (feed.wants(row.key)) unreportedRows.push({ ...row, alive: true });
       }
-      expired = new Map(rows.filter((row) => row.expired).map((row) => [row.key, row]));
+      expiredRowsByKey = new Map(rows.filter((row) => row.expired).map((row) => [row.key, row]));
       readAheadRevisions = new Map();
       feed.endRead(await Array.fromAsync(this.#changesOf(unreportedRows, readAheadRevisions, feed)));
       const untilExpiry = (head.expiry ?? Infinity) - head.now + (ranges.hasOthers ? EXPIRY_BATCH_DELAY : 0);
-      const wasSweepTried = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
-      seen = head;
+      const wasSweepTried = seenHeader !== undefined && seenHeader.expiry === head.expiry &&
+        seenHeader.expiry! <= seenHeader.now;
+      seenHeader = head;
       if (untilExpiry > 0) {
         await this.#waitForChange(
           feed,
           head,
-          Math.min(expired.size > 0 ? FALLBACK_POLL_INTERVAL : this.#longestWait, untilExpiry + 1),
+          Math.min(expiredRowsByKey.size > 0 ? FALLBACK_POLL_INTERVAL : this.#longestWait, untilExpiry + 1),
         );
       } else {
         if (wasSweepTried) await feed.wait(LOCKED_RETRY_DELAY);
-        const sweep: CommitOptions = { signal: feed.signal, sweepFrom: Math.floor(head.expiry!) - 1 };
-        await this.#store.commit([], sweep).catch((error) => {
+        const sweepOptions: CommitOptions = { signal: feed.signal, sweepFrom: Math.floor(head.expiry!) - 1 };
+        await this.#store.commit([], sweepOptions).catch((error) => {
           if (failureOf(error) !== "denied") throw error;
           mayWrite = false;
         });
@@ -171,9 +179,9 @@ export class PostgresWatches {
 
   /** Waits until the feed is woken, `within` ms have passed, or a poll finds a change that was not announced. */
   async #waitForChange(feed: BucketFeed, seen: ChangePosition, within: number): Promise<void> {
-    const due = this.#clock.now() + within;
+    const dueAt = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
-      const untilDue = due - this.#clock.now();
+      const untilDue = dueAt - this.#clock.now();
       const untilPoll = timeUntilPollTick(this.#clock, idlePollInterval(this.#clock, FALLBACK_POLL_INTERVAL));
       await feed.wait(Math.min(untilDue, untilPoll));
       if (untilDue <= untilPoll || feed.isWoken) return;
@@ -199,22 +207,22 @@ export class PostgresWatches {
   ): AsyncGenerator<KeyChange, void> {
     for (let start = 0; start < rows.length; start += LIST_PAGE_ENTRIES) {
       const batch = rows.slice(start, start + LIST_PAGE_ENTRIES);
-      const missing = batch.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
-      const pages = readInPages({ limit: missing.length }, async (after, size) => {
-        const parameters = [JSON.stringify(missing), after, size];
+      const missingKeys = batch.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
+      const pages = readInPages({ limit: missingKeys.length }, async (after, size) => {
+        const parameters = [JSON.stringify(missingKeys), after, size];
         return (await this.#client.run((session) => session.query<Row>(READ_BY_KEYS_SQL, parameters), {
           signal,
         })).map(
           entryOf,
         );
       });
-      const found = new Map<string, KvEntry>();
+      const entriesByKey = new Map<string, KvEntry>();
       for await (const entry of pages) {
-        found.set(entry.key, entry);
+        entriesByKey.set(entry.key, entry);
         readAheadRevisions.set(entry.key, entry.revision);
       }
       for (const row of batch) {
-        const entry = row.value === null ? found.get(row.key) : entryOf(row);
+        const entry = row.value === null ? entriesByKey.get(row.key) : entryOf(row);
         if (entry !== undefined) yield { type: "set", entry };
         else if (!row.alive) yield { type: "delete", key: row.key };
       }
@@ -222,7 +230,7 @@ export class PostgresWatches {
   }
 
   /** Reads the changes since `seen`. Returns no rows if the store's format has changed. */
-  #read(
+  #readChangedRows(
     ranges: KeyRanges,
     { seen, mayWrite, signal }: {
       readonly seen: HeaderRow | undefined;
@@ -251,20 +259,20 @@ export class PostgresWatches {
   }
 
   async #listen(session: PostgresSession): Promise<void> {
-    if (session.pooled || session.readOnly) return void (this.#isPolling || this.#poll());
-    if (!this.#listening.has(session)) {
-      const listening = session.listen(NOTIFY_CHANNEL, this.wake);
-      this.#listening.set(session, listening);
-      listening.catch(() => this.#listening.delete(session));
+    if (session.pooled || session.readOnly) return void (this.#isPolling || this.#pollChangedBuckets());
+    if (!this.#listenPromisesBySession.has(session)) {
+      const listenPromise = session.listen(NOTIFY_CHANNEL, this.wake);
+      this.#listenPromisesBySession.set(session, listenPromise);
+      listenPromise.catch(() => this.#listenPromisesBySession.delete(session));
     }
-    await this.#listening.get(session);
+    await this.#listenPromisesBySession.get(session);
   }
 
   /** Polls for changed buckets as a substitute for notifications, with one query for all watches. */
-  async #poll(): Promise<void> {
+  async #pollChangedBuckets(): Promise<void> {
     this.#isPolling = true;
     const clock = this.#clock;
-    let seen: ChangePosition | undefined;
+    let seenPosition: ChangePosition | undefined;
     let idleUntil = -Infinity;
     for (
       ;
@@ -273,20 +281,23 @@ export class PostgresWatches {
     ) {
       const rows = await this.#client.run(async (session, { version }) => {
         const { position, changed } = SQL_BY_FORMAT[version]!;
-        const hasPosition = seen?.version === version;
-        if (hasPosition && clock.now() < idleUntil && !await session.mayHold(...hasChangedCondition(seen!))) {
+        const hasPosition = seenPosition?.version === version;
+        if (
+          hasPosition && clock.now() < idleUntil &&
+          !await session.mayHold(...hasChangedCondition(seenPosition!))
+        ) {
           return undefined;
         }
         return await session.query<ChangePosition & { bucket: string | null }>(
           `SELECT DISTINCT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
           FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${hasPosition ? changed : "false"}`,
-          hasPosition ? [seen!.position] : [],
+          hasPosition ? [seenPosition!.position] : [],
         ).then((rows) => rows.filter((row) => row.version === version));
       }).catch((): never[] => []); // The watches report failures themselves.
       if (rows === undefined) continue;
-      if (seen === undefined) this.shared.wake();
+      if (seenPosition === undefined) this.shared.wake();
       for (const { bucket } of rows) if (bucket !== null) this.shared.wake(bucket);
-      seen = rows[0];
+      seenPosition = rows[0];
       idleUntil = rows[0]?.bucket === null ? clock.now() + MAX_POSITION_AGE : -Infinity;
     }
     this.#isPolling = false;

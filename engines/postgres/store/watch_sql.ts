@@ -55,15 +55,15 @@ export interface KeyRanges {
 
 /** Returns the key ranges of a feed's watches, or the range of its whole bucket if there are many watches. */
 export function rangesOf(feed: BucketFeed): KeyRanges {
-  const watched = feed.watched(MAX_LISTED_RANGES);
-  const bounds = (watched ?? [{ prefix: feed.bucket && `${feed.bucket}/`, exact: false }]).map((
+  const watchedRanges = feed.watched(MAX_LISTED_RANGES);
+  const bounds = (watchedRanges ?? [{ prefix: feed.bucket && `${feed.bucket}/`, exact: false }]).map((
     { prefix, exact },
   ) =>
     // Use an empty range for a prefix with U+0000. The server refuses such a text, and that must not fail the other
     // watches.
     prefix.includes("\0") ? ["", ""] as const : [prefix, prefix + (exact ? "\x01" : MAX_CODE_POINT)] as const
   );
-  return { bounds, hasOthers: watched === undefined };
+  return { bounds, hasOthers: watchedRanges === undefined };
 }
 
 /**
@@ -74,12 +74,12 @@ export function hasChangedCondition(
   { position, version, origin }: ChangePosition,
   ranges?: KeyRanges,
 ): Condition {
-  const changed = `${ranges === undefined ? "true" : inRangesSql(ranges, 4)} AND ${
+  const changedSql = `${ranges === undefined ? "true" : inRangesSql(ranges, 4)} AND ${
     SQL_BY_FORMAT[version]!.changed
   }`;
   return [
     `SELECT head.version <> $2 OR ${SERVER_ORIGIN_SQL} <> $3 OR
-      (SELECT count(*) FROM muon_kv kv WHERE ${changed}) > 0 FROM muon_kv_head head`,
+      (SELECT count(*) FROM muon_kv kv WHERE ${changedSql}) > 0 FROM muon_kv_head head`,
     [position, version, origin, ...ranges?.bounds.flat() ?? []],
   ];
 }

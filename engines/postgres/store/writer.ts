@@ -62,8 +62,8 @@ export class PostgresWriter implements AsyncDisposable {
   readonly uniqueTables = new Set<string>();
   readonly #client: PostgresStoreClient;
   readonly #clock: Clock;
-  readonly #sweeps: SweepSchedule;
-  readonly #waiting = new Set<PendingCommit>();
+  readonly #sweepSchedule: SweepSchedule;
+  readonly #waitingCommits = new Set<PendingCommit>();
   /** The buckets with changes that are not announced yet. `#session` is the session that wrote those changes. */
   readonly #unannouncedBuckets = new Set<string>();
   #session: PostgresSession | undefined;
@@ -75,45 +75,45 @@ export class PostgresWriter implements AsyncDisposable {
   constructor(client: PostgresStoreClient, clock: Clock) {
     this.#client = client;
     this.#clock = clock;
-    this.#sweeps = new SweepSchedule(clock);
+    this.#sweepSchedule = new SweepSchedule(clock);
   }
 
   /** Implements `Kv.commit`. */
   commit(steps: readonly KvStep[], options: CommitOptions = {}): Promise<number | undefined> {
-    const committed = new Promise<number | undefined>((resolve, reject) => {
-      this.#waiting.add({ steps, options, resolve, reject });
+    const commitResult = new Promise<number | undefined>((resolve, reject) => {
+      this.#waitingCommits.add({ steps, options, resolve, reject });
     });
-    if (!this.#isWriting) void this.#flush();
-    return options.aborted === undefined ? untilAborted(committed, options.signal) : committed;
+    if (!this.#isWriting) void this.#sendWaitingCommits();
+    return options.aborted === undefined ? untilAborted(commitResult, options.signal) : commitResult;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#announce();
+    this.#announceChanges();
     this.#announceTimer?.cancel();
     await waitAtMost(this.#clock, 10 * ANNOUNCE_INTERVAL, this.#lastAnnouncement);
     await this.#client[Symbol.asyncDispose]();
   }
 
-  async #flush(): Promise<void> {
+  async #sendWaitingCommits(): Promise<void> {
     this.#isWriting = true;
-    while (this.#waiting.size > 0) {
+    while (this.#waitingCommits.size > 0) {
       const batch: PendingCommit[] = [];
       let size = 0;
-      for (const commit of this.#waiting) {
-        this.#waiting.delete(commit);
+      for (const commit of this.#waitingCommits) {
+        this.#waitingCommits.delete(commit);
         if (rejectIfAborted(commit)) continue;
         for (const { key, value } of commit.steps) size += key.length + (value?.length ?? 0);
         if (batch.push(commit) === BATCH_LIMITS.commits || size >= BATCH_LIMITS.size) break;
       }
-      if (batch.length > 0) await this.#send(batch);
+      if (batch.length > 0) await this.#sendBatch(batch);
     }
     this.#isWriting = false;
   }
 
-  async #send(batch: readonly PendingCommit[]): Promise<void> {
+  async #sendBatch(batch: readonly PendingCommit[]): Promise<void> {
     const bytesToSend = batch.reduce((bytes, { steps }) => bytes + valueBytesOf(steps), 0);
-    const progressed = (): void =>
-      [...batch, ...this.#waiting].forEach(({ options }) => options.progressed?.());
+    const reportProgress = (): void =>
+      [...batch, ...this.#waitingCommits].forEach(({ options }) => options.progressed?.());
     try {
       await this.#client.run(async (session, { version, canApply }) => {
         const activeCommits = batch.filter((commit) => !rejectIfAborted(commit));
@@ -123,9 +123,9 @@ export class PostgresWriter implements AsyncDisposable {
           const message = "The store postgres can keep a ttl only in its new format. Run: muon store migrate";
           throw new MuonError("unimplemented", message, { id: "muon.kv" });
         }
-        const writing = this.#write(activeCommits, { session, version, canApply });
+        const pendingWrite = this.#writeCommits(activeCommits, { session, version, canApply });
         if (version > 1) this.#recordChanges(activeCommits, session);
-        const rows = await writing.catch((error) => {
+        const rows = await pendingWrite.catch((error) => {
           // After a deadlock, treat the tables as having unique fields, which another process may have declared. The
           // client then retries the write.
           if (error?.code === DEADLOCK_CODE) {
@@ -143,28 +143,30 @@ export class PostgresWriter implements AsyncDisposable {
         if (activeCommits.some(({ steps }) => steps.some(deletesTransient))) {
           await removeTransient(activeCommits, session);
         }
-      }, { writes: true, sends: bytesToSend, progressed });
+      }, { writes: true, sends: bytesToSend, progressed: reportProgress });
     } catch (error) {
       for (const commit of batch) {
         // Retry each commit separately, so that a commit that the server refuses does not fail the others.
-        if (batch.length > 1 && !isUnavailable(error)) await this.#send([commit]);
+        if (batch.length > 1 && !isUnavailable(error)) await this.#sendBatch([commit]);
         else commit.reject(error);
       }
     }
   }
 
-  async #write(
+  async #writeCommits(
     commits: readonly PendingCommit[],
     { session, version, canApply }: Pick<StoreTables, "version" | "canApply"> & {
       readonly session: PostgresSession;
     },
   ): Promise<{ readonly revision: string | null }[]> {
     const [singleStep] = commits.length === 1 && commits[0]!.steps.length === 1 ? commits[0]!.steps : [];
-    const sweeps = this.#sweeps;
-    for (const { steps, options } of commits) if (steps.length === 0) sweeps.request(options.sweepFrom ?? 0);
-    if (version > 1 && singleStep?.value && !singleStep.keepTtl && !sweeps.isDue) {
+    const sweepSchedule = this.#sweepSchedule;
+    for (const { steps, options } of commits) {
+      if (steps.length === 0) sweepSchedule.request(options.sweepFrom ?? 0);
+    }
+    if (version > 1 && singleStep?.value && !singleStep.keepTtl && !sweepSchedule.isDue) {
       const { key, value, ttl = null, revision } = singleStep;
-      if (ttl !== null) sweeps.count(1);
+      if (ttl !== null) sweepSchedule.count(1);
       if (revision) return await session.prepared(WRITE_ONE_SQL.ifRevision, [key, value, ttl, revision]);
       return await session.prepared(revision === 0 ? WRITE_ONE_SQL.ifMissing : WRITE_ONE_SQL.always, [
         key,
@@ -172,8 +174,8 @@ export class PostgresWriter implements AsyncDisposable {
         ttl,
       ]);
     }
-    sweeps.count(commits.reduce((sum, { steps }) => sum + steps.length, 0));
-    const sweepFrom = sweeps.isDue || !canApply ? sweeps.begin() : null;
+    sweepSchedule.count(commits.reduce((sum, { steps }) => sum + steps.length, 0));
+    const sweepFrom = sweepSchedule.isDue || !canApply ? sweepSchedule.begin() : null;
     const json = JSON.stringify(
       commits.map(({ steps }) =>
         steps.map(({ key, value, revision, ttl, keepTtl: keep }) => (
@@ -188,14 +190,14 @@ export class PostgresWriter implements AsyncDisposable {
     const path = session.qualifier &&
       `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;
     const setupCalls = [needsBatchLock && UNIQUE_BATCH_LOCK_SQL, path].filter(Boolean).join();
-    const from = setupCalls && ` FROM ${setupCalls}`;
-    if (!canApply) return await session.prepared(SQL_BY_FORMAT[version]!.write + from, [json]);
-    const rows = await session.prepared<{ revision: string | null }>(CALL_APPLY_SQL + from, [
+    const fromClause = setupCalls && ` FROM ${setupCalls}`;
+    if (!canApply) return await session.prepared(SQL_BY_FORMAT[version]!.write + fromClause, [json]);
+    const rows = await session.prepared<{ revision: string | null }>(CALL_APPLY_SQL + fromClause, [
       json,
       sweepFrom,
     ]);
     const [swept, reached] = rows.slice(commits.length).map(({ revision }) => Number(revision));
-    if (sweepFrom !== null) sweeps.end({ swept: swept!, reached: reached! });
+    if (sweepFrom !== null) sweepSchedule.end({ swept: swept!, reached: reached! });
     return rows;
   }
 
@@ -210,10 +212,12 @@ export class PostgresWriter implements AsyncDisposable {
       }
     }
     this.#session = session;
-    if (this.#announceTimer === undefined || this.#unannouncedBuckets.has(LOCKS_BUCKET)) this.#announce();
+    if (this.#announceTimer === undefined || this.#unannouncedBuckets.has(LOCKS_BUCKET)) {
+      this.#announceChanges();
+    }
   }
 
-  #announce(): void {
+  #announceChanges(): void {
     this.#announceTimer?.cancel();
     this.#announceTimer = undefined;
     if (this.#unannouncedBuckets.size === 0) return;
@@ -222,7 +226,7 @@ export class PostgresWriter implements AsyncDisposable {
       JSON.stringify([...this.#unannouncedBuckets]),
     ]).catch(() => {});
     this.#unannouncedBuckets.clear();
-    this.#announceTimer = this.#clock.after(ANNOUNCE_INTERVAL, () => this.#announce());
+    this.#announceTimer = this.#clock.after(ANNOUNCE_INTERVAL, () => this.#announceChanges());
   }
 }
 
@@ -249,6 +253,8 @@ function deletesTransient({ key, value }: KvStep): boolean {
  * of other keys.
  */
 async function removeTransient(commits: readonly PendingCommit[], session: PostgresSession): Promise<void> {
-  const deleted = commits.flatMap(({ steps }) => steps).filter(deletesTransient);
-  await session.query(REMOVE_DELETED_SQL, [JSON.stringify(deleted.map(({ key }) => key))]).catch(() => {});
+  const transientDeletions = commits.flatMap(({ steps }) => steps).filter(deletesTransient);
+  await session.query(REMOVE_DELETED_SQL, [JSON.stringify(transientDeletions.map(({ key }) => key))]).catch(
+    () => {},
+  );
 }

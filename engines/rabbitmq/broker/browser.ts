@@ -79,34 +79,34 @@ export class QueueBrowser {
     }
     if (existingQueues.length === 0) return undefined;
     const channel = await this.#acquireLock();
-    const taken: TakenMessages = new Map();
-    const messages = takeAll(channel, existingQueues, taken);
+    const takenMessages: TakenMessages = new Map();
+    const messages = takeAll(channel, existingQueues, takenMessages);
     try {
       return await read({
         count: await countMessages(channel, existingQueues),
         next: async () => (await messages.next()).value,
         delete(message) {
-          taken.delete(message);
+          takenMessages.delete(message);
           channel.ack(message);
         },
       });
     } finally {
-      await this.#putBack(channel, taken, copy).finally(() => closeChannel(channel));
+      await this.#putBack(channel, takenMessages, copy).finally(() => closeChannel(channel));
     }
   }
 
-  async #putBack(channel: Channel, taken: TakenMessages, copy: BrowseOptions["copy"]): Promise<void> {
+  async #putBack(channel: Channel, takenMessages: TakenMessages, copy: BrowseOptions["copy"]): Promise<void> {
     const { clock } = this.#context;
     // If the queue counts deliveries, replace the messages with copies. An operator may have created a quorum queue,
     // which drops a message that was requeued too often.
-    const countsDeliveries = taken.keys().some(({ properties }) =>
+    const countsDeliveries = takenMessages.keys().some(({ properties }) =>
       properties.headers?.["x-delivery-count"] !== undefined
     );
-    if (countsDeliveries) return await this.#replaceWithCopies(channel, taken, copy);
-    if (taken.size === 0) return;
-    const queues = [...new Set(taken.values())];
+    if (countsDeliveries) return await this.#replaceWithCopies(channel, takenMessages, copy);
+    if (takenMessages.size === 0) return;
+    const queues = [...new Set(takenMessages.values())];
     let count = await countMessages(channel, queues);
-    const expected = count + taken.size;
+    const expectedCount = count + takenMessages.size;
     channel.nackAll(true);
     // Wait until the requeued messages are back. A queue reports its count before it has all of them back, so the next
     // reader would see too few.
@@ -117,21 +117,21 @@ export class QueueBrowser {
     ) {
       const previousCount = count;
       count = await countMessages(channel, queues);
-      if (count >= expected) return;
+      if (count >= expectedCount) return;
       if (count > previousCount) deadline = clock.now() + REQUEUE_TIMEOUT;
     }
   }
 
   async #replaceWithCopies(
     channel: Channel,
-    taken: TakenMessages,
+    takenMessages: TakenMessages,
     copy: BrowseOptions["copy"],
   ): Promise<void> {
     const { direct } = this.#context;
-    const remaining = [...taken];
-    while (remaining.length > 0) {
+    const remainingMessages = [...takenMessages];
+    while (remainingMessages.length > 0) {
       const results = await Promise.allSettled(
-        remaining.splice(0, REPLACE_BATCH_SIZE).map(async ([message, queue]) => {
+        remainingMessages.splice(0, REPLACE_BATCH_SIZE).map(async ([message, queue]) => {
           await direct.send(queue, copy(message));
           channel.ack(message);
         }),
@@ -166,16 +166,16 @@ export class QueueBrowser {
 async function* takeAll(
   channel: Channel,
   queues: readonly string[],
-  taken: TakenMessages,
+  takenMessages: TakenMessages,
 ): AsyncGenerator<AmqpMessage, undefined> {
   for (const queue of queues) {
-    for (let remaining = Infinity; remaining > 0;) {
+    for (let remainingCount = Infinity; remainingCount > 0;) {
       const message = await channel.get(queue);
       if (message === false) break;
       // Use the count from the first message. Unlike the count from a queue declaration, it includes the messages that
       // an earlier reader has just put back.
-      remaining = remaining === Infinity ? message.fields.messageCount : remaining - 1;
-      taken.set(message, queue);
+      remainingCount = remainingCount === Infinity ? message.fields.messageCount : remainingCount - 1;
+      takenMessages.set(message, queue);
       yield message;
     }
   }

@@ -98,13 +98,13 @@ export class RabbitDeadLetters implements LetterStore {
    */
   async ensure(): Promise<number> {
     const { rabbit, writer, clock } = this.#context;
-    const counts = await writer.ensure(this.#deadLetterQueue);
-    if (counts === undefined && this.#hadDeadLetters) {
+    const queueCounts = await writer.ensure(this.#deadLetterQueue);
+    if (queueCounts === undefined && this.#hadDeadLetters) {
       const text =
         `dead letters were lost, as an operator or a policy with "expires" has deleted the queue "${this.queue}"`;
       this.warnings.set("lost", `${text}. ${FIND_POLICY_ADVICE}`);
     }
-    this.#hadDeadLetters = counts !== undefined && counts.messageCount > 0;
+    this.#hadDeadLetters = queueCounts !== undefined && queueCounts.messageCount > 0;
     if (clock.now() < this.#expiredRefusedUntil) return 0;
     try {
       return (await writer.ensure(this.#expiredQueue))?.messageCount ?? 0;
@@ -267,18 +267,18 @@ function deadLetterOf(
   envelope?: EnvelopeRule,
 ): StoredLetter & { readonly source: string } {
   const { headers = {} } = stored.properties;
-  const death = Object(deathRecordsOf(stored).find(({ queue }) => queue !== deadQueue));
-  const { id, queue, source = death.queue ?? "", reason, time } = Object(headers[COPY_HEADERS.letter]);
-  const key: unknown = headers[COPY_HEADERS.topic] ?? death["routing-keys"]?.[0];
+  const deathRecord = Object(deathRecordsOf(stored).find(({ queue }) => queue !== deadQueue));
+  const { id, queue, source = deathRecord.queue ?? "", reason, time } = Object(headers[COPY_HEADERS.letter]);
+  const key: unknown = headers[COPY_HEADERS.topic] ?? deathRecord["routing-keys"]?.[0];
   const topic = typeof key === "string" ? key : topicOf(stored);
   const message = decodeEvent(topic, stored, envelope);
   const deadLetter: DeadLetter = {
     topic,
-    queue: id === undefined ? death.queue : queue,
+    queue: id === undefined ? deathRecord.queue : queue,
     message,
     attempts: countHeaderOf(stored, COPY_HEADERS.attempt) ?? 1,
-    reason: String(reason ?? `RabbitMQ has given it up: ${death.reason ?? "for no known reason"}`),
-    time: Number(time ?? death.time?.value * 1_000) || 0,
+    reason: String(reason ?? `RabbitMQ has given it up: ${deathRecord.reason ?? "for no known reason"}`),
+    time: Number(time ?? deathRecord.time?.value * 1_000) || 0,
   };
   return {
     id: String(id ?? `${message.id} ${source} ${deadLetter.time}`),

@@ -73,34 +73,36 @@ export class RabbitDelivery implements InternalReserved {
   attempt: number;
   begin: (() => Promise<void>) | undefined;
   wasRejected = false;
-  readonly #received: AmqpMessage;
+  readonly #receivedMessage: AmqpMessage;
   /** The AMQP message, without the headers that its producer has copied from another message. */
-  #raw!: AmqpMessage;
-  readonly #origin: DeliveryChannel;
+  #rawMessage!: AmqpMessage;
+  readonly #deliveryChannel: DeliveryChannel;
   /** Whether an earlier delivery of the message ended without a result, and `attempt` does not count that delivery yet. */
   #hasUncountedInterruption: boolean;
   #compression: ReturnType<typeof compressionOf>;
   #attemptCounter: AttemptCounter | undefined;
 
   constructor(received: AmqpMessage, origin: DeliveryChannel) {
-    this.#received = received;
-    this.#origin = origin;
-    this.#decode(received);
+    this.#receivedMessage = received;
+    this.#deliveryChannel = origin;
+    this.#decodeMessage(received);
     this.#hasUncountedInterruption = received.fields.redelivered;
-    this.attempt = countHeaderOf(this.#raw, COPY_HEADERS.attempt) ?? 1;
+    this.attempt = countHeaderOf(this.#rawMessage, COPY_HEADERS.attempt) ?? 1;
   }
 
-  #decode(received: AmqpMessage): void {
-    const { envelope } = this.#origin.site;
-    const raw = this.#raw = envelope === "external" ? withoutCopiedMetadata(received) : received;
-    this.topic = topicOf(raw);
-    this.message = decodeEvent(this.topic, raw, envelope);
-    this.#compression = compressionOf(raw.properties.contentEncoding);
+  #decodeMessage(received: AmqpMessage): void {
+    const { envelope } = this.#deliveryChannel.site;
+    const rawMessage = this.#rawMessage = envelope === "external"
+      ? withoutCopiedMetadata(received)
+      : received;
+    this.topic = topicOf(rawMessage);
+    this.message = decodeEvent(this.topic, rawMessage, envelope);
+    this.#compression = compressionOf(rawMessage.properties.contentEncoding);
   }
 
   /** Whether the message's channel has ended, so that the server will redeliver the message. */
   get isLost(): boolean {
-    return this.#origin.feed.ended !== undefined;
+    return this.#deliveryChannel.feed.ended !== undefined;
   }
 
   /**
@@ -108,7 +110,7 @@ export class RabbitDelivery implements InternalReserved {
    * queue's name as its routing key, for which the dead letter exchange may have no binding.
    */
   get #deadLettersByRejecting(): boolean {
-    return this.#origin.site.rejects === true && this.#origin.queue !== undefined;
+    return this.#deliveryChannel.site.rejects === true && this.#deliveryChannel.queue !== undefined;
   }
 
   /** Whether the message can be passed to a handler without calling {@link RabbitDelivery.prepare} first. */
@@ -125,7 +127,7 @@ export class RabbitDelivery implements InternalReserved {
   }
 
   #isTopic(key: string): boolean {
-    return key !== "" && key !== this.#origin.feed.queue;
+    return key !== "" && key !== this.#deliveryChannel.feed.queue;
   }
 
   /**
@@ -134,7 +136,7 @@ export class RabbitDelivery implements InternalReserved {
    */
   claim(matches: (topic: string) => boolean): boolean {
     if (matches(this.topic)) return true;
-    const { CC, "Micro-Topic": topicHeader } = this.#raw.properties.headers ?? {};
+    const { CC, "Micro-Topic": topicHeader } = this.#rawMessage.properties.headers ?? {};
     const topic = [CC, this.hasTopic ? [] : topicHeader].flat().find((key) =>
       typeof key === "string" && matches(key)
     );
@@ -148,14 +150,14 @@ export class RabbitDelivery implements InternalReserved {
    * again.
    */
   restoreTopic(matches: (topic: string) => boolean): boolean {
-    const received = this.#received;
-    const topic = formerRoutingKeysOf(received).find(matches);
-    const [keyInQueue] = formerRoutingKeysOf(received, this.#origin.feed.queue);
+    const receivedMessage = this.#receivedMessage;
+    const topic = formerRoutingKeysOf(receivedMessage).find(matches);
+    const [keyInQueue] = formerRoutingKeysOf(receivedMessage, this.#deliveryChannel.feed.queue);
     const hadNoTopic = keyInQueue !== undefined && !this.#isTopic(keyInQueue);
     const routingKey = topic ?? (hadNoTopic && this.hasTopic ? keyInQueue : undefined);
     if (routingKey === undefined) return false;
     // Decode the message again, because its id is valid only under the routing key of its own topic.
-    this.#decode({ ...received, fields: { ...received.fields, routingKey } });
+    this.#decodeMessage({ ...receivedMessage, fields: { ...receivedMessage.fields, routingKey } });
     this.topic = routingKey;
     return topic !== undefined;
   }
@@ -165,7 +167,7 @@ export class RabbitDelivery implements InternalReserved {
    * is taken.
    */
   markAsStray(): void {
-    const { feed: { queue }, site: { names } } = this.#origin;
+    const { feed: { queue }, site: { names } } = this.#deliveryChannel;
     // Do not advise ">" for an external exchange: as an external topic, ">" would send the service's own events to that
     // exchange too.
     const advice = names.isExternal
@@ -181,12 +183,12 @@ export class RabbitDelivery implements InternalReserved {
    * again instead.
    */
   arrive(): void {
-    const due = retryDueTimeOf(this.#raw);
-    const remainingDelay = due === undefined ? 0 : due - this.#origin.site.clock.wall();
+    const dueAt = retryDueTimeOf(this.#rawMessage);
+    const remainingDelay = dueAt === undefined ? 0 : dueAt - this.#deliveryChannel.site.clock.wall();
     // Do not postpone a retry that a full retry queue has pushed out, because it would then push out the next retry.
-    if (remainingDelay > MAX_CLOCK_SKEW && deathRecordsOf(this.#raw)[0]?.reason !== "maxlen") {
+    if (remainingDelay > MAX_CLOCK_SKEW && deathRecordsOf(this.#rawMessage)[0]?.reason !== "maxlen") {
       this.defer(Math.min(remainingDelay, RETRY_QUEUE_DELAYS.at(-1)!));
-    } else this.#origin.dispatch(this);
+    } else this.#deliveryChannel.dispatch(this);
   }
 
   /** Postpones a message that no subscription holds. */
@@ -196,12 +198,12 @@ export class RabbitDelivery implements InternalReserved {
 
   /** Tries again to find the message's subscription after `delay` ms. */
   dispatchAfter(delay: number): void {
-    this.#wait(delay, () => this.#origin.dispatch(this));
+    this.#wait(delay, () => this.#deliveryChannel.dispatch(this));
   }
 
   /** Returns a message to the server when no handler has begun to handle it. */
   handOver(): Promise<void> {
-    const { waiting } = this.#origin;
+    const { waiting } = this.#deliveryChannel;
     waiting.get(this)?.cancel();
     waiting.delete(this);
     return this.#inBackground(this.#countInterruptedDeliveries().then(() => this.release({ begun: false })));
@@ -213,7 +215,10 @@ export class RabbitDelivery implements InternalReserved {
     const format = this.#compression;
     this.#compression = undefined;
     if (format === undefined || this.unreadable !== undefined) return;
-    const result = await decompressMessage(this.message, { format, limit: this.#origin.site.maxMessage });
+    const result = await decompressMessage(this.message, {
+      format,
+      limit: this.#deliveryChannel.site.maxMessage,
+    });
     if (typeof result === "string") this.unreadable = result;
     else this.message = result;
   }
@@ -222,21 +227,21 @@ export class RabbitDelivery implements InternalReserved {
   async #countInterruptedDeliveries(): Promise<void> {
     if (!this.#hasUncountedInterruption || this.isLost) return;
     this.#hasUncountedInterruption = false;
-    const { site: context, feed } = this.#origin;
+    const { site: context, feed } = this.#deliveryChannel;
     const eventId = uniqueIdOf(this.topic, this.message);
     const attemptCounter = this.#attemptCounter = await openAttemptCounter(
       context,
       `${feed.queue} ${this.attempt} ${eventId}`,
     );
     this.attempt += attemptCounter === undefined
-      ? countHeaderOf(this.#raw, "x-delivery-count") ?? 1
+      ? countHeaderOf(this.#rawMessage, "x-delivery-count") ?? 1
       : 1 + attemptCounter.count;
     this.begin = attemptCounter?.add;
   }
 
   done(): void {
-    const { feed } = this.#origin;
-    feed.ack(this.#raw);
+    const { feed } = this.#deliveryChannel;
+    feed.ack(this.#rawMessage);
     if (feed.ended === undefined) this.#attemptCounter?.delete();
   }
 
@@ -249,10 +254,10 @@ export class RabbitDelivery implements InternalReserved {
   }
 
   async #deliverAfter(delay: number, attempt: number): Promise<void> {
-    const { feed, retries, dispatch } = this.#origin;
+    const { feed, retries, dispatch } = this.#deliveryChannel;
     try {
       if (!this.#deadLettersByRejecting) {
-        return await this.#replaceWithCopy(() => retries.store(this.#copy(attempt), delay));
+        return await this.#replaceWithCopy(() => retries.store(this.#createCopy(attempt), delay));
       }
     } catch {
       // If the retry cannot be stored, the message waits in this process instead. The retry queues have already
@@ -260,15 +265,15 @@ export class RabbitDelivery implements InternalReserved {
     }
     this.attempt = attempt;
     this.begin = undefined;
-    if (this.#origin.handingOver !== undefined) return await this.handOver();
-    feed.setAside(this.#raw);
-    const append = (): void =>
+    if (this.#deliveryChannel.handingOver !== undefined) return await this.handOver();
+    feed.setAside(this.#rawMessage);
+    const appendCopy = (): void =>
       void this.#inBackground(this.#appendCopyToQueue(attempt).catch(() => dispatch(this)));
-    this.#wait(delay, this.#deadLettersByRejecting ? () => dispatch(this) : append);
+    this.#wait(delay, this.#deadLettersByRejecting ? () => dispatch(this) : appendCopy);
   }
 
   #wait(delay: number, callback: () => void): void {
-    const { site: context, waiting } = this.#origin;
+    const { site: context, waiting } = this.#deliveryChannel;
     const timer = context.clock.after(delay, () => {
       waiting.delete(this);
       if (!this.isLost) callback();
@@ -277,7 +282,7 @@ export class RabbitDelivery implements InternalReserved {
   }
 
   #inBackground(work: Promise<void>): Promise<void> {
-    const { copying } = this.#origin;
+    const { copying } = this.#deliveryChannel;
     // Ignore errors. The work fails only if the channel is closing, and the server then redelivers the message.
     const task: Promise<void> = work.catch(() => {}).finally(() => copying.delete(task));
     copying.add(task);
@@ -286,23 +291,23 @@ export class RabbitDelivery implements InternalReserved {
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
     if (this.#deadLettersByRejecting) {
-      this.#reject();
+      this.#rejectMessage();
       return void (this.isLost || this.#attemptCounter?.delete());
     }
     try {
       await this.#replaceWithCopy(() => this.#storeDeadLetter(reason, attempts));
     } catch (error) {
-      this.#origin.feed.setAside(this.#raw);
+      this.#deliveryChannel.feed.setAside(this.#rawMessage);
       throw error;
     }
   }
 
   async release({ begun }: { readonly begun: boolean }): Promise<void> {
-    const origin = this.#origin;
-    if (origin.queue !== undefined) return await this.#requeue(this.attempt + (begun ? 1 : 0));
+    const deliveryChannel = this.#deliveryChannel;
+    if (deliveryChannel.queue !== undefined) return await this.#requeue(this.attempt + (begun ? 1 : 0));
     // Requeue the message if the subscription is still running. Without a queue, a message is also released after the
     // process has been frozen.
-    if (origin.handingOver === undefined) return await this.#requeue(this.attempt);
+    if (deliveryChannel.handingOver === undefined) return await this.#requeue(this.attempt);
     try {
       if (!begun) {
         return await this.#replaceWithCopy(() =>
@@ -312,7 +317,7 @@ export class RabbitDelivery implements InternalReserved {
     } catch {
       // If the dead letter cannot be stored, the event is counted as dropped below.
     }
-    origin.dropped++;
+    deliveryChannel.dropped++;
     this.done();
   }
 
@@ -321,31 +326,37 @@ export class RabbitDelivery implements InternalReserved {
    * which counts the delivery.
    */
   async #requeue(attempt: number): Promise<void> {
-    const { feed, handingOver } = this.#origin;
+    const { feed, handingOver } = this.#deliveryChannel;
     // Stop consuming first, because the message could otherwise be delivered to this channel again.
     if (handingOver !== undefined) await feed.stop();
-    const rejectAndRequeue = (): void => feed.reject(this.#raw, { requeue: true });
+    const rejectAndRequeue = (): void => feed.reject(this.#rawMessage, { requeue: true });
     await (this.#deadLettersByRejecting
       ? rejectAndRequeue()
       : this.#appendCopyToQueue(attempt).catch(rejectAndRequeue));
   }
 
   #appendCopyToQueue(attempt: number): Promise<void> {
-    const { site: context, feed } = this.#origin;
-    return this.#replaceWithCopy(() => context.direct.send(feed.queue, this.#copy(attempt)));
+    const { site: context, feed } = this.#deliveryChannel;
+    return this.#replaceWithCopy(() => context.direct.send(feed.queue, this.#createCopy(attempt)));
   }
 
   #storeDeadLetter(reason: string, attempts: number): Promise<void> {
-    const { letters: deadLetters, queue, feed } = this.#origin;
-    return deadLetters.bury(this.#raw, { topic: this.topic, queue, source: feed.queue, attempts, reason });
+    const { letters: deadLetters, queue, feed } = this.#deliveryChannel;
+    return deadLetters.bury(this.#rawMessage, {
+      topic: this.topic,
+      queue,
+      source: feed.queue,
+      attempts,
+      reason,
+    });
   }
 
-  #copy(attempt: number): OutgoingAmqpMessage {
-    return copyOf(this.#raw, { [COPY_HEADERS.topic]: this.topic, [COPY_HEADERS.attempt]: attempt });
+  #createCopy(attempt: number): OutgoingAmqpMessage {
+    return copyOf(this.#rawMessage, { [COPY_HEADERS.topic]: this.topic, [COPY_HEADERS.attempt]: attempt });
   }
 
   async #replaceWithCopy(storeCopy: () => Promise<unknown>): Promise<void> {
-    const { feed, site: { log } } = this.#origin;
+    const { feed, site: { log } } = this.#deliveryChannel;
     if (feed.ended !== undefined) return;
     try {
       await storeCopy();
@@ -359,12 +370,12 @@ export class RabbitDelivery implements InternalReserved {
         id: this.message.id,
         error,
       });
-      this.#reject();
+      this.#rejectMessage();
     }
   }
 
-  #reject(): void {
+  #rejectMessage(): void {
     this.wasRejected = true;
-    this.#origin.feed.reject(this.#raw, { requeue: false });
+    this.#deliveryChannel.feed.reject(this.#rawMessage, { requeue: false });
   }
 }

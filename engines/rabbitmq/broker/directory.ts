@@ -59,16 +59,16 @@ export class QueueDirectory {
    * queues that have messages.
    */
   async refresh(entries: readonly QueueEntry[]): Promise<readonly RetryEntry[]> {
-    const missing = new Map(entries.map((entry) => [keyOf(entry), entry]));
+    const missingEntriesByKey = new Map(entries.map((entry) => [keyOf(entry), entry]));
     const nonEmptyRetryQueues: RetryEntry[] = [];
     await this.#scanEntries(async (entry) => {
-      missing.delete(keyOf(entry));
+      missingEntriesByKey.delete(keyOf(entry));
       if (!("source" in entry) || !entries.some(({ name }) => name === entry.source)) return true;
-      const counts = await this.#context.rabbit.find((channel) => channel.checkQueue(entry.name));
-      if (counts?.messageCount) nonEmptyRetryQueues.push(entry);
-      return counts !== undefined;
+      const queueCounts = await this.#context.rabbit.find((channel) => channel.checkQueue(entry.name));
+      if (queueCounts?.messageCount) nonEmptyRetryQueues.push(entry);
+      return queueCounts !== undefined;
     });
-    for (const entry of missing.values()) await this.add(entry);
+    for (const entry of missingEntriesByKey.values()) await this.add(entry);
     return nonEmptyRetryQueues;
   }
 
@@ -81,13 +81,13 @@ export class QueueDirectory {
     await this.#scanEntries(async (entry) => {
       if ("source" in entry) return true;
       const { topic, queue, name } = entry;
-      const counts = await this.#context.rabbit.find((channel) => channel.checkQueue(name));
-      if (counts === undefined) return false;
+      const queueCounts = await this.#context.rabbit.find((channel) => channel.checkQueue(name));
+      if (queueCounts === undefined) return false;
       states.push({
         topic,
         queue,
-        members: counts.consumerCount,
-        waiting: counts.messageCount,
+        members: queueCounts.consumerCount,
+        waiting: queueCounts.messageCount,
         oldest: undefined,
         ...this.#context.names.isFormerQueue(name, entry) && { hasDefaultName: true },
       });
@@ -137,12 +137,12 @@ export class QueueDirectory {
       copy: (message) => copyOf(message, {}),
     };
     await this.#browser.browse(browseOptions, async (cursor) => {
-      const seen = new Set<string>();
+      const seenKeys = new Set<string>();
       for (let message; (message = await cursor.next());) {
         const entry = entryOf(message);
         if (entry === undefined) continue;
-        if (seen.has(keyOf(entry)) || !await shouldKeep(entry)) cursor.delete(message);
-        seen.add(keyOf(entry));
+        if (seenKeys.has(keyOf(entry)) || !await shouldKeep(entry)) cursor.delete(message);
+        seenKeys.add(keyOf(entry));
       }
     });
   }

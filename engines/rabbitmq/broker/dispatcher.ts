@@ -67,12 +67,12 @@ export class QueueDispatcher {
    */
   add(recipient: Recipient): void {
     const { topic } = recipient;
-    const conflicting = this.#recipients.values().find((other) =>
+    const conflictingRecipient = this.#recipients.values().find((other) =>
       other.topic !== topic && patternsOverlap(other.topic, topic)
     );
-    if (conflicting !== undefined) {
+    if (conflictingRecipient !== undefined) {
       throw new TypeError(
-        `"${conflicting.topic}" and "${topic}" would share the queue "${this.#queue?.name}" on RabbitMQ, and only one would get ` +
+        `"${conflictingRecipient.topic}" and "${topic}" would share the queue "${this.#queue?.name}" on RabbitMQ, and only one would get ` +
           "an event that both match: give them different queues, or write {topic} into ?queue=",
       );
     }
@@ -89,12 +89,12 @@ export class QueueDispatcher {
   /** Removes a subscription. Its channel closes when no other subscription needs it to acknowledge a message. */
   async remove(recipient: Recipient, feed: ChannelConsumer | undefined): Promise<void> {
     this.#recipients.delete(recipient);
-    for (const lingering of this.#lingeringFeeds) {
-      if (lingering.ended !== undefined) this.#lingeringFeeds.delete(lingering);
+    for (const lingeringFeed of this.#lingeringFeeds) {
+      if (lingeringFeed.ended !== undefined) this.#lingeringFeeds.delete(lingeringFeed);
     }
     if (feed !== undefined) this.#lingeringFeeds.add(feed);
     if (this.#recipients.size > 0 && this.#topicMatchers.size > 1) return await feed?.closeWhenIdle();
-    await Promise.all(Array.from(this.#lingeringFeeds, (lingering) => lingering.close()));
+    await Promise.all(Array.from(this.#lingeringFeeds, (lingeringFeed) => lingeringFeed.close()));
   }
 
   /** Passes a message that the channel of `receiver` has delivered to the subscription of its topic. */

@@ -36,7 +36,7 @@ export class ChannelConsumer {
   readonly #channel: Channel;
   readonly #context: RabbitBrokerContext;
   readonly #options: ChannelConsumerOptions;
-  readonly #prefetch: number;
+  readonly #prefetchCount: number;
   /** The delivery tags of the messages that have no result yet, in ascending order. */
   readonly #unsettledTags = new Set<number>();
   /** The handled messages that are acknowledged together at the end of this tick of the event loop. */
@@ -50,34 +50,34 @@ export class ChannelConsumer {
   /** The current AMQP consumer: its tag, the number of its unsettled messages, and how many of those are set aside. */
   #consumer = { tag: "", open: 0, aside: 0 };
   #consumerReplacement: Promise<void> | undefined;
-  #stopping: Promise<unknown> | undefined;
+  #pendingStop: Promise<unknown> | undefined;
   #isWithholdingAcks = false;
   #closesWhenIdle = false;
 
   constructor(channel: Channel, context: RabbitBrokerContext, options: ChannelConsumerOptions) {
     this.#context = context;
     this.#options = options;
-    this.#prefetch = Math.min(options.prefetch, MAX_PREFETCH);
+    this.#prefetchCount = Math.min(options.prefetch, MAX_PREFETCH);
     this.#channel = channel;
     this.queue = options.queue;
-    channel.on("error", (error) => this.#end(error)).on(
+    channel.on("error", (error) => this.#markEnded(error)).on(
       "close",
-      () => this.#end(new Error("the connection is lost")),
+      () => this.#markEnded(new Error("the connection is lost")),
     );
   }
 
   /** Starts to consume. */
   async start(): Promise<void> {
     try {
-      await this.#channel.prefetch(this.#prefetch);
-      await this.#consume();
+      await this.#channel.prefetch(this.#prefetchCount);
+      await this.#startConsumer();
     } catch (error) {
       this.#abort(error as Error);
       throw error;
     }
   }
 
-  async #consume(): Promise<void> {
+  async #startConsumer(): Promise<void> {
     const consumer = { tag: `muon.${uuid(this.#context.entropy)}`, open: 0, aside: 0 };
     this.#consumer = consumer;
     await this.#context.rabbit.inTime(this.#channel.consume(this.queue, (message) => {
@@ -88,13 +88,13 @@ export class ChannelConsumer {
     }, { consumerTag: consumer.tag }));
   }
 
-  #end(reason: Error): void {
+  #markEnded(reason: Error): void {
     this.ended ??= reason;
     this.#options.ended();
   }
 
   #abort(reason: Error): void {
-    this.#end(reason);
+    this.#markEnded(reason);
     void closeChannel(this.#channel);
   }
 
@@ -116,12 +116,12 @@ export class ChannelConsumer {
    * cannot be changed, but a new consumer gets the full prefetch, and the old consumer's messages stay reserved.
    */
   #replaceConsumerIfNeeded(): void {
-    const isNeeded = 2 * this.#consumer.aside >= this.#prefetch &&
-      this.#unsettledTags.size - this.#setAsideTags.size < this.#prefetch;
-    if (!isNeeded || (this.#consumerReplacement ?? this.#stopping ?? this.ended) !== undefined) return;
+    const isNeeded = 2 * this.#consumer.aside >= this.#prefetchCount &&
+      this.#unsettledTags.size - this.#setAsideTags.size < this.#prefetchCount;
+    if (!isNeeded || (this.#consumerReplacement ?? this.#pendingStop ?? this.ended) !== undefined) return;
     // Start the new consumer before canceling the old one, because a queue may be deleted when it loses its last
     // consumer.
-    this.#consumerReplacement = this.#cancel(() => this.#consume()).then(() => {
+    this.#consumerReplacement = this.#cancelConsumer(() => this.#startConsumer()).then(() => {
       this.#consumerReplacement = undefined;
       this.#replaceConsumerIfNeeded();
     }, (error) => this.#abort(error));
@@ -129,7 +129,8 @@ export class ChannelConsumer {
 
   /** Stops consuming, and resolves when no more messages arrive. Messages that have already arrived stay reserved. */
   async stop(): Promise<void> {
-    await (this.#stopping ??= this.#consumerReplacement?.then(() => this.#cancel()) ?? this.#cancel());
+    await (this.#pendingStop ??= this.#consumerReplacement?.then(() => this.#cancelConsumer()) ??
+      this.#cancelConsumer());
   }
 
   /**
@@ -137,20 +138,20 @@ export class ChannelConsumer {
    * message as delivered. Nothing is in transit while the prefetch is used up. So acknowledgements are withheld until
    * the prefetch is used up, or until the queue appears empty.
    */
-  async #cancel(beforeCancel?: () => Promise<void>): Promise<void> {
+  async #cancelConsumer(beforeCancel?: () => Promise<void>): Promise<void> {
     const consumer = this.#consumer;
     const { clock } = this.#context;
     const deadline = clock.now() + IN_TRANSIT_WAIT.most;
     this.#isWithholdingAcks = true;
     for (let previousUnacknowledged = -1; this.ended === undefined && clock.now() < deadline;) {
-      const unacknowledged = consumer.open +
+      const unacknowledgedCount = consumer.open +
         this.#pendingAcks.filter(({ fields }) => fields.consumerTag === consumer.tag).length;
-      if (unacknowledged >= this.#prefetch || unacknowledged === previousUnacknowledged) break;
+      if (unacknowledgedCount >= this.#prefetchCount || unacknowledgedCount === previousUnacknowledged) break;
       // The response to this check arrives only after the queue has processed all earlier acknowledgements.
-      const state = await this.#channel.checkQueue(this.queue).catch((): undefined => undefined);
+      const queueState = await this.#channel.checkQueue(this.queue).catch((): undefined => undefined);
       // Keep waiting if the queue has a backlog, because a pause in the deliveries then only means that the server is
       // slow.
-      previousUnacknowledged = state?.messageCount ? -1 : unacknowledged;
+      previousUnacknowledged = queueState?.messageCount ? -1 : unacknowledgedCount;
       await sleep(clock, IN_TRANSIT_WAIT.quiet);
     }
     await beforeCancel?.();
@@ -168,20 +169,20 @@ export class ChannelConsumer {
 
   /** Acknowledges a message, which removes it from the queue. */
   ack(message: AmqpMessage): void {
-    if (!this.#settle(message)) return;
+    if (!this.#markSettled(message)) return;
     if (this.#pendingAcks.push(message) > 1) return;
     this.#context.platform.endOfTurn(() => this.#isWithholdingAcks || this.#flush());
   }
 
   /** Rejects a message. With `requeue`, it returns to the queue. Otherwise it goes to the queue's dead letter exchange. */
   reject(message: AmqpMessage, { requeue }: { readonly requeue: boolean }): void {
-    if (!this.#settle(message) || this.ended !== undefined) return;
+    if (!this.#markSettled(message) || this.ended !== undefined) return;
     this.#channel.reject(message, requeue);
     if (!this.#isWithholdingAcks) this.#flush();
   }
 
   /** Records that a message has a result. Returns `false` if the message was already settled. */
-  #settle({ fields: { deliveryTag, consumerTag }, content }: AmqpMessage): boolean {
+  #markSettled({ fields: { deliveryTag, consumerTag }, content }: AmqpMessage): boolean {
     if (!this.#unsettledTags.delete(deliveryTag)) return false;
     const wasAside = this.#setAsideTags.delete(deliveryTag);
     if (wasAside) this.#setAsideBytes -= content.length;
@@ -199,13 +200,13 @@ export class ChannelConsumer {
 
   /** Sends the pending acknowledgements, and closes the channel. */
   close(): Promise<void> {
-    this.#acknowledge();
+    this.#sendPendingAcks();
     this.ended ??= new Error("the subscription was closed");
     return closeChannel(this.#channel);
   }
 
   #flush(): void {
-    this.#acknowledge();
+    this.#sendPendingAcks();
     if (this.#closesWhenIdle) void this.closeWhenIdle();
     else this.#replaceConsumerIfNeeded();
   }
@@ -214,7 +215,7 @@ export class ChannelConsumer {
    * Sends the pending acknowledgements. One cumulative acknowledgement covers all messages before the first unsettled
    * message, because each acknowledgement costs an entry in the queue's log.
    */
-  #acknowledge(): void {
+  #sendPendingAcks(): void {
     const pendingAcks = this.#pendingAcks;
     this.#pendingAcks = [];
     if (this.ended !== undefined) return;
@@ -222,9 +223,9 @@ export class ChannelConsumer {
     let lastCumulative: AmqpMessage | undefined;
     try {
       for (const message of pendingAcks) {
-        const tag = message.fields.deliveryTag;
-        if (tag > firstUnsettledTag) this.#channel.ack(message);
-        else if (lastCumulative === undefined || tag > lastCumulative.fields.deliveryTag) {
+        const deliveryTag = message.fields.deliveryTag;
+        if (deliveryTag > firstUnsettledTag) this.#channel.ack(message);
+        else if (lastCumulative === undefined || deliveryTag > lastCumulative.fields.deliveryTag) {
           lastCumulative = message;
         }
       }

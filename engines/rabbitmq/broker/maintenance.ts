@@ -77,12 +77,15 @@ export class QueueMaintenance implements AsyncDisposable {
     const { management } = this.#context;
     const { letters: deadLetters, directory } = this.#commonQueues;
     this.#stopController = new AbortController();
-    void this.#repeat(KEEP_ALIVE_INTERVAL, () => this.#keepRetryQueuesAlive());
-    void this.#repeat(KEEP_ALIVE_INTERVAL, () => deadLetters.keep());
-    void this.#repeat(KEEP_ALIVE_INTERVAL, async () => this.#entries().length > 0 && await directory.keep());
-    void this.#repeat(MAX_DIRECTORY_READ_INTERVAL, () => this.#readDirectory());
+    void this.#repeatJob(KEEP_ALIVE_INTERVAL, () => this.#keepRetryQueuesAlive());
+    void this.#repeatJob(KEEP_ALIVE_INTERVAL, () => deadLetters.keep());
+    void this.#repeatJob(
+      KEEP_ALIVE_INTERVAL,
+      async () => this.#entries().length > 0 && await directory.keep(),
+    );
+    void this.#repeatJob(MAX_DIRECTORY_READ_INTERVAL, () => this.#readDirectory());
     if (management !== undefined) {
-      void this.#repeat(MAX_POLICY_CHECK_INTERVAL, () => this.#readPolicies(management));
+      void this.#repeatJob(MAX_POLICY_CHECK_INTERVAL, () => this.#readPolicies(management));
     }
   }
 
@@ -111,20 +114,20 @@ export class QueueMaintenance implements AsyncDisposable {
    * Runs a job repeatedly, with an interval that doubles up to `maxInterval`. Failures are not reported here, because
    * subscriptions report a lost server, and report a refusal when it affects an event.
    */
-  async #repeat(maxInterval: number, job: () => Promise<unknown>): Promise<void> {
+  async #repeatJob(maxInterval: number, job: () => Promise<unknown>): Promise<void> {
     const { signal } = this.#stopController;
     for (let interval = KEEP_ALIVE_INTERVAL;;) {
       await sleep(this.#context.clock, interval, { signal, background: true }).catch(() => {});
       if (signal.aborted) return;
       interval = Math.min(maxInterval, 2 * interval);
-      const running = job().catch((error) => {
+      const runningJob = job().catch((error) => {
         if (!isOutage(this.#context.rabbit.error("keep a queue", error))) {
           interval = Math.max(interval, REFUSAL_RETRY_DELAY);
         }
       });
-      this.#runningJobs.add(running);
-      await running;
-      this.#runningJobs.delete(running);
+      this.#runningJobs.add(runningJob);
+      await runningJob;
+      this.#runningJobs.delete(runningJob);
     }
   }
 

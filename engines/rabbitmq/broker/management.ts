@@ -39,18 +39,18 @@ export class RabbitManagementApi {
    *   broker uses TLS.
    */
   constructor(broker: Address, options: Pick<HttpClusterOptions, "fetch" | "clock">) {
-    const api = parseAddress(broker.options.get("management")!, ADDRESS_FORMAT);
-    if (broker.secure && !api.servers.every(({ secure }) => secure)) {
+    const apiAddress = parseAddress(broker.options.get("management")!, ADDRESS_FORMAT);
+    if (broker.secure && !apiAddress.servers.every(({ secure }) => secure)) {
       throw new TypeError("With amqps://, ?management= must begin with https://, as it gets a password");
     }
-    const { user, password } = api.user === "" ? broker : api;
+    const { user, password } = apiAddress.user === "" ? broker : apiAddress;
     this.#authorization = `Basic ${toBase64(utf8(user === "" ? "guest:guest" : `${user}:${password}`))}`;
-    this.#apiPath = `/${api.path}/api`.replace(/\/+/g, "/");
+    this.#apiPath = `/${apiAddress.path}/api`.replace(/\/+/g, "/");
     this.#vhost = encodeURIComponent(broker.path || "/");
     this.#cluster = new HttpCluster({
       ...options,
       engine: "RabbitMQ",
-      servers: api.servers,
+      servers: apiAddress.servers,
       ping: "/",
       judge: classifyResponse,
     });

@@ -55,21 +55,21 @@ export class RabbitConsumer implements Member, Recipient {
   readonly lease: number;
   readonly #context: RabbitBrokerContext;
   readonly #options: RabbitConsumerOptions;
-  readonly #changes: ChangeNotifier;
+  readonly #changeNotifier: ChangeNotifier;
   /**
    * The messages for this subscription that {@link take} has not returned yet. Some may have arrived on the channels of
    * other subscriptions.
    */
   readonly #readyMessages: RabbitDelivery[] = [];
   #maintainedQueues: MaintainedQueues | undefined;
-  #origin: DeliveryChannel | undefined;
+  #deliveryChannel: DeliveryChannel | undefined;
   #signal: AbortSignal | undefined;
   #isDraining = false;
   #hasWarnedOfKind = false;
   #hasHandedOver = false;
   /** When the queue is due to be bound again, and the promise of the latest rebinding. */
   #nextBindAt = Infinity;
-  #binding: Promise<unknown> | undefined;
+  #pendingBind: Promise<unknown> | undefined;
   /** The last channel whose end was reported as an error. */
   #reportedFeed: ChannelConsumer | undefined;
 
@@ -78,7 +78,7 @@ export class RabbitConsumer implements Member, Recipient {
     this.lease = options.lease;
     this.#context = context;
     this.#options = options;
-    this.#changes = new ChangeNotifier(context.clock, TAKE_TIMEOUT);
+    this.#changeNotifier = new ChangeNotifier(context.clock, TAKE_TIMEOUT);
   }
 
   get warnings(): readonly string[] {
@@ -90,7 +90,7 @@ export class RabbitConsumer implements Member, Recipient {
     const { dispatcher, upkeep: maintenance } = this.#options;
     dispatcher.add(this);
     try {
-      await this.#open();
+      await this.#openQueue();
     } catch (error) {
       if (this.#maintainedQueues !== undefined) maintenance.delete(this.#maintainedQueues);
       await dispatcher.remove(this, undefined);
@@ -102,28 +102,28 @@ export class RabbitConsumer implements Member, Recipient {
   accept(delivered: RabbitDelivery): void {
     if (this.#hasHandedOver) return void delivered.handOver();
     this.#readyMessages.push(delivered);
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 
-  async #open(): Promise<void> {
+  async #openQueue(): Promise<void> {
     const { rabbit, names, entropy, log } = this.#context;
     const { topic, queue } = this.#options;
     const name = queue === undefined ? names.own(`subscriber.${uuid(entropy)}`) : names.queue(topic, queue);
     const entry = queue === undefined ? undefined : { topic, queue, name };
-    const previousOrigin = this.#origin;
+    const previousOrigin = this.#deliveryChannel;
     try {
       await ensureExchange(this.#context);
-      const counts = queue !== undefined && this.#context.leavesBindings
+      const queueCounts = queue !== undefined && this.#context.leavesBindings
         ? await this.#findBound(name)
         : await this.#createAndBind(name);
-      if (entry !== undefined && (!counts?.consumerCount || names.sharesQueues)) {
+      if (entry !== undefined && (!queueCounts?.consumerCount || names.sharesQueues)) {
         await this.#registerQueue(entry);
       }
-      await this.#consume(this.#startMaintenance(name, entry));
+      await this.#startConsuming(this.#startMaintenance(name, entry));
       // Check the queue only after consuming has started, because a queue with a consumer cannot disappear during the
       // check.
-      if (previousOrigin === undefined && counts !== undefined) await this.#warnOfLosses(name);
-      if (previousOrigin !== undefined && counts === undefined) {
+      if (previousOrigin === undefined && queueCounts !== undefined) await this.#warnOfLosses(name);
+      if (previousOrigin !== undefined && queueCounts === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
         if (queue === undefined) void this.#deleteExclusiveQueues(previousOrigin);
       }
@@ -140,7 +140,7 @@ export class RabbitConsumer implements Member, Recipient {
   async #createAndBind(name: string): Promise<QueueCounts | undefined> {
     const { rabbit, writer } = this.#context;
     const { topic, queue, letters: deadLetters } = this.#options;
-    if (this.#origin === undefined && isPattern(topic)) await this.#checkPattern(name);
+    if (this.#deliveryChannel === undefined && isPattern(topic)) await this.#checkPattern(name);
     // Create the dead-letter queue first, because a queue that muon creates sends its rejected messages there.
     if (
       this.#context.rejects && queue !== undefined &&
@@ -148,17 +148,17 @@ export class RabbitConsumer implements Member, Recipient {
     ) {
       await deadLetters.ensure();
     }
-    const counts = await writer.ensure({
+    const queueCounts = await writer.ensure({
       queue: name,
       options: (queue === undefined ? exclusiveQueueOptions : quorumQueueOptions)(deadLetters.queue),
     });
-    await this.#bind(name).catch((error) => {
+    await this.#bindQueue(name).catch((error) => {
       // Tolerate a denied binding for an existing queue, because the operator who created the queue may reserve the
       // permission to bind it.
-      if (counts === undefined || !isDenied(error)) throw error;
+      if (queueCounts === undefined || !isDenied(error)) throw error;
       this.#nextBindAt = Infinity;
     });
-    return counts;
+    return queueCounts;
   }
 
   /**
@@ -167,8 +167,8 @@ export class RabbitConsumer implements Member, Recipient {
    */
   async #findBound(name: string): Promise<QueueCounts> {
     const { rabbit } = this.#context;
-    const counts = await rabbit.find((channel) => channel.checkQueue(name));
-    if (counts !== undefined) return counts;
+    const queueCounts = await rabbit.find((channel) => channel.checkQueue(name));
+    if (queueCounts !== undefined) return queueCounts;
     throw rabbit.error(
       `subscribe to "${this.topic}"`,
       `the queue "${name}" does not exist. Ask its operator to create and bind it, or remove bind=false from the address`,
@@ -225,20 +225,20 @@ export class RabbitConsumer implements Member, Recipient {
     const { upkeep: maintenance, directory } = this.#options;
     if (this.#maintainedQueues?.name === name) return this.#maintainedQueues;
     if (this.#maintainedQueues !== undefined) maintenance.delete(this.#maintainedQueues);
-    const retries = new RetryQueues(this.#context, {
+    const retryQueues = new RetryQueues(this.#context, {
       source: name,
       isExclusive: entry === undefined,
       directory,
     });
-    this.#maintainedQueues = { name, entry, retries };
+    this.#maintainedQueues = { name, entry, retries: retryQueues };
     maintenance.add(this.#maintainedQueues);
     return this.#maintainedQueues;
   }
 
-  async #consume({ name, retries }: MaintainedQueues): Promise<void> {
+  async #startConsuming({ name, retries }: MaintainedQueues): Promise<void> {
     const context = this.#context;
     const { queue, concurrency, letters: deadLetters, dispatcher } = this.#options;
-    const feed = new ChannelConsumer(await context.rabbit.channel(), context, {
+    const channelConsumer = new ChannelConsumer(await context.rabbit.channel(), context, {
       queue: name,
       prefetch: concurrency,
       receive: (message) => {
@@ -247,13 +247,13 @@ export class RabbitConsumer implements Member, Recipient {
         if (message.properties.headers?.["x-stream-offset"] !== undefined) {
           this.#warnOfKind(name, UNSAFE_QUEUE_KINDS.stream);
         }
-        new RabbitDelivery(message, origin).arrive();
+        new RabbitDelivery(message, deliveryChannel).arrive();
       },
-      ended: () => this.#changes.wake(),
+      ended: () => this.#changeNotifier.wake(),
     });
-    const origin: DeliveryChannel = {
+    const deliveryChannel: DeliveryChannel = {
       site: context,
-      feed,
+      feed: channelConsumer,
       letters: deadLetters,
       queue,
       retries,
@@ -263,27 +263,31 @@ export class RabbitConsumer implements Member, Recipient {
       dropped: 0,
     };
     dispatcher.changed();
-    await feed.start();
-    this.#origin = origin;
+    await channelConsumer.start();
+    this.#deliveryChannel = deliveryChannel;
   }
 
   async take(count: number, signal: AbortSignal): Promise<readonly Reserved[]> {
     if (this.#signal !== signal) signal.addEventListener("abort", () => void this.#stop(), { once: true });
     this.#signal = signal;
-    const origin = this.#origin!;
-    const { feed } = origin;
+    const deliveryChannel = this.#deliveryChannel!;
+    const { feed } = deliveryChannel;
     if (this.#readyMessages.length === 0 && feed.ended === undefined && !this.#isDraining) {
-      await this.#changes.after(this.#changes.count, { signal });
+      await this.#changeNotifier.after(this.#changeNotifier.count, { signal });
     }
     if (signal.aborted) return [];
     if (feed.ended !== undefined) return await this.#recover(feed).then((): never[] => []);
-    const fetched = this.#isDraining && this.#readyMessages.length === 0 ? await feed.fetch() : undefined;
-    if (fetched !== undefined) origin.dispatch(new RabbitDelivery(fetched, origin));
-    const taken = this.#readyMessages.splice(0, count).filter(({ isLost }) => !isLost);
-    if (taken.some(({ isPrepared }) => !isPrepared)) {
-      await Promise.all(taken.map((delivered) => delivered.prepare()));
+    const fetchedMessage = this.#isDraining && this.#readyMessages.length === 0
+      ? await feed.fetch()
+      : undefined;
+    if (fetchedMessage !== undefined) {
+      deliveryChannel.dispatch(new RabbitDelivery(fetchedMessage, deliveryChannel));
     }
-    return taken;
+    const takenMessages = this.#readyMessages.splice(0, count).filter(({ isLost }) => !isLost);
+    if (takenMessages.some(({ isPrepared }) => !isPrepared)) {
+      await Promise.all(takenMessages.map((delivered) => delivered.prepare()));
+    }
+    return takenMessages;
   }
 
   /**
@@ -295,52 +299,57 @@ export class RabbitConsumer implements Member, Recipient {
     await rabbit.connection().catch((error) => {
       throw rabbit.error(`deliver the events of "${this.#options.topic}"`, error);
     });
-    const { feed } = this.#origin!;
+    const { feed } = this.#deliveryChannel!;
     if (clock.now() < this.#nextBindAt || feed.ended !== undefined) return;
     // Ignore errors: if the queue has been deleted, its channel ends and reports that.
-    await (this.#binding = ensureExchange(this.#context).then(() => this.#bind(feed.queue)).catch(() => {}));
+    await (this.#pendingBind = ensureExchange(this.#context).then(() => this.#bindQueue(feed.queue)).catch(
+      () => {},
+    ));
   }
 
   async retire(): Promise<void> {
     const { rabbit, names } = this.#context;
-    const { feed } = this.#origin!;
-    await this.#binding;
+    const { feed } = this.#deliveryChannel!;
+    await this.#pendingBind;
     this.#nextBindAt = Infinity;
     await rabbit.use((channel) =>
       channel.unbindQueue(feed.queue, names.exchange, bindingKey(this.#options.topic))
     );
     await feed.stop();
     this.#isDraining = true;
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 
   async leave(): Promise<number> {
-    const origin = this.#origin!;
+    const deliveryChannel = this.#deliveryChannel!;
     const { dispatcher, upkeep: maintenance } = this.#options;
     maintenance.delete(this.#maintainedQueues!);
     await this.#stop();
-    while (origin.copying.size > 0) await Promise.all(origin.copying);
-    if (origin.queue !== undefined || origin.feed.ended !== undefined) {
-      return await dispatcher.remove(this, origin.feed).then(() => 0);
+    while (deliveryChannel.copying.size > 0) await Promise.all(deliveryChannel.copying);
+    if (deliveryChannel.queue !== undefined || deliveryChannel.feed.ended !== undefined) {
+      return await dispatcher.remove(this, deliveryChannel.feed).then(() => 0);
     }
     try {
       await this.retire();
-      const remaining: AmqpMessage[] = [];
+      const remainingMessages: AmqpMessage[] = [];
       for (
         let message;
-        remaining.length < MAX_DEAD_LETTERS_ON_CLOSE && (message = await origin.feed.fetch());
-      ) remaining.push(message);
+        remainingMessages.length < MAX_DEAD_LETTERS_ON_CLOSE &&
+        (message = await deliveryChannel.feed.fetch());
+      ) remainingMessages.push(message);
       await Promise.all(
-        remaining.map((message) => new RabbitDelivery(message, origin).release({ begun: false })),
+        remainingMessages.map((message) =>
+          new RabbitDelivery(message, deliveryChannel).release({ begun: false })
+        ),
       );
     } finally {
-      await origin.feed.close();
-      origin.dropped += await this.#deleteExclusiveQueues(origin);
+      await deliveryChannel.feed.close();
+      deliveryChannel.dropped += await this.#deleteExclusiveQueues(deliveryChannel);
     }
-    return origin.dropped;
+    return deliveryChannel.dropped;
   }
 
-  #bind(queue: string): Promise<unknown> {
+  #bindQueue(queue: string): Promise<unknown> {
     const { rabbit, names, clock } = this.#context;
     this.#nextBindAt = clock.now() + this.lease;
     return rabbit.use((channel) => channel.bindQueue(queue, names.exchange, bindingKey(this.#options.topic)));
@@ -352,7 +361,7 @@ export class RabbitConsumer implements Member, Recipient {
    */
   async #recover(feed: ChannelConsumer): Promise<void> {
     if (this.#isDraining) return;
-    if (this.#reportedFeed === feed) return await this.#open();
+    if (this.#reportedFeed === feed) return await this.#openQueue();
     this.#reportedFeed = feed;
     throw this.#context.rabbit.error(`deliver the events of "${this.#options.topic}"`, feed.ended);
   }
@@ -362,16 +371,19 @@ export class RabbitConsumer implements Member, Recipient {
    * it would count them as deliveries.
    */
   async #stop(): Promise<void> {
-    const origin = this.#origin!;
+    const deliveryChannel = this.#deliveryChannel!;
     this.stopped = true;
     this.#options.dispatcher.changed();
-    await (origin.handingOver ??= origin.feed.stop().then(() => this.#handOverArrived()));
+    await (deliveryChannel.handingOver ??= deliveryChannel.feed.stop().then(() => this.#handOverArrived()));
   }
 
   async #handOverArrived(): Promise<void> {
-    const remaining = [...this.#readyMessages.splice(0), ...this.#origin?.waiting.keys() ?? []];
+    const remainingMessages = [
+      ...this.#readyMessages.splice(0),
+      ...this.#deliveryChannel?.waiting.keys() ?? [],
+    ];
     this.#hasHandedOver = true;
-    await Promise.all(remaining.map((delivered) => delivered.handOver()));
+    await Promise.all(remainingMessages.map((delivered) => delivered.handOver()));
   }
 
   /**
@@ -381,10 +393,10 @@ export class RabbitConsumer implements Member, Recipient {
   async #deleteExclusiveQueues({ feed, retries }: DeliveryChannel): Promise<number> {
     let count = 0;
     for (const name of [...retries.names, feed.queue]) {
-      const deleted = await this.#context.rabbit.use((channel) => channel.deleteQueue(name)).catch(
+      const deleteResult = await this.#context.rabbit.use((channel) => channel.deleteQueue(name)).catch(
         (): undefined => undefined,
       );
-      count += deleted?.messageCount ?? 0;
+      count += deleteResult?.messageCount ?? 0;
     }
     return count;
   }

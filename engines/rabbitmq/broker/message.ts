@@ -80,20 +80,22 @@ export interface OutgoingAmqpMessage {
  */
 export function encodeEvent(topic: string, message: Message, format: MessageFormat): OutgoingAmqpMessage {
   const { header, body } = writeNative(topic, message, { format });
-  const refuse = (reason: string): never => {
+  const throwRefusal = (reason: string): never => {
     throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${reason}`);
   };
   let size = 0;
   for (const name in header) {
-    if (NON_EVENT_HEADER_PATTERN.test(name)) refuse(`the header "${name}" is reserved`);
-    if (!fitsShortString(name)) refuse(`the name of a header has more than ${MAX_SHORT_STRING_BYTES} bytes`);
+    if (NON_EVENT_HEADER_PATTERN.test(name)) throwRefusal(`the header "${name}" is reserved`);
+    if (!fitsShortString(name)) {
+      throwRefusal(`the name of a header has more than ${MAX_SHORT_STRING_BYTES} bytes`);
+    }
     size += name.length + header[name]!.length + 6;
   }
   // Compute the exact size only if the limit could be exceeded. A UTF-16 code unit takes at most three bytes in UTF-8.
   if (size * 3 > MAX_HEADER_BYTES) {
     size = Object.entries(header).reduce((sum, entry) => sum + utf8(entry.join("")).length + 6, 0);
     if (size > MAX_HEADER_BYTES) {
-      refuse(`its headers have ${size} bytes, and at most ${MAX_HEADER_BYTES} are taken`);
+      throwRefusal(`its headers have ${size} bytes, and at most ${MAX_HEADER_BYTES} are taken`);
     }
   }
   const type = contentTypeOf(header) ?? "application/json";
@@ -117,7 +119,7 @@ export function withAmqpProperties(
 ): OutgoingAmqpMessage {
   const headers: Readonly<Record<string, string | undefined>> = original.headers;
   const properties: Options.Publish = { ...original, timestamp: Math.floor(now / 1_000) };
-  const refuse = (reason: string): never => {
+  const throwRefusal = (reason: string): never => {
     throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${reason}`);
   };
   for (const [property, name] of PROPERTY_HEADER_NAMES) {
@@ -125,12 +127,12 @@ export function withAmqpProperties(
     if (value === undefined) continue;
     properties[property] = fitsShortString(value)
       ? value
-      : refuse(`its ${name} has more than ${MAX_SHORT_STRING_BYTES} bytes`);
+      : throwRefusal(`its ${name} has more than ${MAX_SHORT_STRING_BYTES} bytes`);
   }
   const { priority } = headers;
   if (priority === undefined) return { body, properties };
   if (!/^\d{1,3}$/.test(priority) || Number(priority) > 255) {
-    refuse("its priority must be a number from 0 to 255");
+    throwRefusal("its priority must be a number from 0 to 255");
   }
   return { body, properties: { ...properties, priority: Number(priority) } };
 }
@@ -165,24 +167,26 @@ export function decodeEvent(
   envelope?: EnvelopeRule,
 ): Message {
   const { headers, contentType, messageId } = properties;
-  const header: Record<string, string> = {};
+  const eventHeaders: Record<string, string> = {};
   for (const name in headers) {
     const value: unknown = headers[name];
     if (NON_EVENT_HEADER_PATTERN.test(name)) continue;
-    if (typeof value !== "object") header[name] = String(value);
-    else if (ArrayBuffer.isView(value)) header[name] = textOfBytes(value as Uint8Array);
+    if (typeof value !== "object") eventHeaders[name] = String(value);
+    else if (ArrayBuffer.isView(value)) eventHeaders[name] = textOfBytes(value as Uint8Array);
   }
   // On an external topic, look up the content type header in any letter case, because its publisher chooses the
   // spelling.
-  const contentTypeHeader = envelope === "external" ? contentTypeOf(header) : header["Content-Type"];
-  if (contentType && contentTypeHeader === undefined) header["Content-Type"] = contentType;
+  const contentTypeHeader = envelope === "external"
+    ? contentTypeOf(eventHeaders)
+    : eventHeaders["Content-Type"];
+  if (contentType && contentTypeHeader === undefined) eventHeaders["Content-Type"] = contentType;
   for (const [property, name] of PROPERTY_HEADER_NAMES) {
-    if (properties[property]) header[name] ??= properties[property];
+    if (properties[property]) eventHeaders[name] ??= properties[property];
   }
   const { priority, timestamp } = properties;
-  if (envelope === "external" && priority !== undefined) header.priority ??= String(priority);
+  if (envelope === "external" && priority !== undefined) eventHeaders.priority ??= String(priority);
   return readNative(topic, {
-    header,
+    header: eventHeaders,
     // AMQP timestamps are in seconds, but JavaScript and Java clients often write ms. Treat a value as ms if in seconds
     // it would be after the year 5000.
     time: typeof timestamp !== "number" ? undefined : timestamp < 1e11 ? timestamp * 1_000 : timestamp,
@@ -204,8 +208,12 @@ function occurrenceIn(
   if (messageId || headers["Micro-Id"]) return undefined;
   const headerValue: unknown = headers[COPY_HEADERS.occurrence];
   if (typeof headerValue === "string") return headerValue;
-  const names = Object.keys(headers).filter((name) => !NON_EVENT_HEADER_PATTERN.test(name)).sort();
-  const fingerprint = JSON.stringify([timestamp, correlationId, names.map((name) => [name, headers[name]])]);
+  const headerNames = Object.keys(headers).filter((name) => !NON_EVENT_HEADER_PATTERN.test(name)).sort();
+  const fingerprint = JSON.stringify([
+    timestamp,
+    correlationId,
+    headerNames.map((name) => [name, headers[name]]),
+  ]);
   return occurrenceOf(undefined, fnv1a64(utf8(fingerprint)));
 }
 
@@ -269,8 +277,8 @@ export function retryDueTimeOf({ properties: { headers, expiration } }: AmqpMess
  * the message to a dead letter exchange.
  */
 export function deathRecordsOf({ properties: { headers } }: AmqpMessage): readonly Partial<XDeath>[] {
-  const deaths = headers?.["x-death"];
-  return Array.isArray(deaths) ? deaths.map(Object) : [];
+  const deathRecords = headers?.["x-death"];
+  return Array.isArray(deathRecords) ? deathRecords.map(Object) : [];
 }
 
 /**
@@ -279,14 +287,16 @@ export function deathRecordsOf({ properties: { headers } }: AmqpMessage): readon
  * @param queue If given, only the keys that the message had in this queue are returned.
  */
 export function formerRoutingKeysOf(message: AmqpMessage, queue?: string): readonly string[] {
-  const deaths = deathRecordsOf(message).filter((death) => queue === undefined || death.queue === queue);
+  const deathRecords = deathRecordsOf(message).filter((death) =>
+    queue === undefined || death.queue === queue
+  );
   // Include the topic header, because a copy that muon has made has a queue name as its routing key, and its topic in
   // that header.
-  const headerValue: unknown = deaths.length > 0
+  const headerValue: unknown = deathRecords.length > 0
     ? message.properties.headers?.[COPY_HEADERS.topic]
     : undefined;
   // Use an empty key for the default exchange, where a routing key is a queue name and not a topic.
-  const keys = deaths.reverse().flatMap((death) => death.exchange === "" ? "" : death["routing-keys"]);
+  const keys = deathRecords.reverse().flatMap((death) => death.exchange === "" ? "" : death["routing-keys"]);
   return [headerValue, ...keys].filter((key) => typeof key === "string");
 }
 

@@ -144,14 +144,17 @@ export function matcherOf(pattern: string): (topic: string) => boolean {
 
 /** Whether two topics or patterns overlap, which means that some topic matches both. */
 export function patternsOverlap(first: string, second: string): boolean {
-  const left = bindingKey(first).split(".");
-  const right = bindingKey(second).split(".");
+  const firstWords = bindingKey(first).split(".");
+  const secondWords = bindingKey(second).split(".");
   const overlapsFrom = (i: number, j: number): boolean => {
-    if (i === left.length || j === right.length) {
-      return [...left.slice(i), ...right.slice(j)].every((word) => word === "#");
+    if (i === firstWords.length || j === secondWords.length) {
+      return [...firstWords.slice(i), ...secondWords.slice(j)].every((word) => word === "#");
     }
-    if (left[i] === "#" || right[j] === "#") return overlapsFrom(i + 1, j) || overlapsFrom(i, j + 1);
-    return (left[i] === right[j] || left[i] === "*" || right[j] === "*") && overlapsFrom(i + 1, j + 1);
+    if (firstWords[i] === "#" || secondWords[j] === "#") {
+      return overlapsFrom(i + 1, j) || overlapsFrom(i, j + 1);
+    }
+    return (firstWords[i] === secondWords[j] || firstWords[i] === "*" || secondWords[j] === "*") &&
+      overlapsFrom(i + 1, j + 1);
   };
   return overlapsFrom(0, 0);
 }

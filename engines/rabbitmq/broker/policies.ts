@@ -34,11 +34,11 @@ export interface WatchedQueue {
 export function policyWarning({ name, holds }: WatchedQueue, settings: QueueSettings): string | undefined {
   const keys = harmfulPolicyKeys(settings, holds).map((key) => `"${key}"`).join(" and ");
   if (keys === "") return undefined;
-  const policies = [
+  const policyDescriptions = [
     settings.policy && `the policy "${settings.policy}"`,
     settings.operator_policy && `the operator policy "${settings.operator_policy}"`,
   ].filter(Boolean).join(" or ");
-  return `RabbitMQ can delete the ${holds} in the queue "${name}", as ${policies} sets ${keys}: exempt the queue`;
+  return `RabbitMQ can delete the ${holds} in the queue "${name}", as ${policyDescriptions} sets ${keys}: exempt the queue`;
 }
 
 /** Returns the name of a queue's dead letter exchange, or `undefined` if the queue has none. */
@@ -50,12 +50,12 @@ export function deadLetterExchangeIn(settings: QueueSettings): string | undefine
 
 function harmfulPolicyKeys(settings: QueueSettings, holds: WatchedQueue["holds"]): readonly string[] {
   const policy = settings.effective_policy_definition ?? {};
-  const declared = settings.arguments ?? {};
+  const declaredArguments = settings.arguments ?? {};
   const isQuorum = settings.type === "quorum";
   // On a quorum queue, the policy's overflow setting takes precedence. On a classic queue, the declared argument does.
   const overflow = isQuorum
-    ? policy.overflow ?? declared["x-overflow"]
-    : declared["x-overflow"] ?? policy.overflow;
+    ? policy.overflow ?? declaredArguments["x-overflow"]
+    : declaredArguments["x-overflow"] ?? policy.overflow;
   const dropsHead = (overflow ?? "drop-head") === "drop-head";
   const forwardsDroppedMessages = holds !== "dead letters" && deadLetterExchangeIn(settings) !== undefined;
   const isHarmfulByKey: Readonly<Record<string, boolean>> = {
@@ -66,7 +66,8 @@ function harmfulPolicyKeys(settings: QueueSettings, holds: WatchedQueue["holds"]
     "delivery-limit": isQuorum && !forwardsDroppedMessages && Number(policy["delivery-limit"]) >= 0,
     // At-least-once dead-lettering needs the overflow `reject-publish`. With any other overflow, the server does not
     // wait until the target queue has confirmed a message.
-    "overflow": declared["x-dead-letter-strategy"] === "at-least-once" && overflow !== "reject-publish",
+    "overflow": declaredArguments["x-dead-letter-strategy"] === "at-least-once" &&
+      overflow !== "reject-publish",
   };
   return Object.keys(isHarmfulByKey).filter((key) => isHarmfulByKey[key] && policy[key] !== undefined);
 }

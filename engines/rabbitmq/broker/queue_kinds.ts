@@ -42,14 +42,14 @@ export async function inspectQueue(
     if (isDenied(error)) return {};
     // Read the queue's kind from the error of the failed declaration, because AMQP reveals it nowhere else. The server
     // names only the first difference, and checks these arguments first.
-    const [, name = "", rest = ""] = /inequivalent arg '([\w-]+)'(.*)/s.exec(messageOf(error)) ?? [];
+    const [, name = "", messageTail = ""] = /inequivalent arg '([\w-]+)'(.*)/s.exec(messageOf(error)) ?? [];
     if (name === "durable") return { unsafeKind: UNSAFE_QUEUE_KINDS.transient };
     if (name === "auto_delete") return { unsafeKind: UNSAFE_QUEUE_KINDS.autoDelete };
     if (name === "x-dead-letter-exchange") {
-      return { deadLetterExchange: /current is (?:the value )?'(.*?)'/.exec(rest)?.[1] };
+      return { deadLetterExchange: /current is (?:the value )?'(.*?)'/.exec(messageTail)?.[1] };
     }
     const isStream = /^x-(max-age|stream-)/.test(name) ||
-      name === "x-queue-type" && /current is.*'stream'/.test(rest);
+      name === "x-queue-type" && /current is.*'stream'/.test(messageTail);
     return isStream ? { unsafeKind: UNSAFE_QUEUE_KINDS.stream } : {};
   }
 }
@@ -73,8 +73,10 @@ export async function rejectionRiskOf(
     return `has no dead letter exchange that muon can see: give it one, or remove that option${managementHint}`;
   }
   // Do not check the default exchange: it always exists, and the server refuses to be queried about it.
-  const exists = name === "" ||
+  const doesExchangeExist = name === "" ||
     await rabbit.find((channel) => channel.checkExchange(name))
       .catch((error) => isDenied(error) || Promise.reject(error));
-  return exists ? undefined : `has the dead letter exchange "${name}", which does not exist: create it`;
+  return doesExchangeExist
+    ? undefined
+    : `has the dead letter exchange "${name}", which does not exist: create it`;
 }

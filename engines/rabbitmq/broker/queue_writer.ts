@@ -53,10 +53,10 @@ export class QueueWriter {
    */
   ensure(target: TargetQueue): Promise<QueueCounts | undefined> {
     const { queue } = target;
-    const ensuring = this.#pendingEnsures.get(queue) ??
-      this.#ensure(target).finally(() => this.#pendingEnsures.delete(queue));
-    this.#pendingEnsures.set(queue, ensuring);
-    return ensuring;
+    const pendingEnsure = this.#pendingEnsures.get(queue) ??
+      this.#ensureQueue(target).finally(() => this.#pendingEnsures.delete(queue));
+    this.#pendingEnsures.set(queue, pendingEnsure);
+    return pendingEnsure;
   }
 
   /**
@@ -84,16 +84,17 @@ export class QueueWriter {
     }
   }
 
-  async #ensure({ queue, options }: TargetQueue): Promise<QueueCounts | undefined> {
+  async #ensureQueue({ queue, options }: TargetQueue): Promise<QueueCounts | undefined> {
     const { rabbit } = this.#options;
-    const find = (): Promise<QueueCounts | undefined> => rabbit.find((channel) => channel.checkQueue(queue));
-    const counts = await find();
-    if (counts !== undefined) return counts;
+    const findQueue = (): Promise<QueueCounts | undefined> =>
+      rabbit.find((channel) => channel.checkQueue(queue));
+    const queueCounts = await findQueue();
+    if (queueCounts !== undefined) return queueCounts;
     try {
       await rabbit.use((channel) => channel.assertQueue(queue, options));
     } catch (error) {
       // Accept a refusal if the queue exists, because another release may have just created it with different options.
-      if (replyCodeOf(error) !== AMQP_REPLY_CODES.refused || await find() === undefined) throw error;
+      if (replyCodeOf(error) !== AMQP_REPLY_CODES.refused || await findQueue() === undefined) throw error;
     }
     return undefined;
   }

@@ -107,30 +107,30 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const { clock, entropy, platform } = system;
   const address = parseRabbitMqAddress(options.address, ADDRESS_OPTIONS);
   const lease = options.lease === undefined ? heartbeatTimeoutOf(address) : checkLease(options.lease);
-  const management = address.options.has("management")
+  const managementApi = address.options.has("management")
     ? new RabbitManagementApi(address, { fetch: fetchOf(platform, tls), clock })
     : undefined;
   const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
     address.options.get(name)
   );
-  const external = externalMarkerOf(options);
-  if (external !== undefined && exchange === undefined) {
+  const externalMarker = externalMarkerOf(options);
+  if (externalMarker !== undefined && exchange === undefined) {
     throw new TypeError(
       "The URL of an external topic on RabbitMQ must name its exchange: add ?exchange=NAME",
     );
   }
-  const names = new RabbitNames({ namespace, exchange, queue, isExternal: external !== undefined });
-  const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
-  const direct = new ExchangeSender(publishing, { exchange: "", clock });
-  const rabbit = publishing.another();
+  const names = new RabbitNames({ namespace, exchange, queue, isExternal: externalMarker !== undefined });
+  const publishingConnection = await connectRabbitMq({ address, clock, log, tls, silence: lease });
+  const defaultExchangeSender = new ExchangeSender(publishingConnection, { exchange: "", clock });
+  const rabbit = publishingConnection.another();
   const context: RabbitBrokerContext = {
     rabbit,
-    publishing,
-    direct,
-    writer: new QueueWriter({ rabbit, direct, clock }),
-    management,
+    publishing: publishingConnection,
+    direct: defaultExchangeSender,
+    writer: new QueueWriter({ rabbit, direct: defaultExchangeSender, clock }),
+    management: managementApi,
     maxMessage: maxMessage ?? LIMITS.maxMessage,
-    envelope: external === undefined ? envelopeRuleOf(address.options) : "external",
+    envelope: externalMarker === undefined ? envelopeRuleOf(address.options) : "external",
     rejects: address.options.get("dead_letters") === "reject",
     leavesBindings: address.options.get("bind") === "false",
     names,
@@ -139,14 +139,14 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     platform,
     log,
   };
-  const dispatchers = dispatchersOf(external, `${address.text}/${address.path.replace(/^\/$/, "")}`);
+  const dispatchers = dispatchersOf(externalMarker, `${address.text}/${address.path.replace(/^\/$/, "")}`);
   const driver: QueueDriver = {
     ...createRabbitDriver(context, { lease, format: format as MessageFormat, dispatchers }),
     namespace,
     address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
   };
   try {
-    await checkServer({ ...context, rabbit: publishing }, address.text);
+    await checkServer({ ...context, rabbit: publishingConnection }, address.text);
   } catch (error) {
     await driver[Symbol.asyncDispose]();
     throw error;
@@ -158,14 +158,14 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
  * The dispatchers of a process's external topics, by virtual host. They are shared because one queue may be bound to
  * the exchanges of several external topics.
  */
-const EXTERNAL_DISPATCHERS = new WeakMap<ExternalMarker, Map<string, Dispatchers>>();
+const EXTERNAL_DISPATCHERS = new WeakMap<ExternalMarker, Map<string, DispatchersByQueue>>();
 
 /** The dispatcher of each queue, by the server's name of the queue. */
-type Dispatchers = Map<string, QueueDispatcher>;
+type DispatchersByQueue = Map<string, QueueDispatcher>;
 
-function dispatchersOf(external: ExternalMarker | undefined, vhost: string): Dispatchers {
+function dispatchersOf(external: ExternalMarker | undefined, vhost: string): DispatchersByQueue {
   if (external === undefined) return new Map();
-  const byHost = EXTERNAL_DISPATCHERS.get(external) ?? new Map<string, Dispatchers>();
+  const byHost = EXTERNAL_DISPATCHERS.get(external) ?? new Map<string, DispatchersByQueue>();
   const dispatchers = byHost.get(vhost) ?? new Map();
   EXTERNAL_DISPATCHERS.set(external, byHost.set(vhost, dispatchers));
   return dispatchers;
@@ -195,16 +195,22 @@ function createRabbitDriver(
   { lease, format, dispatchers }: {
     readonly lease: number;
     readonly format: MessageFormat;
-    readonly dispatchers: Dispatchers;
+    readonly dispatchers: DispatchersByQueue;
   },
 ): QueueDriver {
   const { rabbit, publishing, direct, names, clock } = context;
-  const prepare = (): Promise<void> => ensureExchange({ ...context, rabbit: publishing });
-  const eventSender = new ExchangeSender(publishing, { exchange: names.exchange, prepare, clock });
+  const prepareExchange = (): Promise<void> => ensureExchange({ ...context, rabbit: publishing });
+  const eventSender = new ExchangeSender(publishing, {
+    exchange: names.exchange,
+    prepare: prepareExchange,
+    clock,
+  });
   const { publish, publishAll } = createPipelinedPublishers((topic, message) => {
-    const plain = encodeEvent(topic, message, format);
-    const encoded = names.isExternal ? withAmqpProperties(plain, { topic, now: clock.wall() }) : plain;
-    return (signal) => eventSender.send(topic, encoded, signal).then(Number);
+    const plainMessage = encodeEvent(topic, message, format);
+    const encodedMessage = names.isExternal
+      ? withAmqpProperties(plainMessage, { topic, now: clock.wall() })
+      : plainMessage;
+    return (signal) => eventSender.send(topic, encodedMessage, signal).then(Number);
   });
   const browser = new QueueBrowser(context);
   const deadLetters = new RabbitDeadLetters(context, browser);

@@ -140,22 +140,26 @@ export class RetryQueues {
   }
 
   #trackQueue(queue: string): RetryQueueState {
-    const existing = this.#activeQueues.get(queue);
-    if (existing !== undefined) return existing;
+    const existingState = this.#activeQueues.get(queue);
+    if (existingState !== undefined) return existingState;
     const { clock, rabbit } = this.#context;
     let request: Promise<void> | undefined;
-    const ready = this.#find((channel) => request = touchIfEmpty(channel, queue)).catch((error) => {
-      // Tolerate a denial, because the account may be allowed to write to a queue that it may not read.
-      if (isDenied(error)) return;
-      // Allow the next request only after this request has ended, because a request without a response keeps its
-      // channel.
-      void Promise.allSettled([request]).then(() =>
-        clock.after(UNRESPONSIVE_QUEUE_BACKOFF, () => this.#activeQueues.delete(queue), { background: true })
-      );
-      throw rabbit.error(`use the queue "${queue}"`, error);
-    });
-    ready.catch(() => {});
-    const state = { ready, storing: 0, lastDue: -Infinity };
+    const whenReady = this.#requestForRetryQueue((channel) => request = touchIfEmpty(channel, queue)).catch(
+      (error) => {
+        // Tolerate a denial, because the account may be allowed to write to a queue that it may not read.
+        if (isDenied(error)) return;
+        // Allow the next request only after this request has ended, because a request without a response keeps its
+        // channel.
+        void Promise.allSettled([request]).then(() =>
+          clock.after(UNRESPONSIVE_QUEUE_BACKOFF, () => this.#activeQueues.delete(queue), {
+            background: true,
+          })
+        );
+        throw rabbit.error(`use the queue "${queue}"`, error);
+      },
+    );
+    whenReady.catch(() => {});
+    const state = { ready: whenReady, storing: 0, lastDue: -Infinity };
     this.#activeQueues.set(queue, state);
     return state;
   }
@@ -163,7 +167,7 @@ export class RetryQueues {
   async #keepAlive(queue: string, state: RetryQueueState): Promise<void> {
     const { clock } = this.#context;
     const { lastDue } = state;
-    const hasMessages = await this.#find(async (channel) =>
+    const hasMessages = await this.#requestForRetryQueue(async (channel) =>
       this.#options.isExclusive
         ? (await channel.checkQueue(queue)).messageCount > 0
         : await this.#renewFirstMessage(channel, queue)
@@ -187,24 +191,24 @@ export class RetryQueues {
    * instead would count against the queue's delivery limit. Returns whether the queue had a message.
    */
   async #renewFirstMessage(channel: Channel, queue: string): Promise<boolean> {
-    const first = await channel.get(queue);
-    if (first === false) return false;
-    const due = retryDueTimeOf(first);
-    const fullDelay = Number(first.properties.expiration ?? 0);
-    const remainingDelay = due === undefined
+    const firstMessage = await channel.get(queue);
+    if (firstMessage === false) return false;
+    const dueAt = retryDueTimeOf(firstMessage);
+    const fullDelay = Number(firstMessage.properties.expiration ?? 0);
+    const remainingDelay = dueAt === undefined
       ? fullDelay
-      : Math.max(0, Math.min(fullDelay, due - this.#context.clock.wall()));
-    const copy = copyOf(first, {
-      [COPY_HEADERS.topic]: topicOf(first),
-      [COPY_HEADERS.attempt]: countHeaderOf(first, COPY_HEADERS.attempt) ?? 1,
+      : Math.max(0, Math.min(fullDelay, dueAt - this.#context.clock.wall()));
+    const copy = copyOf(firstMessage, {
+      [COPY_HEADERS.topic]: topicOf(firstMessage),
+      [COPY_HEADERS.attempt]: countHeaderOf(firstMessage, COPY_HEADERS.attempt) ?? 1,
     });
     // If other messages wait, use the retry queue for the remaining delay. Behind messages with longer delays, the copy
     // would be late.
-    const target = first.fields.messageCount === 0 ? queue : this.#nameFor(remainingDelay);
-    await this.#storeIn(target, copy, remainingDelay).catch((error) =>
-      target === queue ? Promise.reject(error) : this.#storeIn(queue, copy, remainingDelay)
+    const targetQueue = firstMessage.fields.messageCount === 0 ? queue : this.#nameFor(remainingDelay);
+    await this.#storeIn(targetQueue, copy, remainingDelay).catch((error) =>
+      targetQueue === queue ? Promise.reject(error) : this.#storeIn(queue, copy, remainingDelay)
     );
-    channel.ack(first);
+    channel.ack(firstMessage);
     return true;
   }
 
@@ -212,7 +216,7 @@ export class RetryQueues {
    * Runs a request for a retry queue, on the publishing connection unless the queue is exclusive. The server closes a
    * connection that takes from a queue without a leader, and that must not interrupt all handlers.
    */
-  #find<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
+  #requestForRetryQueue<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
     const { rabbit, publishing } = this.#context;
     if (this.#options.isExclusive) return rabbit.find(check);
     if (publishing.blocked === undefined) return publishing.find(check);

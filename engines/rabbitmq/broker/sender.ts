@@ -78,7 +78,7 @@ export class ExchangeSender {
   readonly #rabbit: RabbitMq;
   readonly #options: ExchangeSenderOptions;
   #channelState: ChannelState | undefined;
-  #opening: Promise<ChannelState> | undefined;
+  #channelPromise: Promise<ChannelState> | undefined;
   /**
    * The server's `max_message_size`, and until when it is remembered. The server reveals the limit only when a message
    * exceeds it.
@@ -111,19 +111,19 @@ export class ExchangeSender {
       const { clock } = this.#options;
       const sequence = ++this.#lastSequence;
       let lastSeenConfirmed = this.#highestConfirmed;
-      const expire = (): void => {
+      const onTimeout = (): void => {
         if (lastSeenConfirmed < this.#highestConfirmed && this.#highestConfirmed < sequence) {
           lastSeenConfirmed = this.#highestConfirmed;
-          timer = clock.after(CONFIRM_TIMEOUT, expire);
+          timer = clock.after(CONFIRM_TIMEOUT, onTimeout);
           return;
         }
-        pending.late = true;
+        pendingSend.late = true;
         const { blocked } = this.#rabbit;
-        const reason = blocked ? `it is ${blocked}` : pending.obstacle ?? "it does not respond";
-        reject(this.#rabbit.error(describeSend(key), reason, pending.sent ? "unknown" : "unreachable"));
+        const reason = blocked ? `it is ${blocked}` : pendingSend.obstacle ?? "it does not respond";
+        reject(this.#rabbit.error(describeSend(key), reason, pendingSend.sent ? "unknown" : "unreachable"));
       };
-      let timer = clock.after(CONFIRM_TIMEOUT, expire);
-      const pending: PendingSend = {
+      let timer = clock.after(CONFIRM_TIMEOUT, onTimeout);
+      const pendingSend: PendingSend = {
         key,
         message,
         signal,
@@ -136,7 +136,7 @@ export class ExchangeSender {
         sent: false,
         late: false,
       };
-      this.#trySend(pending);
+      this.#trySend(pendingSend);
     });
   }
 
@@ -182,7 +182,7 @@ export class ExchangeSender {
 
   async #openChannelAndRetry(pending: PendingSend): Promise<void> {
     try {
-      await (this.#opening ??= this.#open().finally(() => this.#opening = undefined));
+      await (this.#channelPromise ??= this.#openChannel().finally(() => this.#channelPromise = undefined));
     } catch (error) {
       if (this.#isClosed || classifyAmqpError(error) !== "unreachable") {
         return pending.reject(this.#rabbit.error(describeSend(pending.key), error));
@@ -204,10 +204,10 @@ export class ExchangeSender {
     }
     // One refused message closes the channel for all pending messages. Fail only the message that caused that, and send
     // the others again.
-    const max = /larger than (?:configured )?max size (\d+)/.exec(refusal?.message ?? "")?.[1];
+    const maxMessageSize = /larger than (?:configured )?max size (\d+)/.exec(refusal?.message ?? "")?.[1];
     const topic = /access to topic '(.*)' in exchange/.exec(refusal?.message ?? "")?.[1];
-    if (max !== undefined) {
-      this.#sizeLimit = { bytes: Number(max), until: this.#options.clock.now() + SIZE_LIMIT_TTL };
+    if (maxMessageSize !== undefined) {
+      this.#sizeLimit = { bytes: Number(maxMessageSize), until: this.#options.clock.now() + SIZE_LIMIT_TTL };
     } else if (
       refusal !== undefined && replyCodeOf(refusal) !== AMQP_REPLY_CODES.missing && (topic ?? key) === key
     ) {
@@ -216,7 +216,7 @@ export class ExchangeSender {
     this.#trySend(pending);
   }
 
-  async #open(): Promise<ChannelState> {
+  async #openChannel(): Promise<ChannelState> {
     await this.#options.prepare?.();
     const channelState: ChannelState = { channel: await this.#rabbit.confirmChannel(), returned: new Map() };
     channelState.channel.on("return", ({ fields, properties }: AmqpMessage) => {

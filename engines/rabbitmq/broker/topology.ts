@@ -121,9 +121,9 @@ export async function ensureExchange(
       exchange,
     });
   }
-  const durable = exchange !== GO_MICRO_EXCHANGE;
-  await rabbit.use((channel) => channel.assertExchange(exchange, "topic", { durable }));
-  if (durable) return;
+  const isDurable = exchange !== GO_MICRO_EXCHANGE;
+  await rabbit.use((channel) => channel.assertExchange(exchange, "topic", { durable: isDurable }));
+  if (isDurable) return;
   log.warn(
     "the exchange was created as Go Micro does, not durable: after a restart of RabbitMQ, a queue misses events until " +
       "a member is back",

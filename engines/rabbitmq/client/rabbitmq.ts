@@ -137,13 +137,13 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
       await rabbit.connection();
       return rabbit;
     } catch (cause) {
-      const failure = classifyAmqpError(cause);
-      if (failure === "unreachable" && clock.now() < deadline) continue;
-      const reason = failure === "unreachable"
+      const failureKind = classifyAmqpError(cause);
+      if (failureKind === "unreachable" && clock.now() < deadline) continue;
+      const reason = failureKind === "unreachable"
         ? `${
           messageOf(cause)
         }. Start a server, or say where it is, as in --broker_address or --transport_address`
-        : failure === "login"
+        : failureKind === "login"
         ? "it refuses the user or the password. Write them into the address: amqp://user:password@host"
         : /ConnectionOpenOk/.test(messageOf(cause))
         ? `it has no virtual host "${
@@ -190,7 +190,7 @@ export class RabbitMq implements AsyncDisposable {
   /** Returns the open connection. If there is none, it tries to connect to each server once. */
   connection(): Promise<ChannelModel> {
     if (this.#isClosed) return Promise.reject(new Error("the connection was closed"));
-    return this.#currentConnection ??= this.#open().catch((error) => {
+    return this.#currentConnection ??= this.#openConnection().catch((error) => {
       this.#currentConnection = undefined;
       throw error;
     });
@@ -198,12 +198,12 @@ export class RabbitMq implements AsyncDisposable {
 
   /** Opens a channel. An error from the server closes the channel, and rejects the request that caused the error. */
   channel(): Promise<Channel> {
-    return this.#openChannel((model) => model.createChannel());
+    return this.#openChannel((amqpConnection) => amqpConnection.createChannel());
   }
 
   /** Opens a channel on which the server confirms messages. */
   confirmChannel(): Promise<ConfirmChannel> {
-    return this.#openChannel((model) => model.createConfirmChannel());
+    return this.#openChannel((amqpConnection) => amqpConnection.createConfirmChannel());
   }
 
   /**
@@ -216,9 +216,9 @@ export class RabbitMq implements AsyncDisposable {
     try {
       return await this.#request(work);
     } finally {
-      const next = this.#requestWaiters.shift();
-      if (next === undefined) this.#activeRequestCount--;
-      else next();
+      const nextWaiter = this.#requestWaiters.shift();
+      if (nextWaiter === undefined) this.#activeRequestCount--;
+      else nextWaiter();
     }
   }
 
@@ -251,10 +251,10 @@ export class RabbitMq implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
-    const model = await this.#currentConnection?.catch(ignore);
-    if (model === undefined) return;
-    const timer = this.#options.clock.after(CLOSE_TIMEOUT, () => destroySocket(model));
-    await model.close().catch(ignore);
+    const amqpConnection = await this.#currentConnection?.catch(ignore);
+    if (amqpConnection === undefined) return;
+    const timer = this.#options.clock.after(CLOSE_TIMEOUT, () => destroySocket(amqpConnection));
+    await amqpConnection.close().catch(ignore);
     timer.cancel();
   }
 
@@ -275,26 +275,26 @@ export class RabbitMq implements AsyncDisposable {
     }
   }
 
-  async #openChannel<C extends Channel>(create: (model: ChannelModel) => Promise<C>): Promise<C> {
-    const model = await this.connection();
+  async #openChannel<C extends Channel>(create: (amqpConnection: ChannelModel) => Promise<C>): Promise<C> {
+    const amqpConnection = await this.connection();
     // Prefer the error that closed the connection. At a user's channel limit, the server closes the connection, and
     // gives its reason only there.
-    const channel = await create(model).catch((error) => rethrow(this.#closedBy ?? error));
+    const channel = await create(amqpConnection).catch((error) => rethrow(this.#closedBy ?? error));
     return channel.on("error", ignore).once("close", () => this.#closedChannels.add(channel));
   }
 
-  async #open(): Promise<ChannelModel> {
+  async #openConnection(): Promise<ChannelModel> {
     const { address: { servers, text }, log } = this.#options;
-    for (let tries = 1;; tries++) {
+    for (let attemptCount = 1;; attemptCount++) {
       try {
-        const model = await this.#dial(servers[this.#serverIndex % servers.length]!);
+        const amqpConnection = await this.#dial(servers[this.#serverIndex % servers.length]!);
         if (this.#isLost) log.info("connected to RabbitMQ again", { servers: text });
         this.#isLost = false;
         this.#closedBy = undefined;
-        return this.#watch(model);
+        return this.#watchConnection(amqpConnection);
       } catch (error) {
         this.#serverIndex++;
-        if (tries === servers.length || this.#isClosed) throw error;
+        if (attemptCount === servers.length || this.#isClosed) throw error;
       }
     }
   }
@@ -318,16 +318,16 @@ export class RabbitMq implements AsyncDisposable {
     });
   }
 
-  #watch(model: ChannelModel): ChannelModel {
+  #watchConnection(amqpConnection: ChannelModel): ChannelModel {
     const { address: { text: servers }, log } = this.#options;
-    coalesceWrites(socketOf(model));
-    return model.on("error", ignore).on("blocked", (reason: string) => {
+    coalesceWrites(socketOf(amqpConnection));
+    return amqpConnection.on("error", ignore).on("blocked", (reason: string) => {
       this.blocked = reason;
       log.warn("RabbitMQ takes no messages for now", { servers, reason });
     }).on("unblocked", () => this.blocked = undefined).once("close", (error?: Error) => {
       this.#currentConnection = this.blocked = undefined;
       this.#closedBy = error;
-      destroySocket(model);
+      destroySocket(amqpConnection);
       if (this.#isClosed) return;
       this.#isLost = true;
       this.#serverIndex++;
@@ -365,8 +365,8 @@ function socketOf({ connection }: ChannelModel): Socket {
  * Destroys a connection's socket. amqplib only half-closes the socket, which then stays open as long as the server is
  * unresponsive.
  */
-function destroySocket(model: ChannelModel): void {
-  socketOf(model).destroy(new Error("closed"));
+function destroySocket(amqpConnection: ChannelModel): void {
+  socketOf(amqpConnection).destroy(new Error("closed"));
 }
 
 function ignore(): undefined {}

@@ -33,12 +33,12 @@ export async function consumeExclusive(
 ): Promise<Channel> {
   const channel = await rabbit.channel();
   try {
-    const classic = { "x-queue-type": "classic" };
+    const classicQueueArguments = { "x-queue-type": "classic" };
     await channel.assertQueue(queue, {
       durable: false,
       exclusive: true,
       autoDelete: true,
-      arguments: classic,
+      arguments: classicQueueArguments,
     });
     await channel.consume(queue, (message) => message ? receive(message) : void closeChannel(channel), {
       noAck: true,
@@ -61,7 +61,7 @@ class VirtualConnection {
   ended: Error | true | undefined;
   /** Whether the peer has sent anything since the last round of probes. */
   heard = true;
-  #arrived: Uint8Array[] = [];
+  #receivedMessages: Uint8Array[] = [];
   #wake: (() => void) | undefined;
 
   constructor(peer: string, id: string) {
@@ -70,7 +70,7 @@ class VirtualConnection {
   }
 
   receive(bytes: Uint8Array): void {
-    this.#arrived.push(bytes);
+    this.#receivedMessages.push(bytes);
     this.#wake?.();
   }
 
@@ -82,7 +82,7 @@ class VirtualConnection {
 
   async *messages(): AsyncGenerator<Uint8Array, void> {
     for (;;) {
-      if (this.#arrived.length > 0) yield* this.#arrived.splice(0);
+      if (this.#receivedMessages.length > 0) yield* this.#receivedMessages.splice(0);
       else if (this.ended === true) return;
       else if (this.ended !== undefined) throw this.ended;
       else await new Promise<void>((resolve) => this.#wake = resolve);
@@ -108,7 +108,7 @@ export class QueueMultiplexer {
   #channel!: Channel;
   #dialCount = 0;
   #probeTimer: Timer | undefined;
-  #drained: PromiseWithResolvers<void> | undefined;
+  #drainWaiter: PromiseWithResolvers<void> | undefined;
 
   private constructor(options: QueueMultiplexerOptions) {
     this.#options = options;
@@ -118,11 +118,13 @@ export class QueueMultiplexer {
   static async open(rabbit: RabbitMq, options: QueueMultiplexerOptions): Promise<QueueMultiplexer> {
     const multiplexer = new QueueMultiplexer(options);
     const endAll = (error: Error): void => {
-      for (const connection of multiplexer.#connections.values()) multiplexer.#end(connection, error);
+      for (const connection of multiplexer.#connections.values()) {
+        multiplexer.#endConnection(connection, error);
+      }
       multiplexer.#resumeSending();
     };
     multiplexer.#channel =
-      (await consumeExclusive(rabbit, options.queue, (message) => multiplexer.#receive(message)))
+      (await consumeExclusive(rabbit, options.queue, (message) => multiplexer.#receiveMessage(message)))
         .on("return", (message: Message) => multiplexer.#onReturned(message))
         .on("drain", () => multiplexer.#resumeSending())
         .on("error", (error: Error) => endAll(rabbit.error("carry calls", error)))
@@ -135,7 +137,7 @@ export class QueueMultiplexer {
     const connection = this.#add(address, `>${++this.#dialCount}`);
     const timer = this.#options.clock.after(
       ACCEPT_TIMEOUT,
-      () => this.#end(connection, new Error("the process does not respond")),
+      () => this.#endConnection(connection, new Error("the process does not respond")),
     );
     try {
       this.#send(connection, "open");
@@ -143,7 +145,7 @@ export class QueueMultiplexer {
       if (connection.ended instanceof Object) throw connection.ended;
       return this.#socketOf(connection);
     } catch (error) {
-      this.#end(connection);
+      this.#endConnection(connection);
       throw error;
     } finally {
       timer.cancel();
@@ -181,11 +183,11 @@ export class QueueMultiplexer {
       send: (message) => {
         if (connection.ended instanceof Object) throw connection.ended;
         if (connection.ended || this.#send(connection, "data", message)) return;
-        return (this.#drained ??= Promise.withResolvers()).promise;
+        return (this.#drainWaiter ??= Promise.withResolvers()).promise;
       },
       close: () => {
         if (connection.ended === undefined) this.#send(connection, "close");
-        this.#end(connection);
+        this.#endConnection(connection);
       },
     };
   }
@@ -204,12 +206,12 @@ export class QueueMultiplexer {
     try {
       return this.#channel.sendToQueue(connection.peer, bufferOf(body), properties);
     } catch (cause) {
-      this.#end(connection, new Error("the connection to RabbitMQ was lost", { cause }));
+      this.#endConnection(connection, new Error("the connection to RabbitMQ was lost", { cause }));
       return true;
     }
   }
 
-  #receive({ content, properties: { type, replyTo, correlationId } }: Message): void {
+  #receiveMessage({ content, properties: { type, replyTo, correlationId } }: Message): void {
     if (!replyTo || !correlationId) return;
     const id = reverseCorrelationId(correlationId);
     const connection = this.#connections.get(keyOf(replyTo, id));
@@ -220,7 +222,7 @@ export class QueueMultiplexer {
     }
     connection.heard = true;
     if (type === "data") connection.receive(new Uint8Array(content));
-    else if (type === "close") this.#end(connection);
+    else if (type === "close") this.#endConnection(connection);
     else if (type === "accept") {
       connection.peer = replyTo;
       connection.accepted.resolve();
@@ -229,10 +231,12 @@ export class QueueMultiplexer {
 
   #onReturned({ fields: { routingKey }, properties: { correlationId } }: Message): void {
     const connection = this.#connections.get(keyOf(routingKey, correlationId));
-    if (connection !== undefined) this.#end(connection, new Error("the process does not listen any more"));
+    if (connection !== undefined) {
+      this.#endConnection(connection, new Error("the process does not listen any more"));
+    }
   }
 
-  #end(connection: VirtualConnection, error?: Error): void {
+  #endConnection(connection: VirtualConnection, error?: Error): void {
     this.#connections.delete(keyOf(connection.peer, connection.id));
     connection.end(error);
     if (this.#connections.size > 0) return;
@@ -241,8 +245,8 @@ export class QueueMultiplexer {
   }
 
   #resumeSending(): void {
-    this.#drained?.resolve();
-    this.#drained = undefined;
+    this.#drainWaiter?.resolve();
+    this.#drainWaiter = undefined;
   }
 }
 

@@ -66,7 +66,7 @@ async function listen(
 ): Promise<SocketListener> {
   const address = newQueueName("calls");
   let isClosed = false;
-  const open = async (): Promise<() => Promise<void>> => {
+  const startListening = async (): Promise<() => Promise<void>> => {
     await getMultiplexer();
     const channel = await consumeExclusive(
       rabbit,
@@ -79,19 +79,19 @@ async function listen(
         );
       },
     );
-    channel.once("close", () => listening = reopen());
+    channel.once("close", () => listenerPromise = restartListening());
     return () => closeChannel(channel);
   };
   // Retry until the queue can be created again, because the server keeps the old queue until it notices that the old
   // connection is gone.
-  const reopen = async (): Promise<(() => Promise<void>) | undefined> => {
+  const restartListening = async (): Promise<(() => Promise<void>) | undefined> => {
     for (; !isClosed; await sleep(clock, RABBITMQ_RECONNECT_DELAY)) {
-      const stop = await open().catch((): undefined => undefined);
+      const stop = await startListening().catch((): undefined => undefined);
       if (stop !== undefined) return stop;
     }
   };
-  let listening: ReturnType<typeof reopen> = open();
-  await listening.catch((error) => {
+  let listenerPromise: ReturnType<typeof restartListening> = startListening();
+  await listenerPromise.catch((error) => {
     throw rabbit.error(`create the queue "${address}"`, error);
   });
   return {
@@ -99,8 +99,8 @@ async function listen(
     async close() {
       isClosed = true;
       // Wait only briefly, because an unresponsive server must not delay the shutdown of the service.
-      const stopped = listening.then((stop) => stop?.());
-      await waitAtMost(clock, 1_000, stopped);
+      const whenStopped = listenerPromise.then((stop) => stop?.());
+      await waitAtMost(clock, 1_000, whenStopped);
     },
   };
 }

@@ -13,7 +13,7 @@ export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]>
   /** Counts the events after a position. Redis reports this number itself only since version 7, and not always. */
   async function countAfter(topic: string, after: Uint8Array): Promise<number> {
     for (let total = 0;;) {
-      const [count, last] = await keyspace.call("muonCount", [
+      const [count, lastPosition] = await keyspace.call("muonCount", [
         keyspace.key("events", topic),
         text(after),
       ]) as [
@@ -22,26 +22,26 @@ export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]>
       ];
       if (count === 0) return total;
       total += count;
-      after = last;
+      after = lastPosition;
     }
   }
 
   async function stateOf(topic: string, queue: string): Promise<QueueState[]> {
     const reply = await keyspace.call("muonState", [...keyspace.groupKeys(topic, queue), queue]);
     if (reply === null) return [];
-    const [consumers, pending, lag, delivered, oldestPosition] = reply as [
+    const [consumerCount, pendingCount, lag, lastDeliveredPosition, oldestPosition] = reply as [
       number,
       number,
       number,
       Uint8Array,
       Uint8Array,
     ];
-    const waiting = pending + (lag < 0 ? await countAfter(topic, delivered) : lag);
+    const waitingCount = pendingCount + (lag < 0 ? await countAfter(topic, lastDeliveredPosition) : lag);
     return [{
       topic,
       queue,
-      members: consumers,
-      waiting,
+      members: consumerCount,
+      waiting: waitingCount,
       oldest: oldestPosition.length === 0 ? undefined : timeOfPosition(text(oldestPosition)),
     }];
   }

@@ -46,11 +46,11 @@ export interface RedisConsumerOptions {
 export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOptions): Promise<Member> {
   const { place: consumer, start, notifications, eviction, system: { clock, platform }, log } = options;
   const { topic, queue } = consumer;
-  const changes = new ChangeNotifier(clock, FALLBACK_POLL_INTERVAL);
-  const listening = await notifications.listen(topic, () => changes.wake());
+  const changeNotifier = new ChangeNotifier(clock, FALLBACK_POLL_INTERVAL);
+  const topicSubscription = await notifications.listen(topic, () => changeNotifier.wake());
   eviction.refresh();
   const joinPosition = await store.join(consumer, start).catch((error) => {
-    listening[Symbol.dispose]();
+    topicSubscription[Symbol.dispose]();
     throw error;
   });
   const acknowledgements = new Batches<string, void>({
@@ -60,7 +60,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
   });
   const retryShare = new RetryShare();
   /** The positions of the events that this consumer holds. */
-  const held = new Set<string>();
+  const heldPositions = new Set<string>();
   /** Position of the last event that was taken. */
   let lastTakenPosition = start === "$" ? joinPosition : start;
   /**
@@ -69,7 +69,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
    */
   let { connections } = store;
   /** Set if the server had no events: the change count that was seen, and the time at which the next retry is due. */
-  let idle: { readonly seen: number; readonly due: number } | undefined;
+  let idleState: { readonly seen: number; readonly due: number } | undefined;
   /** Set while the subscription drains: events after this position are not taken. */
   let drainLimit: string | undefined;
   /** Whether this consumer got the last event while the queue has other consumers. */
@@ -83,7 +83,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
     const currentConnections = store.connections;
     acknowledgements.flush();
     try {
-      if (currentConnections !== connections) await store.recover(consumer, held);
+      if (currentConnections !== connections) await store.recover(consumer, heldPositions);
       connections = currentConnections;
       return await store.take(consumer, { count, share: retryShare, last: drainLimit, signal });
     } catch (error) {
@@ -98,15 +98,15 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
     }
   }
 
-  function reserve(claim: Claim): Reserved {
+  function createReservation(claim: Claim): Reserved {
     const { message, attempt, position, interrupted, unreadable } = claim;
     const settle = async (report: Promise<boolean | void>): Promise<void> => {
       const isNextDue = await report;
-      held.delete(position);
-      if (isNextDue) changes.wake();
+      heldPositions.delete(position);
+      if (isNextDue) changeNotifier.wake();
     };
     let isAttemptCounted = !interrupted;
-    held.add(position);
+    heldPositions.add(position);
     return {
       topic,
       message,
@@ -143,9 +143,9 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
 
     async take(count, signal) {
       eviction.refresh();
-      if (idle !== undefined && drainLimit === undefined) {
-        await changes.after(idle.seen, { within: idle.due - clock.now(), signal });
-        const pause = idle.seen === changes.count && hasFailedLastEvent
+      if (idleState !== undefined && drainLimit === undefined) {
+        await changeNotifier.after(idleState.seen, { within: idleState.due - clock.now(), signal });
+        const pause = idleState.seen === changeNotifier.count && hasFailedLastEvent
           ? YIELD_DELAY_AFTER_FAILURE
           : shouldYield
           ? YIELD_DELAY
@@ -153,9 +153,9 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
         if (pause > 0) await sleep(clock, pause, { signal, background: true }).catch(() => {});
         shouldYield = false;
       }
-      idle = undefined;
+      idleState = undefined;
       while (!signal.aborted) {
-        const seen = changes.count;
+        const seenChangeCount = changeNotifier.count;
         const { claims, others: hasOtherConsumers, due, more: mayHaveMore } = await requestEvents(
           count,
           signal,
@@ -165,11 +165,11 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
           hasFailedLastEvent = false;
           isOnLease = true;
           lastTakenPosition = claims.at(-1)!.position;
-          return claims.map(reserve);
+          return claims.map(createReservation);
         }
         if (mayHaveMore) continue;
         notifications.check();
-        idle = { seen, due: clock.now() + due };
+        idleState = { seen: seenChangeCount, due: clock.now() + due };
         break;
       }
       return [];
@@ -183,12 +183,12 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
 
     async retire() {
       drainLimit = await store.retire(consumer);
-      changes.wake();
+      changeNotifier.wake();
     },
 
     leave() {
-      listening[Symbol.dispose]();
-      changes.close();
+      topicSubscription[Symbol.dispose]();
+      changeNotifier.close();
       return store.leave(consumer, drainLimit);
     },
   };

@@ -184,7 +184,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
   ];
 
   /** Yields the earliest matching events of each topic. */
-  async function* candidates(query: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
+  async function* earliestMatchingEvents(query: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
     const topics = query.topic === undefined
       ? await keyspace.link.run((client) => client.zrange(keyspace.key("later"), 0, "-1"))
       : [query.topic];
@@ -219,7 +219,7 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
 
     cancel: async (topic, id) => await keyspace.call("muonLaterCancel", [...keysAndTopicOf(topic), id]) === 1,
 
-    findScheduled: (query) => soonestOf(candidates(query), query),
+    findScheduled: (query) => soonestOf(earliestMatchingEvents(query), query),
 
     deliverNow: async (topic, id) =>
       await keyspace.call("muonLaterNow", [...keysAndTopicOf(topic), id]) === 1,
@@ -242,9 +242,9 @@ export function redisSchedule(keyspace: Keyspace): ScheduleStore {
 
     list: () =>
       keyspace.link.run(async (client) => {
-        const found = await client.zrange(keyspace.key("later"), 0, "-1");
+        const topicsWithDelayedEvents = await client.zrange(keyspace.key("later"), 0, "-1");
         return await Promise.all(
-          found.toSorted().map(async (topic) => ({
+          topicsWithDelayedEvents.toSorted().map(async (topic) => ({
             topic,
             count: await client.zcard(keyspace.key("later-times", topic)),
             next:

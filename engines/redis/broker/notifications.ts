@@ -33,10 +33,12 @@ export class Notifications implements AsyncDisposable {
 
   /** Reopens the connection if it was lost. Listeners call this before they wait. */
   check(): void {
-    const at = this.#clock.now();
+    const checkedAt = this.#clock.now();
     const { connections } = this.#keyspace.link;
-    if (at - this.#lastCheck.at < MIN_CHECK_INTERVAL && connections === this.#lastCheck.connections) return;
-    this.#lastCheck = { at, connections };
+    if (checkedAt - this.#lastCheck.at < MIN_CHECK_INTERVAL && connections === this.#lastCheck.connections) {
+      return;
+    }
+    this.#lastCheck = { at: checkedAt, connections };
     // Send HELLO instead of PING, because every user is allowed to send HELLO.
     this.#connection.run((client) => client.call("HELLO", "3"), SHORT_RETRY_OPTIONS).catch(() => {});
   }

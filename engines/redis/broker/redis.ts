@@ -101,14 +101,14 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   // own tag, so namespaces spread over the shards.
   const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";
   const loggedWarnings = new Set<string>();
-  const check = (client: Client) => checkServer(client, { prefix, log, warned: loggedWarnings });
+  const checkRedisServer = (client: Client) => checkServer(client, { prefix, log, warned: loggedWarnings });
   const settings = {
     address,
     tls,
     ...prefix !== "muon" && { slot: prefix },
     scripts: BROKER_SCRIPTS,
     rights: `~${prefix}:* &${prefix}:* +@all -@dangerous +info`,
-    check,
+    check: checkRedisServer,
     clock: system.clock,
   };
   const keyspace = new Keyspace(await RedisConnection.load({ ...settings, log }), prefix);
@@ -141,13 +141,15 @@ function redisDriver(
   if (retention !== undefined) checkRetention(retention);
   const store = new RedisStore(keyspace, checkLease(options.lease));
   const sweeper = new Sweeper(keyspace, { retention, system, log });
-  const eviction = new EvictionPolicy(keyspace.link, system.clock);
+  const evictionPolicy = new EvictionPolicy(keyspace.link, system.clock);
   const schedule = redisSchedule(keyspace);
-  const topics = new Map<string, ReturnType<typeof createTopicPublisher>>();
+  const publishersByTopic = new Map<string, ReturnType<typeof createTopicPublisher>>();
 
   /** Waits for a write. The first write to a topic also stores the topic's retention. */
   async function awaitWrite<T>(topics: readonly string[], write: Promise<T>): Promise<T> {
-    const retentionWrites = topics.map((topic) => sweeper.retain(topic, "publisher")).filter(Boolean);
+    const retentionWrites = topics.map((topic) => sweeper.retain(topic, "publisher")).filter(
+      Boolean,
+    );
     try {
       return await write;
     } catch (error) {
@@ -178,11 +180,11 @@ function redisDriver(
       return from.after;
     }
     const time = Math.max(1, Math.ceil(Number(from.time)));
-    const after = `${time - 1}-${MAX_SEQUENCE_NUMBER}`;
-    if (isAfter(deleted, after)) {
+    const afterPosition = `${time - 1}-${MAX_SEQUENCE_NUMBER}`;
+    if (isAfter(deleted, afterPosition)) {
       throw await createDeletedEventsError(topic, `since ${new Date(time).toISOString()}`);
     }
-    return after;
+    return afterPosition;
   }
 
   async function createDeletedEventsError(topic: string, rangeText: string): Promise<MuonError> {
@@ -205,18 +207,18 @@ function redisDriver(
     },
 
     publish(topic, message, { signal }) {
-      let send = topics.get(topic);
-      if (send === undefined) {
-        send = createTopicPublisher(async (messages) => {
+      let publishToTopic = publishersByTopic.get(topic);
+      if (publishToTopic === undefined) {
+        publishToTopic = createTopicPublisher(async (messages) => {
           const [receivers] = await awaitWrite(
             [topic],
             store.publish(messages.map((message) => ({ topic, message }))),
           );
           return receivers!;
         }, system.platform);
-        topics.set(topic, send);
+        publishersByTopic.set(topic, publishToTopic);
       }
-      return untilAborted(send(message, signal), signal);
+      return untilAborted(publishToTopic(message, signal), signal);
     },
 
     publishAll: (messages, { signal }) =>
@@ -229,7 +231,7 @@ function redisDriver(
       const isNew = from !== "new" && !await store.hasQueue(topic, queue);
       const consumer = await joinRedisQueue(store, {
         place: consumerId,
-        eviction,
+        eviction: evictionPolicy,
         notifications,
         start: isNew ? await startPositionOf(topic, from) : "$",
         system,
@@ -240,22 +242,22 @@ function redisDriver(
     },
 
     async *read(topic, { from = "first", follow = false, signal }) {
-      const changes = new ChangeNotifier(system.clock, FALLBACK_POLL_INTERVAL);
-      using _listening = follow ? await notifications.listen(topic, () => changes.wake()) : undefined;
-      let after = from === "new" ? await store.head(topic) : await startPositionOf(topic, from);
+      const changeNotifier = new ChangeNotifier(system.clock, FALLBACK_POLL_INTERVAL);
+      using _listening = follow ? await notifications.listen(topic, () => changeNotifier.wake()) : undefined;
+      let afterPosition = from === "new" ? await store.head(topic) : await startPositionOf(topic, from);
       // With "first", reading starts at the oldest event that still exists at the first read. After that, deleted
       // events are a gap, which is an error.
       for (let failsOnGap = from !== "first"; !signal.aborted; failsOnGap = true) {
-        const seen = changes.count;
-        const { deleted, events, next } = await store.read(topic, after);
-        if (deleted !== undefined && isAfter(deleted, after)) {
-          if (failsOnGap) throw await createDeletedEventsError(topic, `after position ${after}`);
-          after = deleted;
+        const seenChangeCount = changeNotifier.count;
+        const { deleted, events, next } = await store.read(topic, afterPosition);
+        if (deleted !== undefined && isAfter(deleted, afterPosition)) {
+          if (failsOnGap) throw await createDeletedEventsError(topic, `after position ${afterPosition}`);
+          afterPosition = deleted;
         }
         yield* events;
         if (follow) notifications.check();
-        if (isAfter(next, after)) after = next;
-        else if (follow) await changes.after(seen, { signal });
+        if (isAfter(next, afterPosition)) afterPosition = next;
+        else if (follow) await changeNotifier.after(seenChangeCount, { signal });
         else return;
       }
     },
@@ -277,9 +279,9 @@ function redisDriver(
 
 /** Whether `position` comes after `other` in a stream. */
 function isAfter(position: string, other: string): boolean {
-  const [ms = 0, n = 0] = position.split("-").map(Number);
+  const [ms = 0, sequenceNumber = 0] = position.split("-").map(Number);
   const [otherMs = 0, otherN = 0] = other.split("-").map(Number);
-  return ms > otherMs || (ms === otherMs && n > otherN);
+  return ms > otherMs || (ms === otherMs && sequenceNumber > otherN);
 }
 
 /** The plugin for `--broker redis`. The address may be a URL with user and password. */

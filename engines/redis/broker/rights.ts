@@ -51,9 +51,9 @@ export function requirePermissions(...commands: readonly CheckableCommand[]): st
     const words = [...command.split(" ").map((word) => `'${word}'`), SAMPLE_ARGUMENTS[command]].filter(
       Boolean,
     );
-    const channel = command === "PUBLISH" ? " .. ' on ' .. KEYS[1]" : "";
-    const refusal = `redis.error_reply('NOPERM This user may not run ${command}'${channel})`;
-    return `if not redis.acl_check_cmd(${words.join(", ")}) then return ${refusal} end`;
+    const channelSuffix = command === "PUBLISH" ? " .. ' on ' .. KEYS[1]" : "";
+    const errorReplyLua = `redis.error_reply('NOPERM This user may not run ${command}'${channelSuffix})`;
+    return `if not redis.acl_check_cmd(${words.join(", ")}) then return ${errorReplyLua} end`;
   });
   return ["if redis.acl_check_cmd then", ...checks, "end"].join("\n");
 }

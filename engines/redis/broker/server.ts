@@ -20,10 +20,10 @@ const POLICY_CHECK_INTERVAL = 60_000;
  * Returns a warning if the server may evict muon's keys. The `volatile` policies are safe, because muon's keys have no
  * expiry.
  */
-function evictionWarnings(info: string): string[] {
-  const [, policy] = /^maxmemory_policy:(allkeys\S*)/m.exec(info) ?? [];
+function evictionWarnings(serverInfo: string): string[] {
+  const [, policy] = /^maxmemory_policy:(allkeys\S*)/m.exec(serverInfo) ?? [];
   // Warn unless `maxmemory` is reported as 0, because a hosted server may have a limit without showing it.
-  if (policy === undefined || /^maxmemory:0\b/m.test(info)) return [];
+  if (policy === undefined || /^maxmemory:0\b/m.test(serverInfo)) return [];
   return [
     `Redis may delete events when its memory is full: change maxmemory-policy from ${policy} to noeviction`,
   ];
@@ -49,8 +49,8 @@ export class EvictionPolicy {
   refresh(): void {
     if (this.#clock.now() - this.#checkedAt < POLICY_CHECK_INTERVAL) return;
     this.#checkedAt = this.#clock.now();
-    this.#connection.run((client) => infoOf(client, "memory"), SHORT_RETRY_OPTIONS).then((info) => {
-      this.warnings = evictionWarnings(info);
+    this.#connection.run((client) => infoOf(client, "memory"), SHORT_RETRY_OPTIONS).then((serverInfo) => {
+      this.warnings = evictionWarnings(serverInfo);
     }, () => {});
   }
 }
@@ -69,19 +69,19 @@ export async function checkServer(
     readonly warned: Set<string>;
   },
 ): Promise<void> {
-  const info = await ifAllowed(client.info()) ?? "";
-  const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(info) ?? [];
+  const serverInfo = await ifAllowed(client.info()) ?? "";
+  const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(serverInfo) ?? [];
   const problem = Number(major) < 6 || (Number(major) === 6 && Number(minor) < 2)
     ? `Redis ${version} is too old for events: it must be 6.2 or later`
-    : /^cluster_enabled:1/m.test(info) && !prefix.startsWith("{")
+    : /^cluster_enabled:1/m.test(serverInfo) && !prefix.startsWith("{")
     ? "This Redis is a node of a cluster: name several of its nodes in the address, or set --namespace"
     : undefined;
   if (problem !== undefined) throw new MuonError("failed_precondition", problem, { id: "muon.broker" });
   checkFormat("the events in Redis", await ifAllowed(client.get(`${prefix}:format`)));
   for (
     const warning of [
-      .../^aof_enabled:0/m.test(info) ? [NOT_PERSISTED_WARNING] : [],
-      ...evictionWarnings(info),
+      .../^aof_enabled:0/m.test(serverInfo) ? [NOT_PERSISTED_WARNING] : [],
+      ...evictionWarnings(serverInfo),
     ]
   ) {
     if (!loggedWarnings.has(warning)) log.warn(warning);

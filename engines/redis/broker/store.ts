@@ -109,9 +109,9 @@ export class RedisStore implements LetterStore {
     const args: unknown[] = [keys.length + 1, ...keys, this.#keyspace.key("topics"), ...topics];
     let bytesToSend = 0;
     for (const { topic, message: { id, header, body, key } } of events) {
-      const number = topics.indexOf(topic) + 1;
+      const topicNumber = topics.indexOf(topic) + 1;
       args.push(
-        number,
+        topicNumber,
         id,
         JSON.stringify(header),
         commandArgumentOf(body),
@@ -119,11 +119,11 @@ export class RedisStore implements LetterStore {
       );
       bytesToSend += body.length;
     }
-    const receivers = await this.#keyspace.call("muonPublish", args, {
+    const receiverCounts = await this.#keyspace.call("muonPublish", args, {
       signal,
       sends: bytesToSend,
     }) as number[];
-    return events.map(({ topic }) => receivers[topics.indexOf(topic)]!);
+    return events.map(({ topic }) => receiverCounts[topics.indexOf(topic)]!);
   }
 
   /** Whether a topic has a queue of this name. */
@@ -187,7 +187,7 @@ export class RedisStore implements LetterStore {
       const header = parseStoredHeader(looseText(reply[index + 3] as Uint8Array));
       const storedBody = reply[index + 4] as Uint8Array | 0;
       const body = storedBody === 0 ? EMPTY : plainBytes(storedBody);
-      const unreadable = storedBody === 0 ? NO_BODY_REASON : undefined;
+      const unreadableReason = storedBody === 0 ? NO_BODY_REASON : undefined;
       const storedKey = (reply[index + 5] as Uint8Array | 0) || undefined;
       const message = storedKey === undefined
         ? { id, header, body }
@@ -198,7 +198,7 @@ export class RedisStore implements LetterStore {
         interrupted: attempt < 0,
         message,
         storedKey,
-        unreadable,
+        unreadable: unreadableReason,
       });
     }
     share.record(retries!, claims.length);
@@ -304,26 +304,26 @@ export class RedisStore implements LetterStore {
   /** Returns the next events of a topic after a position. */
   async read(topic: string, after: string, count = 256): Promise<ReadResult> {
     const args = [this.#keyspace.key("events", topic), this.#keyspace.key("deleted"), topic, after, count];
-    const [deleted, found] = await this.#keyspace.call("muonRead", args) as [
+    const [deleted, foundEntries] = await this.#keyspace.call("muonRead", args) as [
       Uint8Array,
       [Uint8Array, Uint8Array[]][],
     ];
     const events: StoredMessage[] = [];
-    let next = after;
-    for (const [id, fields] of found) {
-      next = text(id);
-      const { message, isRedriven } = messageOf(fields, next);
-      if (!isRedriven) events.push({ position: next, time: timeOfPosition(next), message });
+    let nextPosition = after;
+    for (const [id, fields] of foundEntries) {
+      nextPosition = text(id);
+      const { message, isRedriven } = messageOf(fields, nextPosition);
+      if (!isRedriven) events.push({ position: nextPosition, time: timeOfPosition(nextPosition), message });
     }
-    return { deleted: deleted.length === 0 ? undefined : text(deleted), events, next };
+    return { deleted: deleted.length === 0 ? undefined : text(deleted), events, next: nextPosition };
   }
 
   /** Returns the position of the newest event of a topic. */
   async head(topic: string): Promise<string> {
-    const [last] = await this.#keyspace.link.run((client) =>
+    const [lastEntry] = await this.#keyspace.link.run((client) =>
       client.xrevrange(this.#keyspace.key("events", topic), "+", "-", "COUNT", 1)
     );
-    return last?.[0] ?? "0-0";
+    return lastEntry?.[0] ?? "0-0";
   }
 
   async refreshSize(): Promise<void> {
@@ -332,13 +332,16 @@ export class RedisStore implements LetterStore {
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for (let id = "0-0";;) {
-      const [size, found] = await this.#keyspace.call("muonLetters", [this.#keyspace.key("dead"), id]) as [
+      const [size, foundEntries] = await this.#keyspace.call("muonLetters", [
+        this.#keyspace.key("dead"),
+        id,
+      ]) as [
         number,
         [Uint8Array, Uint8Array[]][],
       ];
       this.size = size;
-      if (found.length === 0) return;
-      for (const [position, fields] of found) {
+      if (foundEntries.length === 0) return;
+      for (const [position, fields] of foundEntries) {
         id = text(position);
         const { message } = messageOf(fields.slice(DEAD_LETTER_HEADER_LENGTH), id);
         const [, topic = "", , , , queue, , attempts, , reason = ""] = fields.slice(
@@ -354,11 +357,11 @@ export class RedisStore implements LetterStore {
   }
 
   async remove(id: string): Promise<boolean> {
-    const [removed, remaining] = await this.#keyspace.link.run((client) =>
+    const [removedCount, remainingCount] = await this.#keyspace.link.run((client) =>
       Promise.all([client.xdel(this.#keyspace.key("dead"), id), client.xlen(this.#keyspace.key("dead"))])
     );
-    this.size = remaining;
-    return removed > 0;
+    this.size = remainingCount;
+    return removedCount > 0;
   }
 
   async redrive(id: string, { topic }: DeadLetter): Promise<"missing" | "closed" | "delivered"> {
@@ -368,9 +371,9 @@ export class RedisStore implements LetterStore {
       this.#keyspace.key("alone", topic),
       this.#keyspace.key("dead"),
     ];
-    const remaining = await this.#keyspace.call("muonRedrive", [...keys, id]) as number;
-    if (remaining < 0) return remaining === -1 ? "missing" : "closed";
-    this.size = remaining;
+    const remainingCount = await this.#keyspace.call("muonRedrive", [...keys, id]) as number;
+    if (remainingCount < 0) return remainingCount === -1 ? "missing" : "closed";
+    this.size = remainingCount;
     return "delivered";
   }
 
@@ -415,7 +418,7 @@ function messageOf(
   position: string,
 ): { readonly message: Message; readonly isRedriven: boolean } {
   let id = position;
-  let header: Message["header"] = {};
+  let headers: Message["header"] = {};
   let body: Uint8Array | undefined;
   let key: string | undefined;
   const otherFields = new Map<string, string>();
@@ -423,15 +426,15 @@ function messageOf(
     const value = fields[index + 1]!;
     const name = looseText(fields[index]!);
     if (name === "id") id = textOfField(value);
-    else if (name === "header") header = parseStoredHeader(looseText(value));
+    else if (name === "header") headers = parseStoredHeader(looseText(value));
     else if (name === "body") body = plainBytes(value);
     else if (name === "key") key = textOfField(value);
     else otherFields.set(name, textOfField(value));
   }
-  if (body === undefined) header = { "Content-Type": "application/x-redis-fields" };
+  if (body === undefined) headers = { "Content-Type": "application/x-redis-fields" };
   body ??= utf8(JSON.stringify(Object.fromEntries(otherFields)));
   return {
-    message: { id, header, body, ...(key === undefined ? {} : { key }) },
+    message: { id, header: headers, body, ...(key === undefined ? {} : { key }) },
     isRedriven: otherFields.has("to"),
   };
 }

@@ -79,7 +79,7 @@ export class Sweeper {
     const now = this.#options.system.clock.now();
     if (now - this.#lastEmergencySweepAt < MIN_SWEEP_INTERVAL) return;
     this.#lastEmergencySweepAt = now;
-    void this.#sweep({ every: MIN_SWEEP_INTERVAL, full: true });
+    void this.#sweepTopics({ every: MIN_SWEEP_INTERVAL, full: true });
   }
 
   /** Deletes a queue with the events that it has not handled. */
@@ -100,13 +100,19 @@ export class Sweeper {
 
   async #storeRetention(topic: string, role: TopicRole): Promise<void> {
     const { retention: ownRetention, log } = this.#options;
-    const found = await this.#keyspace.link.run((client) =>
+    const storedRetentionText = await this.#keyspace.link.run((client) =>
       client.hget(this.#keyspace.key("retention"), topic)
     );
-    const stored = found === null ? undefined : Number(found);
-    const next = nextRetention(stored, { topic, role, own: ownRetention, usual: FALLBACK_RETENTION, log });
-    if (next !== stored) {
-      await this.#keyspace.call("muonRetain", [this.#keyspace.key("retention"), topic, next]);
+    const storedRetention = storedRetentionText === null ? undefined : Number(storedRetentionText);
+    const newRetention = nextRetention(storedRetention, {
+      topic,
+      role,
+      own: ownRetention,
+      usual: FALLBACK_RETENTION,
+      log,
+    });
+    if (newRetention !== storedRetention) {
+      await this.#keyspace.call("muonRetain", [this.#keyspace.key("retention"), topic, newRetention]);
     }
   }
 
@@ -115,17 +121,17 @@ export class Sweeper {
     const { retention = FALLBACK_RETENTION, system: { clock, random } } = this.#options;
     const interval = Math.ceil(Math.min(600_000, Math.max(MIN_SWEEP_INTERVAL, retention / 10)));
     return clock.after(interval * (0.5 + random.next()), async () => {
-      await this.#sweep({ every: interval, full: false });
+      await this.#sweepTopics({ every: interval, full: false });
       if (!this.#isStopped) this.#timer = this.#scheduleSweep();
     });
   }
 
-  async #sweep(
+  async #sweepTopics(
     { every: interval, full: isMemoryFull }: { readonly every: number; readonly full: boolean },
   ): Promise<void> {
     const { log } = this.#options;
     try {
-      const stored = new Map(
+      const storedRetentionByTopic = new Map(
         Object.entries(
           await this.#keyspace.link.run((client) => client.hgetall(this.#keyspace.key("retention"))),
         ),
@@ -133,7 +139,7 @@ export class Sweeper {
       // Store any missing retention again, because the server may have lost its data.
       for (const role of ["publisher", "subscriber"] as const) {
         for (const topic of this.#topicsWithRetention[role]) {
-          if (!stored.has(topic)) await this.#storeRetention(topic, role);
+          if (!storedRetentionByTopic.has(topic)) await this.#storeRetention(topic, role);
         }
       }
       // Skip this sweep if another process with the same interval has just started one.
@@ -144,7 +150,7 @@ export class Sweeper {
         ]) ===
           null
       ) return;
-      for (const [topic, value] of stored) {
+      for (const [topic, value] of storedRetentionByTopic) {
         await this.#sweepTopic(topic, { retention: Number(value), full: isMemoryFull });
       }
     } catch (error) {

@@ -43,7 +43,7 @@ export class Batches<T, R> {
       this.#batch !== undefined &&
       (this.#batch.items.length === MAX_BATCH_ITEMS || this.#batch.size + size > MAX_BATCH_BYTES)
     ) {
-      this.#flush(this.#batch);
+      this.#sendBatch(this.#batch);
     }
     const batch = this.#batch ??= this.#startBatch();
     batch.items.push(item);
@@ -53,16 +53,16 @@ export class Batches<T, R> {
 
   /** Sends the items now. */
   flush(): void {
-    if (this.#batch !== undefined) this.#flush(this.#batch);
+    if (this.#batch !== undefined) this.#sendBatch(this.#batch);
   }
 
   #startBatch(): Batch<T, R> {
     const batch: Batch<T, R> = { items: [], sent: Promise.withResolvers(), size: 0 };
-    this.#options.platform.endOfTurn(() => this.#flush(batch));
+    this.#options.platform.endOfTurn(() => this.#sendBatch(batch));
     return batch;
   }
 
-  #flush(batch: Batch<T, R>): void {
+  #sendBatch(batch: Batch<T, R>): void {
     if (this.#batch !== batch) return; // The batch was already sent.
     this.#batch = undefined;
     this.#options.send(batch.items).then(batch.sent.resolve, batch.sent.reject);

@@ -58,7 +58,7 @@ export function clusterQueryFor(key: string): PrimaryQuery {
     ...nodes: [host: string | null, port: number, id: string, more?: unknown][],
   ];
   return async (client, queriedNode) => {
-    const [info, slot, ranges] = await Promise.all([
+    const [clusterInfo, slot, slotRanges] = await Promise.all([
       client.call("CLUSTER", "INFO") as Promise<string>,
       client.call("CLUSTER", "KEYSLOT", key) as Promise<number>,
       client.call("CLUSTER", "SLOTS") as Promise<SlotRange[]>,
@@ -69,10 +69,10 @@ export function clusterQueryFor(key: string): PrimaryQuery {
         port,
         hostname: fieldsOf(nodeMetadata).hostname as string | undefined,
       }));
-    const range = ranges.find(([first, last]) => first <= slot && slot <= last);
+    const range = slotRanges.find(([first, last]) => first <= slot && slot <= last);
     if (range === undefined) throw new Error(`CLUSTERDOWN No node serves the slot ${slot}`);
-    const epoch = Number(/cluster_current_epoch:(\d+)/.exec(info)?.[1]);
-    return { primary: nodesOf(range)[0]!, epoch, others: ranges.flatMap(nodesOf) };
+    const epoch = Number(/cluster_current_epoch:(\d+)/.exec(clusterInfo)?.[1]);
+    return { primary: nodesOf(range)[0]!, epoch, others: slotRanges.flatMap(nodesOf) };
   };
 }
 
@@ -104,7 +104,7 @@ export interface PrimaryTrackerOptions {
  */
 export class PrimaryTracker implements Disposable {
   readonly #options: PrimaryTrackerOptions;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   /** The known servers, by `host:port`. Servers that have failed come last. */
   readonly #nodes = new Map<string, RedisNode>();
   readonly #clients = new Map<string, Promise<Redis>>();
@@ -138,19 +138,19 @@ export class PrimaryTracker implements Disposable {
     await waitAtMost(clock, OTHER_RESPONSES_WAIT, Promise.allSettled(queries));
     const { primary, others } = reports.reduce((best, report) => report.epoch > best.epoch ? report : best);
     const names = new Set([...this.#options.nodes, ...others].map(hostAndPort));
-    for (const name of this.#nodes.keys()) if (!names.has(name)) this.#forget(name);
+    for (const name of this.#nodes.keys()) if (!names.has(name)) this.#forgetClient(name);
     for (const node of others) this.#nodes.set(hostAndPort(node), node);
     return primary;
   }
 
   [Symbol.dispose](): void {
-    this.#closing.abort();
-    for (const name of this.#clients.keys()) this.#forget(name);
+    this.#closeController.abort();
+    for (const name of this.#clients.keys()) this.#forgetClient(name);
   }
 
   async #pollPrimary(): Promise<void> {
     const { clock, found: onPrimaryFound } = this.#options;
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     while (!signal.aborted) {
       // While no server responds, the last known primary stays in use.
       await sleep(clock, POLL_INTERVAL, { signal, background: true }).then(() => this.find())
@@ -159,7 +159,7 @@ export class PrimaryTracker implements Disposable {
   }
 
   async #queryNode(node: RedisNode): Promise<PrimaryReport> {
-    this.#closing.signal.throwIfAborted();
+    this.#closeController.signal.throwIfAborted();
     const name = hostAndPort(node);
     if (!this.#clients.has(name)) this.#clients.set(name, this.#options.connect(node));
     try {
@@ -167,13 +167,13 @@ export class PrimaryTracker implements Disposable {
       client.stream.unref();
       return await this.#options.question(client, node);
     } catch (error) {
-      this.#forget(name);
+      this.#forgetClient(name);
       this.#nodes.set(name, node);
       throw error;
     }
   }
 
-  #forget(name: string): void {
+  #forgetClient(name: string): void {
     this.#clients.get(name)?.then((client) => client.stream.destroy(), () => {});
     this.#clients.delete(name);
     this.#nodes.delete(name);

@@ -134,11 +134,11 @@ export class RedisConnection implements AsyncDisposable {
   readonly #transfers: Transfers;
   #client: Redis | undefined;
   /** The newest connection, even while it is still being opened, and the `host:port` of its server. */
-  #latest: { readonly client: Redis; readonly node: string } | undefined;
+  #latestConnection: { readonly client: Redis; readonly node: string } | undefined;
   #primaryTracker: PrimaryTracker | undefined;
   #hasWarnedOfFailover = false;
-  #opening: Promise<Redis> | undefined;
-  #running = 0;
+  #pendingConnection: Promise<Redis> | undefined;
+  #runningCount = 0;
   #wasLost = false;
   #isClosed = false;
 
@@ -186,7 +186,7 @@ export class RedisConnection implements AsyncDisposable {
 
   /** Whether no other work is running. Only meaningful inside the work of {@link RedisConnection.run}. */
   get isAlone(): boolean {
-    return this.#running === 1;
+    return this.#runningCount === 1;
   }
 
   /**
@@ -206,7 +206,9 @@ export class RedisConnection implements AsyncDisposable {
       let wasSent = false;
       try {
         client = this.#client ??
-          await (this.#opening ??= this.#open(retryTimeout).finally(() => this.#opening = undefined));
+          await (this.#pendingConnection ??= this.#openConnection(retryTimeout).finally(() =>
+            this.#pendingConnection = undefined
+          ));
         // Check again after connecting. If the caller has canceled in the meantime, the work must not take effect.
         throwIfAborted(caller);
         if (clock.now() > retryUntil) throw new Error("connected too late");
@@ -225,7 +227,7 @@ export class RedisConnection implements AsyncDisposable {
           throw this.#toMuonError(error);
         }
         // Drop the connection after a failover: the address now leads to the new primary, but this connection does not.
-        if (/(^|-)(READONLY|MOVED) /.test(messageOf(error))) this.#drop(client);
+        if (/(^|-)(READONLY|MOVED) /.test(messageOf(error))) this.#dropConnection(client);
         await sleep(clock, RETRY_DELAY, { signal: caller.signal, background: retryTimeout === Infinity });
       }
     }
@@ -239,10 +241,10 @@ export class RedisConnection implements AsyncDisposable {
     let subscription = this.#channels.get(channel);
     if (subscription === undefined) {
       // Subscribe only once: each later connection subscribes to all channels by itself.
-      const subscribed = this.run((client) => client.subscribe(channel));
-      this.#channels.set(channel, subscription = { listeners: new Set(), subscribed });
+      const whenSubscribed = this.run((client) => client.subscribe(channel));
+      this.#channels.set(channel, subscription = { listeners: new Set(), subscribed: whenSubscribed });
     }
-    const { listeners, subscribed } = subscription;
+    const { listeners, subscribed: whenSubscribed } = subscription;
     listeners.add(notified);
     const unsubscribe = () => {
       listeners.delete(notified);
@@ -251,7 +253,7 @@ export class RedisConnection implements AsyncDisposable {
       this.#client?.unsubscribe(channel).catch(() => {});
     };
     try {
-      await subscribed;
+      await whenSubscribed;
     } catch (error) {
       unsubscribe();
       throw error;
@@ -263,11 +265,11 @@ export class RedisConnection implements AsyncDisposable {
     this.#isClosed = true;
     this.#primaryTracker?.[Symbol.dispose]();
     // Also disconnect a connection that is still being opened, because an unresponsive server would keep it waiting.
-    this.#latest?.client.disconnect();
-    await this.#opening?.catch((): undefined => undefined);
+    this.#latestConnection?.client.disconnect();
+    await this.#pendingConnection?.catch((): undefined => undefined);
   }
 
-  async #open(retryTimeout: number): Promise<Redis> {
+  async #openConnection(retryTimeout: number): Promise<Redis> {
     const { log, check, clock } = this.#options;
     const { server } = this;
     // This timer keeps the process alive while it connects, because the connections that look up the primary do not.
@@ -276,7 +278,7 @@ export class RedisConnection implements AsyncDisposable {
     let connectionError: unknown;
     client.on("error", (error) => connectionError = error);
     client.on("message", (channel: string) => {
-      for (const notified of [...this.#channels.get(channel)?.listeners ?? []]) notified();
+      for (const listener of [...this.#channels.get(channel)?.listeners ?? []]) listener();
     });
     try {
       // Select the database here, because after an error `ioredis` would continue with database 0.
@@ -297,13 +299,13 @@ export class RedisConnection implements AsyncDisposable {
       log.warn("the connection to Redis is lost, and is opened again", { server, error: connectionError });
     });
     client.stream.on("data", () => this.#transfers.received());
-    if (this.#running === 0) client.stream.unref();
+    if (this.#runningCount === 0) client.stream.unref();
     this.#client = client;
     this.connections++;
     if (this.#wasLost) {
       this.#wasLost = false;
       log.info("connected to Redis again", { server });
-      for (const { listeners } of this.#channels.values()) for (const notified of [...listeners]) notified();
+      for (const { listeners } of this.#channels.values()) for (const listener of [...listeners]) listener();
     }
     return client;
   }
@@ -324,7 +326,7 @@ export class RedisConnection implements AsyncDisposable {
       // With RESP3, notifications and commands share a connection.
       protocol: 3,
     });
-    this.#latest = { client, node: hostAndPort(node) };
+    this.#latestConnection = { client, node: hostAndPort(node) };
     try {
       const { mode, role } = fieldsOf(await (await connectClient(client)).call("HELLO", "3"));
       if (mode === "sentinel") {
@@ -348,7 +350,7 @@ export class RedisConnection implements AsyncDisposable {
   #trackPrimary(query: PrimaryQuery): PrimaryTracker {
     const { nodes, masterName } = this.#address;
     const role = masterName === undefined ? "data" : "sentinel";
-    const limits = {
+    const timeoutOptions = {
       connectTimeout: SHORT_TIMEOUT,
       socketTimeout: SHORT_TIMEOUT,
       disconnectTimeout: 0,
@@ -357,8 +359,11 @@ export class RedisConnection implements AsyncDisposable {
       nodes,
       question: query,
       connect: (node) =>
-        connectClient(new this.#library.Redis({ ...this.#address.settingsFor(node, role), ...limits })),
-      found: (node) => void (node === this.#latest?.node || this.#drop(this.#latest?.client)),
+        connectClient(
+          new this.#library.Redis({ ...this.#address.settingsFor(node, role), ...timeoutOptions }),
+        ),
+      found: (node) =>
+        void (node === this.#latestConnection?.node || this.#dropConnection(this.#latestConnection?.client)),
       clock: this.#options.clock,
     });
   }
@@ -382,16 +387,18 @@ export class RedisConnection implements AsyncDisposable {
   /** Waits until the replicas have confirmed everything that this connection has written. */
   async #waitForReplicas(client: Redis): Promise<void> {
     const requiredReplicas = this.#address.wait!;
-    const count = await client.wait(requiredReplicas, SHORT_TIMEOUT).catch((error) =>
+    const replicaCount = await client.wait(requiredReplicas, SHORT_TIMEOUT).catch((error) =>
       isPermanentError(error) ? Promise.reject(error) : 0
     );
-    if (count >= requiredReplicas) return;
-    this.#drop(client);
-    throw new Error(`${count} of the ${requiredReplicas} replicas that ?wait= asks for have confirmed`);
+    if (replicaCount >= requiredReplicas) return;
+    this.#dropConnection(client);
+    throw new Error(
+      `${replicaCount} of the ${requiredReplicas} replicas that ?wait= asks for have confirmed`,
+    );
   }
 
   /** Closes a connection at once. Unlike `disconnect`, this does not wait for the server. */
-  #drop(client: Redis | undefined): void {
+  #dropConnection(client: Redis | undefined): void {
     if (this.#client === client) this.#client = undefined;
     client?.stream?.destroy();
   }
@@ -403,11 +410,11 @@ export class RedisConnection implements AsyncDisposable {
     transfer: TransferOptions,
   ): Promise<T> {
     const isWatched = transfer.progressed !== undefined || transfer.sends !== undefined;
-    const watched = isWatched ? this.#transfers.add(transfer) : undefined;
+    const watchedTransfer = isWatched ? this.#transfers.add(transfer) : undefined;
     // Extend the timeout by the time for sending, because the server sends nothing until it has received a whole
     // command. `ioredis` reads this option each time it begins to wait.
     client.options.socketTimeout = SILENCE_TIMEOUT + this.#transfers.timeToSend;
-    if (this.#running++ === 0) client.stream.ref();
+    if (this.#runningCount++ === 0) client.stream.ref();
     try {
       const result = await (this.isAlone ? withoutPipelining(client, work) : work(client));
       // Rethrow a failure as a plain error. As a reply from the server, it would be mistaken for a refusal of `work`.
@@ -416,8 +423,8 @@ export class RedisConnection implements AsyncDisposable {
       }
       return result;
     } finally {
-      if (watched !== undefined) this.#transfers.delete(watched);
-      if (--this.#running === 0) {
+      if (watchedTransfer !== undefined) this.#transfers.delete(watchedTransfer);
+      if (--this.#runningCount === 0) {
         for (const candidate of [client, this.#client]) candidate?.stream.unref();
       }
     }
@@ -425,13 +432,13 @@ export class RedisConnection implements AsyncDisposable {
 
   #toMuonError(error: unknown): MuonError {
     if (error instanceof MuonError) return error;
-    const [, failure = "unreachable", advice = ""] = adviceFor(error) ?? [];
+    const [, failureKind = "unreachable", advice = ""] = adviceFor(error) ?? [];
     const { rights } = this.#options;
-    const rightsAdvice = failure === "denied" && rights !== undefined ? `. muon needs: ${rights}` : "";
+    const rightsAdvice = failureKind === "denied" && rights !== undefined ? `. muon needs: ${rights}` : "";
     return this.#error(
-      failure,
+      failureKind,
       messageOf(error) + advice + rightsAdvice +
-        (this.#latest?.client.options.tls ? certificateAdvice(error) : ""),
+        (this.#latestConnection?.client.options.tls ? certificateAdvice(error) : ""),
       error,
     );
   }

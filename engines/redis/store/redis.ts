@@ -102,7 +102,7 @@ export class RedisKv implements Kv {
   }
 
   get(key: string, caller: KvOptions = {}): Promise<KvEntry | undefined> {
-    return this.#run((client) => this.#read(client, key), { caller, progressed: caller.progressed });
+    return this.#run((client) => this.#readEntry(client, key), { caller, progressed: caller.progressed });
   }
 
   commit(steps: readonly KvStep[], caller: KvOptions = {}): Promise<number | undefined> {
@@ -115,20 +115,20 @@ export class RedisKv implements Kv {
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    return this.#readRange(prefix, { ...options, read: (client, key) => this.#read(client, key) });
+    return this.#readRange(prefix, { ...options, read: (client, key) => this.#readEntry(client, key) });
   }
 
   dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
-    const read = async (client: Redis, key: string): Promise<KvDumped | undefined> => {
-      const [before, ttl, after] = await Promise.all([
-        this.#read(client, key),
+    const dumpEntry = async (client: Redis, key: string): Promise<KvDumped | undefined> => {
+      const [entryBefore, ttl, entryAfter] = await Promise.all([
+        this.#readEntry(client, key),
         client.pttl(this.#layout.entry + key),
         client.hget(this.#layout.entry + key, "r"),
       ]);
-      if (Number(after) !== (before?.revision ?? 0)) return await read(client, key);
-      return before && { ...before, ttl: ttl < 0 ? undefined : Math.max(1, ttl) };
+      if (Number(entryAfter) !== (entryBefore?.revision ?? 0)) return await dumpEntry(client, key);
+      return entryBefore && { ...entryBefore, ttl: ttl < 0 ? undefined : Math.max(1, ttl) };
     };
-    return this.#readRange("", { signal, progressed, read });
+    return this.#readRange("", { signal, progressed, read: dumpEntry });
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
@@ -139,9 +139,9 @@ export class RedisKv implements Kv {
     { prefix, since, limit }: RecentWritesQuery,
     caller: KvOptions = {},
   ): Promise<RecentWrites> {
-    const [head, , changes] = this.#layout.keys;
+    const [headKey, , changes] = this.#layout.keys;
     return await this.#run(async (client): Promise<RecentWrites> => {
-      const [first, revision] = await client.hmget(head, "first", "revision");
+      const [first, revision] = await client.hmget(headKey, "first", "revision");
       const origin = `redis ${first}`;
       const from = Number(momentOfPosition(since, origin));
       const unknownWrites: RecentWrites = {
@@ -152,13 +152,13 @@ export class RedisKv implements Kv {
       if (!(from <= Number(revision))) return unknownWrites;
       const [names, forgotten] = await Promise.all([
         client.zrangebyscore(changes, `(${from}`, "+inf", "LIMIT", 0, WRITTEN_SINCE_LIMITS.most),
-        client.hget(head, "forgotten"),
+        client.hget(headKey, "forgotten"),
       ]);
       const keys = names.filter((name) => name.startsWith(prefix));
       if (from < Number(forgotten) || names.length === WRITTEN_SINCE_LIMITS.most || keys.length > limit) {
         return unknownWrites;
       }
-      const entries = await Promise.all(keys.map((key) => this.#read(client, key)));
+      const entries = await Promise.all(keys.map((key) => this.#readEntry(client, key)));
       return {
         ...unknownWrites,
         entries: entries.filter((entry) => entry !== undefined),
@@ -170,16 +170,16 @@ export class RedisKv implements Kv {
   async #readChanges(feed: BucketFeed): Promise<void> {
     const { signal } = feed;
     using _listening = await this.#connection.listen(this.#layout.channel + feed.bucket, feed.wake);
-    let seen: WatchPosition | undefined;
+    let seenPosition: WatchPosition | undefined;
     for (;;) {
       feed.beginRead();
       const untilNextExpiry = await this.#run((client) => client.muonKvExpire(...this.#layout.keys), {
         signal,
       });
-      const read = await this.#readChangesSince(feed, seen);
-      if (read === undefined) return;
-      feed.endRead(read.changes);
-      seen = read.now;
+      const readResult = await this.#readChangesSince(feed, seenPosition);
+      if (readResult === undefined) return;
+      feed.endRead(readResult.changes);
+      seenPosition = readResult.now;
       await feed.wait(
         untilNextExpiry < 0 ? FALLBACK_POLL_INTERVAL : Math.min(FALLBACK_POLL_INTERVAL, untilNextExpiry + 1),
       );
@@ -199,7 +199,7 @@ export class RedisKv implements Kv {
     }, options);
   }
 
-  async #read(client: Redis, key: string): Promise<KvEntry | undefined> {
+  async #readEntry(client: Redis, key: string): Promise<KvEntry | undefined> {
     const [value, revision] = await client.hmgetBuffer(this.#layout.entry + key, "v", "r");
     return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
   }
@@ -212,21 +212,21 @@ export class RedisKv implements Kv {
   ): AsyncGenerator<T, void> {
     const [, index] = this.#layout.keys;
     const bucket = bucketOf(prefix);
-    const to = `(${endOfRange(prefix, before)}`;
-    let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
-    for (let remaining = limit; remaining > 0;) {
-      const size = Math.min(this.#pageSizes.next(bucket), remaining);
+    const upperBound = `(${endOfRange(prefix, before)}`;
+    let lowerBound = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
+    for (let remainingCount = limit; remainingCount > 0;) {
+      const size = Math.min(this.#pageSizes.next(bucket), remainingCount);
       const { names, entries } = await this.#run(async (client) => {
-        const names = await client.zrangebylex(index, from, to, "LIMIT", 0, size);
+        const names = await client.zrangebylex(index, lowerBound, upperBound, "LIMIT", 0, size);
         return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
       }, { signal, progressed });
       // Skip missing entries, because the index may still list entries that have expired.
-      const found = entries.filter((entry) => entry !== undefined);
-      this.#pageSizes.note(bucket, found);
-      yield* found;
+      const foundEntries = entries.filter((entry) => entry !== undefined);
+      this.#pageSizes.note(bucket, foundEntries);
+      yield* foundEntries;
       if (names.length < size) return;
-      remaining -= found.length;
-      from = `(${names.at(-1)!}`;
+      remainingCount -= foundEntries.length;
+      lowerBound = `(${names.at(-1)!}`;
     }
   }
 
@@ -235,11 +235,11 @@ export class RedisKv implements Kv {
     { signal, wants }: BucketFeed,
     seen: WatchPosition | undefined,
   ): Promise<{ readonly now: WatchPosition; readonly changes: readonly KeyChange[] } | undefined> {
-    const [head, , changes] = this.#layout.keys;
+    const [headKey, , changesKey] = this.#layout.keys;
     const { now: currentPosition, forgotten, names } = await this.#run(async (client) => {
       const [[first, revision, forgotten], names] = await Promise.all([
-        client.hmget(head, "first", "revision", "forgotten"),
-        seen === undefined ? [] : client.zrangebyscore(changes, `(${seen.revision}`, "+inf"),
+        client.hmget(headKey, "first", "revision", "forgotten"),
+        seen === undefined ? [] : client.zrangebyscore(changesKey, `(${seen.revision}`, "+inf"),
       ]);
       return {
         now: {
@@ -255,11 +255,11 @@ export class RedisKv implements Kv {
     const mayHaveLostWrites = seen.connection !== currentPosition.connection ||
       seen.first !== 0 && seen.first !== currentPosition.first;
     if (mayHaveLostWrites || seen.revision < forgotten) return undefined;
-    const found = names.filter(wants).map(async (key): Promise<KeyChange> => {
+    const pendingChanges = names.filter(wants).map(async (key): Promise<KeyChange> => {
       const entry = await this.get(key, { signal });
       return entry === undefined ? { type: "delete", key } : { type: "set", entry };
     });
-    return { now: currentPosition, changes: await Promise.all(found) };
+    return { now: currentPosition, changes: await Promise.all(pendingChanges) };
   }
 }
 
@@ -267,10 +267,11 @@ export class RedisKv implements Kv {
 function warnOfSettings(log: Logger): (client: Redis) => Promise<void> {
   const unloggedWarnings = new Set(UNSAFE_SETTINGS);
   return async (client) => {
-    const info = (await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section))))
-      .join();
+    const serverInfo =
+      (await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section))))
+        .join();
     for (const warning of unloggedWarnings) {
-      if (warning[0].test(info) && unloggedWarnings.delete(warning)) log.warn(warning[1]);
+      if (warning[0].test(serverInfo) && unloggedWarnings.delete(warning)) log.warn(warning[1]);
     }
   };
 }

@@ -228,11 +228,11 @@ return next[2] and math.max(0, next[2] - now) or -1`;
 
 /** Returns the layout of the store with this name. The name becomes the hash tag of its keys. */
 export function layoutOf(name: string): KeyLayout {
-  const tag = `{${name}}`;
-  const keys = [`${tag}!head`, `${tag}!index`, `${tag}!changes`, `${tag}!expires`] as const;
+  const hashTag = `{${name}}`;
+  const keys = [`${hashTag}!head`, `${hashTag}!index`, `${hashTag}!changes`, `${hashTag}!expires`] as const;
   const scripts = {
     muonKvCommit: { lua: COMMIT_SCRIPT, numberOfKeys: keys.length },
     muonKvExpire: { lua: EXPIRE_SCRIPT, numberOfKeys: keys.length },
   };
-  return { entry: `${tag}:`, channel: `${tag}!changed:`, keys, scripts };
+  return { entry: `${hashTag}:`, channel: `${hashTag}!changed:`, keys, scripts };
 }

@@ -74,7 +74,7 @@ interface Credentials {
  * @throws {PackageError} If the package is not installed.
  */
 export async function openEnsemble(address: Address, clock: Clock): Promise<Ensemble> {
-  const module = await loadPackage<{ readonly default?: unknown }>("node-zookeeper-client", {
+  const loadedPackage = await loadPackage<{ readonly default?: unknown }>("node-zookeeper-client", {
     neededBy: "ZooKeeper",
     load: async () => {
       try {
@@ -84,7 +84,7 @@ export async function openEnsemble(address: Address, clock: Clock): Promise<Ense
       }
     },
   });
-  return { address, clock, library: module.default ?? module };
+  return { address, clock, library: loadedPackage.default ?? loadedPackage };
 }
 
 /**
@@ -94,8 +94,8 @@ export async function openEnsemble(address: Address, clock: Clock): Promise<Ense
 export class ZooKeeperSession {
   readonly #ensemble: Ensemble;
   readonly #timeout: number;
-  #connecting: Promise<ZooKeeperConnection> | undefined;
-  #current: ZooKeeperConnection | undefined;
+  #pendingConnection: Promise<ZooKeeperConnection> | undefined;
+  #currentConnection: ZooKeeperConnection | undefined;
   #credentials: Credentials | undefined;
   #nextServerIndex = 0;
   #isClosed = false;
@@ -111,12 +111,12 @@ export class ZooKeeperSession {
 
   /** Returns the current connection. If there is none, tries each server once. */
   connection(): Promise<ZooKeeperConnection> {
-    return this.#connecting ??= this.#connect().then((connection) => {
+    return this.#pendingConnection ??= this.#connect().then((connection) => {
       connection.lost.throwIfAborted();
-      connection.lost.addEventListener("abort", () => this.#connecting = undefined);
+      connection.lost.addEventListener("abort", () => this.#pendingConnection = undefined);
       return connection;
     }).catch((error) => {
-      this.#connecting = undefined;
+      this.#pendingConnection = undefined;
       throw error;
     });
   }
@@ -124,7 +124,7 @@ export class ZooKeeperSession {
   /** Ends the session, which deletes its ephemeral nodes. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#current?.close();
+    await this.#currentConnection?.close();
   }
 
   async #connect(): Promise<ZooKeeperConnection> {
@@ -133,7 +133,7 @@ export class ZooKeeperSession {
       if (this.#isClosed) {
         throw new EngineError("refused", "the session is closed", { engine: "ZooKeeper", servers: text });
       }
-      const connection = this.#current = new ZooKeeperConnection(this.#ensemble, {
+      const connection = this.#currentConnection = new ZooKeeperConnection(this.#ensemble, {
         server: servers[this.#nextServerIndex++ % servers.length]!,
         timeout: this.#timeout,
         credentials: this.#credentials,
@@ -168,11 +168,11 @@ export class ZooKeeperConnection {
   readonly #server: Server;
   /** The `reject` function of each request that awaits its response. */
   readonly #pendingRejections = new Set<(error: EngineError) => void>();
-  readonly #watcher = ({ path }: Library.Event): void => {
+  readonly #onWatchEvent = ({ path }: Library.Event): void => {
     for (const listener of this.listeners) listener(path);
   };
   readonly #lossController = new AbortController();
-  #heartbeat: Timer | undefined;
+  #heartbeatTimer: Timer | undefined;
 
   constructor(
     ensemble: Ensemble,
@@ -207,10 +207,12 @@ export class ZooKeeperConnection {
     const names = await this.#request<string[]>(
       path,
       (done) =>
-        watch ? this.#client.getChildren(path, this.#watcher, done) : this.#client.getChildren(path, done),
+        watch
+          ? this.#client.getChildren(path, this.#onWatchEvent, done)
+          : this.#client.getChildren(path, done),
     );
     if (names !== undefined || !watch) return names ?? [];
-    const exists = await this.#request(path, (done) => this.#client.exists(path, this.#watcher, done));
+    const exists = await this.#request(path, (done) => this.#client.exists(path, this.#onWatchEvent, done));
     return exists ? await this.children(path, watch) : [];
   }
 
@@ -226,7 +228,7 @@ export class ZooKeeperConnection {
           version: stat?.version ?? -1,
           isOwn: stat?.ephemeralOwner.equals(this.#client.getSessionId()) ?? false,
         });
-      if (watch) this.#client.getData(path, this.#watcher, onData);
+      if (watch) this.#client.getData(path, this.#onWatchEvent, onData);
       else this.#client.getData(path, onData);
     });
   }
@@ -266,28 +268,28 @@ export class ZooKeeperConnection {
 
   /** Ends the session. */
   async close(): Promise<void> {
-    if (this.#heartbeat !== undefined) {
+    if (this.#heartbeatTimer !== undefined) {
       await this.#request("", () => this.#client.close(), CLOSE_TIMEOUT).catch(() => {});
     }
-    this.#end("the session is closed");
+    this.#endConnection("the session is closed");
   }
 
   #open(done: Callback<Credentials>): void {
     const client = this.#client;
     const manager = this.#manager;
-    const receive = manager.onSocketData.bind(manager);
+    const onSocketData = manager.onSocketData.bind(manager);
     // Set the server directly, because the package's address parser does not support IPv6.
     manager.servers = [{ host: this.#server.host, port: this.#server.port }];
-    manager.onSocketError = (error) => this.#end(reasonOf(error) || String(Object(error).code));
+    manager.onSocketError = (error) => this.#endConnection(reasonOf(error) || String(Object(error).code));
     // Disable the package's connect timer, which would outlive a failed attempt and keep the process alive. The request
     // has a timeout of its own.
     manager.connectTimeout = 0;
     manager.onSocketConnectTimeout = () => {};
     manager.onSocketData = (bytes) => {
       try {
-        receive(bytes);
+        onSocketData(bytes);
       } catch {
-        this.#end("the response is invalid. Is it ZooKeeper?");
+        this.#endConnection("the response is invalid. Is it ZooKeeper?");
       }
     };
     client.once("connected", () => {
@@ -298,13 +300,13 @@ export class ZooKeeperConnection {
     });
     client.once("expired", () => {
       this.hasExpired = true;
-      this.#end("the session has expired");
+      this.#endConnection("the session has expired");
     });
-    client.once("authenticationFailed", () => this.#end("the login is refused", "login"));
+    client.once("authenticationFailed", () => this.#endConnection("the login is refused", "login"));
     // Replace the package's handler, which would reconnect by itself.
     manager.onSocketClosed = () =>
-      this.#end(
-        this.#heartbeat === undefined
+      this.#endConnection(
+        this.#heartbeatTimer === undefined
           ? "it has closed the connection. Is it ZooKeeper, on a port without TLS, and has it a quorum?"
           : "the connection is lost",
       );
@@ -312,8 +314,8 @@ export class ZooKeeperConnection {
   }
 
   #scheduleHeartbeat(): void {
-    const wait = Math.min(MAX_HEARTBEAT_INTERVAL, this.#client.getSessionTimeout() / 3);
-    this.#heartbeat = this.#ensemble.clock.after(wait, () => {
+    const heartbeatInterval = Math.min(MAX_HEARTBEAT_INTERVAL, this.#client.getSessionTimeout() / 3);
+    this.#heartbeatTimer = this.#ensemble.clock.after(heartbeatInterval, () => {
       this.#request("/", (done) => this.#client.exists("/", done)).catch(() => {})
         .then(() => this.lost.aborted || this.#scheduleHeartbeat());
     });
@@ -331,9 +333,9 @@ export class ZooKeeperConnection {
   /** Returns the ACL for new nodes. With a login, other users may only read them. */
   #aclForNewNodes(): Library.ACL[] {
     const { ACL, Id, Permission } = this.#library;
-    const anyone = new Id("world", "anyone");
-    if (this.#ensemble.address.user === "") return [new ACL(Permission.ALL, anyone)];
-    return [new ACL(Permission.ALL, new Id("auth", "")), new ACL(Permission.READ, anyone)];
+    const anyoneId = new Id("world", "anyone");
+    if (this.#ensemble.address.user === "") return [new ACL(Permission.ALL, anyoneId)];
+    return [new ACL(Permission.ALL, new Id("auth", "")), new ACL(Permission.READ, anyoneId)];
   }
 
   /** Sends a request. Resolves to `undefined` if the path is missing, already exists, or has a different version. */
@@ -344,7 +346,7 @@ export class ZooKeeperConnection {
   ): Promise<T | undefined> {
     if (this.lost.aborted) return Promise.reject(this.lost.reason);
     const { promise, resolve, reject } = Promise.withResolvers<T | undefined>();
-    const onTimeout = () => this.#end(`no response within ${timeout / 1_000} s`);
+    const onTimeout = () => this.#endConnection(`no response within ${timeout / 1_000} s`);
     const timer = this.#ensemble.clock.after(timeout, onTimeout, { background: false });
     this.#pendingRejections.add(reject);
     const { NO_NODE, NODE_EXISTS, BAD_VERSION, NO_AUTH } = this.#library.Exception;
@@ -367,11 +369,11 @@ export class ZooKeeperConnection {
     });
   }
 
-  #end(reason: string, failure: EngineFailure = "unreachable"): void {
+  #endConnection(reason: string, failure: EngineFailure = "unreachable"): void {
     if (this.lost.aborted) return;
     const error = this.#errorOf(failure, reason);
     this.#lossController.abort(error);
-    this.#heartbeat?.cancel();
+    this.#heartbeatTimer?.cancel();
     this.#manager.socket?.destroy();
     for (const reject of this.#pendingRejections) reject(error);
   }

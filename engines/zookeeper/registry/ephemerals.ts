@@ -52,10 +52,10 @@ interface RegisteredNode {
 export class EphemeralNodeWriter implements RecordWriter {
   readonly attached = "a record lives as long as the session of its process";
   readonly #options: EphemeralNodeWriterOptions;
-  readonly #sessions = new Map<number, ZooKeeperSession>();
+  readonly #sessionsByTtl = new Map<number, ZooKeeperSession>();
   readonly #maintainedSessions = new Set<ZooKeeperSession>();
   readonly #registeredNodes = new Map<string, RegisteredNode>();
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   #queue: Promise<unknown> = Promise.resolve();
   #hasWarnedOfSharedId = false;
 
@@ -64,11 +64,11 @@ export class EphemeralNodeWriter implements RecordWriter {
   }
 
   async put(record: ServiceRecord, ttl: number): Promise<void> {
-    const session = this.#sessions.get(ttl) ?? new ZooKeeperSession(this.#options.ensemble, ttl);
-    this.#sessions.set(ttl, session);
+    const session = this.#sessionsByTtl.get(ttl) ?? new ZooKeeperSession(this.#options.ensemble, ttl);
+    this.#sessionsByTtl.set(ttl, session);
     for (const nodeRecord of byNode(record)) {
-      const registered = { record: nodeRecord, text: JSON.stringify(nodeRecord), session };
-      const size = utf8(registered.text).length;
+      const registeredNode = { record: nodeRecord, text: JSON.stringify(nodeRecord), session };
+      const size = utf8(registeredNode.text).length;
       if (size > MAX_RECORD_BYTES) {
         throw new RangeError(
           `Record of service "${record.name}" must fit into ${MAX_RECORD_BYTES} bytes: it has ${size}; split the service`,
@@ -76,8 +76,8 @@ export class EphemeralNodeWriter implements RecordWriter {
       }
       const connection = await session.connection();
       await this.#runExclusively(async () => {
-        await this.#write(connection, registered);
-        this.#registeredNodes.set(keyOf(nodeRecord), registered);
+        await this.#writeNode(connection, registeredNode);
+        this.#registeredNodes.set(keyOf(nodeRecord), registeredNode);
       });
       if (!this.#maintainedSessions.has(session)) void this.#maintainSession(session, connection);
     }
@@ -85,16 +85,21 @@ export class EphemeralNodeWriter implements RecordWriter {
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
     for (const nodeRecord of byNode(record)) {
-      const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+      const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
       if (
-        registered === undefined || registered.session !== this.#sessions.get(ttl) ||
-        registered.text !== JSON.stringify(nodeRecord)
+        registeredNode === undefined || registeredNode.session !== this.#sessionsByTtl.get(ttl) ||
+        registeredNode.text !== JSON.stringify(nodeRecord)
       ) {
         return false;
       }
-      const { there: storedZnode } = await this.#locate(await registered.session.connection(), nodeRecord);
-      if (storedZnode?.isOwn && storedZnode.text === registered.text) continue;
-      if (storedZnode !== undefined && storedZnode.text !== registered.text && !this.#hasWarnedOfSharedId) {
+      const { there: storedZnode } = await this.#locateNode(
+        await registeredNode.session.connection(),
+        nodeRecord,
+      );
+      if (storedZnode?.isOwn && storedZnode.text === registeredNode.text) continue;
+      if (
+        storedZnode !== undefined && storedZnode.text !== registeredNode.text && !this.#hasWarnedOfSharedId
+      ) {
         this.#hasWarnedOfSharedId = true;
         this.#options.log.warn(SHARED_ID, { service: nodeRecord.name, id: nodeRecord.nodes[0]!.id });
       }
@@ -106,15 +111,15 @@ export class EphemeralNodeWriter implements RecordWriter {
   async remove(record: ServiceRecord): Promise<void> {
     for (const nodeRecord of byNode(record)) {
       await this.#runExclusively(async () => {
-        const registered = this.#registeredNodes.get(keyOf(nodeRecord));
+        const registeredNode = this.#registeredNodes.get(keyOf(nodeRecord));
         this.#registeredNodes.delete(keyOf(nodeRecord));
-        const connection = await (registered?.session.connection() ?? this.#options.connection());
-        const { path, there: storedZnode } = await this.#locate(connection, nodeRecord);
+        const connection = await (registeredNode?.session.connection() ?? this.#options.connection());
+        const { path, there: storedZnode } = await this.#locateNode(connection, nodeRecord);
         const { address } = nodeRecord.nodes[0]!;
-        const found = tryParseRecord(storedZnode);
+        const storedRecord = tryParseRecord(storedZnode);
         if (
-          found !== undefined && keyOf(found) === keyOf(nodeRecord) &&
-          ["", found.nodes[0]!.address].includes(address)
+          storedRecord !== undefined && keyOf(storedRecord) === keyOf(nodeRecord) &&
+          ["", storedRecord.nodes[0]!.address].includes(address)
         ) {
           await connection.remove(path, storedZnode!);
         }
@@ -124,14 +129,14 @@ export class EphemeralNodeWriter implements RecordWriter {
 
   /** Ends the sessions, which deletes their nodes. */
   async close(): Promise<void> {
-    this.#closing.abort();
-    await Promise.all([...this.#sessions.values()].map((session) => session.close()));
+    this.#closeController.abort();
+    await Promise.all([...this.#sessionsByTtl.values()].map((session) => session.close()));
   }
 
   #runExclusively(work: () => Promise<void>): Promise<void> {
-    const done = this.#queue.then(work);
-    this.#queue = done.catch(() => {});
-    return done;
+    const pendingResult = this.#queue.then(work);
+    this.#queue = pendingResult.catch(() => {});
+    return pendingResult;
   }
 
   /**
@@ -139,7 +144,7 @@ export class EphemeralNodeWriter implements RecordWriter {
    * would be too late, because the session may expire before that.
    */
   async #maintainSession(session: ZooKeeperSession, firstConnection: ZooKeeperConnection): Promise<void> {
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     this.#maintainedSessions.add(session);
     await untilLost(firstConnection);
     while (!signal.aborted) {
@@ -147,8 +152,8 @@ export class EphemeralNodeWriter implements RecordWriter {
         await sleep(this.#options.ensemble.clock, RECONNECT_DELAY, { signal, background: true });
         const connection = await session.connection();
         await this.#runExclusively(async () => {
-          for (const registered of this.#registeredNodes.values()) {
-            if (registered.session === session) await this.#write(connection, registered);
+          for (const registeredNode of this.#registeredNodes.values()) {
+            if (registeredNode.session === session) await this.#writeNode(connection, registeredNode);
           }
         });
         await untilLost(connection);
@@ -162,9 +167,9 @@ export class EphemeralNodeWriter implements RecordWriter {
    * Writes a node, and takes over its path if another session owns it. After a quick restart, the path still belongs to
    * the old session, and would be deleted when that session ends.
    */
-  async #write(connection: ZooKeeperConnection, { record, text }: RegisteredNode): Promise<void> {
-    for (let tries = 0; tries < MAX_WRITE_ATTEMPTS; tries++) {
-      const { path, there: storedZnode } = await this.#locate(connection, record);
+  async #writeNode(connection: ZooKeeperConnection, { record, text }: RegisteredNode): Promise<void> {
+    for (let attemptCount = 0; attemptCount < MAX_WRITE_ATTEMPTS; attemptCount++) {
+      const { path, there: storedZnode } = await this.#locateNode(connection, record);
       if (storedZnode?.isOwn && storedZnode.text === text) return;
       if (await connection.putEphemeral(path, { text, replaces: storedZnode })) return;
     }
@@ -175,7 +180,7 @@ export class EphemeralNodeWriter implements RecordWriter {
   }
 
   /** Returns the path to use for a node, and the current content of that path. */
-  async #locate(
+  async #locateNode(
     connection: ZooKeeperConnection,
     record: ServiceRecord,
   ): Promise<{ readonly path: string; readonly there: Znode | undefined }> {

@@ -109,7 +109,7 @@ class ZooKeeperBackend implements FollowedBackend {
   readonly name = "zookeeper";
   readonly address: string;
   readonly writer: RecordWriter;
-  readonly #ephemerals: EphemeralNodeWriter;
+  readonly #ephemeralWriter: EphemeralNodeWriter;
   readonly #session: ZooKeeperSession;
   readonly #trees: readonly ServiceTree[];
   readonly #clock: Clock;
@@ -117,21 +117,21 @@ class ZooKeeperBackend implements FollowedBackend {
 
   constructor(ensemble: Ensemble, { namespace, clock, log = SILENT }: ZooKeeperRegistryOptions) {
     const { address } = ensemble;
-    const root = basePathOf(address) +
+    const rootPath = basePathOf(address) +
       (namespace === undefined ? "/micro-registry" : `/muon/${namespace}/registry`);
-    const curator = address.options.get("curator");
+    const curatorOption = address.options.get("curator");
     this.address = address.text + basePathOf(address);
     this.#session = new ZooKeeperSession(ensemble, READ_SESSION_TIMEOUT);
-    this.writer = this.#ephemerals = new EphemeralNodeWriter({
+    this.writer = this.#ephemeralWriter = new EphemeralNodeWriter({
       ensemble,
-      root,
+      root: rootPath,
       connection: () => this.#session.connection(),
       log,
     });
     this.#trees = [
-      { root, parse: (json) => [parseStored(json)] },
-      ...curator === undefined ? [] : [{
-        root: basePathOf(address) + curator,
+      { root: rootPath, parse: (json) => [parseStored(json)] },
+      ...curatorOption === undefined ? [] : [{
+        root: basePathOf(address) + curatorOption,
         parse: (json: string) => parseCurator(json, address.options),
       }],
     ];
@@ -149,18 +149,18 @@ class ZooKeeperBackend implements FollowedBackend {
     // it is set.
     report(await this.#readRecords(connection, service));
     await sleep(this.#clock, 0, { signal, background: true });
-    const watched: WatchCache = { names: new Map(), records: new Map() };
-    let changed = Promise.withResolvers<void>();
+    const watchCache: WatchCache = { names: new Map(), records: new Map() };
+    let changeWaiter = Promise.withResolvers<void>();
     const listener = (path: string) => {
-      if (watched.names.delete(path) || watched.records.delete(path)) changed.resolve();
+      if (watchCache.names.delete(path) || watchCache.records.delete(path)) changeWaiter.resolve();
     };
     connection.listeners.add(listener);
     const stopSignal = AbortSignal.any([signal, connection.lost]);
     try {
       for (;;) {
-        report(await this.#readRecords(connection, service, watched));
-        await untilAborted(changed.promise, stopSignal);
-        changed = Promise.withResolvers();
+        report(await this.#readRecords(connection, service, watchCache));
+        await untilAborted(changeWaiter.promise, stopSignal);
+        changeWaiter = Promise.withResolvers();
       }
     } finally {
       connection.listeners.delete(listener);
@@ -168,31 +168,31 @@ class ZooKeeperBackend implements FollowedBackend {
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#ephemerals.close(), this.#session.close()]);
+    await Promise.all([this.#ephemeralWriter.close(), this.#session.close()]);
   }
 
   /**
-   * Reads the records of a service, or of all services. With `watched`, it sets watches, and reads only what has
+   * Reads the records of a service, or of all services. With `watchCache`, it sets watches, and reads only what has
    * changed.
    */
   async #readRecords(
     connection: ZooKeeperConnection,
     service: string | undefined,
-    watched?: WatchCache,
+    watchCache?: WatchCache,
   ): Promise<readonly ServiceRecord[]> {
-    const watch = watched !== undefined;
+    const shouldWatch = watchCache !== undefined;
     const childPathsOf = async (path: string) =>
-      (await getOrRead(watched?.names, path, () => connection.children(path, watch))).map((name) =>
+      (await getOrRead(watchCache?.names, path, () => connection.children(path, shouldWatch))).map((name) =>
         `${path}/${name}`
       );
     const recordsAt = async (path: string, { parse }: ServiceTree) => {
-      const znode = await connection.get(path, watch).catch((error): undefined => {
+      const znode = await connection.get(path, shouldWatch).catch((error): undefined => {
         // Skip a node that this account may not read, so that the other nodes are still found.
         if (failureOf(error) !== "denied") throw error;
         this.#skippedRecords.note(path, error);
       });
       // Do not cache a missing path, because no watch was set on it.
-      if (znode === undefined) watched?.records.delete(path);
+      if (znode === undefined) watchCache?.records.delete(path);
       try {
         return znode === undefined ? [] : parse(znode.text);
       } catch (error) {
@@ -208,7 +208,7 @@ class ZooKeeperBackend implements FollowedBackend {
           const nodes = await childPathsOf(servicePath);
           return await flatMap(
             nodes,
-            (path) => getOrRead(watched?.records, path, () => recordsAt(path, tree)),
+            (path) => getOrRead(watchCache?.records, path, () => recordsAt(path, tree)),
           );
         } catch (error) {
           // When listing all services, skip a service that this account may not read, so that the others are still

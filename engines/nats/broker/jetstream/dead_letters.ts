@@ -69,9 +69,9 @@ export class JetStreamDeadLetters implements LetterStore {
   ): Promise<void> {
     const { api, streams, notes: metadataStore, clock } = this.#options;
     const { dead: deadLetterStream } = this.#layout;
-    const header = { [DEAD_LETTER_HEADER]: JSON.stringify({ ...deadLetter, time: clock.wall() }) };
+    const headers = { [DEAD_LETTER_HEADER]: JSON.stringify({ ...deadLetter, time: clock.wall() }) };
     try {
-      const data = await metadataStore.pack(deadLetter.topic, message, { header, id });
+      const data = await metadataStore.pack(deadLetter.topic, message, { header: headers, id });
       await streams.send(deadLetterStream, { subject: `${stream}.${consumer}`, data, id });
     } catch (cause) {
       if (!isTooLarge(cause)) throw api.explain(`write to the stream "${deadLetterStream.name}"`, cause);
@@ -102,12 +102,15 @@ export class JetStreamDeadLetters implements LetterStore {
   async remove(id: string): Promise<boolean> {
     const { jetstream: { manager }, notes: metadataStore } = this.#options;
     const location: DeadLetterLocation = JSON.parse(id);
-    const deleting = manager.streams.deleteMessage(this.#layout.dead.name, location.position);
-    const action = "delete the dead letter";
-    if (await this.#nullIfMissing(action, deleting) === null) {
+    const pendingDeletion = manager.streams.deleteMessage(this.#layout.dead.name, location.position);
+    const actionDescription = "delete the dead letter";
+    if (await this.#nullIfMissing(actionDescription, pendingDeletion) === null) {
       // Check the stream's settings, because the server returns the same error code for a missing message and for a
       // stream that forbids deletion.
-      const stream = await this.#nullIfMissing(action, manager.streams.info(this.#layout.dead.name));
+      const stream = await this.#nullIfMissing(
+        actionDescription,
+        manager.streams.info(this.#layout.dead.name),
+      );
       if (!stream?.config.deny_delete) return false;
       throw new MuonError(
         "failed_precondition",
@@ -126,10 +129,10 @@ export class JetStreamDeadLetters implements LetterStore {
   ): Promise<"delivered" | "missing" | "closed"> {
     const { nats, jetstream: { manager }, streams, notes: metadataStore } = this.#options;
     const { position, queue }: DeadLetterLocation = JSON.parse(id);
-    const action = "deliver the dead letter";
+    const actionDescription = "deliver the dead letter";
     if (
       !await this.#nullIfMissing(
-        action,
+        actionDescription,
         manager.streams.getMessage(this.#layout.dead.name, { seq: position }),
       )
     ) {
@@ -137,7 +140,7 @@ export class JetStreamDeadLetters implements LetterStore {
     }
     if (
       !await this.#nullIfMissing(
-        action,
+        actionDescription,
         manager.consumers.info(this.#layout.redelivery.name, queue.replace(".", "+")),
       )
     ) {
@@ -152,7 +155,7 @@ export class JetStreamDeadLetters implements LetterStore {
         data: await metadataStore.pack(topic, message),
       });
     } catch (error) {
-      throw nats.error(action, error);
+      throw nats.error(actionDescription, error);
     }
     await this.remove(id).catch((cause) => {
       throw new LetterNotRemoved(message.id, cause);
@@ -164,25 +167,28 @@ export class JetStreamDeadLetters implements LetterStore {
     const { notes: metadataStore } = this.#options;
     await this.count();
     if (this.size === 0) return;
-    for await (const stored of readStream(this.#options, this.#layout.dead.name, { from: "first" })) {
+    for await (const storedMessage of readStream(this.#options, this.#layout.dead.name, { from: "first" })) {
       const { header: { [DEAD_LETTER_HEADER]: metadata = "{}", ...header }, ...rest } =
-        readStored(stored, "").message;
-      const unpacked = await metadataStore.unpack({ ...rest, header });
+        readStored(storedMessage, "").message;
+      const unpackedMessage = await metadataStore.unpack({ ...rest, header });
       const location: DeadLetterLocation = {
-        position: stored.seq,
-        queue: stored.subject.slice(this.#layout.dead.prefix.length),
-        notes: unpacked.notes,
+        position: storedMessage.seq,
+        queue: storedMessage.subject.slice(this.#layout.dead.prefix.length),
+        notes: unpackedMessage.notes,
       };
-      yield { id: JSON.stringify(location), letter: { ...JSON.parse(metadata), message: unpacked.message } };
+      yield {
+        id: JSON.stringify(location),
+        letter: { ...JSON.parse(metadata), message: unpackedMessage.message },
+      };
     }
   }
 
-  async #nullIfMissing<T>(action: string, request: Promise<T>): Promise<T | null> {
+  async #nullIfMissing<T>(actionDescription: string, request: Promise<T>): Promise<T | null> {
     try {
       return await request;
     } catch (error) {
       if (isMissing(error)) return null;
-      throw this.#options.nats.error(action, error);
+      throw this.#options.nats.error(actionDescription, error);
     }
   }
 }

@@ -102,11 +102,11 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     if (nats.connected) message.nak(retryDelay(REFUSED_EVENT_BACKOFF, message.info.deliveryCount, 1));
   }
 
-  async function receive(message: JsMsg): Promise<void> {
+  async function receiveDelayedEvent(message: JsMsg): Promise<void> {
     const { subject, seq } = message;
     const { at: dueAt, data } = decodeWithDueTime(message.data);
-    const wait = dueAt - clock.wall();
-    if (wait > 0) return message.nak(Math.ceil(Math.min(wait, MAX_REDELIVERY_DELAY)));
+    const timeUntilDue = dueAt - clock.wall();
+    if (timeUntilDue > 0) return message.nak(Math.ceil(Math.min(timeUntilDue, MAX_REDELIVERY_DELAY)));
     if (dueAt === DUE_NOW) {
       if (clock.now() < (deniedUntilByTopic.get(topicOf(subject)) ?? 0)) return redeliverWithBackoff(message);
       await publish(topicOf(subject), {
@@ -143,14 +143,15 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   async function findWaitingEvent(
     subject: string,
   ): Promise<ReturnType<typeof decodeWithDueTime> & { readonly seq: number } | undefined> {
-    const found = await manager.streams.getMessage(delayedStream.name, { last_by_subj: subject }).catch(
-      (error) => {
-        if (!isMissing(error)) throw error;
-      },
-    );
-    if (!found) return undefined;
-    const { at: dueAt, data } = decodeWithDueTime(found.data);
-    return dueAt === DUE_NOW ? undefined : { at: dueAt, data, seq: found.seq };
+    const storedMessage = await manager.streams.getMessage(delayedStream.name, { last_by_subj: subject })
+      .catch(
+        (error) => {
+          if (!isMissing(error)) throw error;
+        },
+      );
+    if (!storedMessage) return undefined;
+    const { at: dueAt, data } = decodeWithDueTime(storedMessage.data);
+    return dueAt === DUE_NOW ? undefined : { at: dueAt, data, seq: storedMessage.seq };
   }
 
   /**
@@ -164,14 +165,14 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       subjects_filter: delayedStream.prefix + filter,
     });
     const subjects = Object.keys(state.subjects ?? {});
-    const sizes = new PullSizeEstimator();
+    const sizeEstimator = new PullSizeEstimator();
     while (subjects.length > 0) {
-      const batch = subjects.splice(-Math.min(MAX_CONCURRENT_READS, sizes.count));
-      for (const [index, found] of (await Promise.all(batch.map(findWaitingEvent))).entries()) {
-        if (found === undefined) continue;
-        sizes.note(found.data.length);
-        const { message } = readStored({ subject: "", data: found.data, headers: undefined }, "");
-        yield { topic: topicOf(batch[index]!), at: found.at, message };
+      const batch = subjects.splice(-Math.min(MAX_CONCURRENT_READS, sizeEstimator.count));
+      for (const [index, storedMessage] of (await Promise.all(batch.map(findWaitingEvent))).entries()) {
+        if (storedMessage === undefined) continue;
+        sizeEstimator.note(storedMessage.data.length);
+        const { message } = readStored({ subject: "", data: storedMessage.data, headers: undefined }, "");
+        yield { topic: topicOf(batch[index]!), at: storedMessage.at, message };
       }
     }
   }
@@ -200,9 +201,9 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     async cancel(topic, id) {
       if (encodeJetStreamName(id).length > MAX_ID_LENGTH) return false;
       try {
-        const found = await findWaitingEvent(delayedStream.prefix + subjectOf(topic, id));
-        return found !== undefined &&
-          await manager.streams.deleteMessage(delayedStream.name, found.seq, false);
+        const storedMessage = await findWaitingEvent(delayedStream.prefix + subjectOf(topic, id));
+        return storedMessage !== undefined &&
+          await manager.streams.deleteMessage(delayedStream.name, storedMessage.seq, false);
       } catch (error) {
         if (isMissing(error)) return false;
         throw nats.error("cancel the event", error);
@@ -219,12 +220,12 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       const subject = subjectOf(topic, id);
       for (;;) {
         try {
-          const found = await findWaitingEvent(delayedStream.prefix + subject);
-          if (found === undefined) return false;
+          const storedMessage = await findWaitingEvent(delayedStream.prefix + subject);
+          if (storedMessage === undefined) return false;
           await streams.send(delayedStream, {
             subject,
-            data: encodeWithDueTime(DUE_NOW, found.data),
-            after: found.seq,
+            data: encodeWithDueTime(DUE_NOW, storedMessage.data),
+            after: storedMessage.seq,
           });
           return true;
         } catch (error) {
@@ -258,12 +259,12 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       const stop = (): void => void messages.close();
       if (signal.aborted) stop();
       signal.addEventListener("abort", stop, { once: true });
-      const received: Promise<void>[] = [];
+      const pendingReceives: Promise<void>[] = [];
       try {
         for await (const message of messages) {
           receivedSizes.note(message.data.length);
-          received.push(
-            receive(message).catch((error) => {
+          pendingReceives.push(
+            receiveDelayedEvent(message).catch((error) => {
               const topic = topicOf(message.subject);
               if (failureOf(error) === "denied") {
                 deniedUntilByTopic.set(topic, clock.now() + DENIED_TOPIC_RETRY_DELAY);
@@ -276,24 +277,27 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       } finally {
         signal.removeEventListener("abort", stop);
       }
-      await Promise.all(received);
+      await Promise.all(pendingReceives);
       return 0;
     },
 
     async list() {
-      const counts = new Map<string, number>();
+      const countsByTopic = new Map<string, number>();
       try {
         const { state } = await manager.streams.info(delayedStream.name, {
           subjects_filter: delayedStream.config.subjects[0],
         });
         for (const subject of Object.keys(state.subjects ?? {})) {
           const topic = topicOf(subject);
-          counts.set(topic, (counts.get(topic) ?? 0) + 1);
+          countsByTopic.set(topic, (countsByTopic.get(topic) ?? 0) + 1);
         }
       } catch (error) {
         if (!isMissing(error)) throw nats.error("list the events for later", error);
       }
-      return Array.from(counts, ([topic, count]): ScheduledState => ({ topic, count, next: undefined }));
+      return Array.from(
+        countsByTopic,
+        ([topic, count]): ScheduledState => ({ topic, count, next: undefined }),
+      );
     },
   };
 }
@@ -312,6 +316,6 @@ function encodeWithDueTime(dueAt: number, event: Uint8Array): Uint8Array {
 }
 
 function decodeWithDueTime(bytes: Uint8Array): { readonly at: number; readonly data: Uint8Array } {
-  const end = bytes.indexOf(10);
-  return { at: Number(text(bytes.subarray(0, end))), data: bytes.subarray(end + 1) };
+  const lineEnd = bytes.indexOf(10);
+  return { at: Number(text(bytes.subarray(0, lineEnd))), data: bytes.subarray(lineEnd + 1) };
 }

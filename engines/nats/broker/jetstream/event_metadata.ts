@@ -61,14 +61,17 @@ export class EventMetadataStore {
    */
   attempts(eventKey: string): Promise<AttemptRecord & { readonly note: number } | null | undefined> {
     return this.#tolerateFailure(async () => {
-      const found = await this.#get(`attempts.${eventKey}`);
-      return found && { ...JSON.parse(text(found.data)) as AttemptRecord, note: found.seq };
+      const storedAttempts = await this.#get(`attempts.${eventKey}`);
+      return storedAttempts &&
+        { ...JSON.parse(text(storedAttempts.data)) as AttemptRecord, note: storedAttempts.seq };
     });
   }
 
   /** Stores the attempt count of an event. Returns the record's stream position, or `undefined` if the write has failed. */
   noteAttempts(eventKey: string, attempts: AttemptRecord): Promise<number | undefined> {
-    return this.#tolerateFailure(() => this.#put(`attempts.${eventKey}`, utf8(JSON.stringify(attempts))));
+    return this.#tolerateFailure(() =>
+      this.#putMetadata(`attempts.${eventKey}`, utf8(JSON.stringify(attempts)))
+    );
   }
 
   /** Deletes the record at a stream position, in the background. If that fails, the record expires later. */
@@ -99,14 +102,18 @@ export class EventMetadataStore {
     if (payload.length <= maxPayloadBytes) return payload;
     const encodedMessage = encodeStored(topic, { message, before: 0 });
     const name = fnv1a64(utf8(id ?? nats.createInbox()));
-    const count = Math.ceil(encodedMessage.length / maxPayloadBytes);
-    for (let i = 0; i < count; i++) {
-      await this.#put(
+    const chunkCount = Math.ceil(encodedMessage.length / maxPayloadBytes);
+    for (let i = 0; i < chunkCount; i++) {
+      await this.#putMetadata(
         `parts.${name}.${i}`,
         encodedMessage.subarray(i * maxPayloadBytes, (i + 1) * maxPayloadBytes),
       );
     }
-    return encode({ id: name, header: { [CHUNKS_HEADER]: `${name} ${count}` }, body: new Uint8Array(0) });
+    return encode({
+      id: name,
+      header: { [CHUNKS_HEADER]: `${name} ${chunkCount}` },
+      body: new Uint8Array(0),
+    });
   }
 
   /** Whether a message is a placeholder for a message that is stored in chunks. */
@@ -119,11 +126,11 @@ export class EventMetadataStore {
    * have expired, returns the given message unchanged.
    */
   async unpack(message: Message): Promise<{ readonly message: Message; readonly notes: readonly number[] }> {
-    const { name, count = 0 } = chunkReferenceOf(message) ?? {};
+    const { name, count: chunkCount = 0 } = chunkReferenceOf(message) ?? {};
     const chunks = await Promise.all(
-      Array.from({ length: count }, (_, i) => this.#get(`parts.${name}.${i}`)),
+      Array.from({ length: chunkCount }, (_, i) => this.#get(`parts.${name}.${i}`)),
     );
-    if (count === 0 || chunks.includes(null)) return { message, notes: [] };
+    if (chunkCount === 0 || chunks.includes(null)) return { message, notes: [] };
     const data = new Uint8Array(
       await new Blob(chunks.map((chunk) => chunk!.data as Uint8Array<ArrayBuffer>)).arrayBuffer(),
     );
@@ -143,7 +150,7 @@ export class EventMetadataStore {
     }
   }
 
-  #put(name: string, data: Uint8Array): Promise<number> {
+  #putMetadata(name: string, data: Uint8Array): Promise<number> {
     const { streams } = this.#options;
     return streams.send(streams.layout.notes, { subject: name, data });
   }
@@ -175,6 +182,6 @@ export class EventMetadataStore {
 function chunkReferenceOf(
   { header }: Message,
 ): { readonly name: string; readonly count: number } | undefined {
-  const [, name, count] = /^(\w{1,64}) ([1-9])$/.exec(header[CHUNKS_HEADER] ?? "") ?? [];
-  return name === undefined ? undefined : { name, count: Number(count) };
+  const [, name, chunkCount] = /^(\w{1,64}) ([1-9])$/.exec(header[CHUNKS_HEADER] ?? "") ?? [];
+  return name === undefined ? undefined : { name, count: Number(chunkCount) };
 }

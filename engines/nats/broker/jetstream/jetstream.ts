@@ -159,7 +159,7 @@ function createJetStreamDriver(
     notes: metadataStore,
     clock,
   });
-  const settings = new StreamSettingsChecker(jetstream, clock);
+  const settingsChecker = new StreamSettingsChecker(jetstream, clock);
   /** A unique prefix for message ids. With an id, the server stores a message only once even if it is sent twice. */
   const messageIdPrefix = nats.createInbox();
   let publishedCount = 0;
@@ -247,10 +247,10 @@ function createJetStreamDriver(
     ...!isExternal && { schedule: jetStreamSchedule({ nats, api, jetstream, streams, clock, publish }) },
 
     async publish(topic, message, { signal }) {
-      const outgoing = writeMessage(topic, message, { nats, isExternal });
+      const outgoingMessage = writeMessage(topic, message, { nats, isExternal });
       await publish(topic, {
-        ...outgoing,
-        id: outgoing.headers?.get("Nats-Msg-Id") || `${messageIdPrefix}.${++publishedCount}`,
+        ...outgoingMessage,
+        id: outgoingMessage.headers?.get("Nats-Msg-Id") || `${messageIdPrefix}.${++publishedCount}`,
         signal,
       });
       return 1;
@@ -268,7 +268,7 @@ function createJetStreamDriver(
         notes: metadataStore,
         letters: deadLetters,
         api,
-        settings,
+        settings: settingsChecker,
         topic,
         queue,
         from,
@@ -286,30 +286,34 @@ function createJetStreamDriver(
       // of other clients. A reader that only inspects must not create one, because a stream responds to the requests on
       // its subject.
       let stream = await (follow && !isInspectOnly(options) ? streams.of(topic) : streams.find(topic));
-      const from = stream === undefined ? "first" : options.from ?? "first";
+      const startPosition = stream === undefined ? "first" : options.from ?? "first";
       while (stream === undefined && follow && !signal.aborted) {
         await sleep(clock, STREAM_POLL_INTERVAL, { signal }).catch(() => {});
         if (!signal.aborted) stream = await streams.find(topic);
       }
       if (stream === undefined) return;
-      await checkEventsRetained(stream, topic, from);
+      await checkEventsRetained(stream, topic, startPosition);
       for await (
-        const stored of readStream({ nats, api, jetstream }, stream, {
+        const storedMessage of readStream({ nats, api, jetstream }, stream, {
           ...options,
-          from,
+          from: startPosition,
           subject: prefix + topic,
         })
       ) {
-        const position = `${stored.seq}`;
+        const position = `${storedMessage.seq}`;
         const id = `${stream}:${position}`;
         let message: Message;
         try {
-          ({ message } = (isExternal ? readStoredExternal : readStored)(stored, id, stored.timestampNanos));
+          ({ message } = (isExternal ? readStoredExternal : readStored)(
+            storedMessage,
+            id,
+            storedMessage.timestampNanos,
+          ));
         } catch (error) {
           if (!isInspectOnly(options)) throw error;
-          message = { id, header: {}, body: stored.data };
+          message = { id, header: {}, body: storedMessage.data };
         }
-        yield { position, time: storedTimeOf(stored), message };
+        yield { position, time: storedTimeOf(storedMessage), message };
       }
     },
 

@@ -67,7 +67,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   readonly #options: JetStreamSubscriberOptions;
   /** The name of the subscriber's queue, or a unique name if it has no queue. */
   readonly #queueName: string;
-  readonly #changes: ChangeNotifier;
+  readonly #changeNotifier: ChangeNotifier;
   readonly #warnings: QueueWarnings;
   /** Events that have arrived but have not been returned by {@link take} yet. */
   readonly #readyEvents: Reservation[] = [];
@@ -79,7 +79,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   /** When to check next whether the JetStream consumers still exist, on the monotonic clock. */
   #nextCheckAt = 0;
   #watchedSignal: AbortSignal | undefined;
-  #stopping: Promise<unknown> | undefined;
+  #pendingStop: Promise<unknown> | undefined;
   /** The stream position of the latest received event. */
   #lastPosition = 0;
   /** While the subscriber drains, events after this stream position are not delivered. */
@@ -88,7 +88,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   private constructor(options: JetStreamSubscriberOptions) {
     this.#options = options;
     this.#queueName = options.queue ?? options.nats.createInbox();
-    this.#changes = new ChangeNotifier(options.clock, QUEUE_CHECK_INTERVAL);
+    this.#changeNotifier = new ChangeNotifier(options.clock, QUEUE_CHECK_INTERVAL);
     this.#warnings = new QueueWarnings(options);
   }
 
@@ -118,11 +118,11 @@ export class JetStreamSubscriber implements Member<Reservation> {
       if (this.#drainEndPosition === Infinity) return [];
     }
     if (this.#readyEvents.length === 0 && !signal.aborted) {
-      const seenChangeCount = this.#changes.count;
+      const seenChangeCount = this.#changeNotifier.count;
       this.#activePullers!.events.request(count);
       this.#activePullers!.copies.request(1);
       await (this.#drainEndPosition === Infinity
-        ? this.#changes.after(seenChangeCount, { signal })
+        ? this.#changeNotifier.after(seenChangeCount, { signal })
         : this.#waitForRemainingEvent(count, signal));
     }
     return signal.aborted ? [] : this.#readyEvents.splice(0, count);
@@ -135,7 +135,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   async retire(): Promise<void> {
     const { jetstream: { manager } } = this.#options;
     this.#drainEndPosition = (await manager.streams.info(this.#activePullers!.source.stream)).state.last_seq;
-    this.#changes.wake();
+    this.#changeNotifier.wake();
   }
 
   async leave(): Promise<void> {
@@ -151,7 +151,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
     const { jetstream: { manager }, nats } = this.#options;
     const { source: { stream, name }, events } = this.#activePullers!;
     while (this.#readyEvents.length === 0 && !signal.aborted) {
-      const seenChangeCount = this.#changes.count;
+      const seenChangeCount = this.#changeNotifier.count;
       const { num_pending, delivered } = await manager.consumers.info(stream, name);
       if (num_pending === 0 || delivered.stream_seq >= this.#drainEndPosition) {
         // Flush the connection, because all events that the server has already sent arrive before the response to
@@ -160,7 +160,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
         return void await Promise.all(this.#metadataReads);
       }
       events.request(count);
-      await this.#changes.after(seenChangeCount, { within: 20, signal });
+      await this.#changeNotifier.after(seenChangeCount, { within: 20, signal });
     }
   }
 
@@ -168,7 +168,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   #stop(): Promise<unknown> {
     const { events, copies, source: { stream, name } } = this.#activePullers!;
     const { jetstream: { manager }, nats } = this.#options;
-    return this.#stopping ??= Promise.all([events.stop(), copies.stop()]).then(async () => {
+    return this.#pendingStop ??= Promise.all([events.stop(), copies.stop()]).then(async () => {
       // Request the consumer's info, which makes the server drop the abandoned pull request. NATS 2.9 delivers the
       // newest event twice if a retry finds an abandoned request.
       if (nats.connected) await manager.consumers.info(stream, name).catch(() => {});
@@ -184,11 +184,11 @@ export class JetStreamSubscriber implements Member<Reservation> {
   async #ensureQueue(): Promise<void> {
     const { jetstream, streams, nats, api, topic, queue, lease, clock, log } = this.#options;
     const { prefix, redelivery, isExternal } = jetstream.layout;
-    const previous = this.#activePullers;
+    const previousPullers = this.#activePullers;
     try {
       if (!nats.connected) throw new Error("the connection is lost");
       this.#nextCheckAt = clock.now() + QUEUE_CHECK_INTERVAL;
-      if (previous !== undefined) streams.forget(topic, redelivery.name);
+      if (previousPullers !== undefined) streams.forget(topic, redelivery.name);
       const [name] = await Promise.all([streams.of(topic), streams.own(redelivery)]);
       const location = consumerLocationOf(name, {
         subject: prefix + topic,
@@ -202,7 +202,10 @@ export class JetStreamSubscriber implements Member<Reservation> {
         topic,
         durable: queue !== undefined,
         from: this.#startPosition(stream),
-        lease: { ms: lease ?? DEFAULT_BROKER_LEASE, set: lease !== undefined && previous === undefined },
+        lease: {
+          ms: lease ?? DEFAULT_BROKER_LEASE,
+          set: lease !== undefined && previousPullers === undefined,
+        },
         check(existing): void {
           const problem = hasOtherSubjects(existing, stream, prefix + topic)
             ? `has other subjects than "${topic}"`
@@ -215,30 +218,35 @@ export class JetStreamSubscriber implements Member<Reservation> {
         },
       });
       const { info, added, copies } = this.#consumers;
-      if (stream !== undefined && !added && previous === undefined) this.#warnings.logDeleted(stream, info);
+      if (stream !== undefined && !added && previousPullers === undefined) {
+        this.#warnings.logDeleted(stream, info);
+      }
       await this.#warnings.check(stream, [info, copies]);
-      const created = { stream: stream?.created, consumer: info.created };
+      const creationTimes = { stream: stream?.created, consumer: info.created };
       if (
-        (!added && isSameCreationTime(previous?.created.consumer, created.consumer)) ||
-        this.#stopping !== undefined
+        (!added && isSameCreationTime(previousPullers?.created.consumer, creationTimes.consumer)) ||
+        this.#pendingStop !== undefined
       ) {
         return;
       }
       this.lease = (info.config.ack_wait ?? DEFAULT_BROKER_LEASE * NANOS_PER_MS) / NANOS_PER_MS;
       this.#lastPosition = info.ack_floor.stream_seq;
-      this.#activePullers = this.#createPullers({ ...this.#options, ...location, gone: false }, created);
+      this.#activePullers = this.#createPullers(
+        { ...this.#options, ...location, gone: false },
+        creationTimes,
+      );
     } catch (error) {
       this.#nextCheckAt = 0;
       throw api.explain(`subscribe to "${topic}"`, error);
     }
-    if (previous === undefined) return;
+    if (previousPullers === undefined) return;
     log.error("the queue was gone from NATS, and is created again: events that were only there are lost", {
       topic,
       queue,
     });
-    previous.source.gone = true;
+    previousPullers.source.gone = true;
     this.#readyEvents.length = 0;
-    await Promise.all([previous.events.stop(), previous.copies.stop()]);
+    await Promise.all([previousPullers.events.stop(), previousPullers.copies.stop()]);
   }
 
   /**
@@ -262,11 +270,11 @@ export class JetStreamSubscriber implements Member<Reservation> {
         ...pullerOptions,
         nats,
         clock,
-        receive: (message) => this.#receive(message, source),
+        receive: (message) => this.#receiveMessage(message, source),
         ended: (needsCheck) => {
           if (needsCheck) this.#nextCheckAt = 0;
           else onExpired?.();
-          this.#changes.wake();
+          this.#changeNotifier.wake();
         },
       });
     // Let the pull request expire with the lease. Otherwise the server would send an event to the open request of a
@@ -277,14 +285,14 @@ export class JetStreamSubscriber implements Member<Reservation> {
     });
     // Keep this pull request open even while all handlers are busy, because the number of open requests is how a
     // queue's subscribers are counted.
-    const copies: Puller = createPuller(
+    const copiesPuller: Puller = createPuller(
       { consumer: () => this.#consumers!.copies, expires: REDELIVERY_PULL_TIMEOUT },
-      () => copies.request(1),
+      () => copiesPuller.request(1),
     );
-    return { source, created, events, copies };
+    return { source, created, events, copies: copiesPuller };
   }
 
-  #receive(raw: Msg, source: DeliverySource): void {
+  #receiveMessage(raw: Msg, source: DeliverySource): void {
     if (source.gone) return;
     const reservation = new Reservation(raw, source);
     const { sequence = 0 } = reservation;
@@ -301,7 +309,7 @@ export class JetStreamSubscriber implements Member<Reservation> {
   }
 
   #addReadyEvent(reservation: Reservation): void {
-    if (this.#readyEvents.push(reservation) === 1) this.#changes.wake();
+    if (this.#readyEvents.push(reservation) === 1) this.#changeNotifier.wake();
   }
 }
 

@@ -61,7 +61,7 @@ export class Puller {
     this.#subscription = nats.connection.subscribe(this.#inbox, {
       callback: (error, message) => {
         if (error !== null) options.ended(true);
-        else this.#receive(message);
+        else this.#receiveMessage(message);
       },
     });
     this.#listenerRemovers = [
@@ -79,19 +79,19 @@ export class Puller {
     const count = Math.min(wanted, this.#sizeEstimator.count, max_batch || Infinity);
     if (this.#outstandingCount > count / 2 || this.#isStopped) return;
     const { nats: { connection }, clock } = this.#options;
-    const expires = Math.min(this.#options.expires, (max_expires || Infinity) / NANOS_PER_MS);
-    const batch = count - this.#outstandingCount;
+    const pullTimeout = Math.min(this.#options.expires, (max_expires || Infinity) / NANOS_PER_MS);
+    const batchSize = count - this.#outstandingCount;
     this.#outstandingCount = count;
     connection.publish(
       this.#subject,
-      utf8(JSON.stringify({ batch, expires: Math.floor(expires) * NANOS_PER_MS })),
+      utf8(JSON.stringify({ batch: batchSize, expires: Math.floor(pullTimeout) * NANOS_PER_MS })),
       {
         reply: this.#inbox,
       },
     );
     this.#lostRequestTimer?.cancel();
     this.#lostRequestTimer = clock.after(
-      expires + LOST_REQUEST_TIMEOUT,
+      pullTimeout + LOST_REQUEST_TIMEOUT,
       () => this.#outstandingCount > 0 && this.#onRequestLost(),
     );
   }
@@ -126,7 +126,7 @@ export class Puller {
     }
   }
 
-  #receive(message: Msg): void {
+  #receiveMessage(message: Msg): void {
     // Read the headers only if the body is empty, because parsing them takes time and a status message never has a
     // body.
     const status = message.data.length === 0 ? message.headers : undefined;

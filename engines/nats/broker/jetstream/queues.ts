@@ -69,7 +69,7 @@ export interface ConsumersOptions extends ConsumerLocation {
    * Throws if an existing JetStream consumer is not suitable for the queue. It is called before that consumer is
    * changed.
    */
-  readonly check: (found: ConsumerInfo) => void;
+  readonly check: (foundConsumer: ConsumerInfo) => void;
 }
 
 /** The two JetStream consumers of a queue. */
@@ -93,12 +93,14 @@ export function addConsumers(jetstream: JetStream, options: ConsumersOptions): P
   const callsByQueue = latestAddCalls.get(jetstream) ?? new Map<string, Promise<unknown>>();
   latestAddCalls.set(jetstream, callsByQueue);
   const key = `${options.stream} ${options.name}`;
-  const added = Promise.resolve(callsByQueue.get(key)).then(() => addMissingConsumers(jetstream, options));
-  const thisCall: Promise<unknown> = added.catch(() => {}).then(() =>
+  const pendingAddition = Promise.resolve(callsByQueue.get(key)).then(() =>
+    addMissingConsumers(jetstream, options)
+  );
+  const thisCall: Promise<unknown> = pendingAddition.catch(() => {}).then(() =>
     callsByQueue.get(key) === thisCall && callsByQueue.delete(key)
   );
   callsByQueue.set(key, thisCall);
-  return added;
+  return pendingAddition;
 }
 
 async function addMissingConsumers(
@@ -106,22 +108,22 @@ async function addMissingConsumers(
   { stream, name, topic, durable, from, lease, check }: ConsumersOptions,
 ): Promise<QueueConsumers> {
   const ack_wait = Math.round(lease.ms) * NANOS_PER_MS;
-  const existing = await consumers.info(stream, name).catch(nullIfMissing);
-  if (existing !== null) check(existing);
+  const existingConsumer = await consumers.info(stream, name).catch(nullIfMissing);
+  if (existingConsumer !== null) check(existingConsumer);
   const ensureConsumer = async (
     stream: string,
     config: Partial<ConsumerConfig> & { readonly name: string },
     knownInfo: ConsumerInfo | null = null,
   ): Promise<Omit<QueueConsumers, "copies">> => {
-    const found = knownInfo ?? await consumers.info(stream, config.name).catch(nullIfMissing);
-    if (found !== null) {
-      const keepsLease = !lease.set || found.config.ack_wait === ack_wait;
+    const foundConsumer = knownInfo ?? await consumers.info(stream, config.name).catch(nullIfMissing);
+    if (foundConsumer !== null) {
+      const keepsLease = !lease.set || foundConsumer.config.ack_wait === ack_wait;
       return {
-        info: keepsLease ? found : await consumers.update(stream, config.name, { ack_wait }),
+        info: keepsLease ? foundConsumer : await consumers.update(stream, config.name, { ack_wait }),
         added: false,
       };
     }
-    const info = await addConsumerWithinLimits(consumers, stream, {
+    const consumerInfo = await addConsumerWithinLimits(consumers, stream, {
       ...config,
       ...(durable
         ? { durable_name: config.name }
@@ -131,7 +133,7 @@ async function addMissingConsumers(
       max_deliver: -1,
       max_ack_pending: MAX_ACK_PENDING,
     });
-    return { info, added: true };
+    return { info: consumerInfo, added: true };
   };
   const { info: redeliveryConsumer } = await ensureConsumer(redelivery.name, {
     name: `${stream}+${name}`,
@@ -142,9 +144,9 @@ async function addMissingConsumers(
     name,
     filter_subject: prefix + topic,
     ...deliverPolicyOf(from),
-  }, existing);
+  }, existingConsumer);
   // Check a consumer that another process has created in the meantime.
-  if (existing === null && !topicConsumer.added) check(topicConsumer.info);
+  if (existingConsumer === null && !topicConsumer.added) check(topicConsumer.info);
   return { ...topicConsumer, copies: redeliveryConsumer };
 }
 
@@ -178,16 +180,17 @@ export async function deleteConsumers(
 /** Returns when a consumer's oldest unhandled event was stored, in ms since the epoch. */
 export async function oldestUnhandledTimeOf(
   { manager }: JetStream,
-  info: ConsumerInfo,
+  consumerInfo: ConsumerInfo,
 ): Promise<number | undefined> {
-  const { stream_name, config, num_pending, num_ack_pending, ack_floor, delivered } = info;
+  const { stream_name, config, num_pending, num_ack_pending, ack_floor, delivered } = consumerInfo;
   if (num_pending + num_ack_pending === 0) return undefined;
   // Compute the acknowledgement floor if it is 0. NATS 2.9 reports 0 until the first acknowledgement, even for a queue
   // that began later in the stream.
-  const floor = ack_floor.stream_seq || Math.max(0, delivered.stream_seq - delivered.consumer_seq);
-  const seq = (num_ack_pending > 0 ? floor : delivered.stream_seq) + 1;
-  const next = { seq, next_by_subj: config.filter_subject ?? ">" };
-  return (await manager.streams.getMessage(stream_name, next).catch(nullIfMissing))?.time.getTime();
+  const ackFloor = ack_floor.stream_seq || Math.max(0, delivered.stream_seq - delivered.consumer_seq);
+  const seq = (num_ack_pending > 0 ? ackFloor : delivered.stream_seq) + 1;
+  const nextMessageRequest = { seq, next_by_subj: config.filter_subject ?? ">" };
+  return (await manager.streams.getMessage(stream_name, nextMessageRequest).catch(nullIfMissing))?.time
+    .getTime();
 }
 
 /**
@@ -203,16 +206,16 @@ export async function listQueueStates(jetstream: JetStream): Promise<QueueState[
       const [stream, name] =
         redeliveryConsumer.config.filter_subject?.slice(redelivery.prefix.length).split(".") ?? [];
       if (!redeliveryConsumer.config.durable_name || name === undefined) return [];
-      const info = await consumers.info(stream!, name).catch(nullIfMissing);
-      if (info === null) return [];
+      const consumerInfo = await consumers.info(stream!, name).catch(nullIfMissing);
+      if (consumerInfo === null) return [];
       const subject = isExternal
-        ? await subjectOf(jetstream, info)
-        : info.config.filter_subject ?? decodeJetStreamName(stream!);
+        ? await subjectOf(jetstream, consumerInfo)
+        : consumerInfo.config.filter_subject ?? decodeJetStreamName(stream!);
       // Skip the queues of other namespaces. For external topics the prefix is empty, because their queues are in no
       // namespace.
       if (!subject.startsWith(prefix)) return [];
       const oldestTimes = await Promise.all(
-        [info, redeliveryConsumer].map(async (consumer) =>
+        [consumerInfo, redeliveryConsumer].map(async (consumer) =>
           await oldestUnhandledTimeOf(jetstream, consumer) ?? Infinity
         ),
       );
@@ -220,7 +223,7 @@ export async function listQueueStates(jetstream: JetStream): Promise<QueueState[
         topic: subject.slice(prefix.length),
         queue: isExternal ? name : decodeJetStreamName(name.split("+")[0]!),
         members: redeliveryConsumer.num_waiting,
-        waiting: info.num_pending + info.num_ack_pending + redeliveryConsumer.num_pending +
+        waiting: consumerInfo.num_pending + consumerInfo.num_ack_pending + redeliveryConsumer.num_pending +
           redeliveryConsumer.num_ack_pending,
         oldest: oldestTimes.some(Number.isFinite) ? Math.min(...oldestTimes) : undefined,
       }];

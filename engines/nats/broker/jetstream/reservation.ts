@@ -58,7 +58,7 @@ export class Reservation implements Reserved {
   attempt: number;
   unreadable: string | undefined;
   begin: (() => Promise<void>) | undefined;
-  readonly #raw: Msg;
+  readonly #rawMessage: Msg;
   readonly #source: DeliverySource;
   /** The server's number of this delivery. */
   readonly #deliveryNumber: number;
@@ -70,23 +70,23 @@ export class Reservation implements Reserved {
   constructor(raw: Msg, source: DeliverySource) {
     // The reply subject is `$JS.ACK.<stream>.<consumer>.<delivery>.<position>.<number>.<time>…`. Newer servers insert
     // the domain and the account before the stream.
-    const tokens = raw.reply!.split(".");
-    const streamTokenIndex = tokens.length > 9 ? 4 : 2;
-    this.#raw = raw;
+    const replySubjectTokens = raw.reply!.split(".");
+    const streamTokenIndex = replySubjectTokens.length > 9 ? 4 : 2;
+    this.#rawMessage = raw;
     this.#source = source;
-    this.#deliveryNumber = this.attempt = Number(tokens[streamTokenIndex + 2]);
-    this.position = `${tokens[streamTokenIndex + 3]}-${tokens[streamTokenIndex + 5]}`;
+    this.#deliveryNumber = this.attempt = Number(replySubjectTokens[streamTokenIndex + 2]);
+    this.position = `${replySubjectTokens[streamTokenIndex + 3]}-${replySubjectTokens[streamTokenIndex + 5]}`;
     const { prefix, redelivery, isExternal } = source.streams.layout;
-    const isCopy = tokens[streamTokenIndex] === redelivery.name;
-    this.sequence = isCopy ? undefined : Number(tokens[streamTokenIndex + 3]);
+    const isCopy = replySubjectTokens[streamTokenIndex] === redelivery.name;
+    this.sequence = isCopy ? undefined : Number(replySubjectTokens[streamTokenIndex + 3]);
     this.topic = isCopy ? source.topic : raw.subject.slice(prefix.length);
-    const id = `${source.stream}:${tokens[streamTokenIndex + 3]}`;
+    const id = `${source.stream}:${replySubjectTokens[streamTokenIndex + 3]}`;
     try {
       const { message, before: earlierDeliveries } =
         (isExternal && !isCopy ? readStoredExternal : readStored)(
           raw,
           id,
-          tokens[streamTokenIndex + 5]!,
+          replySubjectTokens[streamTokenIndex + 5]!,
         );
       this.message = message;
       if (isCopy && isPattern(source.topic)) this.topic = message.header["Micro-Topic"]!;
@@ -118,7 +118,7 @@ export class Reservation implements Reserved {
     else {
       const deliveriesSinceRecord = this.#deliveryNumber - (lastRecord?.delivery ?? 0);
       const countedAttempts = lastRecord?.counted ?? this.attempt - deliveriesSinceRecord;
-      // Start with a count of every delivery. That count stays if no attempt record can be written.
+      // Count every delivery as an attempt at first. This count is the fallback if no attempt record can be written.
       this.attempt = countedAttempts + deliveriesSinceRecord;
       // Count only the first of the deliveries since the last record, because only that delivery can reach a handler
       // without writing a record. Crashes interrupted the others before their handler began.
@@ -138,7 +138,7 @@ export class Reservation implements Reserved {
   }
 
   done(): void {
-    this.#finish(ACK);
+    this.#finishDelivery(ACK);
   }
 
   async retry(delay: number): Promise<void> {
@@ -162,20 +162,20 @@ export class Reservation implements Reserved {
       await streams.send(streams.layout.redelivery, {
         subject: `${stream}.${name}`,
         data,
-        id: this.#raw.reply!,
+        id: this.#rawMessage.reply!,
       });
     } catch (error) {
       if (!isRefusal(error)) throw error;
       return await this.postpone(HANDOVER_DELAY);
     }
-    this.#finish(ACK);
+    this.#finishDelivery(ACK);
   }
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
     const { queue, stream, name, letters: deadLetters } = this.#source;
     const deadLetter = { topic: this.topic, queue, message: this.message, attempts, reason };
-    await deadLetters.add(deadLetter, { stream, consumer: name, id: this.#raw.reply! });
-    this.#finish(TERMINATE_ACK);
+    await deadLetters.add(deadLetter, { stream, consumer: name, id: this.#rawMessage.reply! });
+    this.#finishDelivery(TERMINATE_ACK);
   }
 
   get #eventKey(): string {
@@ -193,7 +193,7 @@ export class Reservation implements Reserved {
     return recordPosition !== undefined;
   }
 
-  #finish(response: Uint8Array): void {
+  #finishDelivery(response: Uint8Array): void {
     const { notes: metadataStore } = this.#source;
     this.#respond(response);
     if (this.#attemptRecordPosition !== undefined) metadataStore.forget(this.#attemptRecordPosition);
@@ -202,7 +202,7 @@ export class Reservation implements Reserved {
 
   #respond(response: Uint8Array): void {
     this.#assertConnected();
-    if (!this.#source.gone) this.#raw.respond(response);
+    if (!this.#source.gone) this.#rawMessage.respond(response);
   }
 
   /**

@@ -41,11 +41,14 @@ export function readStored(
   nanos?: bigint | string,
 ): StoredContent {
   const { message, history } = readMessage(stored);
-  const before = history.attempt - 1;
-  if (message.id !== "") return { message, before };
+  const previousAttemptCount = history.attempt - 1;
+  if (message.id !== "") return { message, before: previousAttemptCount };
   const messageWithId = { ...message, id };
-  if (nanos === undefined) return { message: messageWithId, before };
-  return { message: withOccurrence(messageWithId, occurrenceOf(nanosToMs(nanos), String(nanos))), before };
+  if (nanos === undefined) return { message: messageWithId, before: previousAttemptCount };
+  return {
+    message: withOccurrence(messageWithId, occurrenceOf(nanosToMs(nanos), String(nanos))),
+    before: previousAttemptCount,
+  };
 }
 
 /** Like {@link readStored}, but for a message in the stream of an external topic. Never throws. */

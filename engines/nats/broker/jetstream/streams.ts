@@ -167,11 +167,11 @@ function hasNoResponders(error: unknown): boolean {
  * starts.
  */
 async function retryIfNoResponse<T>(request: () => Promise<T>): Promise<T> {
-  for (let tries = 1;; tries++) {
+  for (let attemptCount = 1;; attemptCount++) {
     try {
       return await request();
     } catch (error) {
-      if (tries === 4 || !/timeout|disconnected/i.test(messageOf(error))) throw error;
+      if (attemptCount === 4 || !/timeout|disconnected/i.test(messageOf(error))) throw error;
     }
   }
 }
@@ -183,13 +183,13 @@ async function retryIfNoResponse<T>(request: () => Promise<T>): Promise<T> {
  * @throws {MuonError} `failed_precondition`, if the stored format is newer than this release supports.
  */
 export async function checkStreamFormat({ manager, layout }: JetStream, nats: Nats): Promise<void> {
-  const names = await retryIfNoResponse(() => manager.streams.names(layout.marker).next()).catch(
+  const streamNames = await retryIfNoResponse(() => manager.streams.names(layout.marker).next()).catch(
     (error): string[] => {
       if (/permissions violation/i.test(messageOf(error))) return [];
       throw nats.error("list the streams", error);
     },
   );
-  for (const name of names) checkFormat(`the events in NATS at ${nats.servers}`, formatMarkerIn(name));
+  for (const name of streamNames) checkFormat(`the events in NATS at ${nats.servers}`, formatMarkerIn(name));
 }
 
 /**
@@ -253,7 +253,7 @@ export class Streams {
   readonly #manager: JetStreamManager;
   readonly #client: JetStreamClient;
   readonly #api: JetStreamApi;
-  readonly #storage: StreamStorageOptions;
+  readonly #storageOptions: StreamStorageOptions;
   readonly #retentionCheckedStreams = new Set<string>();
   readonly #streamNameCache = new Map<string, Promise<string>>();
 
@@ -262,7 +262,7 @@ export class Streams {
     this.#api = api;
     this.#client = client;
     this.#manager = manager;
-    this.#storage = storage;
+    this.#storageOptions = storage;
   }
 
   /**
@@ -274,26 +274,28 @@ export class Streams {
   of(topic: string): Promise<string> {
     return this.#cachedStreamName(topic, async () => {
       const subject = this.layout.prefix + topic;
-      const existing = await this.find(topic);
-      const { retention = DISK_RETENTION } = this.#storage;
+      const existingStream = await this.find(topic);
+      const { retention = DISK_RETENTION } = this.#storageOptions;
       const max_age = retention > MAX_RETENTION
         ? 0
         : Math.round(Math.max(MIN_RETENTION, retention)) * NANOS_PER_MS;
-      if (existing === undefined) {
+      if (existingStream === undefined) {
         return await this.#createStream({ name: encodeJetStreamName(subject), subjects: [subject], max_age });
       }
-      if (this.#storage.retention !== undefined) await this.#warnIfRetentionDiffers(existing, max_age);
-      return existing;
+      if (this.#storageOptions.retention !== undefined) {
+        await this.#warnIfRetentionDiffers(existingStream, max_age);
+      }
+      return existingStream;
     });
   }
 
   /** Like {@link Streams.of}, but returns `undefined` instead of creating a missing stream. */
   async find(topic: string): Promise<string | undefined> {
     const subject = this.layout.prefix + topic;
-    const [name, ...others] = await this.#manager.streams.names(subject).next();
+    const [name, ...otherNames] = await this.#manager.streams.names(subject).next();
     if (
       isPattern(topic) &&
-      (name === undefined || others.length > 0 || !await this.#coversPattern(name, subject))
+      (name === undefined || otherNames.length > 0 || !await this.#coversPattern(name, subject))
     ) {
       const reason =
         `no single stream has all subjects of the pattern "${subject}": create such a stream, or name each topic`;
@@ -319,8 +321,8 @@ export class Streams {
     return this.#cachedStreamName(name, async () => {
       // Look for the stream before creating it. An operator may have created it for an account that may not create
       // streams, or that has reached its limit of streams.
-      const existing = await this.#manager.streams.names(config.subjects[0]).next();
-      return existing.includes(name) ? name : await this.#createStream({ ...config, name });
+      const existingNames = await this.#manager.streams.names(config.subjects[0]).next();
+      return existingNames.includes(name) ? name : await this.#createStream({ ...config, name });
     });
   }
 
@@ -359,11 +361,11 @@ export class Streams {
   async #warnIfRetentionDiffers(stream: string, wantedMaxAge: number): Promise<void> {
     if (this.#retentionCheckedStreams.has(stream)) return;
     this.#retentionCheckedStreams.add(stream);
-    const info = await this.#manager.streams.info(stream).catch((): undefined => undefined);
-    if (info === undefined || info.config.max_age === wantedMaxAge) return;
-    this.#storage.log.warn(
+    const streamInfo = await this.#manager.streams.info(stream).catch((): undefined => undefined);
+    if (streamInfo === undefined || streamInfo.config.max_age === wantedMaxAge) return;
+    this.#storageOptions.log.warn(
       `--broker_retention applies to new topics only: change this one with "nats stream edit ${stream} --max-age"`,
-      { stream, ms: info.config.max_age / NANOS_PER_MS },
+      { stream, ms: streamInfo.config.max_age / NANOS_PER_MS },
     );
   }
 
@@ -379,7 +381,7 @@ export class Streams {
   async #createStream(config: Partial<StreamConfig> & { readonly name: string }): Promise<string> {
     // Use `discard: "new"`: if the account limits the stream's size, a full stream must refuse new events instead of
     // dropping the oldest.
-    const { replicas } = this.#storage;
+    const { replicas } = this.#storageOptions;
     await this.#api.addStream({
       ...config,
       storage: "file",
@@ -403,8 +405,8 @@ export function isTooLarge(error: unknown): boolean {
 
 /** Whether JetStream has refused a request, such as an event for a full stream. A retry would fail too. */
 export function isRefusal(error: unknown): boolean {
-  const failure = failureOf(error);
-  if (failure !== undefined) return failure !== "unreachable" && failure !== "unknown";
+  const failureKind = failureOf(error);
+  if (failureKind !== undefined) return failureKind !== "unreachable" && failureKind !== "unknown";
   if (!isError(error)) return false;
   return error.name === "JetStreamApiError"
     ? !hasJetStreamCode(error, JETSTREAM_CODES.unavailable, JETSTREAM_CODES.offline)

@@ -102,10 +102,12 @@ export class QueueWarnings implements Disposable {
    */
   async #retentionWarnings({ config, state }: StreamInfo, consumer: ConsumerInfo): Promise<string[]> {
     const { jetstream, clock } = this.#options;
-    const oldest = await oldestUnhandledTimeOf(jetstream, consumer).catch((): undefined => undefined);
-    if (oldest === undefined) return [];
+    const oldestUnhandledAt = await oldestUnhandledTimeOf(jetstream, consumer).catch((): undefined =>
+      undefined
+    );
+    if (oldestUnhandledAt === undefined) return [];
     const lagWarning = "the queue is so far behind that retention deletes events that it has not handled";
-    const age = clock.wall() - oldest;
+    const age = clock.wall() - oldestUnhandledAt;
     if (isNearLimit(age, config.max_age / NANOS_PER_MS)) {
       return [`${lagWarning}: ${retentionAdviceFor(config.name)}`];
     }
