@@ -44,13 +44,14 @@ export class Bot {
     try {
       const words = wordsOf(text);
       // Accept a leading `muon`: error messages suggest commands such as `muon list`, and people copy them.
-      const [name = "help", ...rest] = words[0] === "muon" ? words.slice(1) : words;
+      const [name = "help", ...commandArgs] = words[0] === "muon" ? words.slice(1) : words;
       const commandEntry = await this.#isCommandShadowed(words[0], io) ? undefined : findCommand(name);
       if (commandEntry?.name === "help") {
-        await (rest[0] === undefined ? this.#showHelp(io) : showCommandHelp(io, rest[0]));
-      } else if (commandEntry?.remote !== true) return await this.#callOrDescribeService([name, ...rest], io);
-      else if (asksForHelp(rest)) await showCommandHelp(io, name);
-      else return await runAsRemoteUser([name, ...rest], io, this.#remoteUser);
+        await (commandArgs[0] === undefined ? this.#showHelp(io) : showCommandHelp(io, commandArgs[0]));
+      } else if (commandEntry?.remote !== true) {
+        return await this.#callOrDescribeService([name, ...commandArgs], io);
+      } else if (asksForHelp(commandArgs)) await showCommandHelp(io, name);
+      else return await runAsRemoteUser([name, ...commandArgs], io, this.#remoteUser);
       return 0;
     } catch (error) {
       return writeRemoteUserFailure(error, io, this.#remoteUser);
@@ -75,10 +76,10 @@ export class Bot {
     if (this.#serviceCommandNames(services).includes(word)) {
       return await this.#runServiceCommand([word, ...rest], io);
     }
-    const names = services.map(({ name }) => name).filter((name) => !name.startsWith(this.#prefix));
-    const matchingServices = names.includes(word)
+    const serviceNames = services.map(({ name }) => name).filter((name) => !name.startsWith(this.#prefix));
+    const matchingServices = serviceNames.includes(word)
       ? [word]
-      : names.filter((name) => name.endsWith(`.${word}`));
+      : serviceNames.filter((name) => name.endsWith(`.${word}`));
     if (matchingServices.length === 1) {
       return await runAsRemoteUser(
         [rest.length === 0 ? "get" : "call", ...matchingServices, ...rest],
@@ -89,11 +90,11 @@ export class Bot {
     if (matchingServices.length > 1) {
       throw wrongUse(`${word} could be ${matchingServices.join(" or ")}`, "write the whole name");
     }
-    const commands = COMMANDS.filter(({ remote }) => remote).map(({ name }) => name);
+    const commandNames = COMMANDS.filter(({ remote }) => remote).map(({ name }) => name);
     const suggestion = nearest(word, [
-      ...commands,
-      ...names,
-      ...names.map((name) => name.split(".").at(-1)!),
+      ...commandNames,
+      ...serviceNames,
+      ...serviceNames.map((name) => name.split(".").at(-1)!),
     ]);
     throw wrongUse(
       `There is no command or service ${word} here${
@@ -137,15 +138,15 @@ export class Bot {
     const mesh = await line.mesh();
     rows.push(
       ...await Promise.all((mayChange ? this.#serviceCommandNames(services) : []).map(async (name) => {
-        const help = mesh.call(this.#prefix + name, "Command.Help", {}, { signal: io.signal });
+        const helpCall = mesh.call(this.#prefix + name, "Command.Help", {}, { signal: io.signal });
         const { usage = name, description = "" } = objectOrEmpty(
-          await help.catch(() => ({ description: "(does not respond)" })),
+          await helpCall.catch(() => ({ description: "(does not respond)" })),
         );
         return [String(usage), String(description)] as const;
       })),
     );
-    const width = Math.max(...rows.map(([usage]) => usage.length));
-    for (const [usage, summary] of rows) io.out(`${sanitize(`${usage.padEnd(width)}  ${summary}`)}\n`);
+    const usageWidth = Math.max(...rows.map(([usage]) => usage.length));
+    for (const [usage, summary] of rows) io.out(`${sanitize(`${usage.padEnd(usageWidth)}  ${summary}`)}\n`);
   }
 
   async #listServices({ signal }: Io): Promise<readonly KnownService[]> {

@@ -39,7 +39,7 @@ export interface ChatOptions {
 
 /** Responds to each message from a chat system, until the messages end or the bot stops. */
 export async function serveChat(input: ChatAdapter, { bot, allowed, context }: ChatOptions): Promise<void> {
-  const running = new Set<Promise<void>>();
+  const pendingReplies = new Set<Promise<void>>();
   const refusedUsers = new Set<string>();
   const respond = async (message: ChatMessage) => {
     const { user } = message;
@@ -57,13 +57,15 @@ export async function serveChat(input: ChatAdapter, { bot, allowed, context }: C
     }
   };
   for await (const message of iterateUntil(input.messages(), context.signal)) {
-    const handling: Promise<void> = respond(message)
+    const pendingReply: Promise<void> = respond(message)
       .catch((error) => context.log(`cannot reply: ${networkReason(error)}`))
-      .finally(() => running.delete(handling));
-    running.add(handling);
-    if (running.size >= MAX_CONCURRENT_MESSAGES) await untilAborted(Promise.race(running), context.signal);
+      .finally(() => pendingReplies.delete(pendingReply));
+    pendingReplies.add(pendingReply);
+    if (pendingReplies.size >= MAX_CONCURRENT_MESSAGES) {
+      await untilAborted(Promise.race(pendingReplies), context.signal);
+    }
   }
-  await untilAborted(Promise.all(running), context.signal);
+  await untilAborted(Promise.all(pendingReplies), context.signal);
 }
 
 async function runAndCaptureOutput(
@@ -77,7 +79,7 @@ async function runAndCaptureOutput(
   );
   const signal = AbortSignal.any([context.signal, limitController.signal]);
   let output = "";
-  const write = (part: string) => {
+  const appendOutput = (part: string) => {
     if (signal.aborted) return;
     // Keep only the output since the last "clear screen" sequence, which `--watch` writes before each update.
     output = (output + part).split("\x1b[H\x1b[2J").at(-1)!;
@@ -86,8 +88,8 @@ async function runAndCaptureOutput(
     }
   };
   const io: Io = {
-    out: write,
-    err: write,
+    out: appendOutput,
+    err: appendOutput,
     json: false,
     terminal: true,
     width: 100,
@@ -116,11 +118,11 @@ function undoChatFormatting(text: string): string {
 
 /** Splits a text into replies, between lines if possible. */
 function* splitIntoReplies(text: string): Generator<string> {
-  let rest = text;
-  while (rest.length > MAX_REPLY_LENGTH) {
-    const end = rest.lastIndexOf("\n", MAX_REPLY_LENGTH);
-    yield rest.slice(0, end > 0 ? end : MAX_REPLY_LENGTH).toWellFormed();
-    rest = rest.slice(end > 0 ? end + 1 : MAX_REPLY_LENGTH);
+  let remainingText = text;
+  while (remainingText.length > MAX_REPLY_LENGTH) {
+    const endIndex = remainingText.lastIndexOf("\n", MAX_REPLY_LENGTH);
+    yield remainingText.slice(0, endIndex > 0 ? endIndex : MAX_REPLY_LENGTH).toWellFormed();
+    remainingText = remainingText.slice(endIndex > 0 ? endIndex + 1 : MAX_REPLY_LENGTH);
   }
-  yield rest.toWellFormed();
+  yield remainingText.toWellFormed();
 }

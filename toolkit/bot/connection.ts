@@ -53,11 +53,11 @@ export async function requestJson(
       body: objectOrEmpty(await response.json().catch(() => undefined)),
     };
     if (result.status !== 429 || attempt === MAX_ATTEMPTS) return result;
-    const wait = (Number(response.headers.get("retry-after")) || 1) * 1_000;
+    const waitMs = (Number(response.headers.get("retry-after")) || 1) * 1_000;
     // Do not retry if the server asks for a very long wait. Retrying sooner would also count against the bot's rate
     // limit.
-    if (wait > RECONNECT_BACKOFF.longest) return result;
-    await sleep(clock, wait, { signal });
+    if (waitMs > RECONNECT_BACKOFF.longest) return result;
+    await sleep(clock, waitMs, { signal });
   }
 }
 
@@ -73,19 +73,19 @@ export async function* receiveWithReconnect<M>(
   { clock, signal, log }: ChatAdapterContext,
 ): AsyncGenerator<M> {
   for (
-    let wait = 0;
+    let waitMs = 0;
     !signal.aborted;
-    wait = Math.min(2 * wait || RECONNECT_BACKOFF.first, RECONNECT_BACKOFF.longest)
+    waitMs = Math.min(2 * waitMs || RECONNECT_BACKOFF.first, RECONNECT_BACKOFF.longest)
   ) {
-    const started = clock.now();
+    const startedAt = clock.now();
     try {
       yield* connect();
     } catch (error) {
       if (error instanceof CommandError) throw error;
       if (!signal.aborted) log(`${networkReason(error)}; will connect again`);
     }
-    if (clock.now() - started >= STABLE_CONNECTION_TIME) wait = 0;
-    if (wait > 0) await sleep(clock, wait, { signal }).catch(() => {});
+    if (clock.now() - startedAt >= STABLE_CONNECTION_TIME) waitMs = 0;
+    if (waitMs > 0) await sleep(clock, waitMs, { signal }).catch(() => {});
   }
 }
 
@@ -99,7 +99,7 @@ export class JsonSocket implements Disposable {
   /** The close code with which the server closed the socket. */
   closeCode: number | undefined;
   readonly #socket: WebSocket;
-  readonly #closed = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #context: ChatAdapterContext;
 
   constructor(url: string, context: ChatAdapterContext) {
@@ -140,18 +140,18 @@ export class JsonSocket implements Disposable {
    * throws that error.
    */
   every(interval: number, action: () => void): void {
-    const repeat = async () => {
+    const repeatAction = async () => {
       for (;;) {
-        await sleep(this.#context.clock, interval, { signal: this.#closed.signal });
+        await sleep(this.#context.clock, interval, { signal: this.#closeController.signal });
         action();
       }
     };
-    repeat().catch((error) => this.received.end(error));
+    repeatAction().catch((error) => this.received.end(error));
   }
 
   [Symbol.dispose](): void {
     this.received.end();
-    this.#closed.abort();
+    this.#closeController.abort();
     this.#socket.terminate();
   }
 }

@@ -58,7 +58,7 @@ export function discord(
   context: ChatAdapterContext,
 ): ChatAdapter<DiscordMessage> {
   let session: { readonly id: unknown; readonly url: unknown; readonly self: unknown } | undefined;
-  let sequence: unknown = null;
+  let lastSequenceNumber: unknown = null;
   let identifiedAt = -Infinity;
   const { clock, signal } = context;
 
@@ -82,26 +82,26 @@ export function discord(
       const { url: gateway, session_start_limit: limit } = await callApi("/gateway/bot");
       const { remaining, reset_after: resetAfter } = objectOrEmpty(limit);
       if (!(Number(remaining) <= 0)) return gateway;
-      const wait = Math.max(Number(resetAfter) || 0, MIN_IDENTIFY_INTERVAL);
-      context.log(`Discord allows no new session today; will connect in ${Math.ceil(wait / 60_000)} min`);
-      await sleep(clock, wait, { signal });
+      const waitMs = Math.max(Number(resetAfter) || 0, MIN_IDENTIFY_INTERVAL);
+      context.log(`Discord allows no new session today; will connect in ${Math.ceil(waitMs / 60_000)} min`);
+      await sleep(clock, waitMs, { signal });
     }
   }
 
   async function* connect(): AsyncGenerator<DiscordMessage> {
-    const gateway = session === undefined
+    const gatewayUrl = session === undefined
       ? await gatewayForNewSession()
       : session.url ?? (await callApi("/gateway/bot")).url;
     // Forget the session's resume URL until the gateway says hello. If that gateway is unreachable, the next attempt
     // then uses the general gateway.
     const sessionToResume = session;
     session &&= { ...session, url: undefined };
-    using socket = new JsonSocket(new URL("?v=10&encoding=json", String(gateway)).href, context);
+    using socket = new JsonSocket(new URL("?v=10&encoding=json", String(gatewayUrl)).href, context);
     let isHeartbeatAcknowledged = true;
-    const sendHeartbeat = () => socket.send({ op: OPCODES.heartbeat, d: sequence });
+    const sendHeartbeat = () => socket.send({ op: OPCODES.heartbeat, d: lastSequenceNumber });
     for await (const { op, d, s, t } of socket.received) {
       const data = objectOrEmpty(d);
-      sequence = s ?? sequence;
+      lastSequenceNumber = s ?? lastSequenceNumber;
       switch (op === OPCODES.dispatch ? t : op) {
         case OPCODES.hello:
           socket.every(Number(data.heartbeat_interval), () => {
@@ -111,11 +111,17 @@ export function discord(
           });
           session = sessionToResume;
           if (session === undefined) {
-            sequence = null;
+            lastSequenceNumber = null;
             identifiedAt = clock.now();
-            const properties = { os: process.platform, browser: "muon", device: "muon" };
-            socket.send({ op: OPCODES.identify, d: { token, intents: INTENTS, properties } });
-          } else socket.send({ op: OPCODES.resume, d: { token, session_id: session.id, seq: sequence } });
+            const connectionProperties = { os: process.platform, browser: "muon", device: "muon" };
+            socket.send({
+              op: OPCODES.identify,
+              d: { token, intents: INTENTS, properties: connectionProperties },
+            });
+          } else {socket.send({
+              op: OPCODES.resume,
+              d: { token, session_id: session.id, seq: lastSequenceNumber },
+            });}
           break;
         case OPCODES.heartbeat:
           sendHeartbeat();
@@ -163,8 +169,8 @@ function messageOf(
 ): DiscordMessage | undefined {
   const { id: user, bot } = objectOrEmpty(author);
   if (typeof user !== "string" || typeof content !== "string" || bot === true) return undefined;
-  const [mention = "", mentioned = ""] = /^\s*<@!?(\d+)>/.exec(content) ?? [];
-  if (guild_id !== undefined && mentioned !== botUserId) return undefined;
+  const [mention = "", mentionedUserId = ""] = /^\s*<@!?(\d+)>/.exec(content) ?? [];
+  if (guild_id !== undefined && mentionedUserId !== botUserId) return undefined;
   return { user, text: content.slice(mention.length).trim(), id: String(id), channel: String(channel_id) };
 }
 

@@ -28,7 +28,7 @@ export async function runShell(
   let currentCommand: AbortController | undefined;
   const lines = isInteractive ? promptForLines(line, () => currentCommand) : linesOf(stdin);
   if (isInteractive) io.out("Type help for the commands. Tab completes, Ctrl-D ends.\n");
-  const input = () => {
+  const refuseInput = () => {
     throw wrongUse("The shell reads its commands from stdin", "write the input after the method");
   };
   let highestExitCode = 0;
@@ -37,7 +37,7 @@ export async function runShell(
     if (/^\s*(?:#|$)/.test(text)) continue;
     currentCommand = new AbortController();
     const signal = AbortSignal.any([io.signal, currentCommand.signal]);
-    highestExitCode = Math.max(highestExitCode, await bot.run(text, { ...io, signal, input }));
+    highestExitCode = Math.max(highestExitCode, await bot.run(text, { ...io, signal, input: refuseInput }));
     currentCommand = undefined;
   }
   return isInteractive ? 0 : highestExitCode;

@@ -86,11 +86,11 @@ export function slack(
     messages: () => receiveWithReconnect(connect, context),
     async reply({ channel, thread }, text) {
       // Escape Slack's markup. Otherwise `<!channel>` in a service's output would notify everyone.
-      const escaped = text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
+      const escapedText = text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
       await callApi("chat.postMessage", {
         channel,
         thread_ts: thread,
-        text: codeBlock(escaped),
+        text: codeBlock(escapedText),
         unfurl_links: false,
       });
     },
@@ -103,8 +103,8 @@ function messageOf(event: Json, botUserId: string): SlackMessage | undefined {
     return undefined;
   }
   const isDirect = type === "message" && channel_type === "im";
-  const [mention = "", mentioned] = /^\s*<@(\w+)(?:\|[^>]*)?>:?/.exec(text) ?? [];
-  if (!isDirect && !(type === "app_mention" && mentioned === botUserId)) return undefined;
+  const [mention = "", mentionedUserId] = /^\s*<@(\w+)(?:\|[^>]*)?>:?/.exec(text) ?? [];
+  if (!isDirect && !(type === "app_mention" && mentionedUserId === botUserId)) return undefined;
   const thread = thread_ts ?? (isDirect ? undefined : ts);
   return {
     user,

@@ -19,32 +19,35 @@ import { wrongUse } from "../cli/command.ts";
  */
 export function wordsOf(line: string): readonly string[] {
   const words: string[] = [];
-  let rest = line.trim();
-  while (rest !== "") {
-    const [key = ""] = /^[\w$.-]+:?=/.exec(rest) ?? [];
-    const value = rest.slice(key.length);
-    const first = value.charAt(0);
-    const isJson = first === "{" || first === "[" || first === '"' && key.endsWith(":=");
-    const isQuoted = !isJson && (first === '"' || first === "'");
-    const end = isJson
+  let remainingText = line.trim();
+  while (remainingText !== "") {
+    const [key = ""] = /^[\w$.-]+:?=/.exec(remainingText) ?? [];
+    const value = remainingText.slice(key.length);
+    const firstCharacter = value.charAt(0);
+    const isJson = firstCharacter === "{" || firstCharacter === "[" ||
+      firstCharacter === '"' && key.endsWith(":=");
+    const isQuoted = !isJson && (firstCharacter === '"' || firstCharacter === "'");
+    const endIndex = isJson
       ? leadingJsonLength(value)
       : isQuoted
-      ? value.indexOf(first, 1) + 1
+      ? value.indexOf(firstCharacter, 1) + 1
       : value.search(/\s|$/);
-    if (end === 0 && (isJson || isQuoted)) throw wrongUse(`A ${first} is not closed`, "help call");
-    words.push(key + (isQuoted ? value.slice(1, end - 1) : value.slice(0, end)));
-    rest = value.slice(end).trimStart();
+    if (endIndex === 0 && (isJson || isQuoted)) {
+      throw wrongUse(`A ${firstCharacter} is not closed`, "help call");
+    }
+    words.push(key + (isQuoted ? value.slice(1, endIndex - 1) : value.slice(0, endIndex)));
+    remainingText = value.slice(endIndex).trimStart();
   }
   return words;
 }
 
 /** Returns the length of the JSON object, array or string at the start of a text, or 0 if it is not closed. */
 function leadingJsonLength(text: string): number {
-  let depth = 0;
+  let nestingDepth = 0;
   for (const { 0: token, index } of text.matchAll(/"(?:[^"\\]|\\.)*"|["[\]{}]/g)) {
     if (token === '"') break;
-    if (token.length === 1) depth += token === "{" || token === "[" ? 1 : -1;
-    if (depth === 0) return index + token.length;
+    if (token.length === 1) nestingDepth += token === "{" || token === "[" ? 1 : -1;
+    if (nestingDepth === 0) return index + token.length;
   }
   return 0;
 }

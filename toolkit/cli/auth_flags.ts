@@ -17,13 +17,13 @@ import {
   isAuthServiceName,
 } from "../../web/access/authorize.ts";
 
-type Server = NonNullable<AuthorizeByOptions["server"]>;
-type AuthFlags<S extends Server> =
+type ServerName = NonNullable<AuthorizeByOptions["server"]>;
+type AuthFlags<S extends ServerName> =
   & Record<`${S}_${"auth" | "audience" | "issuer"}`, { readonly type: "string"; readonly help: string }>
   & Record<`${S}_rules`, { readonly type: "boolean"; readonly help: string }>;
 
 /** Returns the authentication flags of a server, for a command's `flags`. */
-export function authFlags<S extends Server>(server: S): AuthFlags<S> {
+export function authFlags<S extends ServerName>(server: S): AuthFlags<S> {
   return {
     [`${server}_auth`]: {
       type: "string",
@@ -77,10 +77,15 @@ export function apiAuthorize(
  * as a key file.
  */
 function credentialsHint(name: string): string {
-  const lower = name.toLowerCase();
-  const meant = ["auth:", "keys:FILE", "jwks:URL", "none"].find((kind) => kind.split(":")[0] === lower) ??
-    (/\.(?:txt|keys)$/.test(lower) ? `keys:${name}` : name.includes(".") ? `https://${name}` : undefined);
-  return meant === undefined ? "" : `; did you mean ${meant}?`;
+  const lowerCaseName = name.toLowerCase();
+  const intendedKind =
+    ["auth:", "keys:FILE", "jwks:URL", "none"].find((kind) => kind.split(":")[0] === lowerCaseName) ??
+      (/\.(?:txt|keys)$/.test(lowerCaseName)
+        ? `keys:${name}`
+        : name.includes(".")
+        ? `https://${name}`
+        : undefined);
+  return intendedKind === undefined ? "" : `; did you mean ${intendedKind}?`;
 }
 
 /**
@@ -93,9 +98,9 @@ export function serverIdentify(
   line: CommandLine,
   { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: "mcp" | "sidecar" },
 ): Promise<Identify | undefined> {
-  const { [`${server}_auth`]: authSetting, [`${server}_token`]: token, [`${server}_rules`]: rules } =
+  const { [`${server}_auth`]: authSetting, [`${server}_token`]: token, [`${server}_rules`]: usesRules } =
     line.flags;
-  if (token !== undefined && (authSetting !== undefined || rules === true)) {
+  if (token !== undefined && (authSetting !== undefined || usesRules === true)) {
     throw wrongUse(
       `With --${server}_token all callers are the same, so --${server}_auth and --${server}_rules cannot apply`,
       `make the token a key: --${server}_auth keys:FILE`,
@@ -106,17 +111,17 @@ export function serverIdentify(
 
 function optionsOf(
   { flags, log, system, setting }: CommandLine,
-  { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: Server },
+  { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: ServerName },
 ): AuthorizeByOptions {
   const stringFlag = (name: string) => flags[`${server}_${name}`] as string | undefined;
-  const rules = flags[`${server}_rules`] === true;
+  const usesRules = flags[`${server}_rules`] === true;
   return {
     mesh,
     system,
     log,
     setting,
     server,
-    rules,
+    rules: usesRules,
     audience: stringFlag("audience"),
     issuer: stringFlag("issuer"),
   };

@@ -27,7 +27,7 @@ export const ACTION_PAST_TENSE = {
 const PROGRESS_INTERVAL = 1_000;
 
 /** The result of a bulk change. The command prints this object with `--json`. */
-interface Summary extends BulkOutcome {
+interface BulkChangeSummary extends BulkOutcome {
   readonly action: BulkAction;
   /** Number of runs that matched the filter, and whose change the user confirmed. */
   readonly selected: number;
@@ -53,8 +53,13 @@ export async function changeManyRuns(
     writeNote(io, text);
   };
   const runs = await change.select((count) => reportProgress(`Searching: ${runsText(count)} so far`));
-  if (runs.length > 0 && !isConfirmed) await confirm(io, change, runs.length);
-  let summary: Summary = { action, selected: runs.length, ...EMPTY_BULK_OUTCOME, left: runs.length };
+  if (runs.length > 0 && !isConfirmed) await confirmBulkChange(io, change, runs.length);
+  let summary: BulkChangeSummary = {
+    action,
+    selected: runs.length,
+    ...EMPTY_BULK_OUTCOME,
+    left: runs.length,
+  };
   try {
     for await (const outcome of change.apply(runs)) {
       summary = { ...summary, ...outcome };
@@ -69,15 +74,15 @@ export async function changeManyRuns(
   return summary.refused.length === 0 ? 0 : 1;
 }
 
-async function confirm(io: Io, { action, noEffect }: BulkChange, count: number): Promise<void> {
-  const effect = action === "cancel"
+async function confirmBulkChange(io: Io, { action, noEffect }: BulkChange, count: number): Promise<void> {
+  const effectText = action === "cancel"
     ? " and undo their steps"
     : action === "delete"
     ? " for good"
     : noEffect
     ? " and repeat their calls with new keys"
     : "";
-  const description = `${action} ${runsText(count)}${effect}`;
+  const description = `${action} ${runsText(count)}${effectText}`;
   if (!io.terminal || io.json) {
     throw wrongUse(`This would ${description}. Nothing is changed`, "add --yes to confirm");
   }
@@ -90,7 +95,7 @@ async function confirm(io: Io, { action, noEffect }: BulkChange, count: number):
   }
 }
 
-function summaryText({ action, selected, done, skipped, refused, left }: Summary): string {
+function summaryText({ action, selected, done, skipped, refused, left }: BulkChangeSummary): string {
   if (selected === 0) return `There is no run to ${action} that fits the filter.\n`;
   return [
     `${ACTION_PAST_TENSE[action]} ${done} of ${runsText(selected)}`,

@@ -44,15 +44,18 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
   return groupsOf(snapshot, "calls").flatMap((rows): Finding | [] => {
     const { name, answer: { record } } = rows[0]!;
     const { requests, refused, slow } = sumOfTotals(rows);
-    const failure = failureFindingOf(rows, { survey: snapshot, noun: "calls" });
+    const failureFinding = failureFindingOf(rows, { survey: snapshot, noun: "calls" });
     const isRefusing = refused >= Math.max(least, share * requests);
     if (
-      failure === undefined && !isRefusing && slow < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requests)
+      failureFinding === undefined && !isRefusing &&
+      slow < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requests)
     ) return [];
     const method = methodsOf([record]).find((one) => one.name === name);
     const methodLabel = `${record.name} ${method === undefined ? name : memberOf(method)}`;
-    const about = { kind: "failure", service: record.name, name } as const;
-    if (failure !== undefined) return { ...failure, what: `${methodLabel}: ${failure.what}`, about };
+    const findingSubject = { kind: "failure", service: record.name, name } as const;
+    if (failureFinding !== undefined) {
+      return { ...failureFinding, what: `${methodLabel}: ${failureFinding.what}`, about: findingSubject };
+    }
     const [count, problem] = isRefusing
       ? [refused, "failed through mistakes of their callers"]
       : [slow, `took ${SLOW_CALL_THRESHOLD / 1_000} s or longer`];
@@ -60,7 +63,7 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
       ok: "warn",
       what: `${methodLabel}: ${count} of ${requests} calls ${problem} in the last minute`,
       next: "muon trace",
-      about: isRefusing ? about : { ...about, kind: "service" },
+      about: isRefusing ? findingSubject : { ...findingSubject, kind: "service" },
     };
   });
 }
@@ -76,10 +79,10 @@ export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
     return { ...site.recent, requests: site.recent.requests + site.recentCalls, answer, name: "site" };
   });
   return [...Map.groupBy(rows, ({ answer }) => answer.record.name)].flatMap(([service, group]) => {
-    const failure = failureFindingOf(group, { survey: snapshot, noun: "requests" });
-    return failure === undefined ? [] : {
-      ...failure,
-      what: `the site of ${service}: ${failure.what}`,
+    const failureFinding = failureFindingOf(group, { survey: snapshot, noun: "requests" });
+    return failureFinding === undefined ? [] : {
+      ...failureFinding,
+      what: `the site of ${service}: ${failureFinding.what}`,
       next: `muon logs ${service} --level error`,
       about: { kind: "service", service } as const,
     };
@@ -90,10 +93,10 @@ export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
 export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
   return groupsOf(snapshot, "events").flatMap((rows): Finding | [] => {
     const { name, answer: { record } } = rows[0]!;
-    const failure = failureFindingOf(rows, { survey: snapshot, noun: "deliveries" });
-    return failure === undefined ? [] : {
-      ...failure,
-      what: `${record.name} on ${name}: ${failure.what}`,
+    const failureFinding = failureFindingOf(rows, { survey: snapshot, noun: "deliveries" });
+    return failureFinding === undefined ? [] : {
+      ...failureFinding,
+      what: `${record.name} on ${name}: ${failureFinding.what}`,
       about: { kind: "failure", service: record.name, name },
     };
   });
@@ -103,19 +106,19 @@ export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
 export function checkMissingServices({ registered, answers, watching }: MeshSnapshot): readonly Finding[] {
   const registeredNames = new Set(registered.map(({ name }) => name));
   // Use one response per process, because all services of a process report the same calls.
-  const processes = new Map(answers.map((answer) => [processKey(answer), answer]));
+  const responsesByProcess = new Map(answers.map((answer) => [processKey(answer), answer]));
   const countFailedCalls = (stats: NodeStatistics | undefined, missingService: string): number =>
     (stats?.calls ?? []).reduce(
       (sum, { service, errors }) => sum + (service === missingService ? errors : 0),
       0,
     );
-  const failing = [...processes.values()].flatMap(({ record, node, value }) =>
+  const failingCalls = [...responsesByProcess.values()].flatMap(({ record, node, value }) =>
     (value?.calls ?? []).filter(({ service, errors }) =>
       errors > 0 && !registeredNames.has(service) &&
       countFailedCalls(value, service) > countFailedCalls(watching?.earlier.get(node.id), service)
     ).map(({ service, from = record.name }) => ({ service, from }))
   );
-  return Array.from(Map.groupBy(failing, ({ service }) => service), ([service, rows]) => ({
+  return Array.from(Map.groupBy(failingCalls, ({ service }) => service), ([service, rows]) => ({
     ok: "warn",
     isUrgent: true,
     what: `${service} has no node, and calls of ${
@@ -159,42 +162,45 @@ function failureFindingOf(
   // A node of an earlier release reports only totals since its start, and no counts for the last minute.
   const isRecent = snapshot.watching !== undefined ||
     rows.every(({ answer }) => answer.value!.recent !== undefined);
-  const period = isRecent ? " in the last minute" : "";
+  const periodText = isRecent ? " in the last minute" : "";
   const failureText = ({ errors, requests, timeouts }: RecentTotals): string =>
     `${errors} of ${requests} ${noun} ${
       timeouts === errors ? "timed out" : timeouts > 0 ? `failed or timed out` : "failed"
-    }${period}`;
+    }${periodText}`;
   const badRows = rows.filter((row) => failureRateOf(row) > worstRate / BAD_NODE_FACTOR);
-  const good = rows.filter((row) => !badRows.includes(row));
-  const [badTotals, goodTotals, allTotals] = [sumOfTotals(badRows), sumOfTotals(good), sumOfTotals(rows)];
-  const finding = { ok: "warn", isUrgent: true } as const;
+  const goodRows = rows.filter((row) => !badRows.includes(row));
+  const [badTotals, goodTotals, allTotals] = [sumOfTotals(badRows), sumOfTotals(goodRows), sumOfTotals(rows)];
+  const baseFinding = { ok: "warn", isUrgent: true } as const;
   // Report bad nodes regardless of the overall failure rate: callers avoid a bad node, so its failures can be a tiny
   // fraction of all calls.
   if (isRecent && goodTotals.requests * failureRateOf(badTotals) >= BAD_NODE_FACTOR) {
     return {
-      ...finding,
+      ...baseFinding,
       what: `${failureText(badTotals)} ${
-        describeBadNodes(badRows, { good, survey: snapshot })
+        describeBadNodes(badRows, { good: goodRows, survey: snapshot })
       }, and ${goodTotals.errors} of ${goodTotals.requests} elsewhere`,
       next: `muon logs ${rows[0]!.answer.record.name} --level warn`,
     };
   }
   return failureRateOf(allTotals) < MIN_FAILURE_RATE
     ? undefined
-    : { ...finding, what: failureText(allTotals), next: "muon trace" };
+    : { ...baseFinding, what: failureText(allTotals), next: "muon trace" };
 }
 
 /** Returns a text that names the failing nodes. It also names their version if no healthy node runs that version. */
 function describeBadNodes(
   bad: readonly NodeCounters[],
-  { good, survey: snapshot }: { readonly good: readonly NodeCounters[]; readonly survey: MeshSnapshot },
+  { good: goodRows, survey: snapshot }: {
+    readonly good: readonly NodeCounters[];
+    readonly survey: MeshSnapshot;
+  },
 ): string {
   const versions = new Set(bad.map(({ answer }) => answer.record.version));
   const nodes = [
     ...new Set(bad.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
   ];
   const onNodes = nodes.length === 1 ? `on the node ${nodes[0]}` : `on ${nodes.length} nodes`;
-  if (!good.some(({ answer }) => versions.has(answer.record.version))) {
+  if (!goodRows.some(({ answer }) => versions.has(answer.record.version))) {
     return `in version ${[...versions].join(" and ")}, ${onNodes}`;
   }
   return nodes.length === 1 ? onNodes : `${onNodes}, such as ${nodes[0]}`;

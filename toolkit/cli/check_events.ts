@@ -37,9 +37,9 @@ export function checkSingleHostDefaults(records: readonly ServiceRecord[]): read
   return [
     ...Array.from(
       new Set(records.filter(losesEvents).map(({ name }) => name)),
-      finding(UNSTORED_QUEUES_WARNING),
+      findingFactoryOf(UNSTORED_QUEUES_WARNING),
     ),
-    ...servicesWithSeparateStores(records).map(finding(SEPARATE_STORES_WARNING)),
+    ...servicesWithSeparateStores(records).map(findingFactoryOf(SEPARATE_STORES_WARNING)),
   ];
 }
 
@@ -47,7 +47,7 @@ export function checkSingleHostDefaults(records: readonly ServiceRecord[]): read
 export function checkUnsharedFiles({ answers }: MeshSnapshot): readonly Finding[] {
   return [...UNSHARED_WARNINGS].flatMap(([file, warning]) => {
     const usersOfFile = answers.filter(({ value }) => value?.recent?.unsharedFiles?.includes(file));
-    return Array.from(new Set(usersOfFile.map(({ record }) => record.name)), finding(warning));
+    return Array.from(new Set(usersOfFile.map(({ record }) => record.name)), findingFactoryOf(warning));
   });
 }
 
@@ -55,19 +55,22 @@ export function checkUnsharedFiles({ answers }: MeshSnapshot): readonly Finding[
  * Returns a function that turns a warning text from the log, in the format "problem; advice", into a finding about a
  * service.
  */
-function finding(warning: string): (service: string) => Finding {
-  const [what, next] = warning.split("; ");
-  return (service) => ({ ok: "warn", what: `${service}: ${what}`, next: next! });
+function findingFactoryOf(warning: string): (service: string) => Finding {
+  const [problemText, advice] = warning.split("; ");
+  return (service) => ({ ok: "warn", what: `${service}: ${problemText}`, next: advice! });
 }
 
 /** Returns a finding if services use different brokers. */
 export function checkBrokers(records: readonly ServiceRecord[]): readonly Finding[] {
-  const brokers = servicesWithOtherBrokers(records, "");
-  if (brokers.size < 2) return [];
-  const groups = Array.from(brokers, ([broker, services]) => `${broker} (${[...services].join(", ")})`);
+  const servicesByBroker = servicesWithOtherBrokers(records, "");
+  if (servicesByBroker.size < 2) return [];
+  const brokerDescriptions = Array.from(
+    servicesByBroker,
+    ([broker, services]) => `${broker} (${[...services].join(", ")})`,
+  );
   return [{
     ok: "warn",
-    what: `events do not pass between services with different brokers: ${groups.join(" and ")}`,
+    what: `events do not pass between services with different brokers: ${brokerDescriptions.join(" and ")}`,
     next: "start all with the same --broker",
   }];
 }
@@ -114,19 +117,19 @@ export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonl
     ]);
     const now = line.system.clock.wall();
     const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
-    const waiting = [
+    const backlogFindings = [
       ...queueFindings(backlog, { now, survey: snapshot }),
       ...outboxFindings(backlog, { now, own: broker }),
     ];
     const { unreadBrokers = [] } = await deadLettersPromise.catch((): Partial<UnreadSources> => ({}));
-    const failures = mergeUnreadBrokers(unreadBrokers, backlog.unreadBrokers ?? []).map(({ name, error }) =>
-      brokerFailure(`the broker ${name}`, error, "its address")
-    );
-    return [...failures, ...deadLetterFindings, ...waiting].map((finding) => ({
+    const brokerFailureFindings = mergeUnreadBrokers(unreadBrokers, backlog.unreadBrokers ?? []).map((
+      { name, error },
+    ) => brokerFailure(`the broker ${name}`, error, "its address"));
+    return [...brokerFailureFindings, ...deadLetterFindings, ...backlogFindings].map((findingFactoryOf) => ({
       ok: "warn",
       isUrgent: true,
       about: EVENTS_SUBJECT,
-      ...finding,
+      ...findingFactoryOf,
     }));
   } catch (error) {
     signal.throwIfAborted();
@@ -174,13 +177,16 @@ function* queueFindings(
     };
   }
   for (const state of queues) {
-    const { topic, queue, members, waiting, oldest = now } = state;
-    const what = `${topic} has ${eventCount(waiting)} in the queue ${queue}`;
+    const { topic, queue, members, waiting: waitingCount, oldest = now } = state;
+    const problemText = `${topic} has ${eventCount(waitingCount)} in the queue ${queue}`;
     if (stranded?.queues.includes(state)) {
-      yield { what: `${what} of muon's own broker, although the topic is external`, next: strandedAdvice };
-    } else if (members === 0 && waiting > 0) {
       yield {
-        what: `${what}, which has no member`,
+        what: `${problemText} of muon's own broker, although the topic is external`,
+        next: strandedAdvice,
+      };
+    } else if (members === 0 && waitingCount > 0) {
+      yield {
+        what: `${problemText}, which has no member`,
         next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
       };
     } else if (now - oldest > MAX_EVENT_AGE) {
@@ -188,7 +194,7 @@ function* queueFindings(
         value?.handled.some((row) => row.topic === topic && row.queue === queue)
       )?.record.name;
       yield {
-        what: `${what}, the oldest for ${formatDuration((now - oldest) / 1_000)}`,
+        what: `${problemText}, the oldest for ${formatDuration((now - oldest) / 1_000)}`,
         next: consumerService === undefined
           ? "look at the log of its members, or start more of them"
           : `start more nodes of ${consumerService}, or look at their log: muon logs ${consumerService}`,
@@ -196,9 +202,9 @@ function* queueFindings(
     }
   }
   if (left === undefined) return;
-  const waiting = left.queues.reduce((sum, { waiting }) => sum + waiting, 0);
+  const waitingCount = left.queues.reduce((sum, { waiting: waitingCount }) => sum + waitingCount, 0);
   yield {
-    what: `${left.path} still has ${eventCount(waiting)} for ${
+    what: `${left.path} still has ${eventCount(waitingCount)} for ${
       [...new Set(left.queues.map(({ queue }) => queue))].join(", ")
     }`,
     next: "run their subscribers with --broker sqlite until they are handled",
@@ -226,13 +232,13 @@ function* outboxFindings(
       };
     }
     for (const lane of lanes) {
-      const since = stuckSince(lane, now);
-      if (since === undefined) continue;
+      const stuckAt = stuckSince(lane, now);
+      if (stuckAt === undefined) continue;
       const { broker, waiting, scheduled } = lane;
       yield {
         what: `the outbox ${name} has ${
           eventCount(waiting + scheduled)
-        } for the broker ${broker}, the oldest due for ${formatDuration((now - since) / 1_000)}`,
+        } for the broker ${broker}, the oldest due for ${formatDuration((now - stuckAt) / 1_000)}`,
         next: broker === ownBroker || broker === ANY_BROKER
           ? "start a service that uses the outbox, or look at its log"
           : `start a service with that broker, or: muon events --reassign ${broker}`,

@@ -37,14 +37,14 @@ export async function checkJobs(
           const fact = facts.find((fact) => fact.name === name);
           const lastStoredRun = parseLastRunText(fact?.note);
           const dueAt = parseNextRunText(fact?.value);
-          const overdue = line.system.clock.wall() - dueAt;
+          const overdueMs = line.system.clock.wall() - dueAt;
           // Ignore a due time that is not later than the last stored run: while a job runs, a node of an earlier release
           // reports the time of that run as the next due time.
-          if (overdue > MAX_OVERDUE_TIME && dueAt > (lastStoredRun?.time ?? 0)) {
+          if (overdueMs > MAX_OVERDUE_TIME && dueAt > (lastStoredRun?.time ?? 0)) {
             return {
               ok: "warn",
               isUrgent: true,
-              what: `${service} ${method}: the job has been due for ${formatDuration(overdue / 1_000)}${
+              what: `${service} ${method}: the job has been due for ${formatDuration(overdueMs / 1_000)}${
                 lastStoredRun?.status === "started" ? ", and its last run has not ended" : ""
               }`,
               next: `muon logs ${service} --level warn; a shorter timeout of @Every ends a run that hangs`,
@@ -56,11 +56,11 @@ export async function checkJobs(
             : [...nodeReports, lastStoredRun];
           const { time = 0, status = "ok" } = runs.toSorted((a, b) => (a.time ?? 0) - (b.time ?? 0)).at(-1)!;
           if (status === "ok") return [];
-          const age = formatDuration(Math.max(0, line.system.clock.wall() - time) / 1_000);
+          const ageText = formatDuration(Math.max(0, line.system.clock.wall() - time) / 1_000);
           return {
             ok: "warn",
             isUrgent: true,
-            what: `${service} ${method}: the job's last run failed with ${status}, ${age} ago`,
+            what: `${service} ${method}: the job's last run failed with ${status}, ${ageText} ago`,
             next: `muon logs ${service} --level error, and after the fix: muon job ${service} ${method}`,
             about: { kind: "failure", service, name: method },
           };

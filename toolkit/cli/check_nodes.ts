@@ -28,8 +28,8 @@ export function checkNodes({ line, answers, ids, watching }: MeshSnapshot): read
   // Leave out the count of responding nodes for the dashboard, which already shows it above its map.
   if (answers.length === 0 || watching !== undefined) return findings;
   const aliveCount = answers.filter(isAlive).length;
-  const what = `${aliveCount} of ${answers.length} nodes answer from here`;
-  return [...findings, { ok: aliveCount === answers.length, what }];
+  const summaryText = `${aliveCount} of ${answers.length} nodes answer from here`;
+  return [...findings, { ok: aliveCount === answers.length, what: summaryText }];
 }
 
 /** Returns the findings about one node. */
@@ -37,19 +37,21 @@ function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: num
   const { record, node, value, error, ms } = answer;
   const nodeLabel = `${record.name} ${id} at ${node.address}`;
   if (!isAlive(answer)) {
-    const next = error!.status === "unavailable"
+    const advice = error!.status === "unavailable"
       ? "start it, or check the network; a record that is not renewed expires, by default after 60 s"
       : error!.status === "deadline_exceeded"
       ? "it is reached and does not respond in time: look at its log, or restart it"
       : `muon health ${record.name}`;
-    return [{ ok: false, what: `${nodeLabel}: ${error!.detail}`, next }];
+    return [{ ok: false, what: `${nodeLabel}: ${error!.detail}`, next: advice }];
   }
   const findings: Finding[] = [];
-  const skew = value?.timestamp === undefined ? 0 : value.timestamp - now / 1_000;
-  if (Math.abs(skew) > MAX_CLOCK_SKEW + ms / 1_000) {
+  const clockSkewSeconds = value?.timestamp === undefined ? 0 : value.timestamp - now / 1_000;
+  if (Math.abs(clockSkewSeconds) > MAX_CLOCK_SKEW + ms / 1_000) {
     findings.push({
       ok: "warn",
-      what: `${nodeLabel}: its clock is ${Math.round(Math.abs(skew))} s ${skew < 0 ? "behind" : "ahead"}`,
+      what: `${nodeLabel}: its clock is ${Math.round(Math.abs(clockSkewSeconds))} s ${
+        clockSkewSeconds < 0 ? "behind" : "ahead"
+      }`,
       next: "synchronize the clocks: records expire by them",
     });
   }
@@ -67,10 +69,10 @@ function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: num
 export async function checkHealth(
   { line, answers, ids, signal, watching }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const responding = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
+  const respondingRecords = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
   // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
-  const health = await healthOfNodes(line, responding, { signal, runsChecks: watching === undefined });
-  const unready = health.flatMap(({ record, node, failing }): Finding | [] =>
+  const health = await healthOfNodes(line, respondingRecords, { signal, runsChecks: watching === undefined });
+  const unreadyFindings = health.flatMap(({ record, node, failing }): Finding | [] =>
     failing === undefined ? [] : {
       ok: false,
       what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${
@@ -80,7 +82,7 @@ export async function checkHealth(
       about: { kind: "service", service: record.name },
     }
   );
-  return [...unready, ...checkSubscriptions(health), ...checkRelays(health)];
+  return [...unreadyFindings, ...checkSubscriptions(health), ...checkRelays(health)];
 }
 
 /**
@@ -90,12 +92,12 @@ export async function checkHealth(
 export function checkSettings(
   { line, answers, records, signal, watching }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
-  const ignoring = answers.flatMap((answer) =>
+  const ignoredConfigsOfNodes = answers.flatMap((answer) =>
     Array.from(new Set(answer.value?.recent?.ignoredConfigs), (config) => ({ ...answer, config }))
   );
   return Promise.all(
     Array.from(
-      Map.groupBy(ignoring, ({ config }) => config),
+      Map.groupBy(ignoredConfigsOfNodes, ({ config }) => config),
       async ([config, ignoringNodes]): Promise<Finding> => {
         const services = [...new Set(ignoringNodes.map(({ record }) => record.name))];
         const recordToQuery = records.find(({ nodes }) =>

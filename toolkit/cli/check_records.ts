@@ -26,9 +26,11 @@ export function registryFailure(registry: MeshSnapshot["registry"], error: unkno
  */
 export function checkRegistry({ registry }: MeshSnapshot): readonly Finding[] {
   const { away = 0 } = registry;
-  const unreadable = unreadableRecordText(registry);
+  const unreadableText = unreadableRecordText(registry);
   const findings: Finding[] = [];
-  if (unreadable !== undefined) findings.push({ ok: false, what: unreadable, next: "install a newer muon" });
+  if (unreadableText !== undefined) {
+    findings.push({ ok: false, what: unreadableText, next: "install a newer muon" });
+  }
   if (away > 0) {
     findings.push({
       ok: "warn",

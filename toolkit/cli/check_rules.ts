@@ -44,20 +44,20 @@ export async function checkRules(
     }];
   }
   const findings: Finding[] = [];
-  const denials: Rule[] = [];
+  const denyRules: Rule[] = [];
   for (const rule of rules) {
     const problem = problemOf(rule, records);
     if (problem !== undefined) {
       const advicePrefix = typeof rule.scope === "string" && scopeProblem(rule)
         ? ""
         : "start the service, or ";
-      const next = `${advicePrefix}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
-      findings.push({ ok: "warn", what: `the rule "${rule.id}" matches nothing: ${problem}`, next });
-    } else if (rule.access === "denied") denials.push(rule);
+      const advice = `${advicePrefix}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
+      findings.push({ ok: "warn", what: `the rule "${rule.id}" matches nothing: ${problem}`, next: advice });
+    } else if (rule.access === "denied") denyRules.push(rule);
   }
-  const unguarded = await Promise.all(
+  const unguardedResults = await Promise.all(
     [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]): Promise<Finding[]> => {
-      const rule = denials.find(({ service }) => service !== "*" && matches(service, name));
+      const rule = denyRules.find(({ service }) => service !== "*" && matches(service, name));
       if (rule === undefined) return [];
       const { node, resources } = await readResourceUsage(line, record!, signal, [
         authenticatorWithRules.name,
@@ -71,7 +71,7 @@ export async function checkRules(
         }];
     }),
   );
-  return [...findings, ...unguarded.flat()];
+  return [...findings, ...unguardedResults.flat()];
 }
 
 function problemOf(rule: Rule, records: readonly ServiceRecord[]): string | undefined {

@@ -44,10 +44,10 @@ export async function checkSigningKeys({ line, records, signal }: MeshSnapshot):
   });
   // Include this command in place of `muon token` and `muon api`: they register no node, but usually have the same
   // settings.
-  const users: readonly KeyUser[] = [...nodes, { name: "this command", store: storeOfCommand(line) }];
+  const keyUsers: readonly KeyUser[] = [...nodes, { name: "this command", store: storeOfCommand(line) }];
   return nodes.filter(({ store }) => store === "default").flatMap(({ name, node }): Finding | [] => {
     const namesWithOtherKeys = new Set(
-      users.filter((user) => hasOtherKeys(user, node)).map((user) => user.name),
+      keyUsers.filter((user) => hasOtherKeys(user, node)).map((user) => user.name),
     );
     if (namesWithOtherKeys.size === 0) return [];
     return {
@@ -71,11 +71,11 @@ function hasOtherKeys(user: KeyUser, node: Node): boolean {
 }
 
 function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser["store"] {
-  const auth = resources.find(({ name }) =>
+  const authResource = resources.find(({ name }) =>
     name === authenticator.name || name === authenticatorWithRules.name
   );
   const factValue = (wanted: string): string | undefined =>
-    auth?.facts.find(({ name }) => name === wanted)?.value;
+    authResource?.facts.find(({ name }) => name === wanted)?.value;
   if (splitUrl(factValue("issuer") ?? "").name !== "store") return undefined;
   const url = factValue("store");
   // Nodes of earlier releases do not report the store.

@@ -49,16 +49,19 @@ export async function checkWorkflows(
   ]);
   const findingsByWorkflow = await Promise.all(workflows.map(async (overview) => {
     const { service, workflow, blocked = 0 } = overview;
-    const about = { kind: "workflow", service, name: workflow } as const;
+    const findingSubject = { kind: "workflow", service, name: workflow } as const;
     const target = { service, workflow, records: processRecords.filter(({ name }) => name === service) };
     const cause = blocked > 0 ? await blockedReasonOf(nodes, target) : undefined;
-    const retries = overview.error === undefined ? await retryFindingsOf(nodes, target) : [];
+    const retryFindings = overview.error === undefined ? await retryFindingsOf(nodes, target) : [];
     return [
       ...Array.from(
         problemsOf(overview, cause),
-        (problem): Finding => ({ ok: "warn", isUrgent: true, ...problem, about }),
+        (problem): Finding => ({ ok: "warn", isUrgent: true, ...problem, about: findingSubject }),
       ),
-      ...[...retries, ...failureFindingsOf(overview)].map((finding): Finding => ({ ...finding, about })),
+      ...[...retryFindings, ...failureFindingsOf(overview)].map((finding): Finding => ({
+        ...finding,
+        about: findingSubject,
+      })),
     ];
   }));
   return [
@@ -88,7 +91,7 @@ async function retryFindingsOf(
   // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
   const { runs = [] } = await nodes.ask(target, { action: "retried" }).catch((): Partial<RunPage> => ({}));
   if (runs.length === 0) return [];
-  const what = `${service} ${workflow} retries a step in ${
+  const problemText = `${service} ${workflow} retries a step in ${
     runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
   }`;
   for (const { id, account: starter, isOwned } of runs) {
@@ -107,12 +110,12 @@ async function retryFindingsOf(
     return [{
       ok: "warn",
       isUrgent: true,
-      what: `${what}; ${taskLabelOf(task)} has failed ${task.failures} times`,
+      what: `${problemText}; ${taskLabelOf(task)} has failed ${task.failures} times`,
       cause: task.reason,
       next: showCommand(service, { workflow, id, account }),
     }];
   }
-  return [{ ok: true, what }];
+  return [{ ok: true, what: problemText }];
 }
 
 /**
@@ -129,20 +132,20 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
       next: `muon workflows ${name} --state failed`,
     };
   }
-  const alarming = failures.filter(({ isFault, recent, count }) =>
+  const alarmingGroups = failures.filter(({ isFault, recent, count }) =>
     isFault || (recent >= MIN_SURGE_RUNS && recent > count / 2)
   );
-  for (const group of alarming) {
+  for (const group of alarmingGroups) {
     yield {
       ok: "warn",
       what: `${name} has ${runsText(group.count, "failed")}${causeText(group)}`,
       next: `after the fix: ${retryCommand(overview, group)}`,
     };
   }
-  const otherFailedCount = alarming.reduce((rest, { count }) => rest - count, failed);
+  const otherFailedCount = alarmingGroups.reduce((rest, { count }) => rest - count, failed);
   if (otherFailedCount === 0) return;
-  const largestOtherGroup = failures.find((group) => !alarming.includes(group));
-  const countedRunsText = runsText(otherFailedCount, alarming.length === 0 ? "failed" : "other failed");
+  const largestOtherGroup = failures.find((group) => !alarmingGroups.includes(group));
+  const countedRunsText = runsText(otherFailedCount, alarmingGroups.length === 0 ? "failed" : "other failed");
   yield {
     ok: true,
     what: `${name} has ${hasMoreFailed ? "at least " : ""}${countedRunsText}${

@@ -41,54 +41,54 @@ interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
 export function streamCommand(
   request: Request,
   { clock, width, recheck, ...client }: Client,
-  run: (io: Io, send: (output: CommandOutput) => void) => Promise<number>,
+  run: (io: Io, sendOutput: (output: CommandOutput) => void) => Promise<number>,
 ): BareAnswer {
-  const ended = new AbortController();
-  const { signal } = ended;
+  const endController = new AbortController();
+  const { signal } = endController;
   // Also listen to the request's signal, because not every runtime cancels the body of a response when the client
   // disconnects.
-  request.signal.addEventListener("abort", () => ended.abort(), { once: true });
+  request.signal.addEventListener("abort", () => endController.abort(), { once: true });
   const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
-    const send = (output: CommandOutput) => {
+    const sendOutput = (output: CommandOutput) => {
       if (signal.aborted) return;
-      let sent = output;
+      let outputToSend = output;
       if (controller.desiredSize! <= 0) {
-        writeFailure({ ...io, err: (err) => sent = { err, code: 1 } }, OVERFLOW_FAILURE);
+        writeFailure({ ...io, err: (err) => outputToSend = { err, code: 1 } }, OVERFLOW_FAILURE);
       }
-      controller.enqueue(utf8(`${JSON.stringify(sent)}\n`));
+      controller.enqueue(utf8(`${JSON.stringify(outputToSend)}\n`));
       // Check the signal again, because on Deno `enqueue` cancels the stream if the client has disconnected.
-      if (sent.code === undefined || signal.aborted) return;
+      if (outputToSend.code === undefined || signal.aborted) return;
       controller.close();
-      ended.abort();
+      endController.abort();
     };
     const keepAlive = () => {
-      send({});
+      sendOutput({});
       if (!signal.aborted) clock.after(KEEP_ALIVE_INTERVAL, keepAlive, { background: true });
     };
     const io: Io = {
-      out: (out) => send({ out }),
-      err: (err) => send({ err }),
+      out: (out) => sendOutput({ out }),
+      err: (err) => sendOutput({ err }),
       ...client,
       width: typeof width === "number" && width >= 20 ? width : Infinity,
       signal,
     };
     if (recheck !== undefined) {
-      const checks = repeatCheck(clock, recheck, ({ status, detail }) => {
+      const repeatedCheck = repeatCheck(clock, recheck, ({ status, detail }) => {
         const failure: Failure = {
           status,
           detail,
           next: "run it again with a valid key or token",
           exitCode: 1,
         };
-        writeFailure({ ...io, err: (err) => send({ err, code: 1 }) }, failure);
+        writeFailure({ ...io, err: (err) => sendOutput({ err, code: 1 }) }, failure);
       });
-      signal.addEventListener("abort", checks.cancel, { once: true });
+      signal.addEventListener("abort", repeatedCheck.cancel, { once: true });
     }
     keepAlive();
-    void run(io, send).then((code) => send({ code }));
+    void run(io, sendOutput).then((code) => sendOutput({ code }));
   };
   const body = new ReadableStream<Uint8Array>(
-    { start, cancel: () => ended.abort() },
+    { start, cancel: () => endController.abort() },
     { highWaterMark: MAX_BUFFERED_BYTES, size: (chunk) => chunk.length },
   );
   return { status: 200, headers: { "content-type": OUTPUT_CONTENT_TYPE, "cache-control": "no-store" }, body };

@@ -22,7 +22,7 @@ import { hasMuonNodes } from "./other_backends.ts";
 import { allServices } from "./services.ts";
 
 type ConfigCommandLine = CommandLine<typeof COMMON_FLAGS>;
-type Facts = ResourceReport["facts"];
+type ResourceFacts = ResourceReport["facts"];
 
 /**
  * `most`: how long to wait for the nodes to read a change. `pause`: the interval at which each node is queried. Both
@@ -49,7 +49,7 @@ export interface ConfigChange {
 }
 
 /** How one node reacts to a change. `what` is the text that is printed after the name of the node's service. */
-interface Effect {
+interface ChangeEffect {
   readonly what: string;
   readonly next?: string;
 }
@@ -63,13 +63,15 @@ export async function reportConfigEffect(
   line: ConfigCommandLine,
   change: ConfigChange,
 ): Promise<void> {
-  const config = change.layer.split("@")[0]!;
+  const configName = change.layer.split("@")[0]!;
   using deadline = abortAfter(line.system.clock, READ_WAIT.most + (line.flags.timeout ?? DEFAULT_TIMEOUT));
   const signal = AbortSignal.any([io.signal, deadline.signal]);
   const effectsPromise = line.registry().then(async (registry) => {
     const records = (await allServices(registry, signal)).flatMap(({ records }) => records)
       .filter((record) => hasMuonNodes(record) && !change.elsewhere.has(record.name));
-    return await Promise.all(records.map((record) => queryEffects(line, record, { config, change, signal })));
+    return await Promise.all(
+      records.map((record) => queryEffects(line, record, { config: configName, change, signal })),
+    );
   });
   const effectsByService = await until(signal, effectsPromise).catch((): undefined => undefined);
   if (effectsByService === undefined) {
@@ -83,15 +85,15 @@ export async function reportConfigEffect(
     `${a.service} ${a.what}` < `${b.service} ${b.what}` ? -1 : 1
   );
   for (const [text, group] of Map.groupBy(effects, ({ service, what }) => `${service} ${what}`)) {
-    const { service, next } = group[0]!;
+    const { service, next: advice } = group[0]!;
     const nodes = new Set(effects.filter((entry) => entry.service === service).map(({ node }) => node)).size;
-    writeNote(io, nodes === 1 ? text : `${text} (${group.length} of ${nodes} nodes)`, next);
+    writeNote(io, nodes === 1 ? text : `${text} (${group.length} of ${nodes} nodes)`, advice);
   }
   if (effects.length > 0 || change.elsewhere.size > 0) return;
   writeNote(
     io,
     `No running service uses the config ${change.layer}`,
-    config === "muon.calls"
+    configName === "muon.calls"
       ? "a service reads it only with the option policy: livePolicy()"
       : "muon get SERVICE shows the configs of a service",
   );
@@ -104,36 +106,36 @@ export async function reportConfigEffect(
 async function queryEffects(
   line: ConfigCommandLine,
   record: ServiceRecord,
-  { config, change, signal }: {
+  { config: configName, change, signal }: {
     readonly config: string;
     readonly change: ConfigChange;
     readonly signal: AbortSignal;
   },
-): Promise<readonly (Effect & { readonly service: string; readonly node: string })[]> {
+): Promise<readonly (ChangeEffect & { readonly service: string; readonly node: string })[]> {
   const { clock } = line.system;
   const startedAt = clock.now();
-  const resource = `config ${config}`;
+  const resourceName = `config ${configName}`;
   const { node: respondingNode, resources, error } = await readResourceUsage(line, record, signal, [
-    resource,
+    resourceName,
   ]);
-  const described = respondingNode === undefined
+  const description = respondingNode === undefined
     ? (await describeRecord(line, record, signal)).describe
     : undefined;
-  if (described === null && error !== undefined) {
+  if (description === null && error !== undefined) {
     return [{ what: `could not be asked: ${error}`, next: "muon doctor", service: record.name, node: "" }];
   }
-  if (!(described?.uses ?? resources.map(({ name }) => name)).includes(resource)) return [];
+  if (!(description?.uses ?? resources.map(({ name }) => name)).includes(resourceName)) return [];
   const effects = await queryEachNode(registeredNodesOf([record]), async ({ node }) => {
     for (;; await sleep(clock, READ_WAIT.pause, { signal })) {
       const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
-        resource,
+        resourceName,
       ]);
-      const reports = resources.filter(({ name }) => name === resource);
+      const reports = resources.filter(({ name }) => name === resourceName);
       const facts = reports.flatMap(({ facts }) => facts);
-      const waited = clock.now() - startedAt;
+      const waitedMs = clock.now() - startedAt;
       const nodeEffects = facts.length === 0
         ? [{ what: `does not show its settings${reasonText(error ?? reports[0]?.problem)}` }]
-        : effectsOf(facts, { change, waited, service: record.name });
+        : effectsOf(facts, { change, waited: waitedMs, service: record.name });
       if (nodeEffects !== undefined) {
         return nodeEffects.map((effect) => ({ ...effect, service: record.name, node: node.id }));
       }
@@ -147,58 +149,60 @@ async function queryEffects(
  * queried again.
  */
 function effectsOf(
-  facts: Facts,
-  { change, waited, service }: {
+  facts: ResourceFacts,
+  { change, waited: waitedMs, service }: {
     readonly change: ConfigChange;
     readonly waited: number;
     readonly service: string;
   },
-): readonly Effect[] | undefined {
+): readonly ChangeEffect[] | undefined {
   const source = `kv ${CONFIG_BUCKET}/${change.layer}`;
   const versions = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
   const prefix = versionNote(change.layer, "");
   const version = versions?.find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
-  const next = `muon get ${service}`;
+  const advice = `muon get ${service}`;
   // A node that does not list this layer runs in another environment, so the change has no effect there.
   if (versions !== undefined && version === undefined) return [];
-  if (version === undefined ? waited < UNCONFIRMED_READ_DELAY : Number(version) < change.version) {
-    return waited < READ_WAIT.most ? undefined : [{ what: "has not read the change yet", next }];
+  if (version === undefined ? waitedMs < UNCONFIRMED_READ_DELAY : Number(version) < change.version) {
+    return waitedMs < READ_WAIT.most ? undefined : [{ what: "has not read the change yet", next: advice }];
   }
-  const ignored = facts.find(({ name, note }) => name === IGNORED_FACT && note === source);
-  const settings = facts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
-  const isFromStore = ({ note }: Facts[number]): boolean =>
+  const ignoredFact = facts.find(({ name, note }) => name === IGNORED_FACT && note === source);
+  const settingFacts = facts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
+  const isFromStore = ({ note }: ResourceFacts[number]): boolean =>
     note === source || note?.startsWith(`${source},`) === true;
   if (
-    versions === undefined && change.layer.includes("@") && ignored === undefined &&
-    !settings.some(isFromStore)
+    versions === undefined && change.layer.includes("@") && ignoredFact === undefined &&
+    !settingFacts.some(isFromStore)
   ) {
-    return [{ what: "uses nothing of this environment, and does not tell its own", next }];
+    return [{ what: "uses nothing of this environment, and does not tell its own", next: advice }];
   }
-  const effects = change.paths.flatMap((path): Effect[] => {
-    const affectedSettings = settings.filter(({ name }) => isWithin(name, path) || isWithin(path, name));
+  const effects = change.paths.flatMap((path): ChangeEffect[] => {
+    const affectedSettings = settingFacts.filter(({ name }) => isWithin(name, path) || isWithin(path, name));
     const isStored = change.stored.includes(path);
     if (affectedSettings.length > 0) {
       return affectedSettings.map((fact) => {
-        const setting = `${fact.name}=${fact.value}`;
-        if (isFromStore(fact) || ignored !== undefined) return { what: `uses ${setting}` };
-        return { what: `uses ${setting} from ${fact.note}${isStored ? ", and not the stored value" : ""}` };
+        const settingText = `${fact.name}=${fact.value}`;
+        if (isFromStore(fact) || ignoredFact !== undefined) return { what: `uses ${settingText}` };
+        return {
+          what: `uses ${settingText} from ${fact.note}${isStored ? ", and not the stored value" : ""}`,
+        };
       });
     }
     // Do not report the setting as unknown if the node's report was truncated, or if the whole change was ignored,
     // which is reported with its own reason.
-    if (!facts.some(({ name }) => name === STORE_FACT) || ignored !== undefined) return [];
+    if (!facts.some(({ name }) => name === STORE_FACT) || ignoredFact !== undefined) return [];
     if (!isStored) return [{ what: `no longer has ${path}` }];
-    const hint = nearest(path, settings.map(({ name }) => name));
+    const nearestName = nearest(path, settingFacts.map(({ name }) => name));
     return [{
       what: `ignores ${path}: its schema has no such setting`,
-      next: hint ? `did you mean ${hint}?` : next,
+      next: nearestName ? `did you mean ${nearestName}?` : advice,
     }];
   });
-  const allEffects = ignored === undefined
+  const allEffects = ignoredFact === undefined
     ? effects
-    : [{ what: `ignores a change: ${ignored.value}` }, ...effects];
+    : [{ what: `ignores a change: ${ignoredFact.value}` }, ...effects];
   return allEffects.length === 0
-    ? [{ what: "has read the change", next }]
+    ? [{ what: "has read the change", next: advice }]
     : [...new Map(allEffects.map((entry) => [entry.what, entry])).values()];
 }
 

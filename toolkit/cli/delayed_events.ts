@@ -45,8 +45,8 @@ export async function printDelayedEvents(
   const { events, problems } = await readLater(line, { topic, id, limit }, options);
   const now = line.system.clock.wall();
   if (io.json) {
-    const later = events.map((event) => ({ ...event, at: new Date(event.at).toISOString() }));
-    io.out(`${jsonLine({ later })}\n`);
+    const eventsForJson = events.map((event) => ({ ...event, at: new Date(event.at).toISOString() }));
+    io.out(`${jsonLine({ later: eventsForJson })}\n`);
   } else if (events.length === 0) {
     io.out("No event for later was found.\n");
   } else {
@@ -75,7 +75,13 @@ export async function deliverDelayedEvent(
   line: CommandLine,
   { topic, id, ...options }: DelayedEventQuery,
 ): Promise<number> {
-  const delivered = { id, topic: await deliverEventNow(line, { topic, id }, options) };
-  io.out(`${io.json ? jsonLine({ delivered }) : sanitize(`Delivering ${id} of ${delivered.topic} now`)}\n`);
+  const deliveredEvent = { id, topic: await deliverEventNow(line, { topic, id }, options) };
+  io.out(
+    `${
+      io.json
+        ? jsonLine({ delivered: deliveredEvent })
+        : sanitize(`Delivering ${id} of ${deliveredEvent.topic} now`)
+    }\n`,
+  );
   return 0;
 }

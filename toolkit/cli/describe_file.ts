@@ -45,16 +45,16 @@ export interface DescribeOptions {
  */
 export async function describeFile<T>(file: string, options: DescribeOptions): Promise<readonly T[]> {
   const runtimeOptions = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
-  const first = await firstRuntime(resolve(file), runtimeOptions);
+  const initialRuntime = await firstRuntime(resolve(file), runtimeOptions);
   try {
-    return await describeOn<T>(first, file, options);
+    return await describeOn<T>(initialRuntime, file, options);
   } catch (error) {
     const hasCrashed = Object(error).status === "failed_precondition";
-    const next = hasCrashed
-      ? await nextRuntime(resolve(file), { ...runtimeOptions, failed: first })
+    const fallbackRuntime = hasCrashed
+      ? await nextRuntime(resolve(file), { ...runtimeOptions, failed: initialRuntime })
       : undefined;
-    if (next === undefined) throw error;
-    return await describeOn<T>(next, file, options);
+    if (fallbackRuntime === undefined) throw error;
+    return await describeOn<T>(fallbackRuntime, file, options);
   }
 }
 
@@ -110,19 +110,19 @@ async function describeOn<T>(
   if (reason !== undefined) {
     const hint = runtimeHint(path, runtime);
     const hints = hint === undefined || await nodeCanLoad(path) ? [] : [hint];
-    const steps = [...hints, `run ${file} with ${flag} to see the whole error`];
+    const adviceSteps = [...hints, `run ${file} with ${flag} to see the whole error`];
     throw new CommandError(`${file} failed before it described its services: ${sanitize(reason)}`, {
-      next: steps.join(", or "),
+      next: adviceSteps.join(", or "),
       status: "failed_precondition",
     });
   }
-  const next = isWorker
+  const advice = isWorker
     ? "name the entry file, which calls run(…), edge(…) or cloudflare(…)"
     : "start its services with run(…), which knows --describe";
   if (hasTimedOut) {
     throw new CommandError(`${file} has not described a service within ${effectiveTimeout / 1000} s`, {
-      next: `${next}, or give a slow file more time with --timeout 1m`,
+      next: `${advice}, or give a slow file more time with --timeout 1m`,
     });
   }
-  throw new CommandError(`${file} does not describe a service`, { next });
+  throw new CommandError(`${file} does not describe a service`, { next: advice });
 }

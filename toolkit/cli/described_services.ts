@@ -52,11 +52,13 @@ export async function describedServices(
     timeout: line.flags.timeout,
     clock: line.system.clock,
   } as const;
-  const described: DescribedRecord[] = [];
+  const describedRecords: DescribedRecord[] = [];
   for (const word of new Set(line.words)) {
-    described.push(...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunning(word)));
+    describedRecords.push(
+      ...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunning(word)),
+    );
   }
-  return described;
+  return describedRecords;
 }
 
 async function servicesOfFile(file: string, options: DescribeOptions): Promise<readonly DescribedRecord[]> {

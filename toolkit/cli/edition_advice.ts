@@ -22,8 +22,10 @@ export function editionAdviceFor({ editionRows }: EditionInfo): EditionAdvice[] 
   // Validate the value, because the description may come from any kind of node.
   const concerns = Array.isArray(editionRows) ? editionRows.map(Object) : [];
   return Object.entries(EDITION_ROWS).flatMap(([name, row]) => {
-    const parts = new Set(concerns.filter((concern) => concern.row === name).map(({ at }) => String(at)));
-    return parts.size === 0 ? [] : [{ ...row, parts: [...parts] }];
+    const affectedParts = new Set(
+      concerns.filter((concern) => concern.row === name).map(({ at }) => String(at)),
+    );
+    return affectedParts.size === 0 ? [] : [{ ...row, parts: [...affectedParts] }];
   });
 }
 
@@ -35,15 +37,15 @@ export function writeEditionAdvice(io: Io, service: EditionInfo): void {
   const advice = editionAdviceFor(service);
   if (advice.length === 0) return;
   const { name, version, edition } = service;
-  const latest = Math.max(...advice.map(({ since }) => since));
+  const latestEdition = Math.max(...advice.map(({ since }) => since));
   const title = edition === undefined
-    ? `${name} ${version} has no edition. This would change with edition: ${latest}`
+    ? `${name} ${version} has no edition. This would change with edition: ${latestEdition}`
     : `${name} ${version} does not start until it answers the questions of its edition`;
   if (io.json) writeNote(io, title);
   else io.err(`${styleOf(io).yellow("!")} ${sanitize(title)}\n`);
-  for (const { parts, what, write } of advice) {
-    const finding = `${parts.join(", ")}: ${what}`;
-    if (io.json) writeNote(io, finding, write);
-    else io.err(`    ${sanitize(finding)}\n        → ${write}\n`);
+  for (const { parts: affectedParts, what, write } of advice) {
+    const findingText = `${affectedParts.join(", ")}: ${what}`;
+    if (io.json) writeNote(io, findingText, write);
+    else io.err(`    ${sanitize(findingText)}\n        → ${write}\n`);
   }
 }

@@ -62,9 +62,9 @@ export function failureOf(thrown: unknown, command?: CommandFlags): Failure | un
 
 /** Describes an error that {@link failureOf} does not recognize, including the stack that a bug report needs. */
 export function bugFailureOf(thrown: unknown): Failure {
-  const frames = thrown instanceof Error ? thrown.stack?.match(/^ +at .*/gm) ?? [] : [];
+  const stackFrames = thrown instanceof Error ? thrown.stack?.match(/^ +at .*/gm) ?? [] : [];
   return {
-    detail: [`Unexpected error: ${String(thrown)}`, ...frames].join("\n"),
+    detail: [`Unexpected error: ${String(thrown)}`, ...stackFrames].join("\n"),
     next:
       "this may be a bug in muon or a plugin: report it with these lines and the output of muon version --json",
     exitCode: 1,
@@ -142,9 +142,9 @@ export function writeFailure(io: Io, { detail: rawDetail, next, status = "intern
 
 /** Adds the name, the status and the data to the text of a declared error. */
 function withDeclaredError(detail: string, error: MuonError | undefined): string {
-  const declared = declaredOf(error);
-  if (declared === undefined) return detail;
-  const { type, data } = declared;
+  const declaredError = declaredOf(error);
+  if (declaredError === undefined) return detail;
+  const { type, data } = declaredError;
   const heading = `${type} (${error!.status})${detail === type ? "" : `: ${detail}`}`;
   return data === undefined ? heading : `${heading}\n${jsonText(data)}`;
 }

@@ -75,29 +75,29 @@ export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: 
       brokersForTopic(broker, topic).map(async (candidate) => await candidate.queues?.() ?? []),
     ))
       .flat();
-    const [found, ...others] = queues.filter((candidate) =>
+    const [matchingQueue, ...otherMatches] = queues.filter((candidate) =>
       candidate.queue === queue && candidate.topic === (topic ?? candidate.topic)
     );
-    if (found !== undefined && others.length > 0) {
+    if (matchingQueue !== undefined && otherMatches.length > 0) {
       throw wrongUse(
         `Several topics have a queue ${queue}`,
-        `muon events --delete_queue ${queue} --topic ${found.topic}`,
+        `muon events --delete_queue ${queue} --topic ${matchingQueue.topic}`,
       );
     }
-    if (found !== undefined && found.members > 0) {
-      throw new CommandError(`The queue ${queue} of ${found.topic} has members`, {
+    if (matchingQueue !== undefined && matchingQueue.members > 0) {
+      throw new CommandError(`The queue ${queue} of ${matchingQueue.topic} has members`, {
         status: "failed_precondition",
         next: "stop them first",
       });
     }
-    if (found === undefined || !await broker.deleteQueue?.(found.topic, queue)) {
+    if (matchingQueue === undefined || !await broker.deleteQueue?.(matchingQueue.topic, queue)) {
       throw new CommandError(`The ${broker.name} broker keeps no queue ${queue}`, { next: "muon events" });
     }
-    const deleted = { topic: found.topic, queue, events: found.waiting };
+    const deletedQueue = { topic: matchingQueue.topic, queue, events: matchingQueue.waiting };
     printResult(
       io,
-      { deleted },
-      `Deleted the queue ${queue} of ${found.topic}, with ${eventCount(found.waiting)}`,
+      { deleted: deletedQueue },
+      `Deleted the queue ${queue} of ${matchingQueue.topic}, with ${eventCount(matchingQueue.waiting)}`,
     );
     return 0;
   };
@@ -108,16 +108,23 @@ export const reassign: EventAction<{ readonly from: string; readonly to: string 
   line,
   options,
 ) => {
-  const to = options.to ?? await brokerNameOf(line);
-  if (to === options.from) {
-    throw wrongUse(`${to} is the broker that would get the events`, "choose another with --broker or --to");
+  const targetBroker = options.to ?? await brokerNameOf(line);
+  if (targetBroker === options.from) {
+    throw wrongUse(
+      `${targetBroker} is the broker that would get the events`,
+      "choose another with --broker or --to",
+    );
   }
-  const { moved, unread } = await reassignEvents(line, { ...options, to });
+  const { moved, unread } = await reassignEvents(line, { ...options, to: targetBroker });
   reportUnreadNodes(io, unread, { all: false });
   if (moved === 0) {
     throw new CommandError(`No outbox has events for ${options.from}`, { next: "muon events" });
   }
-  printResult(io, { reassigned: moved, to }, `Reassigned ${eventCount(moved)} to ${to}`);
+  printResult(
+    io,
+    { reassigned: moved, to: targetBroker },
+    `Reassigned ${eventCount(moved)} to ${targetBroker}`,
+  );
   return unread.length > 0 ? 1 : 0;
 };
 

@@ -43,11 +43,11 @@ export async function printEvents(
   if (pattern !== undefined) throw wrongUse(`${pattern} is a pattern: name each topic`, "muon events");
   const mesh = await line.mesh();
   const configuredHistory = mesh.use(eventHistory);
-  const read =
+  const readTopic =
     ((topic: string, options: ReadOptions) =>
       mesh.read(topic, { ...options, ...INSPECTION_OPTIONS })) as typeof mesh.read;
   const history = configuredHistory instanceof BrokerHistory
-    ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read }, line.system.clock)
+    ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read: readTopic }, line.system.clock)
     : configuredHistory;
   const filter = {
     topics: line.words.flatMap((word) => word.split(",")),
@@ -56,30 +56,30 @@ export async function printEvents(
     ...trace !== undefined && { root: trace },
   };
   const { dim } = styleOf(io);
-  let count = 0;
+  let eventCount = 0;
   try {
     for await (const record of history[follow ? "stream" : "search"](filter, { signal: io.signal })) {
-      const time = new Date(record.time).toISOString();
+      const timeText = new Date(record.time).toISOString();
       io.out(
         io.json
-          ? `${jsonLine({ ...record, time })}\n`
-          : `${dim(time)} ${sanitize(record.topic ?? "")} ${jsonLine(record.event)}\n`,
+          ? `${jsonLine({ ...record, time: timeText })}\n`
+          : `${dim(timeText)} ${sanitize(record.topic ?? "")} ${jsonLine(record.event)}\n`,
       );
-      if (++count >= first) break;
+      if (++eventCount >= first) break;
     }
   } catch (error) {
     const isUsageError = error instanceof MuonError && error.status === "invalid_argument";
     throw isUsageError ? wrongUse(error.detail, "muon help events") : error;
   }
   io.signal.throwIfAborted();
-  if (count === 0 && !io.json) io.err("No stored event matches.\n");
+  if (eventCount === 0 && !io.json) io.err("No stored event matches.\n");
   return 0;
 }
 
 /** Returns the time that `--since` means, in ms since the epoch. */
 function timeOf(since: string, now: number): number {
   if (!/^\d{4}-/.test(since)) return now - (parseValue("period", [since], "--since") as number);
-  const time = /^\d{4}-\d\d-\d\d(T|$)/.test(since) ? Date.parse(since) : NaN;
-  if (!Number.isNaN(time)) return time;
+  const timestamp = /^\d{4}-\d\d-\d\d(T|$)/.test(since) ? Date.parse(since) : NaN;
+  if (!Number.isNaN(timestamp)) return timestamp;
   throw wrongUse(`--since has no valid date: current value is ${since}`, "--since 2026-01-31T12:00Z");
 }

@@ -30,14 +30,14 @@ export async function withCauses(
     signal,
     take: (recording) => recordings.push(recording),
   });
-  const failures = spansOf(recordings).map(({ span }) => span)
+  const failedSpans = spansOf(recordings).map(({ span }) => span)
     .filter(({ kind, status }) => (kind === "server" || kind === "consumer") && status !== "ok");
   return findings.map((finding) => {
     const { kind, service, name } = finding.about ?? {};
     if (kind !== "failure") return finding;
-    const matchingFailures = failures.filter((span) => span.service === service && span.endpoint === name);
-    const last = matchingFailures.findLast(({ status }) => !isCallersMistake(status)) ??
+    const matchingFailures = failedSpans.filter((span) => span.service === service && span.endpoint === name);
+    const lastFailure = matchingFailures.findLast(({ status }) => !isCallersMistake(status)) ??
       matchingFailures.at(-1);
-    return { ...finding, cause: finding.cause ?? last?.detail };
+    return { ...finding, cause: finding.cause ?? lastFailure?.detail };
   });
 }

@@ -62,20 +62,21 @@ export function withoutUnusedFlags(
   args: readonly string[],
   command: CommandFlags,
 ): { readonly rest: readonly string[]; readonly notes: readonly string[] } {
-  const rest = [...args];
+  const remainingArgs = [...args];
   const notes = new Set<string>();
-  for (let index = 0; index < rest.length && rest[index] !== "--"; index++) {
-    const word = rest[index]!;
+  for (let index = 0; index < remainingArgs.length && remainingArgs[index] !== "--"; index++) {
+    const word = remainingArgs[index]!;
     const name = nameOf(word);
     if (!UNUSED_FLAG_REASONS.has(name) || command.flags.includes(name)) continue;
     if (name === "proxy_address") {
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
     }
     notes.add(noEffectNotice(`--${name}`, { name, command }));
-    const hasValue = globalTakesValue(word) && !word.includes("=") && !rest[index + 1]?.startsWith("--");
-    rest.splice(index--, hasValue ? 2 : 1);
+    const hasValue = globalTakesValue(word) && !word.includes("=") &&
+      !remainingArgs[index + 1]?.startsWith("--");
+    remainingArgs.splice(index--, hasValue ? 2 : 1);
   }
-  return { rest, notes: [...notes] };
+  return { rest: remainingArgs, notes: [...notes] };
 }
 
 /**

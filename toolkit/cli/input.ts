@@ -18,7 +18,7 @@ const INPUT_FORMATS_ADVICE = `write name=John count:=3, or '{"name":"John"}', @F
 /** The maximum size of one input, in bytes. It is four times the largest message, because JSON may be indented. */
 const MAX_INPUT_BYTES = 16_777_216;
 
-const PAIR = /^([A-Za-z_$][\w$.-]*)(:?)=(.*)$/s;
+const ASSIGNMENT_PATTERN = /^([A-Za-z_$][\w$.-]*)(:?)=(.*)$/s;
 
 /**
  * Parses the arguments after a method or a topic into an input value. `name=John` sets a field to text, converted to
@@ -39,17 +39,17 @@ export async function readInput(
   { io, type }: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): Promise<unknown> {
   if (words.length === 0) return undefined;
-  const [first = ""] = words;
-  if (words.length === 1 && first === "-") {
+  const [firstWord = ""] = words;
+  if (words.length === 1 && firstWord === "-") {
     const text = await readAllText(io.input());
     return text.trim() === "" ? undefined : parseJsonInput(text, "stdin");
   }
-  if (words.length === 1 && first.startsWith("@")) {
+  if (words.length === 1 && firstWord.startsWith("@")) {
     if (io.guest !== undefined) throw wrongUse("Files cannot be read here", "write the input as JSON");
-    return parseJsonInput(await readInputFile(first.slice(1)), first.slice(1));
+    return parseJsonInput(await readInputFile(firstWord.slice(1)), firstWord.slice(1));
   }
-  const pairs = words.map((word) => PAIR.exec(word));
-  if (pairs.every((pair) => pair !== null)) return objectFromPairs(pairs, type);
+  const assignmentMatches = words.map((word) => ASSIGNMENT_PATTERN.exec(word));
+  if (assignmentMatches.every((pair) => pair !== null)) return objectFromPairs(assignmentMatches, type);
   const text = words.join(" ");
   // Pass the text on as it is if the method's input is a string, and not an object.
   if (type?.type === "string" && !/^\s*"/.test(text)) return text;
@@ -64,9 +64,9 @@ export async function* readItems(
   words: readonly string[],
   options: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): AsyncIterable<unknown> {
-  const [first = "-"] = words;
-  if (first === "-") return yield* readLines(options.io);
-  const input = await readInput(words, first.startsWith("[") ? { io: options.io } : options);
+  const [firstWord = "-"] = words;
+  if (firstWord === "-") return yield* readLines(options.io);
+  const input = await readInput(words, firstWord.startsWith("[") ? { io: options.io } : options);
   if (Array.isArray(input)) yield* input;
   else yield input;
 }
@@ -98,7 +98,7 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
 /** Splits stdin into lines. The encoding rules and the size limit of an input file apply to each line. */
 async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   let decoder: TextDecoder | undefined;
-  const decode = (chunk?: Uint8Array) => {
+  const decodeChunk = (chunk?: Uint8Array) => {
     try {
       decoder ??= new TextDecoder(encodingOf(chunk ?? new Uint8Array()), { fatal: true });
       return decoder.decode(chunk, { stream: chunk !== undefined });
@@ -108,7 +108,7 @@ async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<st
   };
   let partialLine = "";
   for await (const chunk of chunks) {
-    const text = decode(chunk);
+    const text = decodeChunk(chunk);
     partialLine += text;
     if (/[\r\n]/.test(text)) {
       const lines = partialLine.split(/\r?\n|\r(?!$)/);
@@ -117,7 +117,7 @@ async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<st
     }
     if (partialLine.length > MAX_INPUT_BYTES) throw tooLargeError("A line of stdin");
   }
-  yield partialLine + decode();
+  yield partialLine + decodeChunk();
 }
 
 async function* readLines(io: Pick<Io, "input">): AsyncIterable<unknown> {

@@ -72,13 +72,13 @@ function splitCommand(
       if (hasValue(word, args.slice(index + 1))) index++;
       continue;
     }
-    const rest = args.toSpliced(index, 1);
+    const remainingArgs = args.toSpliced(index, 1);
     // Accept `registry list` for `list`, and likewise for other commands, because Go Micro writes them that way.
-    if (word === "registry" && findCommand(rest[index] ?? "") !== undefined) {
-      return { entry: findCommand(rest[index]!)!, rest: rest.toSpliced(index, 1) };
+    if (word === "registry" && findCommand(remainingArgs[index] ?? "") !== undefined) {
+      return { entry: findCommand(remainingArgs[index]!)!, rest: remainingArgs.toSpliced(index, 1) };
     }
     const entry = findCommand(word);
-    return entry === undefined ? { word, rest } : { entry, rest };
+    return entry === undefined ? { word, rest: remainingArgs } : { entry, rest: remainingArgs };
   }
   return { rest: args };
 }
@@ -96,8 +96,8 @@ function hasValue(flag: string, rest: readonly string[]): boolean {
 }
 
 function unknownCommand(word: string): Error {
-  const names = COMMANDS.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
-  const suggestion = nearest(word, names);
+  const commandNames = COMMANDS.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
+  const suggestion = nearest(word, commandNames);
   return wrongUse(
     `There is no command ${word}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
     "muon help",

@@ -38,11 +38,14 @@ export async function healthOfNodes(
   const failingNow = new Map(readyResponses.map(({ node, value }) => [node, value?.failing]));
   return responses.map((response) => {
     const { unready, deaf, warnings } = response.value ?? {};
-    const failing = [unready, failingNow.get(response.node)].filter(isObject)
+    const failingChecks = [unready, failingNow.get(response.node)].filter(isObject)
       .flatMap((checks) => Object.entries(checks))
       // Leave out the subscriptions that have a problem or a warning: `Debug.Ready` lists them too, but they are
       // reported separately.
       .filter(([name]) => !Object.hasOwn({ ...Object(deaf), ...Object(warnings) }, name));
-    return { ...response, failing: failing.length === 0 ? undefined : Object.fromEntries(failing) };
+    return {
+      ...response,
+      failing: failingChecks.length === 0 ? undefined : Object.fromEntries(failingChecks),
+    };
   });
 }

@@ -53,14 +53,14 @@ export async function callEachNode<T>(
   const { clock } = line.system;
   const timeout = line.flags.timeout ?? patience;
   return await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
-    const call = () =>
+    const callNode = () =>
       mesh.call<T>(record.name, endpoint, undefined, { ...pinToNodeOptions(node), timeout, signal });
     let startedAt = clock.now();
     try {
-      let value = await call();
+      let value = await callNode();
       if (warm) {
         startedAt = clock.now();
-        value = await call();
+        value = await callNode();
       }
       return { record, node, value, ms: clock.now() - startedAt };
     } catch (error) {

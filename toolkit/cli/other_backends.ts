@@ -90,9 +90,9 @@ async function otherStoreOf(
     readonly signal: AbortSignal;
   },
 ): Promise<string | undefined> {
-  const resource = `config ${config}`;
+  const resourceName = `config ${config}`;
   const { resources } = await readResourceUsage(line, record, signal);
-  const report = resources.find(({ name }) => name === resource);
+  const report = resources.find(({ name }) => name === resourceName);
   const url = report?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
   if (url !== undefined && storeName(url) !== DEFAULT_STORE) {
     return storeName(url) === commandStore ? undefined : storeName(url);
@@ -101,12 +101,14 @@ async function otherStoreOf(
   // not report their store.
   if (report === undefined) {
     const { describe } = await describeRecord(line, record, signal);
-    if (!describe?.uses?.includes(resource)) return undefined;
+    if (!describe?.uses?.includes(resourceName)) return undefined;
   }
-  const files = record.nodes.flatMap(({ metadata }): string | string[] => metadata.muon_local_store ?? []);
-  if (commandStore !== DEFAULT_STORE) return files.length > 0 ? DEFAULT_STORE : undefined;
-  if (files.length === 0) return url === undefined ? "another store" : undefined;
-  return files.includes(localStoreId(line.system.platform))
+  const storeFiles = record.nodes.flatMap(({ metadata }): string | string[] =>
+    metadata.muon_local_store ?? []
+  );
+  if (commandStore !== DEFAULT_STORE) return storeFiles.length > 0 ? DEFAULT_STORE : undefined;
+  if (storeFiles.length === 0) return url === undefined ? "another store" : undefined;
+  return storeFiles.includes(localStoreId(line.system.platform))
     ? undefined
     : "the default file of another user or host";
 }
@@ -133,9 +135,9 @@ async function withRecords(
 ): Promise<void> {
   using deadline = abortAfter(line.system.clock, line.flags.timeout ?? CHECK_TIMEOUT);
   const signal = AbortSignal.any([io.signal, deadline.signal]);
-  const checking = line.registry()
+  const pendingCheck = line.registry()
     .then((registry) => allServices(registry, signal))
     .then((services) => check(services.flatMap(({ records }) => records), signal));
   // Ignore errors: the warning is only advice, and the command must also work without the registry.
-  await until(signal, checking).catch(() => {});
+  await until(signal, pendingCheck).catch(() => {});
 }

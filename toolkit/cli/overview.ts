@@ -29,25 +29,34 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
   }
   const nodes = new Set(services.flatMap(({ records }) => records.flatMap((record) => record.nodes))).size;
   if (io.json) {
-    const commands = COMMANDS.map(({ name }) => name);
+    const commandNames = COMMANDS.map(({ name }) => name);
     io.out(
       `${
-        jsonLine({ version: VERSION, registry: registry.name, services: services.length, nodes, commands })
+        jsonLine({
+          version: VERSION,
+          registry: registry.name,
+          services: services.length,
+          nodes,
+          commands: commandNames,
+        })
       }\n`,
     );
     return 0;
   }
-  const groups = Map.groupBy(COMMANDS.filter(({ group }) => group !== undefined), ({ group }) => group!);
-  const lines = [...groups].map(([group, commands]) =>
-    `  ${dim(group.padEnd(10))}${commands.map(({ name }) => name).join("  ")}`
+  const commandsByGroup = Map.groupBy(
+    COMMANDS.filter(({ group }) => group !== undefined),
+    ({ group }) => group!,
+  );
+  const lines = [...commandsByGroup].map(([group, commandNames]) =>
+    `  ${dim(group.padEnd(10))}${commandNames.map(({ name }) => name).join("  ")}`
   );
   io.out(
     `${bold(`muon ${VERSION}`)}: services that find, call and explain each other\n\n${lines.join("\n")}\n\n`,
   );
-  const [first] = services;
+  const [firstService] = services;
   if (problem !== undefined) {
     io.out(`The ${registryLabel} cannot be read: ${sanitize(problem)}\nTry  ${bold("muon doctor")}\n`);
-  } else if (first === undefined) {
+  } else if (firstService === undefined) {
     io.out(
       `Nothing is running here (${registryLabel}).\n` +
         `Create a service:  ${bold("muon new hello")}   Or name the registry that yours use:  ${
@@ -57,7 +66,7 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
   } else {
     io.out(
       `Here: ${countText(services.length, "service")} on ${countText(nodes, "node")} (${registryLabel}). ` +
-        `Try  ${bold(`muon get ${sanitize(first.name)}`)}  or  ${bold("muon web")}\n`,
+        `Try  ${bold(`muon get ${sanitize(firstService.name)}`)}  or  ${bold("muon web")}\n`,
     );
   }
   io.out(

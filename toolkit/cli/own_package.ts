@@ -62,19 +62,23 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
  * tsc accepts such names only with `skipLibCheck`.
  */
 export async function useFullDeclarationNames(project: string): Promise<void> {
-  const dist = join(project, VENDOR_FOLDER, "dist");
-  for (const file of await readdir(dist, { recursive: true })) {
+  const distFolder = join(project, VENDOR_FOLDER, "dist");
+  for (const file of await readdir(distFolder, { recursive: true })) {
     if (!file.endsWith(".d.ts")) continue;
-    const text = await readFile(join(dist, file), "utf8");
-    await writeFile(join(dist, file), text.replaceAll(/("\.\.?\/[^"]+)(?<!\.d)\.ts"/g, '$1.d.ts"'));
+    const text = await readFile(join(distFolder, file), "utf8");
+    await writeFile(join(distFolder, file), text.replaceAll(/("\.\.?\/[^"]+)(?<!\.d)\.ts"/g, '$1.d.ts"'));
   }
 }
 
 async function findPackage(): Promise<{ readonly home: string; readonly manifest: object } | undefined> {
-  for (let home = dirname(fileURLToPath(import.meta.url)); home !== dirname(home); home = dirname(home)) {
-    const file = join(home, "package.json");
+  for (
+    let folder = dirname(fileURLToPath(import.meta.url));
+    folder !== dirname(folder);
+    folder = dirname(folder)
+  ) {
+    const file = join(folder, "package.json");
     if (!existsSync(file)) continue;
     const manifest = JSON.parse(await readFile(file, "utf8")) as { readonly name?: string };
-    return manifest.name === "@muon/muon" ? { home, manifest } : undefined;
+    return manifest.name === "@muon/muon" ? { home: folder, manifest } : undefined;
   }
 }

@@ -41,16 +41,16 @@ export async function withProjectFlags(
   ];
   const givenFlags = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
     .map((word) => /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_"));
-  const added: string[] = [];
+  const addedArgs: string[] = [];
   const notes: string[] = [];
   for (const [key, value] of Object.entries(await sectionOf(command.name))) {
     const name = key.replaceAll("-", "_");
-    const variables = command.withoutVariables.includes(name)
+    const variableNames = command.withoutVariables.includes(name)
       ? []
       : [variableOf(name), `MICRO_${name.toUpperCase()}`];
     if (
       name === FILES_KEY || value === null || givenFlags.includes(name) ||
-      variables.some((variable) => process.env[variable])
+      variableNames.some((variable) => process.env[variable])
     ) continue;
     if (!knownFlags.includes(name)) {
       notes.push(
@@ -65,10 +65,10 @@ export async function withProjectFlags(
       : [value].flat();
     // Join a list with commas for a command's own string flag. For muon's general flags, repeat the flag for each
     // value.
-    const texts = command.flags[name]?.type === "string" ? [values.join(",")] : values;
-    added.push(...texts.map((text) => `--${name}=${text}`));
+    const flagValues = command.flags[name]?.type === "string" ? [values.join(",")] : values;
+    addedArgs.push(...flagValues.map((text) => `--${name}=${text}`));
   }
-  return { args: [...added, ...args], notes };
+  return { args: [...addedArgs, ...args], notes };
 }
 
 /**

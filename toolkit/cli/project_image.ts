@@ -15,7 +15,7 @@ interface DockerImage {
   readonly entrypoint: readonly string[];
 }
 
-const IMAGES: Readonly<Record<string, DockerImage>> = {
+const IMAGES_BY_RUNTIME: Readonly<Record<string, DockerImage>> = {
   node: {
     from: "node:24-slim",
     // Pass `--install-links` explicitly, because the image lacks the project's `.npmrc`, which sets it.
@@ -55,7 +55,7 @@ const DOCKERIGNORE = `# The image installs its own packages, and must contain no
 
 /** Returns the `Dockerfile` and `.dockerignore` of a server project, by file name. */
 export function imageFilesOf(runtime: string, { path }: OwnPackage): Readonly<Record<string, string>> {
-  const { from, install, entrypoint } = IMAGES[runtime]!;
+  const { from, install, entrypoint } = IMAGES_BY_RUNTIME[runtime]!;
   const outsideContextWarning = path === VENDOR_FOLDER
     ? ""
     : `# Docker copies only this folder, and muon is in ${path}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;

@@ -43,11 +43,13 @@ export function namespaceOf(name: string): string {
 /** Returns the name of a service's class, and the source text of its option `handler` if the service needs that option. */
 export function classNamesOf(name: string): { readonly type: string; readonly handler: readonly string[] } {
   const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
-  const pascal = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
+  const pascalCaseName = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
   // Prefix a name with `The` if it is not a valid class name, or if it clashes with another name in the generated file.
-  const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascal) ? `The${pascal}` : pascal;
-  const handler = /^\d|^Debug$/.test(pascal) ? [`handler: "The${pascal}"`] : [];
-  return { type, handler };
+  const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascalCaseName)
+    ? `The${pascalCaseName}`
+    : pascalCaseName;
+  const handlerOptions = /^\d|^Debug$/.test(pascalCaseName) ? [`handler: "The${pascalCaseName}"`] : [];
+  return { type, handler: handlerOptions };
 }
 
 /**
@@ -60,10 +62,10 @@ export function projectSourcesOf(
   name: string,
   { route = false }: { readonly route?: boolean } = {},
 ): ProjectFiles {
-  const { type, handler } = classNamesOf(name);
-  const http = route ? '\n    http: "GET /hello/:name",' : "";
-  const constructor = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
-  const greeting = route ? "${this.greeting}" : "Hello";
+  const { type, handler: handlerOptions } = classNamesOf(name);
+  const httpOptionSource = route ? '\n    http: "GET /hello/:name",' : "";
+  const constructorSource = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
+  const greetingSource = route ? "${this.greeting}" : "Hello";
   return {
     "main.ts": `import { Method, run, Service } from "@muon/muon";
 import * as z from "zod";
@@ -74,16 +76,16 @@ const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
 
 // The edition turns on safe defaults. Give it to each service that you add.
-${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', ...handler], ")")}
+${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', ...handlerOptions], ")")}
 export class ${type} {
-${constructor}  @Method({
+${constructorSource}  @Method({
     input: HelloRequest,
     output: HelloReply,
     readOnly: true,
-    description: "Greets by name",${http}
+    description: "Greets by name",${httpOptionSource}
   })
   hello({ name }: z.infer<typeof HelloRequest>) {
-    return { greeting: \`${greeting} \${name}\` };
+    return { greeting: \`${greetingSource} \${name}\` };
   }
 }
 

@@ -183,7 +183,7 @@ ${
   },
 };
 
-const CLOUDFLARE: EdgeTemplate = {
+const CLOUDFLARE_TEMPLATE: EdgeTemplate = {
   ...TEMPLATES.node!,
   dev: "npm run dev",
   port: 8787,
@@ -226,14 +226,17 @@ export const { internal, MuonObject } = app;
 };
 
 /** The templates for `--edge`, by runtime. Cloudflare is listed under `node`, because wrangler needs Node. */
-export const EDGE_TEMPLATES: Readonly<Record<string, EdgeTemplate>> = { node: CLOUDFLARE, deno: DENO_DEPLOY };
+export const EDGE_TEMPLATES: Readonly<Record<string, EdgeTemplate>> = {
+  node: CLOUDFLARE_TEMPLATE,
+  deno: DENO_DEPLOY,
+};
 
 function wranglerConfigOf(name: string): string {
   // Shorten and clean the name, because the names of a Worker and its queues may have only up to 63 letters, digits and
   // dashes.
-  const worker = name.toLowerCase().replaceAll(/[._]/g, "-").slice(0, 56).replace(/-+$/, "");
+  const workerName = name.toLowerCase().replaceAll(/[._]/g, "-").slice(0, 56).replace(/-+$/, "");
   return `{
-  "name": "${worker}",
+  "name": "${workerName}",
   "main": "worker.ts",
   "compatibility_date": "2026-07-01",
   "compatibility_flags": ["nodejs_compat"],
@@ -246,16 +249,16 @@ function wranglerConfigOf(name: string): string {
   // For kv, table, lock and @Every.
   "durable_objects": { "bindings": [{ "name": "MUON", "class_name": "MuonObject" }] },
   "migrations": [{ "tag": "muon", "new_sqlite_classes": ["MuonObject"] }],
-  // For publish and @Subscribe. Before the first deployment: npx wrangler queues create ${worker}-events
+  // For publish and @Subscribe. Before the first deployment: npx wrangler queues create ${workerName}-events
   "queues": {
-    "producers": [{ "binding": "MUON_QUEUE", "queue": "${worker}-events" }],
+    "producers": [{ "binding": "MUON_QUEUE", "queue": "${workerName}-events" }],
     "consumers": [{
-      "queue": "${worker}-events",
+      "queue": "${workerName}-events",
       "max_batch_timeout": 0,
       // If the Worker crashes, an event is retried for 8 hours, and then moves to a queue that Cloudflare creates.
       "max_retries": 100,
       "retry_delay": 300,
-      "dead_letter_queue": "${worker}-dead"
+      "dead_letter_queue": "${workerName}-dead"
     }]
   }
 }

@@ -71,11 +71,11 @@ export async function runAtProxy(
       line.words.map((word) => word.startsWith("@") ? readInputFile(word.slice(1)) : word),
     ),
   ];
-  const stdin = line.words.includes("-") ? await readAllText(io.input()) : undefined;
+  const stdinText = line.words.includes("-") ? await readAllText(io.input()) : undefined;
   const { terminal, width, colour, signal } = io;
   let text = "";
   try {
-    const body = JSON.stringify({ args, stdin, terminal, width, colour });
+    const body = JSON.stringify({ args, stdin: stdinText, terminal, width, colour });
     for await (const { out = "", err = "", code } of requestOutput(line, { url, body, signal })) {
       if (file === undefined) io.out(out);
       else text += out;
@@ -99,8 +99,8 @@ async function* requestOutput(
   const startIdleTimer = () => clock.after(4 * KEEP_ALIVE_INTERVAL, () => idleController.abort());
   let timer = startIdleTimer();
   try {
-    const send = (tls && platform.fetchWith?.(tls)) ?? fetch;
-    const response = await send(url, {
+    const sendRequest = (tls && platform.fetchWith?.(tls)) ?? fetch;
+    const response = await sendRequest(url, {
       method: "POST",
       headers: {
         "content-type": "application/json",
@@ -134,8 +134,8 @@ async function refusalOf(response: Response, { origin }: URL): Promise<Error> {
 
 function urlOf({ flags: { proxy_address: address = "", proxy_token: token } }: ProxyCommandLine): URL {
   const hasScheme = address.includes("://");
-  const base = hasScheme ? address : `http://${address.replace(/^:/, "127.0.0.1:")}`;
-  const url = URL.parse(base.replace(/\/$/, "") + COMMAND_PATH);
+  const baseUrl = hasScheme ? address : `http://${address.replace(/^:/, "127.0.0.1:")}`;
+  const url = URL.parse(baseUrl.replace(/\/$/, "") + COMMAND_PATH);
   if (url === null || !/^https?:$/.test(url.protocol)) {
     throw wrongUse(
       "--proxy_address must be host:port or an HTTP URL",

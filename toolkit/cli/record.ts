@@ -22,15 +22,15 @@ export async function readRecord(
   io: Io,
   { words, command }: { readonly words: readonly string[]; readonly command: string },
 ): Promise<ServiceRecord> {
-  const next = `muon ${command} service ${EXAMPLE_RECORD}`;
+  const advice = `muon ${command} service ${EXAMPLE_RECORD}`;
   const value = await readInput(words[0] === "service" ? words.slice(1) : words, { io });
   if (value === undefined) {
-    throw wrongUse(`Which service? Write its record after ${command}`, next);
+    throw wrongUse(`Which service? Write its record after ${command}`, advice);
   }
   try {
     return checkedRecord(value);
   } catch (cause) {
-    throw wrongUse((cause as Error).message, next);
+    throw wrongUse((cause as Error).message, advice);
   }
 }
 

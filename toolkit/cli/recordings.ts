@@ -55,9 +55,9 @@ export function reportUnreadNodes(
   failures: readonly NodeReadFailure[],
   { all }: { readonly all: boolean },
 ): void {
-  const [first] = failures;
-  if (all && first !== undefined) {
-    const { record: { name }, node: { id }, error: { status, detail } } = first;
+  const [firstFailure] = failures;
+  if (all && firstFailure !== undefined) {
+    const { record: { name }, node: { id }, error: { status, detail } } = firstFailure;
     throw new CommandError(`Cannot read from ${id}: ${detail}`, {
       status,
       next: status === "permission_denied"

@@ -36,13 +36,13 @@ export async function relaunchFor(
     const wouldAddTsx = runtime.name === "node" && !hasTsx && runtimeArgs.length > 0;
     if (!wouldAddTsx || await nodeCanLoad(file)) return;
   }
-  const command = muonScriptFor(file, runtime);
+  const muonScript = muonScriptFor(file, runtime);
   // Do not relaunch a compiled binary, because it has no script that another runtime could run.
-  if (/\$bunfs|~BUN/.test(command)) return;
+  if (/\$bunfs|~BUN/.test(muonScript)) return;
   const args = [
     ...runtimeArgs,
     ...muonRuntimeArguments(file, { runtime }),
-    command,
+    muonScript,
     ...process.argv.slice(2),
   ];
   const env = { ...process.env, [RELAUNCHED_VARIABLE]: "true" };

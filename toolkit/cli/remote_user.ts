@@ -75,17 +75,17 @@ export async function runAsRemoteUser(
   baseIo: Io,
   remoteUser: RemoteUser,
 ): Promise<number> {
-  const [name = "", ...rest] = args;
+  const [name = "", ...commandArgs] = args;
   // Create a trace id for an outside user. The user does not see the text of internal errors, but can give this id to
   // an operator.
-  const trace = remoteUser.outside ? toHex(randomBytes(16)) : undefined;
+  const traceId = remoteUser.outside ? toHex(randomBytes(16)) : undefined;
   const metadata = {
     ...remoteUser.metadata,
-    ...trace && { traceparent: `00-${trace}-${toHex(randomBytes(8))}-01` },
+    ...traceId && { traceparent: `00-${traceId}-${toHex(randomBytes(8))}-01` },
   };
   const io: Io = {
     ...baseIo,
-    json: baseIo.json || rest.includes("--json"),
+    json: baseIo.json || commandArgs.includes("--json"),
     guest: {
       method: (records, method) => exposedMethod(remoteUser, { records, method }),
       metadata,
@@ -98,7 +98,7 @@ export async function runAsRemoteUser(
       throw wrongUse(`The command ${name} cannot run here`, "run it without --proxy_address");
     }
     const { default: command } = await entry.load();
-    await using line = remoteUser.line.nested(rest, {
+    await using line = remoteUser.line.nested(commandArgs, {
       flags: { ...COMMON_FLAGS, ...command.flags },
       service: remoteUser.service ?? {},
     });
@@ -116,7 +116,7 @@ export async function runAsRemoteUser(
   } catch (error) {
     return writeRemoteUserFailure(error, io, {
       ...remoteUser,
-      trace: findCommand(name)?.name === "call" ? trace : undefined,
+      trace: findCommand(name)?.name === "call" ? traceId : undefined,
     });
   }
 }
@@ -145,15 +145,15 @@ export function writeRemoteUserFailure(
 
 function redactFailure(
   failure: Failure,
-  { outside, trace }: Pick<RemoteUser, "outside"> & { readonly trace?: string | undefined },
+  { outside, trace: traceId }: Pick<RemoteUser, "outside"> & { readonly trace?: string | undefined },
 ): Failure {
   if (failure.error === undefined) return { ...failure, detail: redactForCaller(failure.detail) };
   const { service } = failure.error.where;
   const error = outside && service !== undefined
     ? errorForOutside(failure.error, service)
     : redactedError(failure.error);
-  const isHidden = trace !== undefined && errorReason(error) === "hidden";
-  return { ...failure, error, detail: isHidden ? `internal error, trace ${trace}` : error.detail };
+  const isHidden = traceId !== undefined && errorReason(error) === "hidden";
+  return { ...failure, error, detail: isHidden ? `internal error, trace ${traceId}` : error.detail };
 }
 
 /**

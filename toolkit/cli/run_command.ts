@@ -69,7 +69,7 @@ export async function run(
     ...hasWorker && WORKER_FLAGS,
   } as typeof commandFlags;
   const acceptedFlags = { name, flags: [...Object.keys(flags), ...serviceFlags] };
-  const project = command.hasProjectSection
+  const projectDefaults = command.hasProjectSection
     ? await (await import("./project_defaults.ts")).withProjectFlags(args, {
       name,
       flags,
@@ -77,7 +77,7 @@ export async function run(
       withoutVariables,
     })
     : undefined;
-  const { rest, notes } = withoutUnusedFlags(project?.args ?? args, acceptedFlags);
+  const { rest, notes } = withoutUnusedFlags(projectDefaults?.args ?? args, acceptedFlags);
   // Only a server applies `--timeout` to its whole mesh. The other commands pass the flag to each call, because some of
   // their calls have their own default.
   const timeoutFlag = command.serves ? "timeout" : undefined;
@@ -100,7 +100,7 @@ export async function run(
       const variableNotices = command.needs === "nothing"
         ? []
         : [...unusedVariables(line.system.platform, acceptedFlags), ...line.misspelt];
-      for (const note of [...project?.notes ?? [], ...notes, ...variableNotices]) writeNote(io, note);
+      for (const note of [...projectDefaults?.notes ?? [], ...notes, ...variableNotices]) writeNote(io, note);
       if (!hasProxy(line)) return await command.run({ ...io, json: io.json || line.flags.json }, line);
       const { runAtProxy } = await import("./proxy.ts");
       return await runAtProxy(io, line, { name, flags: commandFlags });
@@ -133,8 +133,7 @@ export async function withCommandLine<F extends OwnFlags>(
     ...options,
     code: { logLevel: "error", namespace: await currentProjectNamespace(), ...code },
   }).catch((error) => {
-    // Report this as a usage error: nothing has started yet, so a flag must name a file or a plugin that cannot be
-    // read.
+    // Report a usage error. Nothing has started yet, so the cause is a flag that names an unreadable file or plugin.
     throw error instanceof StartError ? new UsageError(error.message) : error;
   });
   try {
@@ -156,6 +155,6 @@ export async function withCommandLine<F extends OwnFlags>(
 
 /** Returns whether the arguments contain a flag before `--`. */
 export function hasFlag(args: readonly string[], flag: string): boolean {
-  const end = args.indexOf("--");
-  return (end < 0 ? args : args.slice(0, end)).includes(flag);
+  const doubleDashIndex = args.indexOf("--");
+  return (doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex)).includes(flag);
 }

@@ -25,19 +25,21 @@ const USER_KEYED_MEMBERS: readonly string[] = ["properties", "$defs", "signals",
  */
 export function toStableFormat(services: readonly SavedService[]): SavedService[] {
   const byName = ({ name }: { readonly name: string }): string => name;
-  return sorted(services, ({ name, version }) => `${name} ${version}`).map(({ editionRows: _, ...service }) =>
+  return sortedByKey(services, ({ name, version }) => `${name} ${version}`).map((
+    { editionRows: _, ...service },
+  ) =>
     withoutDefaults({
       ...service,
-      endpoints: sorted(service.endpoints, byName),
-      subscriptions: sorted(service.subscriptions, ({ topic, queue }) => `${topic} ${queue}`),
+      endpoints: sortedByKey(service.endpoints, byName),
+      subscriptions: sortedByKey(service.subscriptions, ({ topic, queue }) => `${topic} ${queue}`),
       uses: service.uses?.toSorted(),
-      buckets: service.buckets && sorted(service.buckets, byName),
-      workflows: service.workflows && sorted(service.workflows, byName),
+      buckets: service.buckets && sortedByKey(service.buckets, byName),
+      workflows: service.workflows && sortedByKey(service.workflows, byName),
     }) as SavedService
   );
 }
 
-function sorted<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
+function sortedByKey<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
   return items.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)));
 }
 

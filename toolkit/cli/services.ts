@@ -60,8 +60,8 @@ export async function findService(
 ): Promise<readonly ServiceRecord[]> {
   const records = await registry.getService(name, { signal });
   if (records.length > 0) return records.toSorted((a, b) => compareNaturally(a.version, b.version));
-  const unreadable = unreadableRecordText(registry, name);
-  if (unreadable !== undefined) throw new CommandError(unreadable, { next: "muon doctor" });
+  const unreadableText = unreadableRecordText(registry, name);
+  if (unreadableText !== undefined) throw new CommandError(unreadableText, { next: "muon doctor" });
   const missingReason = registry.whyMissing?.(name);
   const detail = `No node of service "${name}" is known to the ${registryLabelOf(registry)}${
     missingReason ? `. ${missingReason}` : ""
@@ -70,18 +70,18 @@ export async function findService(
   if (registry.readOnly) {
     throw new CommandError(detail, { next: `check that it is listed in ${registry.address}` });
   }
-  const names = (await allServices(registry, signal)).map((service) => service.name);
-  const suggestion = names.find((candidate) => candidate.endsWith(`.${name}`)) ??
+  const serviceNames = (await allServices(registry, signal)).map((service) => service.name);
+  const suggestion = serviceNames.find((candidate) => candidate.endsWith(`.${name}`)) ??
     // gRPC names a service with its handler: acme.shop.v1.Shop.
-    names.findLast((candidate) =>
+    serviceNames.findLast((candidate) =>
       name.startsWith(`${candidate}.`) && /^[A-Z]/.test(name.slice(candidate.length + 1))
     ) ??
-    nearest(name, names);
+    nearest(name, serviceNames);
   if (suggestion !== undefined) {
     throw new CommandError(`${detail}. Did you mean ${suggestion}?`, { next: "muon list" });
   }
-  throw new CommandError(names.length === 0 ? `${detail}, which is empty` : detail, {
-    next: names.length === 0
+  throw new CommandError(serviceNames.length === 0 ? `${detail}, which is empty` : detail, {
+    next: serviceNames.length === 0
       ? `start the service, or name the registry that it uses: --registry, --registry_address${
         await mayRunElsewhere(registry) ? ", --namespace" : ""
       }`
@@ -165,15 +165,17 @@ export function memberOf({ name, metadata }: EndpointRecord): string {
  */
 export function findMethod(records: readonly ServiceRecord[], word: string): EndpointRecord | undefined {
   const methods = methodsOf(records);
-  const lower = word.toLowerCase();
-  const byLastPart = methods.filter(({ name }) => name.slice(name.indexOf(".") + 1).toLowerCase() === lower);
+  const lowerCaseWord = word.toLowerCase();
+  const byLastPart = methods.filter(({ name }) =>
+    name.slice(name.indexOf(".") + 1).toLowerCase() === lowerCaseWord
+  );
   // Accept a match by the last part only if it is unique, because two handlers of a service may have methods of the
   // same name.
   const match = methods.find((method) => memberOf(method) === word || method.name === word) ??
     (byLastPart.length === 1 ? byLastPart[0] : undefined);
   if (match !== undefined) return match;
-  const unlisted = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
-  if (unlisted !== undefined) return unlisted;
+  const unlistedEndpoint = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
+  if (unlistedEndpoint !== undefined) return unlistedEndpoint;
   if (/^[^.\s]+\.[^.\s]+$/.test(word)) return undefined;
   throw noSuchMethod(records, word);
 }
@@ -181,14 +183,16 @@ export function findMethod(records: readonly ServiceRecord[], word: string): End
 /** Returns the error for a method that no record lists. The error suggests the most similar method. */
 export function noSuchMethod(records: readonly ServiceRecord[], word: string): CommandError {
   const { name } = records[0]!;
-  const members = methodsOf(records).map(memberOf);
-  const suggestion = nearest(memberOfEndpoint(word), members);
+  const memberNames = methodsOf(records).map(memberOf);
+  const suggestion = nearest(memberOfEndpoint(word), memberNames);
   return new CommandError(
     `${name} has no method ${word}; ${
-      members.length === 0 ? "its record names none" : `it has ${members.join(", ")}`
+      memberNames.length === 0 ? "its record names none" : `it has ${memberNames.join(", ")}`
     }${suggestion === undefined ? "" : `. Did you mean ${suggestion}?`}`,
     {
-      next: members.length === 0 ? `name its endpoint: muon call ${name} Handler.Method` : `muon get ${name}`,
+      next: memberNames.length === 0
+        ? `name its endpoint: muon call ${name} Handler.Method`
+        : `muon get ${name}`,
     },
   );
 }
@@ -245,17 +249,17 @@ export function shortIds(records: readonly ServiceRecord[]): ReadonlyMap<Node, s
 export function findNode(records: readonly ServiceRecord[], word: string): Node {
   const { name } = records[0]!;
   const nodes = records.flatMap((record) => record.nodes);
-  const matches = nodes.filter((node) =>
+  const matchingNodes = nodes.filter((node) =>
     node.address === word || node.id === word || node.id.startsWith(word) ||
     idWithoutService(name, node).startsWith(word)
   );
-  if (matches.length === 1) return matches[0]!;
+  if (matchingNodes.length === 1) return matchingNodes[0]!;
   const ids = shortIds(records);
   const idListOf = (listedNodes: readonly Node[]) => listedNodes.map((node) => ids.get(node)).join(", ");
-  throw matches.length === 0
+  throw matchingNodes.length === 0
     ? new CommandError(`${name} has no node ${word}; it has ${idListOf(nodes)}`, { next: `muon get ${name}` })
     : wrongUse(
-      `${matches.length} nodes of ${name} begin with ${word}: ${idListOf(matches)}`,
+      `${matchingNodes.length} nodes of ${name} begin with ${word}: ${idListOf(matchingNodes)}`,
       "write more of the id",
     );
 }

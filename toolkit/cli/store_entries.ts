@@ -45,10 +45,12 @@ export async function printBuckets(
 ): Promise<0> {
   const bucketCounts: { readonly bucket: string; readonly entries: number; readonly store: string }[] = [];
   for (const store of openStores) {
-    const counts = await countEntriesByBucket(store, context);
-    if (counts.size === 0) context.note(`${store.url} has no entries: check its address and namespace`);
-    for (const bucket of [...counts.keys()].sort()) {
-      bucketCounts.push({ bucket, entries: counts.get(bucket)!, store: store.url });
+    const countsByBucket = await countEntriesByBucket(store, context);
+    if (countsByBucket.size === 0) {
+      context.note(`${store.url} has no entries: check its address and namespace`);
+    }
+    for (const bucket of [...countsByBucket.keys()].sort()) {
+      bucketCounts.push({ bucket, entries: countsByBucket.get(bucket)!, store: store.url });
     }
   }
   const rows = bucketCounts.map(({ bucket, entries, store }) => [bucket, String(entries), store]);
@@ -95,20 +97,20 @@ export async function printRows(
       ...search,
       limit: query.limit ?? DEFAULT_ROW_LIMIT + 1,
     });
-  let count = 0;
+  let rowCount = 0;
   for await (const row of rows) {
     io.signal.throwIfAborted();
-    if (++count > limit) break;
+    if (++rowCount > limit) break;
     io.out(`${io.json ? jsonLine(row) : `${sanitize(row.key)}  ${jsonLine(row.value)}`}\n`);
   }
-  if (count === 0) {
+  if (rowCount === 0) {
     writeNote(
       io,
       "No row matches",
       "check the names and types of the fields: n=1 is a string, and n:=1 a number",
     );
   }
-  if (count > limit && query.limit === undefined) {
+  if (rowCount > limit && query.limit === undefined) {
     writeNote(
       io,
       `These are the first ${DEFAULT_ROW_LIMIT} rows`,

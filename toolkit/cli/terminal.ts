@@ -23,11 +23,11 @@ const RETRY_DELAY = 5;
 export function terminal(replaced?: AbortSignal): Io {
   const { env } = process;
   const isTerminal = isatty(1);
-  const interrupt = new AbortController();
+  const interruptController = new AbortController();
   let exitTimeout = DEFAULT_EXIT_TIMEOUT;
   const onSignal = (reason: Error) => {
-    if (interrupt.signal.aborted) process.exit(130);
-    interrupt.abort(reason);
+    if (interruptController.signal.aborted) process.exit(130);
+    interruptController.abort(reason);
     setTimeout(() => process.exit(130), exitTimeout).unref();
   };
   const onInterrupt = (): void => onSignal(new Error("interrupted"));
@@ -35,27 +35,27 @@ export function terminal(replaced?: AbortSignal): Io {
   process.on("SIGINT", onInterrupt).on("SIGTERM", onTerminate);
   replaced?.addEventListener("abort", () => {
     process.off("SIGINT", onInterrupt).off("SIGTERM", onTerminate);
-    interrupt.abort(replaced.reason);
+    interruptController.abort(replaced.reason);
   });
   return {
-    out: (text) => write(1, text),
-    err: (text) => write(2, text),
+    out: (text) => writeAllSync(1, text),
+    err: (text) => writeAllSync(2, text),
     json: false,
     terminal: isTerminal,
     width: isTerminal ? Number(env.COLUMNS) || process.stdout.columns || 80 : Infinity,
     colour: isTerminal && !env.NO_COLOR && env.TERM !== "dumb",
-    signal: interrupt.signal,
+    signal: interruptController.signal,
     endWithin: (time) => void (exitTimeout = time),
     input: () => process.stdin,
   };
 }
 
 /** Writes a whole text synchronously. A slow reader therefore makes the command wait, and no output is lost. */
-function write(fd: 1 | 2, text: string): void {
-  let rest: Uint8Array = Buffer.from(text);
-  while (rest.length > 0) {
+function writeAllSync(fd: 1 | 2, text: string): void {
+  let remainingBytes: Uint8Array = Buffer.from(text);
+  while (remainingBytes.length > 0) {
     try {
-      rest = rest.subarray(writeSync(fd, rest));
+      remainingBytes = remainingBytes.subarray(writeSync(fd, remainingBytes));
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       if (code === "EAGAIN") {

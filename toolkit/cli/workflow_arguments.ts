@@ -87,10 +87,10 @@ export function readWorkflowArguments(words: readonly string[], flags: WorkflowF
 /** @throws {CommandError} If a flag cannot be used with the given arguments. */
 export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: WorkflowFlags): void {
   const isGiven = (name: keyof WorkflowFlags): boolean => flags[name] !== undefined && flags[name] !== false;
-  const filter = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isGiven);
-  if (filter !== undefined && (workflow === undefined || id !== undefined)) {
+  const givenFilterFlag = [...CRITERIA_FLAGS, ...PAGING_FLAGS].find(isGiven);
+  if (givenFilterFlag !== undefined && (workflow === undefined || id !== undefined)) {
     throw wrongUse(
-      `--${filter} is for a list of runs: name a service and a workflow, and no id`,
+      `--${givenFilterFlag} is for a list of runs: name a service and a workflow, and no id`,
       HELP_COMMAND,
     );
   }
@@ -103,20 +103,23 @@ export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: W
     throw wrongUse("--account needs a service and a workflow", HELP_COMMAND);
   }
   const changesMany = isBulk(action) && id === undefined;
-  const empty = (["step", "group", "account", ...changesMany ? CRITERIA_FLAGS : []] as const)
+  const emptyFlag = (["step", "group", "account", ...changesMany ? CRITERIA_FLAGS : []] as const)
     .find((name) => flags[name] === "");
-  if (empty !== undefined) throw wrongUse(`--${empty} is empty`, "give it a value, or leave it out");
+  if (emptyFlag !== undefined) throw wrongUse(`--${emptyFlag} is empty`, "give it a value, or leave it out");
   if (!changesMany) return;
-  const paging = PAGING_FLAGS.find(isGiven);
-  if (paging !== undefined) {
-    throw wrongUse(`--${paging} is only for lists: an action takes all runs that fit`, HELP_COMMAND);
+  const givenPagingFlag = PAGING_FLAGS.find(isGiven);
+  if (givenPagingFlag !== undefined) {
+    throw wrongUse(`--${givenPagingFlag} is only for lists: an action takes all runs that fit`, HELP_COMMAND);
   }
-  const state = REQUIRED_STATES[action];
-  if (state !== undefined && (flags.state ?? state) !== state) {
-    throw wrongUse(`${action} is only for runs in the state ${state}`, HELP_COMMAND);
+  const requiredState = REQUIRED_STATES[action];
+  if (requiredState !== undefined && (flags.state ?? requiredState) !== requiredState) {
+    throw wrongUse(`${action} is only for runs in the state ${requiredState}`, HELP_COMMAND);
   }
   if (
-    action === "delete" && RUN_STATES.some((state) => state === flags.state && groupOfState(state) === "live")
+    action === "delete" &&
+    RUN_STATES.some((requiredState) =>
+      requiredState === flags.state && groupOfState(requiredState) === "live"
+    )
   ) {
     throw wrongUse(
       "With a filter, delete is only for runs that have ended: done, failed or canceled",
@@ -136,13 +139,13 @@ export function checkRemoteUserAction(
   { action, id }: WorkflowArguments,
   { values, no_effect: noEffect }: WorkflowFlags,
 ): void {
-  const next = "run muon itself, as the user who runs the service";
+  const advice = "run muon itself, as the user who runs the service";
   if (action === "export" || values) {
-    throw wrongUse("A journal has all values of its run, so it cannot be exported here", next);
+    throw wrongUse("A journal has all values of its run, so it cannot be exported here", advice);
   }
-  if (noEffect) throw wrongUse("A step cannot get a new key here", next);
+  if (noEffect) throw wrongUse("A step cannot get a new key here", advice);
   if (action === "retry" || (action !== undefined && id === undefined)) {
-    throw wrongUse("Runs cannot be retried here, or changed by a filter", next);
+    throw wrongUse("Runs cannot be retried here, or changed by a filter", advice);
   }
 }
 

@@ -25,9 +25,9 @@ export const BUF_PROBLEMS_EXIT_CODE = 100;
  * @throws {CommandError} If it is not installed.
  */
 export function findProtobufTool(name: ProtobufTool): string {
-  for (const from of [join(process.cwd(), "x"), import.meta.url]) {
+  for (const basePath of [join(process.cwd(), "x"), import.meta.url]) {
     try {
-      return join(dirname(createRequire(from).resolve(`@bufbuild/${name}/package.json`)), "bin", name);
+      return join(dirname(createRequire(basePath).resolve(`@bufbuild/${name}/package.json`)), "bin", name);
     } catch {
       // The package is not installed in this location. Try the next.
     }

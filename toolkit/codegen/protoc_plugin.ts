@@ -26,11 +26,11 @@ export interface ProtobufPackages {
  * @throws {CommandError} If `protoc-gen-es` is not installed.
  */
 export function loadPackages(): ProtobufPackages {
-  const load = createRequire(findProtobufTool("protoc-gen-es"));
+  const requireModule = createRequire(findProtobufTool("protoc-gen-es"));
   return {
-    protoplugin: load("@bufbuild/protoplugin"),
-    protobuf: load("@bufbuild/protobuf"),
-    wkt: load("@bufbuild/protobuf/wkt"),
+    protoplugin: requireModule("@bufbuild/protoplugin"),
+    protobuf: requireModule("@bufbuild/protobuf"),
+    wkt: requireModule("@bufbuild/protobuf/wkt"),
   };
 }
 
@@ -39,33 +39,40 @@ export function createPlugin({ protoplugin }: ProtobufPackages): Plugin {
   return protoplugin.createEcmaScriptPlugin({
     name: "protoc-gen-muon",
     version: `v${VERSION}`,
-    generateTs: generate,
-    generateJs: generate,
-    generateDts: generate,
+    generateTs: generateFiles,
+    generateJs: generateFiles,
+    generateDts: generateFiles,
   });
 }
 
-function generate(schema: Schema, target: "ts" | "js" | "dts"): void {
+function generateFiles(schema: Schema, target: "ts" | "js" | "dts"): void {
   for (const file of schema.files) {
     if (file.services.length === 0) continue;
-    const out = schema.generateFile(`${file.name}_muon.${target === "dts" ? "d.ts" : target}`);
-    out.preamble(file);
+    const generatedFile = schema.generateFile(`${file.name}_muon.${target === "dts" ? "d.ts" : target}`);
+    generatedFile.preamble(file);
     for (const service of file.services) {
       const name = exportName(service);
-      const desc = out.importSchema(service);
-      out.print(out.jsDoc(service));
+      const serviceDescriptor = generatedFile.importSchema(service);
+      generatedFile.print(generatedFile.jsDoc(service));
       if (target === "dts") {
-        const type = out.import("ProtoService", "@muon/muon/protobuf", true);
-        out.print(out.export("declare const", name), ": ", type, "<typeof ", desc, ".method>;");
-      } else {out.print(
-          out.export("const", name),
+        const type = generatedFile.import("ProtoService", "@muon/muon/protobuf", true);
+        generatedFile.print(
+          generatedFile.export("declare const", name),
+          ": ",
+          type,
+          "<typeof ",
+          serviceDescriptor,
+          ".method>;",
+        );
+      } else {generatedFile.print(
+          generatedFile.export("const", name),
           " = ",
-          out.import("proto", "@muon/muon/protobuf"),
+          generatedFile.import("proto", "@muon/muon/protobuf"),
           "(",
-          desc,
+          serviceDescriptor,
           ");",
         );}
-      out.print();
+      generatedFile.print();
     }
   }
 }

@@ -18,7 +18,7 @@ export interface ServiceTypes extends Pick<ServiceRecord, "name" | "version" | "
 
 /** The longest object type that is written on one line, in characters. */
 const MAX_INLINE_TYPE_LENGTH = 90;
-const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
+const IDENTIFIER_PATTERN = /^[A-Za-z_$][\w$]*$/;
 /** The values of the schema keyword `x-type` that name a built-in JavaScript type. */
 const NATIVE_TYPES = ["Date", "bigint", "Uint8Array"];
 
@@ -47,27 +47,29 @@ export function interfaceName(service: string): string {
 export function generateTypesFile(services: readonly ServiceTypes[]): string {
   const names = new TypeNameAllocator();
   const interfaces = services.map((service) => ({ service, name: names.take(interfaceName(service.name)) }));
-  const usage = interfaces.slice(0, 1).map(({ service, name }) =>
+  const usageComments = interfaces.slice(0, 1).map(({ service, name }) =>
     `//   mesh.client<${name}>(${jsonLine(service.name)})\n`
   );
-  const parts = interfaces.map(({ service, name }) =>
+  const interfaceTexts = interfaces.map(({ service, name }) =>
     interfaceText(service, new SchemaTypeWriter(name, names))
   );
-  return `// Types of services, written by muon types.\n${usage.join("")}\n${parts.join("\n")}`;
+  return `// Types of services, written by muon types.\n${usageComments.join("")}\n${
+    interfaceTexts.join("\n")
+  }`;
 }
 
 function interfaceText(
   { name, version, endpoints, describe }: ServiceTypes,
   types: SchemaTypeWriter,
 ): string {
-  const methods = endpoints.filter(({ metadata }) => metadata.subscriber !== "true").map((endpoint) =>
+  const methodTexts = endpoints.filter(({ metadata }) => metadata.subscriber !== "true").map((endpoint) =>
     methodText(endpoint, {
       described: describe?.endpoints.find((candidate) => candidate.name === endpoint.name),
       types,
     })
   );
   return `/** ${sanitizeComment(`${name} ${version}`)} */\nexport interface ${types.prefix} {\n${
-    methods.join("")
+    methodTexts.join("")
   }}\n` +
     types.named.map(([type, text]) => `\nexport type ${type} = ${text};\n`).join("");
 }
@@ -83,10 +85,10 @@ function methodText(
   const kind = description?.kind ?? metadata.kind;
   const takesNothing = description === undefined ? request === null : isVoid(description, "input");
   const returnsNothing = description === undefined ? response === null : isVoid(description, "output");
-  const input = types.write(description?.input ?? schemaOfValueRecord(request), `${member}Input`);
+  const inputType = types.write(description?.input ?? schemaOfValueRecord(request), `${member}Input`);
   // Without an output schema, a method may return anything. Use `any`, because `unknown` is not assignable where a
   // caller expects `void`.
-  const output = description?.output === null
+  const outputType = description?.output === null
     ? "any"
     : returnsNothing
     ? "void"
@@ -94,33 +96,33 @@ function methodText(
       (description?.outputOptional === true ? " | undefined" : "");
   const isStream = kind === "server" || kind === "bidi" || kind === undefined && metadata.stream === "true";
   const parameter = kind === "client" || kind === "bidi"
-    ? `input: ${types.names.global("AsyncIterable")}<${input}>`
+    ? `input: ${types.names.global("AsyncIterable")}<${inputType}>`
     : takesNothing
     ? ""
-    : `input${description?.inputOptional === true ? "?" : ""}: ${input}`;
-  const errors = Object.entries(description?.errors ?? {}).map(([type, { data }]) =>
+    : `input${description?.inputOptional === true ? "?" : ""}: ${inputType}`;
+  const errorMembers = Object.entries(description?.errors ?? {}).map(([type, { data }]) =>
     `${memberKey(type)}: ${data === null ? "undefined" : types.write(data, `${member}${pascalCase(type)}`)}`
   );
   // Declare the errors in the same shape as the type `Throws`, which the generated file cannot import.
-  const parameters = errors.length === 0
+  const parameters = errorMembers.length === 0
     ? parameter
-    : `${parameter || "input?: void"}, ctx?: { "~declares"?: ${membersText(errors, "  ")} }`;
+    : `${parameter || "input?: void"}, ctx?: { "~declares"?: ${membersText(errorMembers, "  ")} }`;
   const text = description?.description;
   return (text === undefined ? "" : `  /** ${sanitizeComment(text)} */\n`) +
     `  ${memberKey(member)}(${parameters}): ${
       types.names.global(isStream ? "AsyncIterable" : "Promise")
-    }<${output}>;\n`;
+    }<${outputType}>;\n`;
 }
 
 /** Allocates unique names to the types of one generated file. */
 class TypeNameAllocator {
-  readonly #taken = new Set<string>();
+  readonly #takenNames = new Set<string>();
 
   /** Returns a name that no other type has. */
   take(wanted: string): string {
     let name = wanted;
-    for (let n = 2; this.#taken.has(name); n++) name = `${wanted}${n}`;
-    this.#taken.add(name);
+    for (let n = 2; this.#takenNames.has(name); n++) name = `${wanted}${n}`;
+    this.#takenNames.add(name);
     return name;
   }
 
@@ -129,7 +131,7 @@ class TypeNameAllocator {
    * `date` or `record`.
    */
   global(name: string): string {
-    return this.#taken.has(name) ? `globalThis.${name}` : name;
+    return this.#takenNames.has(name) ? `globalThis.${name}` : name;
   }
 }
 
@@ -152,17 +154,23 @@ class SchemaTypeWriter {
   write(schema: Schema, name: string): string {
     const { names } = this;
     const namesByReference = new Map<string, string>();
-    const resolve = (reference: string): string => {
+    const resolveReference = (reference: string): string => {
       if (!namesByReference.has(reference)) {
-        const last = reference === "#" ? "" : pascalCase(reference.slice(reference.lastIndexOf("/") + 1));
-        const entry: [string, string] = [names.take(`${this.prefix}${pascalCase(name)}${last}`), "unknown"];
+        const nameSuffix = reference === "#"
+          ? ""
+          : pascalCase(reference.slice(reference.lastIndexOf("/") + 1));
+        const entry: [string, string] = [
+          names.take(`${this.prefix}${pascalCase(name)}${nameSuffix}`),
+          "unknown",
+        ];
         namesByReference.set(reference, entry[0]);
         this.named.push(entry);
-        entry[1] = typeOf(refTargetOf(reference, schema), { indent: "", names, resolve }).text;
+        entry[1] =
+          typeOf(refTargetOf(reference, schema), { indent: "", names, resolve: resolveReference }).text;
       }
       return namesByReference.get(reference)!;
     };
-    const { text } = typeOf(schema, { indent: "  ", names, resolve });
+    const { text } = typeOf(schema, { indent: "  ", names, resolve: resolveReference });
     return namesByReference.get("#") ?? text;
   }
 }
@@ -184,21 +192,21 @@ function typeOf(schema: unknown, context: TypeContext): TypeText {
   if (!isObject(schema)) return { text: "unknown" };
   if (isObject(schema.not) && Object.keys(schema.not).length === 0) return { text: "never" };
   const typeOfPart = (part: unknown) => typeOf(part, context);
-  const choices = unionMembersOf(schema);
+  const unionMembers = unionMembersOf(schema);
   // A value must satisfy every keyword of a schema, so the type is the intersection of these parts.
-  const parts = [
+  const intersectedTypes = [
     ...typeof schema.$ref === "string" ? [{ text: context.resolve(schema.$ref) }] : [],
     baseTypeOf(schema, context),
-    ...choices === undefined ? [] : [joinTypes(choices.map(typeOfPart), "|")],
+    ...unionMembers === undefined ? [] : [joinTypes(unionMembers.map(typeOfPart), "|")],
     ...Array.isArray(schema.allOf) ? schema.allOf.map(typeOfPart) : [],
   ];
-  return joinTypes(parts.filter(({ text }) => text !== "unknown"), "&");
+  return joinTypes(intersectedTypes.filter(({ text }) => text !== "unknown"), "&");
 }
 
 function joinTypes(types: readonly TypeText[], operator: "|" | "&"): TypeText {
-  const distinct = [...new Map(types.map((type) => [type.text, type])).values()];
-  if (distinct.length <= 1) return distinct[0] ?? { text: operator === "|" ? "never" : "unknown" };
-  const texts = distinct.map((type) =>
+  const distinctTypes = [...new Map(types.map((type) => [type.text, type])).values()];
+  if (distinctTypes.length <= 1) return distinctTypes[0] ?? { text: operator === "|" ? "never" : "unknown" };
+  const texts = distinctTypes.map((type) =>
     operator === "&" && type.operator === "|" ? asOperand(type) : type.text
   );
   return { text: texts.join(` ${operator} `), operator };
@@ -237,14 +245,14 @@ function baseTypeOf(schema: Schema, context: TypeContext): TypeText {
 }
 
 function arrayTypeText({ prefixItems, items, minItems }: Schema, context: TypeContext): string {
-  const list = `${asOperand(typeOf(items, context))}[]`;
-  if (!Array.isArray(prefixItems)) return list;
+  const arrayType = `${asOperand(typeOf(items, context))}[]`;
+  if (!Array.isArray(prefixItems)) return arrayType;
   const tupleItems = prefixItems.map((item, index) =>
     typeof minItems === "number" && index >= minItems
       ? `${asOperand(typeOf(item, context))}?`
       : typeOf(item, context).text
   );
-  return `[${[...tupleItems, ...isObject(items) ? [`...${list}`] : []].join(", ")}]`;
+  return `[${[...tupleItems, ...isObject(items) ? [`...${arrayType}`] : []].join(", ")}]`;
 }
 
 function objectType(schema: Schema, context: TypeContext): TypeText {
@@ -284,7 +292,7 @@ function pascalCase(text: string): string {
 
 /** Returns a member's name, quoted if necessary. `new` is quoted too: otherwise the method would declare a constructor. */
 function memberKey(name: string): string {
-  return IDENTIFIER.test(name) && name !== "new" ? name : jsonLine(name);
+  return IDENTIFIER_PATTERN.test(name) && name !== "new" ? name : jsonLine(name);
 }
 
 /**

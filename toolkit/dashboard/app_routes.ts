@@ -17,12 +17,12 @@ export async function appRoutesOf(
   service: string,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
-  const access = { caller: await line.mesh(), system: line.system };
-  const records = await access.caller.registry.getService(service, { signal });
+  const nodeAccess = { caller: await line.mesh(), system: line.system };
+  const records = await nodeAccess.caller.registry.getService(service, { signal });
   const targets = records.flatMap((record) => record.nodes.slice(0, 1).map((node) => ({ record, node })));
   const responses = await Promise.all(
     targets.map((target) =>
-      callAsOwner(access, target, { endpoint: "Debug.Routes", signal }).catch(() => ({}))
+      callAsOwner(nodeAccess, target, { endpoint: "Debug.Routes", signal }).catch(() => ({}))
     ),
   );
   return [...new Set(responses.flatMap((response) => objectOrEmpty(response).routes ?? []).map(String))];

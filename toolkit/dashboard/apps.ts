@@ -108,7 +108,7 @@ export async function serveWebApps(line: CommandLine, options: WebAppProxyOption
       fetch: async (request, peer) =>
         isPageNavigation(request)
           ? redirect(request, url)
-          : sandboxed(await appHandlers.fetch(request, peer)),
+          : withSandboxPolicy(await appHandlers.fetch(request, peer)),
     },
     async [Symbol.asyncDispose]() {
       await server[Symbol.asyncDispose]();
@@ -130,15 +130,18 @@ function isPageNavigation({ method, headers }: Request): boolean {
 function redirect({ url, headers }: Request, to: string): Response {
   const { host, pathname, search } = new URL(url);
   const { hostname } = new URL(`http://${headers.get("host") ?? host}`);
-  const target = Object.assign(new URL(to), { hostname, pathname, search });
-  return new Response(null, { status: 307, headers: { location: target.href, "cache-control": "no-store" } });
+  const targetUrl = Object.assign(new URL(to), { hostname, pathname, search });
+  return new Response(null, {
+    status: 307,
+    headers: { location: targetUrl.href, "cache-control": "no-store" },
+  });
 }
 
 /**
  * Adds the `sandbox` policy to a response. If a browser shows the response as a page, that page runs no script and has
  * no origin.
  */
-function sandboxed({ body, status, headers: originalHeaders }: Response): Response {
+function withSandboxPolicy({ body, status, headers: originalHeaders }: Response): Response {
   const headers = new Headers(originalHeaders);
   headers.append("content-security-policy", "sandbox");
   return new Response(body, { status, headers });

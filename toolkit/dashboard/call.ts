@@ -52,19 +52,19 @@ export async function streamTestCall(
   if (typeof token !== "string" || !/^[ -~]*$/.test(token)) {
     throw new MuonError("invalid_argument", "the token must be printable ASCII");
   }
-  const bearer = token.trim().replace(/^Bearer +/i, "");
+  const bearerToken = token.trim().replace(/^Bearer +/i, "");
   const mesh = await line.mesh();
   const nodeOptions = typeof node === "string" && node !== ""
     ? pinToNodeOptions(findNode(await findService(mesh.registry, service, signal), node))
     : {};
-  const trace = toHex(randomBytes(16));
+  const traceId = toHex(randomBytes(16));
   // Mark the trace as sampled, so that all services record their spans and the page can show the trace.
-  const metadata = { traceparent: `00-${trace}-${toHex(randomBytes(8))}-01` };
+  const metadata = { traceparent: `00-${traceId}-${toHex(randomBytes(8))}-01` };
   const { clock } = line.system;
   const clientDisconnect = new AbortController();
 
   async function* run(): AsyncGenerator<CallEvent> {
-    const started = clock.now();
+    const startedAt = clock.now();
     const decisions: Decision[] = [];
     const drainDecisions = function* () {
       for (const decision of decisions.splice(0)) yield { decision };
@@ -75,9 +75,9 @@ export async function streamTestCall(
       const call = mesh.call(service as string, endpoint as string, callInput, {
         ...nodeOptions,
         ...asJson === true && { contentType: "application/json" },
-        ...bearer === ""
+        ...bearerToken === ""
           ? tokenCallOptions(mesh, service as string)
-          : { credentials: () => ({ authorization: `Bearer ${bearer}` }) },
+          : { credentials: () => ({ authorization: `Bearer ${bearerToken}` }) },
         metadata,
         signal: AbortSignal.any([signal, clientDisconnect.signal]),
         explain: (decision) => void decisions.push(decision),
@@ -94,7 +94,7 @@ export async function streamTestCall(
     if (type !== undefined) {
       yield { declared: { type, ...data !== undefined && { data: jsonText(data, JSON_WIDTH) } } };
     }
-    yield { ...(error === undefined ? {} : { error }), ms: clock.now() - started, trace };
+    yield { ...(error === undefined ? {} : { error }), ms: clock.now() - startedAt, trace: traceId };
   }
 
   const events = run();

@@ -71,10 +71,10 @@ export class ServiceDescriptionCache {
   subscription(topic: string, service?: string): SubscriptionDetails | undefined {
     for (const record of this.#records) {
       if (service !== undefined && record.name !== service) continue;
-      const found = this.#detailsByVersion.get(versionKeyOf(record))?.subscriptions.find((each) =>
+      const foundSubscription = this.#detailsByVersion.get(versionKeyOf(record))?.subscriptions.find((each) =>
         each.topic === topic
       );
-      if (found !== undefined) return found;
+      if (foundSubscription !== undefined) return foundSubscription;
     }
     return undefined;
   }
@@ -91,19 +91,20 @@ export class ServiceDescriptionCache {
     const { description } = await describeNodes(record, async ([node]) => {
       const options = { ...directCallOptions(node!), timeout: DESCRIBE_TIMEOUT };
       // Tolerate a failure, because Go Micro's nodes have no `Debug.Describe` endpoint.
-      const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options).catch(
-        (thrown) => {
-          const { status } = MuonError.from(thrown);
-          if (status === "unavailable" || status === "deadline_exceeded") isFinal = false;
-          return undefined;
-        },
-      );
-      return Array.isArray(found?.endpoints) ? found : undefined;
+      const describeResult = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options)
+        .catch(
+          (thrown) => {
+            const { status } = MuonError.from(thrown);
+            if (status === "unavailable" || status === "deadline_exceeded") isFinal = false;
+            return undefined;
+          },
+        );
+      return Array.isArray(describeResult?.endpoints) ? describeResult : undefined;
     });
     const asObjectList = (value: unknown) => Array.isArray(value) ? value.map(objectOrEmpty) : [];
     const endpointDescriptions = asObjectList(description?.endpoints);
     const subscriptions = asObjectList(description?.subscriptions);
-    const uses = Array.isArray(description?.uses) ? description.uses.map(String) : [];
+    const resourceNames = Array.isArray(description?.uses) ? description.uses.map(String) : [];
     const details = {
       version: record.version,
       methods: methodsOf([withDescribedMethods(record, description)]).map((method) =>
@@ -114,7 +115,7 @@ export class ServiceDescriptionCache {
         queue: String(queue),
         type: typeText(event),
       })),
-      uses,
+      uses: resourceNames,
     };
     return { details, isFinal };
   }
@@ -127,7 +128,7 @@ export function isReadOnlyMethod({ metadata }: EndpointRecord): boolean {
 
 function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefined): MethodDetails {
   const { name: endpoint, metadata: { kind, stream }, request, response } = method;
-  const input = endpointDescription === undefined
+  const inputSchema = endpointDescription === undefined
     ? schemaOfValueRecord(request)
     : objectOrEmpty(endpointDescription.input);
   return {
@@ -136,8 +137,8 @@ function detailsOf(method: EndpointRecord, endpointDescription: Schema | undefin
     kind: kind ?? (stream === "true" ? "server" : "unary"),
     description: typeof endpointDescription?.description === "string" ? endpointDescription.description : "",
     reads: isReadOnlyMethod(method),
-    input: Object.keys(input).length === 0 ? null : input,
-    takes: typeText(input),
+    input: Object.keys(inputSchema).length === 0 ? null : inputSchema,
+    takes: typeText(inputSchema),
     returns: typeText(
       endpointDescription === undefined ? schemaOfValueRecord(response) : endpointDescription.output,
     ),

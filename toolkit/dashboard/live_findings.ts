@@ -61,7 +61,7 @@ export class LiveFindings {
   ): readonly Finding[] {
     this.#snapshotCounters(polled);
     const snapshot: MeshSnapshot = { ...polled, watching: { ...eventReadings, earlier: this.earlier } };
-    const deployment = snapshot.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
+    const deploymentKey = snapshot.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
     // Run the checks of cost `deployed` only on nodes of a recent muon release. When queried about one resource, a node
     // of an earlier release would run the checks of all its resources.
     const recentReleaseNodes = new Set(
@@ -72,10 +72,12 @@ export class LiveFindings {
       records: polled.records.filter(({ nodes }) => recentReleaseNodes.has(nodes[0]!)),
     };
     for (const [check, result] of this.#checkStates) {
-      if (result.due > this.#clock.now() || (check.cost === "deployed" && result.deployment === deployment)) {
+      if (
+        result.due > this.#clock.now() || (check.cost === "deployed" && result.deployment === deploymentKey)
+      ) {
         continue;
       }
-      result.deployment = deployment;
+      result.deployment = deploymentKey;
       void this.#run(check, { result, survey: check.cost === "deployed" ? recentReleaseSnapshot : snapshot });
     }
     return [...this.#checkStates.values()].flatMap(({ findings }) => findings).filter(({ ok }) =>

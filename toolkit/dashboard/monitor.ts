@@ -97,12 +97,12 @@ export class MeshMonitor implements AsyncDisposable {
   readonly #nodesDenyingBacklog = new Set<string>();
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
-  #series = new PointAggregator();
+  #pointAggregator = new PointAggregator();
   #traffic = new TrafficAggregator();
   #traces = new TraceStore();
   #stopController: AbortController | undefined;
   #idleStopTimer: Timer | undefined;
-  #running: Promise<void> = Promise.resolve();
+  #pollingPromise: Promise<void> = Promise.resolve();
 
   /**
    * @param requests Receives the HTTP requests that nodes have recorded. A gateway is not a node, so it adds its
@@ -139,15 +139,18 @@ export class MeshMonitor implements AsyncDisposable {
     this.#idleStopTimer?.cancel();
     this.#listeners.clear();
     this.#stopPolling();
-    await this.#running;
+    await this.#pollingPromise;
   }
 
   #startPolling(): void {
     this.#stopController = new AbortController();
     const { signal } = this.#stopController;
-    this.#running = this.#running.then(() => this.#pollUntilStopped(signal)).catch((error) => {
+    this.#pollingPromise = this.#pollingPromise.then(() => this.#pollUntilStopped(signal)).catch((error) => {
       const { detail } = redactedError(error);
-      this.#send({ time: this.#line.system.clock.wall(), registry: { name: "", away: 0, error: detail } });
+      this.#sendUpdate({
+        time: this.#line.system.clock.wall(),
+        registry: { name: "", away: 0, error: detail },
+      });
     });
   }
 
@@ -158,9 +161,9 @@ export class MeshMonitor implements AsyncDisposable {
 
   async #pollUntilStopped(signal: AbortSignal): Promise<void> {
     const { clock } = this.#line.system;
-    this.#reset();
+    this.#resetCollectedData();
     const registry = await this.#line.registry();
-    await using cache = createCachedRegistry({ registry, system: this.#line.system });
+    await using cachedRegistry = createCachedRegistry({ registry, system: this.#line.system });
     const recordings = new RecordingStreams(this.#line, {
       signal,
       to: {
@@ -175,19 +178,19 @@ export class MeshMonitor implements AsyncDisposable {
       },
     });
     for (let round = 0; !signal.aborted; round++) {
-      const started = clock.now();
+      const startedAt = clock.now();
       try {
-        await this.#poll(cache, { signal, round, recordings });
+        await this.#poll(cachedRegistry, { signal, round, recordings });
       } catch (error) {
         if (signal.aborted) return;
         const failure = redactedError(error);
-        this.#send({
+        this.#sendUpdate({
           time: clock.wall(),
           registry: { name: registry.name, away: 0, error: failure.detail },
           findings: [registryFailure(registry, failure)],
         });
       }
-      const remainingTime = POLL_INTERVAL - (clock.now() - started);
+      const remainingTime = POLL_INTERVAL - (clock.now() - startedAt);
       await sleep(clock, Math.max(POLL_INTERVAL / 4, remainingTime), { signal }).catch(() => {});
     }
   }
@@ -196,7 +199,7 @@ export class MeshMonitor implements AsyncDisposable {
    * Discards all collected data before polling restarts. Otherwise the first difference between counters would cover
    * the whole time without polling.
    */
-  #reset(): void {
+  #resetCollectedData(): void {
     this.#lastPolledAt = 0;
     this.#nodesDenyingBacklog.clear();
     this.#sentFields = new Map();
@@ -204,7 +207,7 @@ export class MeshMonitor implements AsyncDisposable {
     this.#unsentLines = [];
     this.#sentLines = [];
     this.#findings = new LiveFindings(this.#line.system.clock);
-    this.#series = new PointAggregator();
+    this.#pointAggregator = new PointAggregator();
     this.#traffic = new TrafficAggregator();
     this.#traces = new TraceStore();
   }
@@ -218,9 +221,10 @@ export class MeshMonitor implements AsyncDisposable {
     },
   ): Promise<void> {
     const { clock } = this.#line.system;
-    const names = new Set((await registry.listServices({ signal })).map(({ name }) => name));
-    names.delete(BROKER_SERVICE);
-    const records = (await Promise.all([...names].sort().map((name) => registry.getService(name)))).flat()
+    const serviceNames = new Set((await registry.listServices({ signal })).map(({ name }) => name));
+    serviceNames.delete(BROKER_SERVICE);
+    const records = (await Promise.all([...serviceNames].sort().map((name) => registry.getService(name))))
+      .flat()
       .filter((record) => !isDatabase(record));
     const registeredNodes = records.flatMap((record) =>
       record.nodes.map((node): RegisteredNode => ({ record, node }))
@@ -262,9 +266,9 @@ export class MeshMonitor implements AsyncDisposable {
       ids,
       signal,
     }, this.#latestReads);
-    const points = this.#series.take();
+    const points = this.#pointAggregator.take();
     this.#history = [...this.#history, points].slice(-HISTORY_POINTS);
-    this.#send({
+    this.#sendUpdate({
       time: clock.wall(),
       registry: { name: registry.name, away: Math.round(registry.away / POLL_INTERVAL) * POLL_INTERVAL },
       services: this.#services,
@@ -305,9 +309,9 @@ export class MeshMonitor implements AsyncDisposable {
         return;
       }
       const records = polledNodes.map(({ record, node }) => ({ ...record, nodes: [node] }));
-      const reading = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 100 });
-      this.#latestReads.letters = reading;
-      const { latest, unread, unreadBrokers } = await reading;
+      const pendingRead = readDeadLetters(this.#line, { records, signal, timeout: NODE_TIMEOUT, most: 100 });
+      this.#latestReads.letters = pendingRead;
+      const { latest, unread, unreadBrokers } = await pendingRead;
       const isUnknown = latest.length === 0 && unread.length + unreadBrokers.length > 0;
       // If a broker could not be read, store `NaN` to force another read. Once it is reachable, it may have dead
       // letters although the count is unchanged.
@@ -340,8 +344,8 @@ export class MeshMonitor implements AsyncDisposable {
       },
       () => null,
     );
-    const pause = view === null ? 0 : (clock.now() - startedAt) / BACKLOG_READ_LIMITS.share;
-    this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG_READ_LIMITS.every, pause) };
+    const pauseMs = view === null ? 0 : (clock.now() - startedAt) / BACKLOG_READ_LIMITS.share;
+    this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG_READ_LIMITS.every, pauseMs) };
   }
 
   async #fetchNodeStats(
@@ -369,54 +373,58 @@ export class MeshMonitor implements AsyncDisposable {
     registeredNodes: readonly RegisteredNode[],
   ): void {
     const now = this.#line.system.clock.now();
-    const seconds = Math.max(0.1, (now - this.#lastPolledAt) / 1_000);
+    const elapsedSeconds = Math.max(0.1, (now - this.#lastPolledAt) / 1_000);
     this.#lastPolledAt = now;
     const nodesByService = Map.groupBy(registeredNodes, ({ record }) => record.name);
     const responsesByService = Map.groupBy(responses, ({ record }) => record.name);
-    const processes = new Set<string>();
+    const seenProcesses = new Set<string>();
     for (const response of responses) {
       const { record: { name }, node, value: stats } = response;
       if (stats === undefined) continue;
       const sampleScale = nodesByService.get(name)!.length / responsesByService.get(name)!.length;
       for (const [endpoint, counts] of stats.endpoints) {
-        const to = ["", name, `${name} ${endpoint}`];
-        this.#series.add(`${node.id} ${endpoint}`, counts, {
-          to,
-          seconds,
+        const seriesKeys = ["", name, `${name} ${endpoint}`];
+        this.#pointAggregator.add(`${node.id} ${endpoint}`, counts, {
+          to: seriesKeys,
+          seconds: elapsedSeconds,
           buckets: stats.buckets,
           share: sampleScale,
         });
       }
       if (stats.site !== undefined) {
-        const options = { to: ["", name], seconds, buckets: [], share: sampleScale };
-        this.#series.add(`${node.id} site`, { ...stats.site, latency: [] }, options);
+        const options = { to: ["", name], seconds: elapsedSeconds, buckets: [], share: sampleScale };
+        this.#pointAggregator.add(`${node.id} site`, { ...stats.site, latency: [] }, options);
       }
       const deliveries: EndpointCounts = { ...sumCounts(stats.handled), latency: [] };
-      this.#series.add(`${node.id} events`, deliveries, {
+      this.#pointAggregator.add(`${node.id} events`, deliveries, {
         to: [" events", `${name} events`],
-        seconds,
+        seconds: elapsedSeconds,
         buckets: [],
         share: sampleScale,
       });
       // Count the outgoing calls of a process only once, because the services in one process share those counters.
-      const process = processOf(response);
-      this.#traffic.add(response, stats, { time: now, share: sampleScale, shared: processes.has(process) });
-      processes.add(process);
+      const processKey = processOf(response);
+      this.#traffic.add(response, stats, {
+        time: now,
+        share: sampleScale,
+        shared: seenProcesses.has(processKey),
+      });
+      seenProcesses.add(processKey);
     }
   }
 
   /** Sends the fields of an update that have changed to all listeners. */
-  #send({ time, points = {}, traces = [], lines = [], ...parts }: Update): void {
+  #sendUpdate({ time, points = {}, traces = [], lines = [], ...parts }: Update): void {
     const changedFields: Record<string, string> = { time: String(time), points: JSON.stringify(points) };
     if (traces.length > 0) changedFields.traces = JSON.stringify(traces);
     if (lines.length > 0) changedFields.lines = JSON.stringify(lines.slice(-MAX_LOG_LINES));
     this.#sentLines = [...this.#sentLines, ...lines].slice(-MAX_LOG_LINES);
     for (const [name, part] of Object.entries(parts)) {
-      const previous = this.#sentFields.get(name);
-      if (previous?.part === part) continue;
+      const previousField = this.#sentFields.get(name);
+      if (previousField?.part === part) continue;
       const text = JSON.stringify(part);
       this.#sentFields.set(name, { part, text });
-      if (previous?.text !== text) changedFields[name] = text;
+      if (previousField?.text !== text) changedFields[name] = text;
     }
     const update = joinAsJsonObject(changedFields);
     for (const listener of this.#listeners) listener(update);

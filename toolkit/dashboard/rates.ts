@@ -27,7 +27,7 @@ function counterIncrease(now: number, before: number): number {
 /** Sums the counters of several nodes into one data point per poll, for each key such as `shop.orders Orders.Place`. */
 export class PointAggregator {
   readonly #previousCounts = new Map<string, EndpointCounts>();
-  readonly #latencies = new Map<string, (readonly number[])[]>();
+  readonly #latenciesByKey = new Map<string, (readonly number[])[]>();
   #currentSums = new Map<string, { rate: number; errors: number; latency: number[] }>();
   #seenCounters = new Set<string>();
   #buckets: readonly number[] = [];
@@ -64,14 +64,14 @@ export class PointAggregator {
   /** Ends the current poll, and returns a data point for each key that had calls. */
   take(): Record<string, Point> {
     const points: Record<string, Point> = {};
-    for (const key of new Set([...this.#currentSums.keys(), ...this.#latencies.keys()])) {
+    for (const key of new Set([...this.#currentSums.keys(), ...this.#latenciesByKey.keys()])) {
       const { rate, errors, latency } = this.#currentSums.get(key) ?? { rate: 0, errors: 0, latency: [] };
-      const recent = [...this.#latencies.get(key) ?? [], latency].slice(-WINDOW_POLLS);
-      const histogram = sumHistograms(recent);
+      const recentLatencies = [...this.#latenciesByKey.get(key) ?? [], latency].slice(-WINDOW_POLLS);
+      const histogram = sumHistograms(recentLatencies);
       const latencyAt = (q: number) => roundToThreeDigits(quantile(histogram, this.#buckets, q) ?? null);
-      if (histogram.some((count) => count > 0)) this.#latencies.set(key, recent);
-      else this.#latencies.delete(key);
-      if (rate > 0 || this.#latencies.has(key)) {
+      if (histogram.some((count) => count > 0)) this.#latenciesByKey.set(key, recentLatencies);
+      else this.#latenciesByKey.delete(key);
+      if (rate > 0 || this.#latenciesByKey.has(key)) {
         points[key] = [roundToThreeDigits(rate), roundToThreeDigits(errors), latencyAt(0.5), latencyAt(0.99)];
       }
     }
@@ -104,7 +104,7 @@ export interface Rate {
  * ```
  */
 export class RateAggregator<N extends string> {
-  readonly #readings = new Map<
+  readonly #readingsByCounter = new Map<
     string,
     { readonly time: number; readonly requests: number; readonly errors: number }[]
   >();
@@ -130,21 +130,21 @@ export class RateAggregator<N extends string> {
   ): void {
     if (time !== this.#time) this.#beginPoll(time);
     const key = Object.values(names).join(" ");
-    const counter = `${node} ${key}`;
-    let readings = this.#readings.get(counter) ??
+    const counterKey = `${node} ${key}`;
+    let readings = this.#readingsByCounter.get(counterKey) ??
       (before === undefined ? [] : [{ time: before, requests: 0, errors: 0 }]);
     // A counter that went down means that the process has restarted, so discard the earlier readings.
     if (readings.length > 0 && readings.at(-1)!.requests > requests) readings = [];
     readings = [...readings, { time, requests, errors }].slice(-WINDOW_POLLS - 1);
-    this.#readings.set(counter, readings);
-    const [first] = readings;
-    const factor = time > first!.time ? share * 1_000 / (time - first!.time) : 0;
+    this.#readingsByCounter.set(counterKey, readings);
+    const [oldestReading] = readings;
+    const factor = time > oldestReading!.time ? share * 1_000 / (time - oldestReading!.time) : 0;
     const { rate, errors: failing, count } = this.#currentSums.get(key) ?? { rate: 0, errors: 0, count: 0 };
     this.#currentSums.set(key, {
       ...names,
-      rate: rate + (requests - first!.requests) * factor,
-      errors: failing + (errors - first!.errors) * factor,
-      count: count + (requests - first!.requests) * share,
+      rate: rate + (requests - oldestReading!.requests) * factor,
+      errors: failing + (errors - oldestReading!.errors) * factor,
+      count: count + (requests - oldestReading!.requests) * share,
     });
   }
 
@@ -154,8 +154,8 @@ export class RateAggregator<N extends string> {
   }
 
   #beginPoll(time: number): void {
-    for (const [key, readings] of this.#readings) {
-      if (readings.at(-1)!.time < this.#time) this.#readings.delete(key);
+    for (const [key, readings] of this.#readingsByCounter) {
+      if (readings.at(-1)!.time < this.#time) this.#readingsByCounter.delete(key);
     }
     this.#time = time;
     this.#currentSums = new Map();

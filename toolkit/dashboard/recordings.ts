@@ -56,13 +56,13 @@ export class RecordingStreams {
 
   /** Opens streams to the processes of these nodes, and closes the streams to all other processes. */
   followOnly(targets: readonly RegisteredNode[], names: ReadonlyMap<RegisteredNode["node"], string>): void {
-    const processes = new Map(targets.map((target) => [processOf(target), target]));
-    for (const [process, stop] of this.#openStreams) if (!processes.has(process)) stop.abort();
-    for (const [process, target] of processes) {
+    const targetsByProcess = new Map(targets.map((target) => [processOf(target), target]));
+    for (const [process, stop] of this.#openStreams) if (!targetsByProcess.has(process)) stop.abort();
+    for (const [process, target] of targetsByProcess) {
       if (this.#openStreams.has(process) || this.#refusingProcesses.has(process)) continue;
       const stop = new AbortController();
       this.#openStreams.set(process, stop);
-      void this.#follow(target, {
+      void this.#followNode(target, {
         name: names.get(target.node) ?? "",
         signal: AbortSignal.any([stop.signal, this.#signal]),
       })
@@ -74,22 +74,22 @@ export class RecordingStreams {
     }
   }
 
-  async #follow(
+  async #followNode(
     { record, node }: RegisteredNode,
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<void> {
-    const access = { caller: await this.#line.mesh(), system: this.#line.system };
+    const nodeAccess = { caller: await this.#line.mesh(), system: this.#line.system };
     const request = { latest: INITIAL_RECORD_COUNT, follow: true, interval: SEND_INTERVAL, payloads: true };
     for await (
-      const { calls, spans, lines, requests = [] } of recordingOf(access, { record, node }, {
+      const { calls, spans, lines, requests = [] } of recordingOf(nodeAccess, { record, node }, {
         request,
         signal,
       })
     ) {
-      for (const each of [...calls, ...spans]) if (!isDebugEndpoint(each.endpoint)) this.#add(each);
-      for (const each of requests) this.#receiver.request(each);
-      for (const each of lines) {
-        if (!isDebugEndpoint(each.method)) this.#receiver.line(lineOf(each, { record, name }));
+      for (const span of [...calls, ...spans]) if (!isDebugEndpoint(span.endpoint)) this.#add(span);
+      for (const request of requests) this.#receiver.request(request);
+      for (const logLine of lines) {
+        if (!isDebugEndpoint(logLine.method)) this.#receiver.line(lineOf(logLine, { record, name }));
       }
     }
   }

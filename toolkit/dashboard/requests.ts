@@ -28,7 +28,7 @@ export class RequestStore {
    * The account of each call, by trace and service, because another call in the same trace may have a different
    * account. Accounts are stored separately, because a call's span may arrive before or after its request.
    */
-  readonly #accounts = new Map<string, string>();
+  readonly #accountsByCall = new Map<string, string>();
 
   /**
    * Stores a request that a process has sent, unless it is a duplicate. A node sends its requests again whenever the
@@ -55,11 +55,13 @@ export class RequestStore {
   /** Records the account of a call. */
   addAccount({ trace, service, account }: Pick<Span, "trace" | "service" | "account">): void {
     if (typeof account !== "string") return;
-    this.#accounts.set(
+    this.#accountsByCall.set(
       accountKey({ trace: truncatedText(trace), service: truncatedText(service) }),
       truncatedText(account)!,
     );
-    if (this.#accounts.size > MAX_ACCOUNTS) this.#accounts.delete(this.#accounts.keys().next().value!);
+    if (this.#accountsByCall.size > MAX_ACCOUNTS) {
+      this.#accountsByCall.delete(this.#accountsByCall.keys().next().value!);
+    }
   }
 
   /**
@@ -69,7 +71,7 @@ export class RequestStore {
   get latest(): readonly RecordedRequest[] {
     return this.#requests.toReversed().map((request) => ({
       ...request,
-      account: this.#accounts.get(accountKey(request)) ?? request.account,
+      account: this.#accountsByCall.get(accountKey(request)) ?? request.account,
     }));
   }
 }

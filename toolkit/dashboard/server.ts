@@ -43,7 +43,7 @@ export interface WebServerOptions {
   readonly monitor: MeshMonitor;
 }
 
-type Route = (request: Request, url: URL) => Response | Promise<Response>;
+type RouteHandler = (request: Request, url: URL) => Response | Promise<Response>;
 
 /**
  * Creates the handler of all requests. All paths except the page's files are below `/-/`, because no service is named `-`.
@@ -68,7 +68,7 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
 export function createDashboardHandler(
   { line, monitor }: WebServerOptions,
 ): (request: Request) => Promise<Response> {
-  const routes: Readonly<Record<string, Route>> = {
+  const routes: Readonly<Record<string, RouteHandler>> = {
     "GET /-/live": (request) => streamUpdates(monitor, request.signal),
     "GET /-/service": async (_, url) =>
       jsonResponse(await monitor.descriptions.of(url.searchParams.get("name") ?? "")),
@@ -102,8 +102,8 @@ export function createDashboardHandler(
         signal: request.signal,
       });
       monitor.invalidateDeadLetters();
-      const failed = unread[0] ?? unreadBrokers[0];
-      if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
+      const firstUnreadSource = unread[0] ?? unreadBrokers[0];
+      if (firstUnreadSource !== undefined && (again === 0 || id === "all")) throw firstUnreadSource.error;
       if (unremovedLetter !== undefined) throw new MuonError("failed_precondition", unremovedLetter.reason);
       if (skipped !== undefined) {
         throw new MuonError(
@@ -167,7 +167,7 @@ export function createDashboardHandler(
 function streamUpdates(monitor: MeshMonitor, disconnectSignal: AbortSignal): Response {
   const encoder = new TextEncoder();
   let subscription: Disposable | undefined;
-  const end = () => {
+  const endSubscription = () => {
     subscription?.[Symbol.dispose]();
     subscription = undefined;
   };
@@ -182,13 +182,13 @@ function streamUpdates(monitor: MeshMonitor, disconnectSignal: AbortSignal): Res
         } catch {
           // The page has disconnected, but the stream's `cancel` has not been called yet.
         }
-        end();
+        endSubscription();
       });
       // Also stop when the request is aborted, because not every runtime cancels the body of a response whose client
       // has disconnected.
-      disconnectSignal.addEventListener("abort", end, { once: true });
+      disconnectSignal.addEventListener("abort", endSubscription, { once: true });
     },
-    cancel: end,
+    cancel: endSubscription,
   });
   return new Response(body, {
     // Without the last header, nginx holds the updates back until its buffer is full.
@@ -225,9 +225,9 @@ async function listRegistry(line: CommandLine, service: string | null): Promise<
     if (records.length === 0) throw new MuonError("not_found", `No node of service "${service}" is known`);
     return jsonResponse({ services: records });
   }
-  const names = new Set((await registry.listServices()).map(({ name }) => name));
-  names.delete(BROKER_SERVICE);
-  return jsonResponse({ services: [...names].sort().map((name) => ({ name })) });
+  const serviceNames = new Set((await registry.listServices()).map(({ name }) => name));
+  serviceNames.delete(BROKER_SERVICE);
+  return jsonResponse({ services: [...serviceNames].sort().map((name) => ({ name })) });
 }
 
 /**

@@ -84,19 +84,19 @@ export function readStats(value: unknown): NodeStatistics {
   );
   const rows = <K extends string>(raw: unknown, names: readonly K[]) =>
     asList(raw).map(objectOrEmpty).flatMap((row) => {
-      const texts = names.map((name): [K, unknown] => [name, row[name]]);
-      if (texts.some(([, asText]) => typeof asText !== "string")) return [];
-      const named = Object.fromEntries(texts) as Record<K, string>;
+      const fieldEntries = names.map((name): [K, unknown] => [name, row[name]]);
+      if (fieldEntries.some(([, asText]) => typeof asText !== "string")) return [];
+      const namedFields = Object.fromEntries(fieldEntries) as Record<K, string>;
       return [{
-        ...named,
+        ...namedFields,
         ...typeof row.from === "string" && { from: row.from },
         requests: asCount(row.requests),
         errors: asCount(asCount(row.errors) - asCount(row.mistakes)),
       }];
     });
-  const unready = formatFailingChecks(stats.unready);
+  const failingChecksText = formatFailingChecks(stats.unready);
   return {
-    ...unready !== undefined && { unready },
+    ...failingChecksText !== undefined && { unready: failingChecksText },
     ...typeof stats.timestamp === "number" && { timestamp: stats.timestamp },
     ...asCount(stats.registryAway) > 0 && { registryAway: asCount(stats.registryAway) },
     ...asCount(stats.memory) > 0 && { memory: asCount(stats.memory) },
@@ -159,8 +159,12 @@ export function recentActivityOf(
   earlier: NodeStatistics | undefined,
 ): Pick<RecentActivity, "calls" | "events"> {
   if (now.recent !== undefined) return now.recent;
-  type Sum = Pick<EndpointCounts, "requests" | "errors">;
-  const increaseSince = (name: string, { requests, errors }: Sum, before: Sum | undefined): NamedTotals[] => {
+  type RequestTotals = Pick<EndpointCounts, "requests" | "errors">;
+  const increaseSince = (
+    name: string,
+    { requests, errors }: RequestTotals,
+    before: RequestTotals | undefined,
+  ): NamedTotals[] => {
     const increase = {
       requests: asCount(requests - (before?.requests ?? 0)),
       errors: asCount(errors - (before?.errors ?? 0)),
@@ -196,12 +200,12 @@ function splitBySender(row: unknown): readonly unknown[] {
   const { shares: raw, mistakes, ...whole } = objectOrEmpty(row);
   const shares = asList(raw).map(objectOrEmpty);
   if (shares.length === 0) return [row];
-  const rest = (of: "requests" | "errors") =>
+  const remainderOf = (of: "requests" | "errors") =>
     shares.reduce((remainder, share) => remainder - asCount(share[of]), asCount(whole[of]));
   return [
     ...shares.map(({ from, requests, errors }) => ({ ...whole, from, requests, errors })),
-    ...rest("requests") > 0
-      ? [{ ...whole, mistakes, requests: rest("requests"), errors: rest("errors") }]
+    ...remainderOf("requests") > 0
+      ? [{ ...whole, mistakes, requests: remainderOf("requests"), errors: remainderOf("errors") }]
       : [],
   ];
 }

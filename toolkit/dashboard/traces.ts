@@ -73,11 +73,13 @@ export class TraceStore {
       }
     }
     this.#changedIds = new Set();
-    const failed = newIds.filter((id) => this.#spansByTrace.get(id)!.some(({ status }) => status !== "ok"));
-    const slow = newIds.toSorted((a, b) => this.#durationOf(b) - this.#durationOf(a));
-    const chosen = [
-      ...failed.slice(0, MAX_NEW_TRACES_PER_POLL.failed),
-      ...slow.slice(0, MAX_NEW_TRACES_PER_POLL.slow),
+    const failedIds = newIds.filter((id) =>
+      this.#spansByTrace.get(id)!.some(({ status }) => status !== "ok")
+    );
+    const idsBySlowness = newIds.toSorted((a, b) => this.#durationOf(b) - this.#durationOf(a));
+    const chosenIds = [
+      ...failedIds.slice(0, MAX_NEW_TRACES_PER_POLL.failed),
+      ...idsBySlowness.slice(0, MAX_NEW_TRACES_PER_POLL.slow),
       ...newIds.slice(0, MAX_NEW_TRACES_PER_POLL.latest),
       // Also send the traces that have recorded payloads, because a developer looks for one particular call.
       ...newIds.filter((id) => this.#spansByTrace.get(id)!.some(({ hasPayload }) => hasPayload)).slice(
@@ -85,8 +87,8 @@ export class TraceStore {
         INITIAL_TRACE_COUNT,
       ),
     ];
-    for (const id of chosen) this.#sentIds.add(id);
-    return [...new Set([...updatedIds, ...chosen])].map((id) => this.#traceOf(id));
+    for (const id of chosenIds) this.#sentIds.add(id);
+    return [...new Set([...updatedIds, ...chosenIds])].map((id) => this.#traceOf(id));
   }
 
   /** The latest traces that were sent to the pages. A newly opened page receives these. */
@@ -104,11 +106,11 @@ export class TraceStore {
 
   #evictOldest(): void {
     const startOf = (spans: readonly SpanView[]) => Math.min(...spans.map(({ start }) => start));
-    const sorted = [...this.#spansByTrace].map(([id, spans]) => ({ id, start: startOf(spans) })).sort((
+    const sortedTraces = [...this.#spansByTrace].map(([id, spans]) => ({ id, start: startOf(spans) })).sort((
       a,
       b,
     ) => a.start - b.start);
-    for (const { id, start } of sorted.slice(0, -MAX_TRACES)) {
+    for (const { id, start } of sortedTraces.slice(0, -MAX_TRACES)) {
       this.#spansByTrace.delete(id);
       this.#changedIds.delete(id);
       this.#pendingTraces.delete(id);
@@ -123,6 +125,6 @@ export class TraceStore {
  * before the handler ends.
  */
 function hasRootSpan(spans: readonly SpanView[]): boolean {
-  const first = spans.reduce((a, b) => b.start < a.start ? b : a);
-  return first.from === undefined;
+  const earliestSpan = spans.reduce((a, b) => b.start < a.start ? b : a);
+  return earliestSpan.from === undefined;
 }

@@ -23,10 +23,10 @@ const MAX_TRACED_CONNECTIONS = 2_000;
 
 /** Adds up the traffic between services. */
 export class TrafficAggregator {
-  readonly #calls = new RateAggregator<"from" | "to">();
-  readonly #inbound = new RateAggregator<"to">();
-  readonly #published = new RateAggregator<"service" | "topic">();
-  readonly #handled = new RateAggregator<"service" | "topic" | "queue">();
+  readonly #callRates = new RateAggregator<"from" | "to">();
+  readonly #inboundRates = new RateAggregator<"to">();
+  readonly #publishRates = new RateAggregator<"service" | "topic">();
+  readonly #handlingRates = new RateAggregator<"service" | "topic" | "queue">();
   /** When each node was last polled, in ms. */
   readonly #lastPolledAt = new Map<string, number>();
   /**
@@ -60,21 +60,25 @@ export class TrafficAggregator {
     const reading = { ...options, node, before: this.#lastPolledAt.get(node) };
     this.#lastPolledAt.set(node, options.time);
     if (calls.length + published.length > 0) this.#countingServices.add(service);
-    this.#inbound.add({ to: service }, sumCounts([...endpoints.values(), ...site ? [site] : []]), reading);
+    this.#inboundRates.add(
+      { to: service },
+      sumCounts([...endpoints.values(), ...site ? [site] : []]),
+      reading,
+    );
     for (const row of handled) {
       const { topic, queue } = row;
-      this.#handled.add({ service, topic, queue }, row, reading);
+      this.#handlingRates.add({ service, topic, queue }, row, reading);
     }
     if (shared) return;
     const senderOf = ({ from = service }: { readonly from?: string }) => from;
     for (const [from, senderCalls] of Map.groupBy(calls, senderOf)) {
       for (const [to, rows] of Map.groupBy(senderCalls, (call) => call.service)) {
-        this.#calls.add({ from, to }, sumCounts(rows), reading);
+        this.#callRates.add({ from, to }, sumCounts(rows), reading);
       }
     }
     for (const [from, senderEvents] of Map.groupBy(published, senderOf)) {
       for (const [topic, rows] of Map.groupBy(senderEvents, (row) => row.topic)) {
-        this.#published.add({ service: from, topic }, sumCounts(rows), reading);
+        this.#publishRates.add({ service: from, topic }, sumCounts(rows), reading);
       }
     }
   }
@@ -105,31 +109,34 @@ export class TrafficAggregator {
     records: readonly ServiceRecord[],
     descriptions: Pick<ServiceDescriptionCache, "subscription">,
   ): readonly TopicView[] {
-    const handlers = new Map<string, Map<string, { readonly service: string; readonly queue: string }>>();
+    const handlersByTopic = new Map<
+      string,
+      Map<string, { readonly service: string; readonly queue: string }>
+    >();
     for (const { name: service, endpoints } of records) {
       for (const { metadata: { subscriber, topic } } of endpoints) {
         if (subscriber !== "true" || topic === undefined) continue;
         const { queue = "" } = descriptions.subscription(topic, service) ?? {};
-        if (!handlers.has(topic)) handlers.set(topic, new Map());
-        handlers.get(topic)!.set(service, { service, queue });
+        if (!handlersByTopic.has(topic)) handlersByTopic.set(topic, new Map());
+        handlersByTopic.get(topic)!.set(service, { service, queue });
       }
     }
-    const published = Map.groupBy(this.#published.all, ({ topic }) => topic);
-    const traced = Map.groupBy(this.#uncountedConnections(true), ({ to }) => to);
-    return [...new Set([...handlers.keys(), ...published.keys()])].sort().map((topic) => {
-      const publishers = published.get(topic) ?? [];
-      const handled = this.#handled.all.filter((each) => each.topic === topic);
+    const publishRatesByTopic = Map.groupBy(this.#publishRates.all, ({ topic }) => topic);
+    const tracedByTopic = Map.groupBy(this.#uncountedConnections(true), ({ to }) => to);
+    return [...new Set([...handlersByTopic.keys(), ...publishRatesByTopic.keys()])].sort().map((topic) => {
+      const publishers = publishRatesByTopic.get(topic) ?? [];
+      const handlingRates = this.#handlingRates.all.filter((each) => each.topic === topic);
       const publishRate = publishers.reduce((sum, { rate }) => sum + rate, 0);
       return {
         topic,
         publishers: [
           ...publishers.map(({ service }) => service),
-          ...traced.get(topic)?.map(({ from }) => from) ?? [],
+          ...tracedByTopic.get(topic)?.map(({ from }) => from) ?? [],
         ],
-        handlers: [...handlers.get(topic)?.values() ?? []],
+        handlers: [...handlersByTopic.get(topic)?.values() ?? []],
         // Also consider the handlers' rates, because a program that is not a service may publish too.
-        rate: roundToThreeDigits(Math.max(publishRate, ...handled.map(({ rate }) => rate))),
-        errors: roundToThreeDigits(handled.reduce((sum, { errors }) => sum + errors, 0)),
+        rate: roundToThreeDigits(Math.max(publishRate, ...handlingRates.map(({ rate }) => rate))),
+        errors: roundToThreeDigits(handlingRates.reduce((sum, { errors }) => sum + errors, 0)),
         type: descriptions.subscription(topic)?.type ?? "any",
       };
     });
@@ -137,9 +144,9 @@ export class TrafficAggregator {
 
   /** Returns the edges of the service map: calls and events between services, and calls from outside. */
   edges(topics: readonly TopicView[]): readonly Edge[] {
-    const calls = this.#calls.all.filter(({ from, to }) => from !== to);
+    const calls = this.#callRates.all.filter(({ from, to }) => from !== to);
     const callsByCallee = Map.groupBy(calls, ({ to }) => to);
-    const outside = this.#inbound.all.flatMap(({ to, ...all }): Edge[] => {
+    const outsideEdges = this.#inboundRates.all.flatMap(({ to, ...all }): Edge[] => {
       const from = callsByCallee.get(to) ?? [];
       const sum = (of: "rate" | "count") => from.reduce((sum, call) => sum + call[of], 0);
       const unexplainedCount = all.count - sum("count");
@@ -158,15 +165,17 @@ export class TrafficAggregator {
           from,
           to,
           topic,
-          rate: this.#published.all.find((each) => each.service === from && each.topic === topic)?.rate ??
+          rate: this.#publishRates.all.find((each) => each.service === from && each.topic === topic)?.rate ??
             rate,
           errors: this.#errorsOf(to, topic),
         }))
       )
     );
-    const traced = this.#uncountedConnections(false).filter(({ from, to }) => from !== to)
+    const tracedEdges = this.#uncountedConnections(false).filter(({ from, to }) => from !== to)
       .map(({ from, to }): Edge => ({ from, to, rate: 0, errors: 0 }));
-    return [...outside, ...calls, ...traced, ...events].map(({ from, to, topic, rate, errors }: Edge) => ({
+    return [...outsideEdges, ...calls, ...tracedEdges, ...events].map((
+      { from, to, topic, rate, errors }: Edge,
+    ) => ({
       from,
       to,
       ...(topic === undefined ? {} : { topic }),
@@ -176,7 +185,7 @@ export class TrafficAggregator {
   }
 
   #errorsOf(service: string, topic: string): number {
-    return this.#handled.all.filter((each) => each.service === service && each.topic === topic)
+    return this.#handlingRates.all.filter((each) => each.service === service && each.topic === topic)
       .reduce((sum, { errors }) => sum + errors, 0);
   }
 }
@@ -185,11 +194,11 @@ export class TrafficAggregator {
 export function sumCounts(
   rows: readonly { readonly requests: number; readonly errors: number }[],
 ): { readonly requests: number; readonly errors: number } {
-  let requests = 0;
-  let errors = 0;
+  let requestCount = 0;
+  let errorCount = 0;
   for (const row of rows) {
-    requests += row.requests;
-    errors += row.errors;
+    requestCount += row.requests;
+    errorCount += row.errors;
   }
-  return { requests, errors };
+  return { requests: requestCount, errors: errorCount };
 }

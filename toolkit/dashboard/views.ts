@@ -79,7 +79,7 @@ export function nodeViewsOf(
       : isAlive(response)
       ? "plain"
       : "down";
-    const unready = state === "down" ? undefined : stats?.unready ?? node.metadata[UNREADY];
+    const failingChecks = state === "down" ? undefined : stats?.unready ?? node.metadata[UNREADY];
     const labels = Object.entries(node.metadata).filter(([key, value]) =>
       !BUILT_IN_METADATA_KEYS.has(key) && record.metadata[key] !== value
     );
@@ -92,7 +92,7 @@ export function nodeViewsOf(
       labels: Object.fromEntries(labels),
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
-      ...(unready === undefined ? {} : { unready }),
+      ...(failingChecks === undefined ? {} : { unready: failingChecks }),
       ...(state === "down" ? { error: shortReasonOf(response!.error!) } : {}),
       ...(stats === undefined ? {} : statisticsFieldsOf(stats, earlier.get(node.id) ?? stats)),
     };

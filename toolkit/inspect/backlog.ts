@@ -105,19 +105,20 @@ export async function readBacklog(
         id: `muon.${component}`,
       });
     });
-  const [{ results: stored, unreadBrokers }, nodes, kvOutboxes, left] = await Promise.all([
-    queryBrokers(line, brokersForTopic(broker, topic), {
-      ask: countOnBroker,
-      signal: options.signal,
-      timeout: patience,
-    }),
-    queryEachProcess(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
-    withDeadline("kv", withKvOutboxes(line, (open) => open.states())).catch((error): OutboxState[] => [
-      { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
-    ]),
-    // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
-    withDeadline("broker", eventsLeftInDefaultBroker(line, broker)).catch(() => undefined),
-  ]);
+  const [{ results: storedBacklogs, unreadBrokers }, nodes, kvOutboxes, leftInDefaultBroker] = await Promise
+    .all([
+      queryBrokers(line, brokersForTopic(broker, topic), {
+        ask: countOnBroker,
+        signal: options.signal,
+        timeout: patience,
+      }),
+      queryEachProcess(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
+      withDeadline("kv", withKvOutboxes(line, (open) => open.states())).catch((error): OutboxState[] => [
+        { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
+      ]),
+      // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
+      withDeadline("broker", eventsLeftInDefaultBroker(line, broker)).catch(() => undefined),
+    ]);
   for (const { node, error } of nodes.unread) {
     if (lacksEndpoint(error)) NODES_WITHOUT_BACKLOG_ENDPOINT.set(line, nodesWithoutEndpoint.add(node.id));
   }
@@ -131,15 +132,17 @@ export async function readBacklog(
   const inMemory = nodes.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
     !durableBrokers.includes(brokerOf(broker, topic))
   );
-  const stranded = stored.find(({ stranded }) => stranded?.queues.length || stranded?.scheduled.length)
+  const stranded = storedBacklogs.find(({ stranded }) =>
+    stranded?.queues.length || stranded?.scheduled.length
+  )
     ?.stranded;
-  const queues = [...stored.flatMap(({ queues }) => queues), ...sumOfQueues(inMemory)];
+  const queues = [...storedBacklogs.flatMap(({ queues }) => queues), ...sumOfQueues(inMemory)];
   return {
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
       .sort((a, b) => a.topic.localeCompare(b.topic) || a.queue.localeCompare(b.queue)),
-    scheduled: stored.flatMap(({ scheduled }) => scheduled),
+    scheduled: storedBacklogs.flatMap(({ scheduled }) => scheduled),
     outboxes: [...new Map(outboxStates.map((outbox) => [outbox.name, outbox])).values()],
-    ...left && { left },
+    ...leftInDefaultBroker && { left: leftInDefaultBroker },
     ...stranded && { stranded },
     ...unreadBrokers.length > 0 && { unreadBrokers },
     // Do not report the nodes of earlier releases, which lack the endpoint.
@@ -223,17 +226,17 @@ export async function existingDefaultFile(
 
 /** Sanitizes a node's response, because any program can register as a node and respond with anything. */
 function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBacklog {
-  const count = (value: unknown) => Number(value) || 0;
-  const time = (value: unknown) =>
+  const asCount = (value: unknown) => Number(value) || 0;
+  const asTime = (value: unknown) =>
     typeof value === "number" && new Date(value).getTime() >= 0 ? value : undefined;
   return {
     queues: queues.map(({ topic, queue, members, waiting, oldest }) => (
       {
         topic: String(topic),
         queue: String(queue),
-        members: count(members),
-        waiting: count(waiting),
-        oldest: time(oldest),
+        members: asCount(members),
+        waiting: asCount(waiting),
+        oldest: asTime(oldest),
       }
     )),
     outboxes: outboxes.map(({ name, store, lanes, refused, problem, stranded }) => ({
@@ -241,15 +244,17 @@ function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBack
       ...store && { store: String(store) },
       ...problem && { problem: String(problem) },
       ...stranded &&
-        { stranded: stranded.map(({ table, events }) => ({ table: String(table), events: count(events) })) },
-      refused: count(refused),
+        {
+          stranded: stranded.map(({ table, events }) => ({ table: String(table), events: asCount(events) })),
+        },
+      refused: asCount(refused),
       lanes: lanes.map(({ broker, waiting, oldest, scheduled, next }): LaneState => (
         {
           broker: String(broker),
-          waiting: count(waiting),
-          oldest: time(oldest),
-          scheduled: count(scheduled),
-          next: time(next),
+          waiting: asCount(waiting),
+          oldest: asTime(oldest),
+          scheduled: asCount(scheduled),
+          next: asTime(next),
         }
       )),
     })),

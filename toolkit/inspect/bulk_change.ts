@@ -61,17 +61,17 @@ export class BulkChange {
    */
   async select(onProgress: (count: number) => void): Promise<readonly SelectedRun[]> {
     const runs: SelectedRun[] = [];
-    let after: string | undefined;
+    let afterCursor: string | undefined;
     for (;;) {
       const page = await this.#requestWithRetries({
         ...this.#criteria,
         action: "select",
         for: this.action,
-        after,
+        after: afterCursor,
       });
       runs.push(...page.runs);
       if (page.next === undefined) return runs;
-      after = page.next;
+      afterCursor = page.next;
       onProgress(runs.length);
     }
   }
@@ -84,13 +84,13 @@ export class BulkChange {
     let outcome = EMPTY_BULK_OUTCOME;
     for (let offset = 0; offset < selected.length; offset += MAX_CHANGED_RUNS) {
       const runs = selected.slice(offset, offset + MAX_CHANGED_RUNS);
-      const part = await this.#requestWithRetries({
+      const batchOutcome = await this.#requestWithRetries({
         ...this.#criteria,
         action: this.action,
         noEffect: this.noEffect,
         runs,
       }) as unknown as BulkOutcome;
-      outcome = sumOfOutcomes([outcome, part]);
+      outcome = sumOfOutcomes([outcome, batchOutcome]);
       yield { ...outcome, left: selected.length - offset - runs.length };
     }
   }

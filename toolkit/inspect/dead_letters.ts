@@ -76,9 +76,11 @@ export async function readDeadLetters(
     read: (list: LetterList) => sanitizeList(list, query),
   });
   const byTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
-  const latest = results.flatMap(({ latest }) => latest);
+  const latestDeadLetters = results.flatMap(({ latest: latestDeadLetters }) => latestDeadLetters);
   return {
-    latest: results.length === 1 ? latest.slice(-most) : latest.sort((a, b) => a.time - b.time).slice(-most),
+    latest: results.length === 1
+      ? latestDeadLetters.slice(-most)
+      : latestDeadLetters.sort((a, b) => a.time - b.time).slice(-most),
     topics: [...byTopic].map(([topic, parts]) => ({ topic, count: sum(parts.map(({ count }) => count)) })),
     ...missing,
   };
@@ -187,20 +189,20 @@ async function applyToDeadLetterStores<R, T>(
 ): Promise<{ readonly results: readonly T[] } & UnreadSources> {
   const broker = await line.broker();
   const brokers = brokersForTopic(broker, options.topic);
-  const durable = brokers.filter(({ can }) => can.durable);
+  const durableBrokers = brokers.filter(({ can }) => can.durable);
   const { signal, connectTimeout: timeout, unreadBrokers: alreadyFailed = [] } = options;
-  const brokersToQuery = durable.filter((candidate) =>
+  const brokersToQuery = durableBrokers.filter((candidate) =>
     !alreadyFailed.some(({ broker }) => broker === candidate)
   );
   // Connect all brokers first. Only then can two brokers know for sure whether they are the same server, and so have
   // the same dead letters.
-  const connected = await queryBrokers(line, brokersToQuery, { ask: connect, signal, timeout });
-  const { results: brokerResults, unreadBrokers: failed } = await queryBrokers(line, connected.results, {
+  const connectResults = await queryBrokers(line, brokersToQuery, { ask: connectBroker, signal, timeout });
+  const { results: brokerResults, unreadBrokers: failed } = await queryBrokers(line, connectResults.results, {
     ask: (candidate) => stored(deadLettersOfBrokers(broker, [candidate]), candidate),
     signal,
   });
-  const unreadBrokers = [...alreadyFailed, ...connected.unreadBrokers, ...failed];
-  if (durable.length === brokers.length) return { results: brokerResults, unread: [], unreadBrokers };
+  const unreadBrokers = [...alreadyFailed, ...connectResults.unreadBrokers, ...failed];
+  if (durableBrokers.length === brokers.length) return { results: brokerResults, unread: [], unreadBrokers };
   const { results, unread } = await queryEachProcess(line, { ...options, ...call });
   // A node whose brokers are all durable responds with `failed_precondition`. That does not mean that dead letters are
   // missing.
@@ -209,7 +211,7 @@ async function applyToDeadLetterStores<R, T>(
   return { results: [...brokerResults, ...results], unread: unread.filter(isMissing), unreadBrokers };
 }
 
-async function connect(broker: Broker): Promise<Broker> {
+async function connectBroker(broker: Broker): Promise<Broker> {
   if (broker instanceof ExternalBroker) await broker.connect();
   return broker;
 }
@@ -230,42 +232,44 @@ export async function queryEachProcess<R, T>(
     readonly read: (response: R, service: string) => T;
   },
 ): Promise<{ readonly results: readonly T[]; readonly unread: readonly NodeReadFailure[] }> {
-  const access = { caller: await line.mesh(), system: line.system, timeout };
-  const unread: NodeReadFailure[] = [];
+  const nodeAccess = { caller: await line.mesh(), system: line.system, timeout };
+  const unreadNodes: NodeReadFailure[] = [];
   const targets = processesOf(records).filter(({ node }) =>
     node.metadata.server === "muon" && !isOnEdge(node)
   );
   const results = await queryEachNode(targets, async ({ record, node }) => {
     try {
-      return [read(await callAsOwner<R>(access, { record, node }, { endpoint, input, signal }), record.name)];
+      return [
+        read(await callAsOwner<R>(nodeAccess, { record, node }, { endpoint, input, signal }), record.name),
+      ];
     } catch (error) {
       signal.throwIfAborted();
-      unread.push({ record, node, error: MuonError.from(error) });
+      unreadNodes.push({ record, node, error: MuonError.from(error) });
       return [];
     }
   });
-  return { results: results.flat(), unread };
+  return { results: results.flat(), unread: unreadNodes };
 }
 
 /** Sanitizes and filters a node's response, because any program can register as a node and respond with anything. */
 function sanitizeList(list: LetterList, { id = "all", topic, queue }: LetterQuery): LetterList {
-  const latest = list.latest.filter((
+  const latestDeadLetters = list.latest.filter((
     { id, uniqueId = "", letterId = "", topic, queue, reason, event, time },
   ) =>
     [id, uniqueId, letterId, topic, queue, reason, event].every((text) => typeof text === "string") &&
     new Date(time).getTime() >= 0
   );
-  const matching = latest.filter((deadLetter) =>
+  const matchingDeadLetters = latestDeadLetters.filter((deadLetter) =>
     ["all", deadLetter.id, deadLetter.uniqueId, deadLetter.letterId].includes(id) &&
     deadLetter.topic === (topic ?? deadLetter.topic) &&
     deadLetter.queue === (queue ?? deadLetter.queue)
   );
   // If the filter removed anything, the node runs an earlier release that ignored the query, so recount the topics.
-  const topics = matching.length < latest.length
-    ? matching.map(({ topic }) => ({ topic, count: 1 }))
+  const topics = matchingDeadLetters.length < latestDeadLetters.length
+    ? matchingDeadLetters.map(({ topic }) => ({ topic, count: 1 }))
     : list.topics;
   return {
-    latest: matching,
+    latest: matchingDeadLetters,
     topics: topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
   };
 }

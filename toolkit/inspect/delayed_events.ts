@@ -43,7 +43,7 @@ export async function readLater(
   options: NodeQueryOptions,
 ): Promise<LaterList> {
   const query = scheduledQueryOf(rawQuery);
-  return mergeDelayedEventLists(await search(line, query, options), query.limit);
+  return mergeDelayedEventLists(await searchDelayedEvents(line, query, options), query.limit);
 }
 
 /**
@@ -59,7 +59,7 @@ export async function deliverEventNow(
   const query = scheduledQueryOf(rawQuery);
   const { id } = query;
   if (id === undefined) throw new MuonError("invalid_argument", "Name the id of the event");
-  const searchResults = await search(line, query, options);
+  const searchResults = await searchDelayedEvents(line, query, options);
   const { events, problems } = mergeDelayedEventLists(searchResults, query.limit);
   const topics = [...new Set(events.map(({ topic }) => topic))];
   if (topics.length > 1) {
@@ -71,12 +71,12 @@ export async function deliverEventNow(
   const [topic] = topics;
   // Request the delivery from only one source. Many nodes share an outbox, and if all got the request, a slow node
   // could deliver a timer that the event's handler has just set again.
-  const holder = searchResults.find(({ events }) => events.length > 0);
-  if (topic !== undefined && await holder!.deliver({ topic, id })) return topic;
+  const resultWithEvents = searchResults.find(({ events }) => events.length > 0);
+  if (topic !== undefined && await resultWithEvents!.deliver({ topic, id })) return topic;
   throw new MuonError("not_found", [`No event ${id} waits for later`, ...problems].join(". "));
 }
 
-async function search(
+async function searchDelayedEvents(
   line: CommandDependencies,
   query: ScheduledQuery,
   { timeout = DEFAULT_SEARCH_TIMEOUT, records, signal }: NodeQueryOptions,
@@ -109,12 +109,13 @@ async function searchNode(
   return {
     ...list ?? { events: [], problems: unread.map(problemOf) },
     async deliver(input) {
-      const read = ({ delivered }: { readonly delivered: unknown }): boolean => delivered === true;
+      const readDeliveredFlag = ({ delivered }: { readonly delivered: unknown }): boolean =>
+        delivered === true;
       const { results, unread: [failed] } = await queryEachProcess(line, {
         ...node,
         endpoint: "Debug.DeliverNow",
         input,
-        read,
+        read: readDeliveredFlag,
       });
       if (failed !== undefined) throw failed.error;
       return results.includes(true);
@@ -128,8 +129,10 @@ async function directlyReadableStores(line: CommandDependencies): Promise<readon
   const store: DelayedEventSource["messages"] = {
     findScheduled: async (query) =>
       await withKvOutboxes(line, async ({ keepers }) => {
-        const found = await Promise.all(keepers.map(({ messages }) => messages.findScheduled?.(query) ?? []));
-        return found.flat();
+        const eventsPerStore = await Promise.all(
+          keepers.map(({ messages }) => messages.findScheduled?.(query) ?? []),
+        );
+        return eventsPerStore.flat();
       }) ?? [],
     deliverNow: async (topic, id) =>
       await withKvOutboxes(line, ({ keepers }) => deliverNow(keepers, { topic, id })) ?? false,

@@ -40,8 +40,10 @@ export async function describeRecord(
     for (const node of nodes.slice(0, 3)) {
       try {
         const options = { ...pinToNodeOptions(node), timeout, signal };
-        const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options);
-        if (Array.isArray(found?.endpoints) && Array.isArray(found.subscriptions)) return found;
+        const description = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options);
+        if (Array.isArray(description?.endpoints) && Array.isArray(description.subscriptions)) {
+          return description;
+        }
       } catch {
         signal.throwIfAborted();
       }
@@ -61,7 +63,7 @@ export async function describeAt(
   name: string,
   options: CallOptions,
 ): Promise<DescribedRecord> {
-  const describe = await mesh.call<Description>(name, "Debug.Describe", undefined, options);
+  const description = await mesh.call<Description>(name, "Debug.Describe", undefined, options);
   const record = { name, version: "", metadata: { [UNLISTED]: "true" }, endpoints: [], nodes: [] };
-  return withDescribedMethods({ ...record, describe }, describe);
+  return withDescribedMethods({ ...record, describe: description }, description);
 }

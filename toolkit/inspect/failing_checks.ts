@@ -16,10 +16,11 @@ const MAX_TEXT_LENGTH = 500;
  * because a node that is not muon's may report anything.
  */
 export function formatFailingChecks(checks: unknown): string | undefined {
-  const failing = Object.entries(isObject(checks) ? checks : {});
-  if (failing.length === 0) return undefined;
-  return failing.map(([name, reason]) => `${name}: ${readableCheckReason(textOf(reason))}`).join("; ").slice(
-    0,
-    MAX_TEXT_LENGTH,
-  );
+  const failingChecks = Object.entries(isObject(checks) ? checks : {});
+  if (failingChecks.length === 0) return undefined;
+  return failingChecks.map(([name, reason]) => `${name}: ${readableCheckReason(textOf(reason))}`).join("; ")
+    .slice(
+      0,
+      MAX_TEXT_LENGTH,
+    );
 }

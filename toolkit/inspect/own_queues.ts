@@ -34,27 +34,30 @@ export async function ownQueuesOn(
   const [broker, mesh] = [await line.broker(), await line.caller()];
   const isOnExternalBroker = (topic: string | undefined): boolean =>
     externalBrokerOf(broker, String(topic)) === external;
-  const subscribers = records.filter(({ endpoints }) =>
+  const subscriberRecords = records.filter(({ endpoints }) =>
     endpoints.some(({ metadata }) => metadata.subscriber === "true" && isOnExternalBroker(metadata.topic))
   );
-  const unread: NodeReadFailure[] = [];
-  const handled = await queryEachNode(registeredNodesOf(subscribers), async ({ record, node }) => {
-    try {
-      const options = { ...pinToNodeOptions(node), timeout, signal };
-      const { traffic } = await mesh.call<Stats>(record.name, "Debug.Stats", undefined, options);
-      return traffic.handled.filter(({ topic }) => isOnExternalBroker(topic));
-    } catch (error) {
-      signal.throwIfAborted();
-      unread.push({ record, node, error: MuonError.from(error) });
-      return [];
-    }
-  });
-  const subscriptions = handled.flat();
+  const unreadNodes: NodeReadFailure[] = [];
+  const subscriptionsPerNode = await queryEachNode(
+    registeredNodesOf(subscriberRecords),
+    async ({ record, node }) => {
+      try {
+        const options = { ...pinToNodeOptions(node), timeout, signal };
+        const { traffic } = await mesh.call<Stats>(record.name, "Debug.Stats", undefined, options);
+        return traffic.handled.filter(({ topic }) => isOnExternalBroker(topic));
+      } catch (error) {
+        signal.throwIfAborted();
+        unreadNodes.push({ record, node, error: MuonError.from(error) });
+        return [];
+      }
+    },
+  );
+  const subscriptions = subscriptionsPerNode.flat();
   // Match a named queue by its name alone, because a RabbitMQ queue can receive any topic. Match a subscription without
   // a queue by its topic.
   const isOwn = ({ topic, queue = "" }: DeadLetter): boolean =>
     subscriptions.some((subscription) =>
       subscription.queue === queue && (queue !== "" || patternsOverlap(subscription.topic, topic))
     );
-  return { isOwn, unread };
+  return { isOwn, unread: unreadNodes };
 }

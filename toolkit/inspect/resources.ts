@@ -35,14 +35,14 @@ export async function readResourceUsage(
   signal: AbortSignal,
   only?: readonly string[],
 ): Promise<Usage> {
-  const access = { caller: await line.caller(), system: line.system };
+  const nodeAccess = { caller: await line.caller(), system: line.system };
   const { version } = record;
   let usage: Usage = { version, resources: [] };
   const nodes = record.nodes.filter((node) => node.metadata.server === "muon" && !isOnEdge(node));
   for (const node of nodes.slice(0, 3)) {
     try {
       const call = { endpoint: "Debug.Resources", input: only && { only }, signal };
-      const { resources } = await callAsOwner<Usage>(access, { record, node }, call);
+      const { resources } = await callAsOwner<Usage>(nodeAccess, { record, node }, call);
       return { version, node: node.id, resources: resources.map(sanitizeReport) };
     } catch (error) {
       signal.throwIfAborted();

@@ -89,13 +89,16 @@ export class WorkflowOperatorClient {
 
   /** Returns the workflows of some services, in the order of their names. */
   async #findWorkflows(records: readonly ServiceRecord[]): Promise<DeployedWorkflow[]> {
-    const found = await Promise.all(
+    const workflowsPerRecord = await Promise.all(
       records.map(async (record) =>
         [...new Set(await this.#workflowNamesIn(record))].map((workflow) => ({ record, workflow }))
       ),
     );
-    const groups = Map.groupBy(found.flat(), ({ record, workflow }) => `${record.name} ${workflow}`);
-    return [...groups].sort(([a], [b]) => a < b ? -1 : 1).map(([, group]) => ({
+    const entriesByWorkflow = Map.groupBy(
+      workflowsPerRecord.flat(),
+      ({ record, workflow }) => `${record.name} ${workflow}`,
+    );
+    return [...entriesByWorkflow].sort(([a], [b]) => a < b ? -1 : 1).map(([, group]) => ({
       service: group[0]!.record.name,
       workflow: group[0]!.workflow,
       records: group.map(({ record }) => record),
@@ -127,7 +130,7 @@ export class WorkflowOperatorClient {
     request: OperatorRequest<A>,
   ): Promise<OperatorResponses[A]> {
     const { system, flags: { timeout = DEFAULT_NODE_TIMEOUT } } = this.#line;
-    const access = { caller: await this.#line.caller(), system, timeout };
+    const nodeAccess = { caller: await this.#line.caller(), system, timeout };
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
     const fields = Object.entries({ ...request, workflow }).filter(([, value]) => value !== undefined);
     const call = { endpoint: "Debug.Workflows", input: Object.fromEntries(fields), signal: this.#signal };
@@ -137,7 +140,7 @@ export class WorkflowOperatorClient {
     let hasOldNode = false;
     for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
-        return await joinResponseMessages<A>(streamAsOwner(access, candidateNode, call));
+        return await joinResponseMessages<A>(streamAsOwner(nodeAccess, candidateNode, call));
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
@@ -171,12 +174,12 @@ export class WorkflowOperatorClient {
     const knownWorkflows = await this.#findWorkflows(records);
     const nameOf = ({ service, workflow }: Omit<DeployedWorkflow, "records">): string =>
       `${service}/${workflow}`;
-    const served = knownWorkflows.map(nameOf);
-    const found = await Promise.all(
+    const servedNames = knownWorkflows.map(nameOf);
+    const orphansPerService = await Promise.all(
       [...Map.groupBy(knownWorkflows, ({ service }) => service).values()].map(async (ofService) => {
         for (const candidate of ofService) {
           try {
-            return (await this.ask(candidate, { action: "orphans", served })).orphans;
+            return (await this.ask(candidate, { action: "orphans", served: servedNames })).orphans;
           } catch (error) {
             this.#signal.throwIfAborted();
             // If the nodes were too old, try the service's next workflow, which may run on newer nodes.
@@ -186,7 +189,7 @@ export class WorkflowOperatorClient {
         return [];
       }),
     );
-    return [...new Map(found.flat().map((orphan) => [nameOf(orphan), orphan])).values()];
+    return [...new Map(orphansPerService.flat().map((orphan) => [nameOf(orphan), orphan])).values()];
   }
 
   async #countFailures(

@@ -51,9 +51,9 @@ export function toolArgumentsOf(
   endpoint: EndpointRecord,
   described: EndpointDescription | undefined,
 ): ToolArguments {
-  const original = described?.input ?? schemaOfValueRecord(endpoint.request);
-  const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(original), value);
-  const root = makeNestable(original);
+  const originalSchema = described?.input ?? schemaOfValueRecord(endpoint.request);
+  const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(originalSchema), value);
+  const root = makeNestable(originalSchema);
   const { $defs, ...input } = root;
   const asObjectSchema = (schema: Schema) => ({
     ...schema,
@@ -74,8 +74,8 @@ export function toolArgumentsOf(
   if (described?.input && isVoid(described, "input")) {
     return { schema: asObjectSchema({ properties: {} }), inputOf: () => undefined };
   }
-  const top = resolveSchemaRefs(input, root);
-  const fields = Object.keys(top).length === 0 ? ANY_FIELDS : fieldsOf(top, root);
+  const resolvedSchema = resolveSchemaRefs(input, root);
+  const fields = Object.keys(resolvedSchema).length === 0 ? ANY_FIELDS : fieldsOf(resolvedSchema, root);
   if (
     fields === undefined || ![...fields.properties.keys()].every((name) => VALID_ARGUMENT_NAME.test(name))
   ) {
@@ -84,9 +84,13 @@ export function toolArgumentsOf(
       inputOf: (args) => restoreNativeTypes(args.input),
     };
   }
-  const { anyOf: _any, oneOf: _one, allOf: _all, required: _required, ...rest } = top;
+  const { anyOf: _any, oneOf: _one, allOf: _all, required: _required, ...rest } = resolvedSchema;
   const isUnknown = fields === ANY_FIELDS && described?.notes?.some((note) => note.startsWith("input: "));
-  const description = [top.description, alternativesOf(top, root), isUnknown && NOT_DESCRIBED_NOTICE].filter(
+  const description = [
+    resolvedSchema.description,
+    alternativesOf(resolvedSchema, root),
+    isUnknown && NOT_DESCRIBED_NOTICE,
+  ].filter(
     Boolean,
   )
     .join("\n");
@@ -128,11 +132,11 @@ function makeNestable(original: Schema): Schema {
  * union.
  */
 function alternativesOf(schema: Schema, root: Schema): string {
-  const union = [schema, ...Array.isArray(schema.allOf) ? schema.allOf : []]
+  const unionMembers = [schema, ...Array.isArray(schema.allOf) ? schema.allOf : []]
     .map((part) => unionMembersOf(resolveSchemaRefs(Object(part), root))).find((choices) =>
       choices !== undefined
     );
-  const sets = (union ?? []).flatMap((choice) => fieldsOf(choice, root) ?? []).map((
+  const fieldSets = (unionMembers ?? []).flatMap((choice) => fieldsOf(choice, root) ?? []).map((
     { properties, required },
   ) =>
     Array.from(properties, ([name, field]) => {
@@ -140,9 +144,9 @@ function alternativesOf(schema: Schema, root: Schema): string {
       return `${name}${required.has(name) ? "" : "?"}${value}`;
     }).join(", ")
   );
-  return sets.length < 2
+  return fieldSets.length < 2
     ? ""
-    : `Give the arguments of one of these: ${sets.map((set) => `(${set})`).join(" or ")}`;
+    : `Give the arguments of one of these: ${fieldSets.map((set) => `(${set})`).join(" or ")}`;
 }
 
 async function* streamOf(items: readonly unknown[]): AsyncGenerator<unknown> {

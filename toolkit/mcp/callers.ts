@@ -56,10 +56,10 @@ export function createPerCallerHandler(
     if (issuers.length > 0 && (url.pathname === METADATA_PATH || url.pathname === `${METADATA_PATH}/mcp`)) {
       return Response.json({ resource: `${origin}/mcp`, authorization_servers: issuers });
     }
-    const header = (name: string) => request.headers.get(name);
-    let identified: IdentifiedCaller;
+    const readHeader = (name: string) => request.headers.get(name);
+    let identifiedCaller: IdentifiedCaller;
     try {
-      identified = await identifyAndRemember(identify, header);
+      identifiedCaller = await identifyAndRemember(identify, readHeader);
     } catch (error) {
       const response = responseOf(refuseRestRequest(request, error));
       if (response.status === 401 && issuers.length > 0) {
@@ -67,10 +67,10 @@ export function createPerCallerHandler(
       }
       return response;
     }
-    const { caller } = identified;
-    const key = `${header("authorization")}\n${header("x-api-key")}`;
+    const { caller } = identifiedCaller;
+    const key = `${readHeader("authorization")}\n${readHeader("x-api-key")}`;
     const session = sessions.get(key) ??
-      openSession(tools, identified, metadataOf(caller, header("authorization")));
+      openSession(tools, identifiedCaller, metadataOf(caller, readHeader("authorization")));
     sessions.set(key, session);
     session.latest.caller = caller;
     session.requests++;
@@ -87,20 +87,23 @@ function openSession(
   { caller, current }: IdentifiedCaller,
   metadata: Readonly<Record<string, string>>,
 ): Session {
-  const latest = { caller };
+  const latestIdentity = { caller };
   const mesh: MeshToolsOptions["mesh"] = {
     use: (resource) => toolsOptions.mesh.use(resource),
     call: (...[service, endpoint, input, options]: Parameters<Mesh["call"]>) =>
       toolsOptions.mesh.call(service, endpoint, input, { ...options, metadata }),
   };
-  const exposure = exposureFor({ refusal: (called) => latest.caller.refusal(called) }, toolsOptions.exposure);
+  const exposure = exposureFor(
+    { refusal: (called) => latestIdentity.caller.refusal(called) },
+    toolsOptions.exposure,
+  );
   const recheck = async (called: Called): Promise<void> => {
     const refusal = (await current()).refusal(called);
     if (refusal !== undefined) throw refusal;
   };
   return {
     server: new McpServer(new MeshTools({ ...toolsOptions, mesh, exposure, recheck }), { notifies: false }),
-    latest,
+    latest: latestIdentity,
     requests: 0,
   };
 }

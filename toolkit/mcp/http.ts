@@ -29,13 +29,17 @@ export async function handleMcpRequest(request: Request, server: McpServer): Pro
   } catch (error) {
     return Response.json(MuonError.from(error), { status: 413 });
   }
-  const session = request.headers.get(SESSION_HEADER) ?? randomUUID();
-  const response = await server.handle(body, { signal: request.signal, session, headers: request.headers });
+  const sessionId = request.headers.get(SESSION_HEADER) ?? randomUUID();
+  const response = await server.handle(body, {
+    signal: request.signal,
+    session: sessionId,
+    headers: request.headers,
+  });
   if (response === undefined) return new Response(null, { status: 202 });
-  const code = "error" in response ? Object(response.error).code : undefined;
-  if (code === JSON_RPC_ERROR_CODES.header || code === JSON_RPC_ERROR_CODES.version) {
+  const errorCode = "error" in response ? Object(response.error).code : undefined;
+  if (errorCode === JSON_RPC_ERROR_CODES.header || errorCode === JSON_RPC_ERROR_CODES.version) {
     return Response.json(response, { status: 400 });
   }
   const isInitializeResult = "result" in response && "protocolVersion" in Object(response.result);
-  return Response.json(response, { headers: isInitializeResult ? { [SESSION_HEADER]: session } : {} });
+  return Response.json(response, { headers: isInitializeResult ? { [SESSION_HEADER]: sessionId } : {} });
 }

@@ -70,12 +70,12 @@ export class McpServer {
   readonly #tools: MeshTools;
   /** The abort controllers of the running requests, by session and request ID. */
   readonly #runningRequests = new Map<string, AbortController>();
-  readonly #notifies: boolean;
+  readonly #sendsNotifications: boolean;
   /**
    * The IDs of the requests that subscribe to changes of the tools. `undefined` for a client of an older protocol
    * version, which is notified without subscribing.
    */
-  #listeners: Set<unknown> | undefined;
+  #subscriptionIds: Set<unknown> | undefined;
 
   /**
    * @param options `notifies` is set if the server has a single client, which is sent the notifications of
@@ -83,14 +83,17 @@ export class McpServer {
    */
   constructor(tools: MeshTools, { notifies }: { readonly notifies: boolean }) {
     this.#tools = tools;
-    this.#notifies = notifies;
+    this.#sendsNotifications = notifies;
   }
 
   /** Returns the notifications that tell the client that the list of tools has changed. */
   toolsChanged(): readonly McpMessage[] {
     const method = "notifications/tools/list_changed";
-    if (this.#listeners === undefined) return [{ jsonrpc: "2.0", method }];
-    return Array.from(this.#listeners, (id) => ({ jsonrpc: "2.0", method, params: subscriptionMetaOf(id) }));
+    if (this.#subscriptionIds === undefined) return [{ jsonrpc: "2.0", method }];
+    return Array.from(
+      this.#subscriptionIds,
+      (id) => ({ jsonrpc: "2.0", method, params: subscriptionMetaOf(id) }),
+    );
   }
 
   /**
@@ -155,7 +158,7 @@ export class McpServer {
     if (id === undefined || id === null) {
       if (method !== "notifications/cancelled") return undefined;
       this.#runningRequests.get(keyOf(parameters.requestId))?.abort();
-      this.#listeners?.delete(parameters.requestId);
+      this.#subscriptionIds?.delete(parameters.requestId);
       return undefined;
     }
     const request = { id, method, parameters };
@@ -181,11 +184,11 @@ export class McpServer {
     switch (method) {
       case "initialize": {
         const { protocolVersion } = parameters;
-        this.#listeners = undefined;
+        this.#subscriptionIds = undefined;
         return result({
           protocolVersion: HANDSHAKE_VERSIONS.find((version) => version === protocolVersion) ??
             HANDSHAKE_VERSIONS[0],
-          capabilities: { tools: { listChanged: this.#notifies } },
+          capabilities: { tools: { listChanged: this.#sendsNotifications } },
           serverInfo: SERVER_INFO,
           instructions: INSTRUCTIONS,
         });
@@ -208,10 +211,10 @@ export class McpServer {
 
   async #respondStateless(request: McpRequest, signal: AbortSignal): Promise<McpMessage> {
     const { id, method, parameters } = request;
-    const listeners = this.#listeners ??= new Set();
-    if (method === "subscriptions/listen" && this.#notifies) {
+    const subscriptionIds = this.#subscriptionIds ??= new Set();
+    if (method === "subscriptions/listen" && this.#sendsNotifications) {
       const wantsToolChanges = Object(parameters.notifications).toolsListChanged === true;
-      if (wantsToolChanges) listeners.add(id);
+      if (wantsToolChanges) subscriptionIds.add(id);
       // Send an acknowledgement instead of a response. The request must stay open, because its response would end the
       // subscription.
       const params = {
@@ -225,16 +228,16 @@ export class McpServer {
       id,
       result: {
         supportedVersions: [STATELESS_VERSION],
-        capabilities: { tools: { listChanged: this.#notifies } },
+        capabilities: { tools: { listChanged: this.#sendsNotifications } },
         instructions: INSTRUCTIONS,
       },
     };
     if (!isObject(response.result)) return response;
     // Forbid caching, because the tools depend on the caller and may change at any time.
-    const caching = method === "tools/call" ? {} : { ttlMs: 0, cacheScope: "private" };
+    const cacheFields = method === "tools/call" ? {} : { ttlMs: 0, cacheScope: "private" };
     const result = {
       ...response.result,
-      ...caching,
+      ...cacheFields,
       resultType: "complete",
       _meta: { [`${META_PREFIX}serverInfo`]: SERVER_INFO },
     };
@@ -255,20 +258,24 @@ function refusalOf(request: McpRequest, headers: Sender["headers"]): McpMessage 
   const { id, method, parameters } = request;
   const version = versionOf(request);
   if (version !== STATELESS_VERSION) {
-    const data = { supported: [STATELESS_VERSION, ...HANDSHAKE_VERSIONS], requested: String(version) };
+    const errorData = { supported: [STATELESS_VERSION, ...HANDSHAKE_VERSIONS], requested: String(version) };
     return {
       jsonrpc: "2.0",
       id,
-      error: { code: JSON_RPC_ERROR_CODES.version, message: "This version is not spoken here", data },
+      error: {
+        code: JSON_RPC_ERROR_CODES.version,
+        message: "This version is not spoken here",
+        data: errorData,
+      },
     };
   }
-  const expected = {
+  const expectedHeaders = {
     "mcp-protocol-version": version,
     "mcp-method": method,
     ...method === "tools/call" && { "mcp-name": parameters.name },
   };
   const mismatchedHeader = headers &&
-    Object.entries(expected).find(([name, value]) => headers.get(name) !== value);
+    Object.entries(expectedHeaders).find(([name, value]) => headers.get(name) !== value);
   return mismatchedHeader &&
     errorResponse(
       id,

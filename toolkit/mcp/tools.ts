@@ -177,14 +177,14 @@ export class MeshTools {
       return errorResult(`invalid_argument: ${MuonError.from(error).detail}`);
     }
     const { mesh, clock, recheck, maxResult = DEFAULT_MAX_RESULT_LENGTH } = this.#options;
-    const refusal = new AbortController();
-    const checks = recheck &&
-      repeatCheck(clock, () => recheck(method.called), (error) => refusal.abort(error));
+    const refusalController = new AbortController();
+    const repeatedCheck = recheck &&
+      repeatCheck(clock, () => recheck(method.called), (error) => refusalController.abort(error));
     try {
       const call = mesh.call(service, endpoint, input, { credentials: mesh.use(osCredentials) });
       const { items, ended } = await this.#readResults(
         call,
-        AbortSignal.any([signal, refusal.signal]),
+        AbortSignal.any([signal, refusalController.signal]),
         maxResult,
       );
       const text = items.join("\n");
@@ -202,14 +202,16 @@ export class MeshTools {
       };
     } catch (thrown) {
       signal.throwIfAborted();
-      const error = refusal.signal.aborted
-        ? MuonError.from(refusal.signal.reason)
+      const error = refusalController.signal.aborted
+        ? MuonError.from(refusalController.signal.reason)
         : errorForOutside(thrown, service);
-      const declared = declaredOf(error);
-      const data = declared === undefined ? "" : `\n${jsonLine(declared).slice(0, maxResult).toWellFormed()}`;
-      return errorResult(`${error.status}: ${error.detail}${data}`);
+      const declaredError = declaredOf(error);
+      const declaredErrorText = declaredError === undefined
+        ? ""
+        : `\n${jsonLine(declaredError).slice(0, maxResult).toWellFormed()}`;
+      return errorResult(`${error.status}: ${error.detail}${declaredErrorText}`);
     } finally {
-      checks?.cancel();
+      repeatedCheck?.cancel();
     }
   }
 
@@ -254,28 +256,33 @@ export class MeshTools {
   #exposedMethods(): readonly { readonly record: ServiceRecord; readonly endpoint: EndpointRecord }[] {
     const { catalog, exposure } = this.#options;
     // If several versions of a service have a method, use the description from the latest.
-    const latest = new Map<string, { readonly record: ServiceRecord; readonly endpoint: EndpointRecord }>();
+    const latestMethodsByKey = new Map<
+      string,
+      { readonly record: ServiceRecord; readonly endpoint: EndpointRecord }
+    >();
     for (const record of catalog.records) {
       for (const endpoint of record.endpoints) {
         if (exposure.allows(record, endpoint)) {
-          latest.set(`${record.name} ${endpoint.name}`, { record, endpoint });
+          latestMethodsByKey.set(`${record.name} ${endpoint.name}`, { record, endpoint });
         }
       }
     }
-    return [...latest.values()];
+    return [...latestMethodsByKey.values()];
   }
 
   async #toolMethods(): Promise<readonly ToolMethod[]> {
     const { catalog, allowChanges } = this.#options;
     const methods = this.#exposedMethods().filter(({ endpoint }) => allowChanges || isReadOnly(endpoint));
-    const names = new Set([FIND_TOOL.name, CALL_TOOL.name].filter(() => methods.length > MAX_LISTED_TOOLS));
-    const described = methods.map(async ({ record, endpoint }) => {
+    const takenNames = new Set(
+      [FIND_TOOL.name, CALL_TOOL.name].filter(() => methods.length > MAX_LISTED_TOOLS),
+    );
+    const pendingToolMethods = methods.map(async ({ record, endpoint }) => {
       const description = await catalog.describe(record);
       return { record, endpoint, found: description?.endpoints.find(({ name }) => name === endpoint.name) };
     });
-    return (await Promise.all(described)).map(({ record, endpoint, found }) => {
+    return (await Promise.all(pendingToolMethods)).map(({ record, endpoint, found }) => {
       const member = endpoint.metadata.member ?? endpoint.name;
-      const name = uniqueName(`${record.name}_${member}`.replaceAll(/[^\w-]/g, "_"), names);
+      const name = uniqueName(`${record.name}_${member}`.replaceAll(/[^\w-]/g, "_"), takenNames);
       return methodOf({ name, service: record.name, member, endpoint, found });
     });
   }
@@ -326,16 +333,16 @@ function uniqueName(wanted: string, taken: Set<string>): string {
 /** Returns the tools whose titles and descriptions contain the most words of the query. */
 function searchTools(methods: readonly ToolMethod[], query: string): ToolResult {
   const words = query.toLowerCase().split(/[^\p{L}\p{N}]+/u).filter((word) => word !== "");
-  const scored = methods.map(({ tool }) => {
+  const scoredTools = methods.map(({ tool }) => {
     const text = `${tool.title} ${tool.description}`.toLowerCase();
     return { tool, score: words.filter((word) => text.includes(word)).length };
   });
-  const best = scored.filter(({ score }) => score > 0).sort((a, b) => b.score - a.score).slice(
+  const bestMatches = scoredTools.filter(({ score }) => score > 0).sort((a, b) => b.score - a.score).slice(
     0,
     MAX_SEARCH_RESULTS,
   );
-  if (best.length > 0) {
-    return { content: best.map(({ tool }) => ({ type: "text", text: JSON.stringify(tool) })) };
+  if (bestMatches.length > 0) {
+    return { content: bestMatches.map(({ tool }) => ({ type: "text", text: JSON.stringify(tool) })) };
   }
   const services = [...new Set(methods.map(({ service }) => service))].join(", ");
   return errorResult(`No tool has one of these words. There are tools of ${services}`);

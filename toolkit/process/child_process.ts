@@ -58,9 +58,9 @@ export function killProcess(child: ChildProcess): void {
   if (process.platform === "win32" && isRunning(child)) {
     // Kill the whole process tree. Windows has no `exec`, so a program that is started by a launcher such as `cmd /c`
     // is a separate process.
-    const taskkill = join(process.env.SystemRoot ?? "C:\\Windows", "System32", "taskkill.exe");
+    const taskkillPath = join(process.env.SystemRoot ?? "C:\\Windows", "System32", "taskkill.exe");
     const args = ["/pid", String(child.pid), "/t", "/f"];
-    if (spawnSync(taskkill, args, { stdio: "ignore", windowsHide: true }).status === 0) return;
+    if (spawnSync(taskkillPath, args, { stdio: "ignore", windowsHide: true }).status === 0) return;
   }
   sendSignal(child, "SIGKILL");
 }

@@ -141,14 +141,14 @@ export async function readCommandLine<const F extends OwnFlags>(
   },
 ): Promise<CommandLine<F>> {
   const system = customSystem ?? await systemOfRuntime();
-  const reserved = Object.fromEntries(
+  const reservedFlags = Object.fromEntries(
     Object.entries(flags).filter(([name]) => !PLUGIN_OVERRIDABLE_FLAGS.includes(name)),
   );
   const catalog = new PluginCatalog({
     platform: system.platform,
     builtIn: BUILT_IN,
     options: code,
-    own: reserved,
+    own: reservedFlags,
   });
   let parsedSettings = await readSettings(system.platform, {
     args,
@@ -187,14 +187,14 @@ export async function readCommandLine<const F extends OwnFlags>(
     ? { ...parsedSettings, policy: { ...parsedSettings.policy, timeout } }
     : parsedSettings;
   const options = withSettings(code, settings);
-  const opened: AsyncDisposable[] = [];
+  const openedResources: AsyncDisposable[] = [];
   let registry: Promise<Registry> | undefined;
   let mesh: Promise<MeshCore> | undefined;
-  let caller: typeof mesh;
+  let callerMesh: typeof mesh;
   const openMesh = async (meshOptions?: MeshOptions): Promise<MeshCore> => {
     // Reuse the registry that is already open, because a second gossip member could not listen on the same
     // `--gossip_address`.
-    const openedRegistry = await (registry ?? (mesh ?? caller)?.then((first) => first.registry));
+    const openedRegistry = await (registry ?? (mesh ?? callerMesh)?.then((first) => first.registry));
     const [{ assembler }, { openMesh }] = await Promise.all([
       import("../../assembler.ts"),
       import("../../runtime/service/connect.ts"),
@@ -205,7 +205,7 @@ export async function readCommandLine<const F extends OwnFlags>(
       options: { ...options, ...meshOptions },
       settings,
     });
-    opened.unshift(openedMesh);
+    openedResources.unshift(openedMesh);
     return openedMesh;
   };
   /**
@@ -256,16 +256,18 @@ export async function readCommandLine<const F extends OwnFlags>(
     system,
     setting: (name) => settings.resources.setting(name)?.value,
     registry: () =>
-      registry ??= (mesh ?? caller)?.then((openedMesh) => openedMesh.registry) ??
+      registry ??= (mesh ?? callerMesh)?.then((openedMesh) => openedMesh.registry) ??
         openRegistry(options, { system, origins: settings.origins }).then(({ registry, closing }) => {
-          if (closing !== undefined) opened.push(closing);
+          if (closing !== undefined) openedResources.push(closing);
           return registry;
         }),
     mesh: (own) => mesh ??= openMesh(own),
     async caller() {
-      if (mesh !== undefined || !isConfigured(options.broker)) return await (caller ??= mesh ??= openMesh());
+      if (mesh !== undefined || !isConfigured(options.broker)) {
+        return await (callerMesh ??= mesh ??= openMesh());
+      }
       const { default: memory } = await import("../../runtime/broker/memory.ts");
-      return await (caller ??= openMesh({
+      return await (callerMesh ??= openMesh({
         broker: memory(),
         brokerAddress: undefined,
       }));
@@ -286,8 +288,8 @@ export async function readCommandLine<const F extends OwnFlags>(
       return { [Symbol.asyncDispose]: () => registration.stop(AbortSignal.abort()) };
     },
     nested(args, { flags, service }) {
-      const own = { ...flags, register_ttl: { type: "duration", help: "" } } as const;
-      const { own: values, words } = readOwnFlags(args, { own, catalog });
+      const nestedFlags = { ...flags, register_ttl: { type: "duration", help: "" } } as const;
+      const { own: values, words } = readOwnFlags(args, { own: nestedFlags, catalog });
       const { register_ttl: registerTtl } = values;
       return {
         ...line,
@@ -298,7 +300,7 @@ export async function readCommandLine<const F extends OwnFlags>(
         options: typeof registerTtl === "number" && registerTtl > 0 ? { ...options, registerTtl } : options,
       };
     },
-    ...createServiceOwner(opened, {}),
+    ...createServiceOwner(openedResources, {}),
   };
   return line;
 }

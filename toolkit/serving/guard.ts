@@ -106,7 +106,7 @@ export class Guard {
   readonly #token: string | undefined;
   readonly #isLocal: boolean;
   readonly #servesAnyHost: boolean;
-  readonly #authenticates: boolean;
+  readonly #handlerAuthenticates: boolean;
   readonly #handlesPreflights: boolean;
   /** Whether the server has a flag for allowing the origins of other pages. */
   readonly #hasCorsFlag: boolean;
@@ -140,7 +140,7 @@ export class Guard {
     this.#isLocal = local;
     this.#servesAnyHost = servesAnyHost;
     this.#isDashboard = isDashboard;
-    this.#authenticates = authenticates;
+    this.#handlerAuthenticates = authenticates;
     this.#handlesPreflights = preflights;
     this.#hasCorsFlag = origins !== undefined;
     this.#hostNames = new Set(hosts.map((name) => name.toLowerCase()));
@@ -165,12 +165,13 @@ export class Guard {
           `or allow the name with --${this.#name}_host`,
       );
     }
-    const verdict = this.#checksOrigins ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
-    if ((verdict === "foreign" && !this.#isProxiedPage(headers)) || verdict === "embedding") {
-      const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "another site";
+    const pageVerdict = this.#checksOrigins ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
+    if ((pageVerdict === "foreign" && !this.#isProxiedPage(headers)) || pageVerdict === "embedding") {
+      const pageOrigin = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ??
+        "another site";
       return refusalResponse(
         "permission_denied",
-        `pages of ${JSON.stringify(page.slice(0, 200))} may not use this server` +
+        `pages of ${JSON.stringify(pageOrigin.slice(0, 200))} may not use this server` +
           (this.#hasCorsFlag ? `: allow them with --${this.#name}_cors` : "") +
           (headers.get("sec-fetch-site") === "same-origin"
             ? ". If it is your own page, let your proxy pass on the header Host"
@@ -246,7 +247,7 @@ export class Guard {
    * everyone who passes the proxy could call, because they all seem to be on this machine.
    */
   #refuseIfProxied(headers: GuardedRequest["headers"]): Response | undefined {
-    if (!this.#isLocal || this.#authenticates) return undefined;
+    if (!this.#isLocal || this.#handlerAuthenticates) return undefined;
     if (headers.get("forwarded") === null && headers.get("x-forwarded-for") === null) return undefined;
     return refusalResponse(
       "unauthenticated",
@@ -261,12 +262,12 @@ export class Guard {
     { host, token }: { readonly host: URL; readonly token: string },
   ): Response | undefined {
     // Put the port in the cookie's name, because browsers send a host's cookies to all of its ports.
-    const cookie = `muon_${this.#name}_${host.port}`;
+    const cookieName = `muon_${this.#name}_${host.port}`;
     const value = encodeURIComponent(token);
-    const bearer = headers.get("authorization")?.match(/^Bearer (.+)$/i)?.[1];
+    const bearerToken = headers.get("authorization")?.match(/^Bearer (.+)$/i)?.[1];
     const cookies = headers.get("cookie")?.split("; ") ?? [];
-    if (bearer !== undefined && secretsEqual(bearer, token)) return undefined;
-    if (cookies.some((each) => secretsEqual(each, `${cookie}=${value}`))) return undefined;
+    if (bearerToken !== undefined && secretsEqual(bearerToken, token)) return undefined;
+    if (cookies.some((each) => secretsEqual(each, `${cookieName}=${value}`))) return undefined;
     const { pathname, searchParams, protocol } = new URL(url);
     const queryToken = method === "GET" ? searchParams.get("token") : null;
     if (queryToken !== null && secretsEqual(queryToken, token)) {
@@ -279,7 +280,7 @@ export class Guard {
         headers: {
           location: isRelative ? "./" : pathname.replace(/^\/+/, "/"),
           "set-cookie":
-            `${cookie}=${value}; ${
+            `${cookieName}=${value}; ${
               isRelative ? "" : "Path=/; "
             }HttpOnly; SameSite=Lax; Max-Age=${TOKEN_COOKIE_MAX_AGE}` +
             (protocol === "https:" ? "; Secure" : ""),

@@ -115,8 +115,12 @@ export async function serveGuarded(
   const { name, hosts = [] } = serverOptions;
   const { system: { platform }, log } = line;
   const { hostname, port, tls } = await checkListening(line, { ...serverOptions, address, addressFlag });
-  const local = isLoopback(hostname);
-  const guardOptions = { ...serverOptions, local, hosts: local ? hosts : [platform.hostname, ...hosts] };
+  const isLocal = isLoopback(hostname);
+  const guardOptions = {
+    ...serverOptions,
+    local: isLocal,
+    hosts: isLocal ? hosts : [platform.hostname, ...hosts],
+  };
   const acceptsUpgrades = (serverOptions.upgrade ?? section?.upgrade) !== undefined;
   const { maxMessage } = limits;
   const hostOptions: SiteHostOptions = {
@@ -163,8 +167,8 @@ export async function serveGuarded(
     guardedProtocol(new Guard(guardOptions), { ...serverOptions, matches: () => true }),
   ];
   for (const protocol of protocols) {
-    for (const mounted of ops?.around(protocol, tls === undefined ? "http" : "https") ?? [protocol]) {
-      host.mount(mounted);
+    for (const mountedProtocol of ops?.around(protocol, tls === undefined ? "http" : "https") ?? [protocol]) {
+      host.mount(mountedProtocol);
     }
   }
   if (sockets !== undefined) {
@@ -203,15 +207,17 @@ function guardedProtocol(
     & ServerSection
     & Pick<GuardOptions, "name" | "door">,
 ): SiteProtocol {
-  const refuse = (request: BareRequest): Response | undefined => {
-    const refused = guard.refuse(request);
+  const refusalOf = (request: BareRequest): Response | undefined => {
+    const refusalResponse = guard.refuse(request);
     const { method } = request;
-    const ready = refused && isReadinessProbe({ method, path: pathOf(request) }) ? isReady?.() : undefined;
-    return ready === undefined ? refused : responseOf(readinessResponse(method, ready));
+    const ready = refusalResponse && isReadinessProbe({ method, path: pathOf(request) })
+      ? isReady?.()
+      : undefined;
+    return ready === undefined ? refusalResponse : responseOf(readinessResponse(method, ready));
   };
-  const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
-    const refused = refuse(request);
-    const response = refused === undefined ? await respond(request, peer) : answerOf(refused);
+  const withGuard = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
+    const refusalResponse = refusalOf(request);
+    const response = refusalResponse === undefined ? await respond(request, peer) : answerOf(refusalResponse);
     return door === "web" ? response : guard.protectAnswer(response, request);
   };
   return {
@@ -220,11 +226,11 @@ function guardedProtocol(
     hasApp,
     upgradesOnlySockets: true,
     async fetch(request, peer, connection) {
-      const response = refuse(request) ?? await fetch(request, peer, connection);
+      const response = refusalOf(request) ?? await fetch(request, peer, connection);
       return door === "web" ? response : guard.protect(response, request);
     },
-    ...(answer && { answer: guarded(answer) }),
-    ...(upgrade && { upgrade: guarded(upgrade) }),
+    ...(answer && { answer: withGuard(answer) }),
+    ...(upgrade && { upgrade: withGuard(upgrade) }),
   };
 }
 
@@ -244,7 +250,7 @@ export async function checkListening(
     () => parseAddress(address, flag),
     `${flag} 127.0.0.1:8080`,
   );
-  const local = isLoopback(hostname);
+  const isLocal = isLoopback(hostname);
   const asksForCertificate = options.tls?.clientCa !== undefined && enabled !== false;
   if (enabled === true && options.tls?.cert === undefined) {
     throw new OptionError(
@@ -254,7 +260,7 @@ export async function checkListening(
   }
   // On loopback, serve no TLS unless it is requested. There the certificate is meant for this process's outgoing calls,
   // and browsers would not accept it for the loopback name.
-  const tls = local && !asksForCertificate && enabled !== true
+  const tls = isLocal && !asksForCertificate && enabled !== true
     ? undefined
     : await withOptionErrors(() => listenTls(options.tls, { enabled }), "muon help flags");
   if (token !== undefined && token.length < MIN_TOKEN_LENGTH) {
@@ -263,13 +269,13 @@ export async function checkListening(
       `--${name}_token $(openssl rand -hex 16)`,
     );
   }
-  if (!local && token === undefined && !asksForCertificate && !authenticates) {
+  if (!isLocal && token === undefined && !asksForCertificate && !authenticates) {
     throw new OptionError(
       `Will not listen on ${address} without a token: everyone on that network could use it`,
       `--${name}_token $(openssl rand -hex 16), or client certificates: --tls_client_ca_file`,
     );
   }
-  if (!local && tls === undefined && options.insecure !== true) {
+  if (!isLocal && tls === undefined && options.insecure !== true) {
     throw new OptionError(
       `Will not listen on ${address} without TLS: everyone on that network could read requests`,
       "--tls_cert_file and --tls_key_file, or --insecure behind a proxy that ends TLS",

@@ -68,27 +68,27 @@ export async function openOps(
 ): Promise<Ops> {
   const { flags: { enable_stats: enabled = false, stats_address: address }, system, log } = line;
   const telemetry = await registeredTelemetry({ log, platform: system.platform });
-  const requests = new RequestStats(system.clock);
+  const requestStats = new RequestStats(system.clock);
   const respond = async (request: Request): Promise<Response> => {
     const path = withoutQuery(pathOfUrl(request.url));
     const response = path === "/metrics"
-      ? new Response(requests.metrics() + await mesh.metrics(), {
+      ? new Response(requestStats.metrics() + await mesh.metrics(), {
         headers: { ...NO_STORE, "content-type": METRICS_CONTENT_TYPE },
       })
-      : Response.json(path === "/stats" ? requests : { status: "ok" }, { headers: NO_STORE });
+      : Response.json(path === "/stats" ? requestStats : { status: "ok" }, { headers: NO_STORE });
     return request.method === "HEAD" ? new Response(null, response) : response;
   };
   const isReadOf = (paths: readonly string[], { method, path }: RequestHead): boolean =>
     (method === "GET" || method === "HEAD") && paths.includes(withoutQuery(path));
   const hasNoUserRoute = ({ path }: RequestHead): boolean => routeOf("GET", withoutQuery(path)) === undefined;
 
-  const host = address === undefined ? undefined : await listen(line, address);
+  const host = address === undefined ? undefined : await listenOnStatsAddress(line, address);
   host?.mount({
     name: "ops",
     matches: (head) => isReadOf(["/healthz", ...STATS_PATHS], head),
     fetch: respond,
   });
-  const health: Protocol = {
+  const healthProtocol: Protocol = {
     name: "ops",
     matches: (head) => isReadOf(["/healthz"], head) && hasNoUserRoute(head),
     fetch: respond,
@@ -103,14 +103,18 @@ export async function openOps(
       if (telemetry !== undefined) {
         protocol = withRequestObserver(protocol, requestSpans(telemetry, scheme), routeOf);
       }
-      if (enabled || host !== undefined) protocol = withRequestObserver(protocol, requests.count, routeOf);
-      return enabled && host === undefined ? [health, localStats, protocol] : [health, protocol];
+      if (enabled || host !== undefined) {
+        protocol = withRequestObserver(protocol, requestStats.count, routeOf);
+      }
+      return enabled && host === undefined
+        ? [healthProtocol, localStats, protocol]
+        : [healthProtocol, protocol];
     },
     [Symbol.asyncDispose]: async () => await host?.[Symbol.asyncDispose](),
   };
 }
 
-async function listen({ system }: Pick<CommandLine, "system">, address: string): Promise<Host> {
+async function listenOnStatsAddress({ system }: Pick<CommandLine, "system">, address: string): Promise<Host> {
   const flag = "--stats_address";
   const { hostname, port } = await withOptionErrors(
     () => parseAddress(address, flag),

@@ -21,8 +21,8 @@ interface RouteStats {
 /** The request statistics of one server. */
 export class RequestStats {
   readonly #clock: Clock;
-  readonly #started: number;
-  readonly #routes = new StatsTable<RouteStats>((route) => ({
+  readonly #startedAt: number;
+  readonly #statsByRoute = new StatsTable<RouteStats>((route) => ({
     route,
     codes: new Map(),
     latency: new Latency(),
@@ -30,13 +30,13 @@ export class RequestStats {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#started = Math.floor(clock.wall() / 1_000);
+    this.#startedAt = Math.floor(clock.wall() / 1_000);
   }
 
   /** An observer that counts each response and measures its latency. Requests without a route are counted under `other`. */
   readonly count: RequestObserver = async ({ route = "other" }, respond) => {
     const startedAt = this.#clock.now();
-    const { codes, latency } = this.#routes.of(route, true);
+    const { codes, latency } = this.#statsByRoute.of(route, true);
     let status = 500;
     try {
       const response = await respond();
@@ -50,7 +50,7 @@ export class RequestStats {
 
   /** Returns the numbers in Prometheus' text format. */
   metrics(): string {
-    const routes = [...this.#routes.values()];
+    const routes = [...this.#statsByRoute.values()];
     return [
       counter(
         { name: "muon_http_requests_total", help: "Requests that got a response, by its HTTP status." },
@@ -67,7 +67,9 @@ export class RequestStats {
 
   /** Returns the body of `/stats`. */
   toJSON(): object {
-    const routes = [...this.#routes.values()].map(({ route, codes }) => [route, Object.fromEntries(codes)]);
-    return { started: this.#started, requests: Object.fromEntries(routes) };
+    const routes = [...this.#statsByRoute.values()].map((
+      { route, codes },
+    ) => [route, Object.fromEntries(codes)]);
+    return { started: this.#startedAt, requests: Object.fromEntries(routes) };
   }
 }

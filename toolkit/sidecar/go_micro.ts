@@ -72,16 +72,19 @@ export async function serveRegistryRequest(
 
 /** Sends changes of the registry as `{"Action","Service"}`, starting with a `create` for each record. */
 export function serveRegistrySocket(socket: MessageSocket, { registry, query }: RegistryQuery): void {
-  const closed = new AbortController();
-  socket.listen({ message() {}, drain() {}, close: () => closed.abort() });
+  const closeController = new AbortController();
+  socket.listen({ message() {}, drain() {}, close: () => closeController.abort() });
   closeAfter(socket, async () => {
     let isSynced = false;
     for await (
-      const event of registry.watch({ service: query.get("service") ?? undefined, signal: closed.signal })
+      const event of registry.watch({
+        service: query.get("service") ?? undefined,
+        signal: closeController.signal,
+      })
     ) {
-      if (event.type !== "sync") send(socket, { Action: event.type, Service: event.service });
+      if (event.type !== "sync") sendToSocket(socket, { Action: event.type, Service: event.service });
       else if (isSynced) throw new MuonError("aborted", "changes of the registry were missed: connect again");
-      else for (const record of event.services) send(socket, { Action: "create", Service: record });
+      else for (const record of event.services) sendToSocket(socket, { Action: "create", Service: record });
       isSynced = true;
     }
   });
@@ -112,13 +115,13 @@ export async function publishRaw(
   const { metadata, account } = publisher?.account === undefined && hasCredentials(publishedMetadata)
     ? await service.use(eventCredentials).seal(publishedMetadata, undefined)
     : { metadata: publishedMetadata, account: publisher?.account };
-  const header = Object.fromEntries(
+  const messageHeaders = Object.fromEntries(
     [...metadata].map((
       [name, value],
     ) => [name.replaceAll(/\b[a-z]/g, (letter) => letter.toUpperCase()), value]),
   );
-  if (account !== undefined) header[ACCOUNT_HEADER] = account;
-  await service.broker.publish(topic, { id: randomUUID(), header, body });
+  if (account !== undefined) messageHeaders[ACCOUNT_HEADER] = account;
+  await service.broker.publish(topic, { id: randomUUID(), header: messageHeaders, body });
   return EMPTY_RESPONSE;
 }
 
@@ -133,31 +136,35 @@ export function serveBrokerSocket(
     readonly keep: boolean;
   },
 ): void {
-  const received = new SocketInbox(
+  const inbox = new SocketInbox(
     MAX_BUFFERED,
     () => new MuonError("resource_exhausted", "events arrive faster than the broker accepts them"),
   );
   socket.listen({
-    message: (body) => void received.push(body),
+    message: (body) => void inbox.push(body),
     drain() {},
-    close: () => received.end(),
+    close: () => inbox.end(),
   });
   closeAfter(socket, async () => {
     const topic = topicOf(query);
-    await using subscription = await broker.subscribe(topic, ({ message: { header, body } }) => {
-      if (received.ended) throw new MuonError("unavailable", "the subscriber has disconnected");
-      const visibleHeaders = Object.entries(header).filter(([name]) => keep || !isCredential(name));
-      send(socket, { Header: Object.fromEntries(visibleHeaders), Body: toBase64(body) });
-    }, { queue: query.get("queue") ?? undefined });
-    void subscription.closed.then((error) => received.end(error));
+    await using subscription = await broker.subscribe(
+      topic,
+      ({ message: { header: messageHeaders, body } }) => {
+        if (inbox.ended) throw new MuonError("unavailable", "the subscriber has disconnected");
+        const visibleHeaders = Object.entries(messageHeaders).filter(([name]) => keep || !isCredential(name));
+        sendToSocket(socket, { Header: Object.fromEntries(visibleHeaders), Body: toBase64(body) });
+      },
+      { queue: query.get("queue") ?? undefined },
+    );
+    void subscription.closed.then((error) => inbox.end(error));
     const account = publisher?.account;
-    for await (const body of received) {
+    for await (const body of inbox) {
       publisher?.check(topic);
-      const header = {
+      const messageHeaders = {
         "Content-Type": contentType,
         ...account !== undefined && { [ACCOUNT_HEADER]: account },
       };
-      await broker.publish(topic, { id: randomUUID(), header, body });
+      await broker.publish(topic, { id: randomUUID(), header: messageHeaders, body });
     }
   });
 }
@@ -168,7 +175,7 @@ function topicOf(query: URLSearchParams): string {
   throw new MuonError("invalid_argument", "Topic not specified: /broker?topic=NAME", { id: "muon.sidecar" });
 }
 
-function send(socket: MessageSocket, value: unknown): void {
+function sendToSocket(socket: MessageSocket, value: unknown): void {
   if (socket.buffered <= MAX_BUFFERED) return socket.send(utf8(JSON.stringify(value)));
   socket.terminate();
   throw new MuonError("resource_exhausted", "the client does not read its messages");

@@ -69,27 +69,27 @@ export async function* healthChanges(
     readonly signal: AbortSignal;
   },
 ): AsyncGenerator<string | undefined, void> {
-  const started = clock.now();
+  const startedAt = clock.now();
   let state: "starting" | "healthy" | "unhealthy" = "starting";
-  let failures = 0;
+  let failureCount = 0;
   while (!signal.aborted) {
     const problem = await check(signal);
     if (signal.aborted) return;
-    failures = problem === undefined ? 0 : failures + 1;
+    failureCount = problem === undefined ? 0 : failureCount + 1;
     if (problem === undefined) {
       if (state !== "healthy") yield undefined;
       state = "healthy";
     } else if (
       state === "healthy"
-        ? failures >= UNHEALTHY_THRESHOLD
-        : state === "starting" && clock.now() - started >= STARTUP_GRACE_PERIOD
+        ? failureCount >= UNHEALTHY_THRESHOLD
+        : state === "starting" && clock.now() - startedAt >= STARTUP_GRACE_PERIOD
     ) {
       yield problem;
       state = "unhealthy";
     }
-    const wait = failures === 0
+    const waitMs = failureCount === 0
       ? interval
-      : Math.min(interval, RETRY_BACKOFF.longest, RETRY_BACKOFF.first * 2 ** (failures - 1));
-    await sleep(clock, wait, { signal }).catch(() => {});
+      : Math.min(interval, RETRY_BACKOFF.longest, RETRY_BACKOFF.first * 2 ** (failureCount - 1));
+    await sleep(clock, waitMs, { signal }).catch(() => {});
   }
 }

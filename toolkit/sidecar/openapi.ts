@@ -28,8 +28,8 @@ export function endpointsFromOpenApi(document: unknown, service: string): Servic
     const { post } = objectOrEmpty(item);
     if (route?.service !== service || post === undefined) return [];
     const { requestBody, responses, summary, description = summary, ...extensions } = objectOrEmpty(post);
-    const input = bodySchema(requestBody, document);
-    const output = bodySchema(objectOrEmpty(responses)["200"], document);
+    const inputSchema = bodySchema(requestBody, document);
+    const outputSchema = bodySchema(objectOrEmpty(responses)["200"], document);
     const readOnly = extensions["x-muon-read-only"] === true;
     return [{
       name: route.endpoint,
@@ -38,8 +38,8 @@ export function endpointsFromOpenApi(document: unknown, service: string): Servic
       readOnly,
       idempotent: readOnly || extensions["x-muon-idempotent"] === true,
       ...(typeof description === "string" ? { description } : {}),
-      ...(input === undefined ? {} : { input }),
-      ...(output === undefined ? {} : { output }),
+      ...(inputSchema === undefined ? {} : { input: inputSchema }),
+      ...(outputSchema === undefined ? {} : { output: outputSchema }),
     }];
   });
   if (endpoints.length > 0) return endpoints;
@@ -74,31 +74,33 @@ function bodySchema(body: unknown, document: unknown): AnySchema | undefined {
  * `$defs`.
  */
 function extractSchema({ $ref, ...schema }: Json, document: unknown): Json {
-  const names = new Map<string, string>();
+  const namesByReference = new Map<string, string>();
   const $defs: Record<string, unknown> = {};
-  const define = (reference: string): string => {
-    let name = names.get(reference);
+  const addDefinition = (reference: string): string => {
+    let name = namesByReference.get(reference);
     if (name === undefined) {
       name = reference.replace("#/components/schemas/", "").replaceAll(/[^\w.-]/g, "_");
-      names.set(reference, name);
-      $defs[name] = copy(resolveReference(reference, document));
+      namesByReference.set(reference, name);
+      $defs[name] = copySchema(resolveReference(reference, document));
     }
     return `#/$defs/${name}`;
   };
-  const copy = (jsonSchema: Json): Json =>
+  const copySchema = (jsonSchema: Json): Json =>
     mapSchema(jsonSchema, ({ nullable, ...rest }) => {
-      const part = typeof rest.$ref === "string" ? { ...rest, $ref: define(rest.$ref) } : rest;
+      const subschema = typeof rest.$ref === "string" ? { ...rest, $ref: addDefinition(rest.$ref) } : rest;
       // Translate the keyword `nullable` of OpenAPI 3.0, which JSON Schema lacks.
-      return nullable === true ? { anyOf: [part, { type: "null" }] } : part;
+      return nullable === true ? { anyOf: [subschema, { type: "null" }] } : subschema;
     });
-  const root = copy(typeof $ref === "string" ? { ...resolveReference($ref, document), ...schema } : schema);
-  return names.size === 0 ? root : { ...root, $defs };
+  const root = copySchema(
+    typeof $ref === "string" ? { ...resolveReference($ref, document), ...schema } : schema,
+  );
+  return namesByReference.size === 0 ? root : { ...root, $defs };
 }
 
 function resolveReference(reference: string, document: unknown): Json {
   const [start, ...keys] = reference.split("/").map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
-  const found = keys.reduce((value, key) => objectOrEmpty(value)[key], document);
-  if (start === "#" && found !== undefined) return objectOrEmpty(found);
+  const referencedValue = keys.reduce((value, key) => objectOrEmpty(value)[key], document);
+  if (start === "#" && referencedValue !== undefined) return objectOrEmpty(referencedValue);
   throw wrongUse(
     `The document of --sidecar_describe refers to ${reference}, which it does not contain`,
     "put all schemas into one file",

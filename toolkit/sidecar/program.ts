@@ -52,7 +52,7 @@ export async function startProgram(
     spawn(file, args, { env: { ...process.env, ...env, ...variables }, stdio: ["ignore", output, 2] })
   );
   const kill = () => killProcess(child);
-  const exited = new Promise<number>((resolve) => {
+  const exitCodePromise = new Promise<number>((resolve) => {
     child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
   });
   await once(child, "spawn").catch((error: NodeJS.ErrnoException) => {
@@ -63,11 +63,11 @@ export async function startProgram(
   // Kill the program if this process exits first, as it does at once on a second Ctrl-C.
   process.on("exit", kill);
   return {
-    exited,
+    exited: exitCodePromise,
     async [Symbol.asyncDispose]() {
       askToStop(child, { afterCtrlC: signal.aborted && !(signal.reason instanceof Terminated) });
       const timer = clock.after(stopTimeout, kill);
-      await exited;
+      await exitCodePromise;
       timer.cancel();
       process.off("exit", kill);
     },

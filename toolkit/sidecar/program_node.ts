@@ -58,14 +58,14 @@ export interface ProgramDescription {
 export class ProgramNode implements AsyncDisposable {
   readonly #line: CommandLine;
   readonly #program: ProgramDescription;
-  readonly #deliveries = new Set<Promise<void>>();
+  readonly #runningDeliveries = new Set<Promise<void>>();
   readonly #deliverySlots: Semaphore;
   #record: ServiceRecord | undefined;
   #registration: AsyncDisposable | undefined;
   /** Whether the program has failed its health check. Its stored events are then delivered to other nodes. */
   #isUnhealthy = false;
   /** Resolved while the program is registered. */
-  #ready = Promise.withResolvers<void>();
+  #whenReady = Promise.withResolvers<void>();
 
   constructor(line: CommandLine, program: ProgramDescription) {
     this.#line = line;
@@ -107,7 +107,7 @@ export class ProgramNode implements AsyncDisposable {
     const limits = concurrency === undefined ? {} : { concurrency, timeout: Infinity };
     for (const [topic, path] of Object.entries(subscriptions)) {
       service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {
-        if (await this.#deliver(path, { event, context })) return;
+        if (await this.#deliverEvent(path, { event, context })) return;
         // Leave the attempt uncounted only if the broker is durable and can postpone. Any other broker would deliver
         // the event to this node again and again.
         const { durable, postpone } = brokerOf(service.broker, topic).can;
@@ -127,7 +127,7 @@ export class ProgramNode implements AsyncDisposable {
     this.#registration ??= await this.#line.keepRegistered(
       withProgramNode(this.#record!, this.#program.address),
     );
-    this.#ready.resolve();
+    this.#whenReady.resolve();
   }
 
   /**
@@ -143,7 +143,7 @@ export class ProgramNode implements AsyncDisposable {
     const registration = this.#registration;
     if (registration === undefined) return;
     this.#registration = undefined;
-    this.#ready = Promise.withResolvers();
+    this.#whenReady = Promise.withResolvers();
     await registration[Symbol.asyncDispose]();
   }
 
@@ -151,15 +151,15 @@ export class ProgramNode implements AsyncDisposable {
     if (this.#registration === undefined) return;
     const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#line;
     await this.#removeRegistration();
-    const finished = Promise.allSettled([sleep(clock, DEREGISTRATION_DELAY), ...this.#deliveries]);
-    await untilAborted(finished, AbortSignal.timeout(stopTimeout)).catch(() => {});
+    const whenFinished = Promise.allSettled([sleep(clock, DEREGISTRATION_DELAY), ...this.#runningDeliveries]);
+    await untilAborted(whenFinished, AbortSignal.timeout(stopTimeout)).catch(() => {});
   }
 
   /**
    * Posts an event to the program once a concurrency slot is free. Returns `false` if the program is not registered in
    * time.
    */
-  async #deliver(path: string, delivery: Delivery): Promise<boolean> {
+  async #deliverEvent(path: string, delivery: Delivery): Promise<boolean> {
     const { url, workload } = this.#program;
     const { clock } = this.#line.system;
     const { signal, stopping } = delivery.context;
@@ -169,16 +169,16 @@ export class ProgramNode implements AsyncDisposable {
         // starts.
         using deadline = deadlineIn(clock, EVENT_TIMEOUT);
         const waitSignal = AbortSignal.any([signal, stopping, deadline.signal]);
-        await untilAborted(this.#ready.promise, waitSignal).catch(() => {});
+        await untilAborted(this.#whenReady.promise, waitSignal).catch(() => {});
         if (this.#registration === undefined) return false;
       }
       using _slot = await this.#deliverySlots.take();
       if (this.#registration === undefined) continue;
       using deadline = deadlineIn(clock, EVENT_TIMEOUT);
       const waitSignal = AbortSignal.any([signal, deadline.signal]);
-      const posted = postEvent(new URL(url + path), delivery, { workload, signal: waitSignal });
-      this.#deliveries.add(posted);
-      await posted.finally(() => this.#deliveries.delete(posted));
+      const pendingPost = postEvent(new URL(url + path), delivery, { workload, signal: waitSignal });
+      this.#runningDeliveries.add(pendingPost);
+      await pendingPost.finally(() => this.#runningDeliveries.delete(pendingPost));
       return true;
     }
   }
@@ -221,21 +221,21 @@ async function postEvent(
   }
   headers.delete("muon-event-key");
   if (eventKey !== undefined) headers.set("muon-event-key", encodeURIComponent(eventKey.toWellFormed()));
-  const carried = values.get(CARRIED_ACCOUNT);
-  if (carried !== undefined) headers.set(ACCOUNT_HEADER, carried.account);
+  const carriedAccount = values.get(CARRIED_ACCOUNT);
+  if (carriedAccount !== undefined) headers.set(ACCOUNT_HEADER, carriedAccount.account);
   const body = JSON_CODEC.encode(event).slice();
-  const failure = (text: string) =>
+  const unavailableError = (text: string) =>
     new MuonError("unavailable", `POST ${url.pathname} ${text}`, { id: "muon.sidecar" });
   const request = workload.begin();
   const response = await fetch(url, { method: "POST", headers, body, signal, redirect: "manual" }).catch(
     (error) => {
       request.end({ answered: false });
-      throw failure(`failed: ${networkReason(error)}`);
+      throw unavailableError(`failed: ${networkReason(error)}`);
     },
   );
   await response.body?.pipeTo(new WritableStream()).catch(() => {});
   request.end({ answered: true });
-  if (!response.ok) throw failure(`returned HTTP ${response.status}`);
+  if (!response.ok) throw unavailableError(`returned HTTP ${response.status}`);
 }
 
 /** Returns the record with the sidecar's own node replaced by a node for the program. */
@@ -243,13 +243,13 @@ function withProgramNode(record: ServiceRecord, address: string): ServiceRecord 
   const sidecarNode = record.nodes[0]!;
   const { muon = "", secure, protocol: _, [UNREADY]: _unready, ...labels } = sidecarNode.metadata;
   const scheme = muon.split(",").includes("muon.v1") ? "ws" : "http";
-  const sidecar = `${scheme}${secure === "true" ? "s" : ""}://${sidecarNode.address}`;
+  const sidecarUrl = `${scheme}${secure === "true" ? "s" : ""}://${sidecarNode.address}`;
   const metadata = {
     ...labels,
     muon: "connect",
     transport: "http",
     secure: "false",
-    sidecar,
+    sidecar: sidecarUrl,
   };
   return { ...record, nodes: [{ id: sidecarNode.id, address, metadata }] };
 }

@@ -6,7 +6,7 @@
 
 /** A semaphore. It grants a limited number of slots, in the order in which they are requested. */
 export class Semaphore {
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiters: (() => void)[] = [];
   #freeSlots: number;
 
   constructor(count: number) {
@@ -16,12 +16,12 @@ export class Semaphore {
   /** Waits for a free slot. Disposing the result releases the slot. */
   async take(): Promise<Disposable> {
     if (this.#freeSlots > 0) this.#freeSlots--;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    else await new Promise<void>((resolve) => this.#waiters.push(resolve));
     return {
       [Symbol.dispose]: () => {
-        const next = this.#waiting.shift();
-        if (next === undefined) this.#freeSlots++;
-        else next();
+        const nextWaiter = this.#waiters.shift();
+        if (nextWaiter === undefined) this.#freeSlots++;
+        else nextWaiter();
       },
     };
   }

@@ -117,22 +117,22 @@ export interface SidecarServerOptions {
 export class SidecarServer {
   readonly #options: SidecarServerOptions;
   readonly #policy: EntryPointPolicy;
-  readonly #schemas: SchemaLoader;
+  readonly #schemaLoader: SchemaLoader;
   /**
    * A cache of the called methods with their schemas. An entry is stale if its records were replaced, which happens
    * whenever a service changes.
    */
-  readonly #methods = new WeakMap<
+  readonly #methodCache = new WeakMap<
     EndpointRecord,
     { records: readonly ServiceRecord[]; target: ExposedMethod }
   >();
-  readonly #calls: RestServer<ExposedMethod>;
+  readonly #callServer: RestServer<ExposedMethod>;
   readonly #events: RestServer<EventTarget>;
 
   constructor(options: SidecarServerOptions) {
     const { service: mesh, origins, guest: { line: { system: { clock } } } } = options;
     this.#options = options;
-    this.#schemas = new SchemaLoader(options.catalog, clock);
+    this.#schemaLoader = new SchemaLoader(options.catalog, clock);
     // Accept any host name here, because the guard in front of this server already refuses foreign names.
     const cors = new Cors({
       origins,
@@ -141,7 +141,7 @@ export class SidecarServer {
       methods: "GET, POST, DELETE",
     });
     this.#policy = { ...ERROR_OPTIONS, cors };
-    this.#calls = new RestServer({
+    this.#callServer = new RestServer({
       clock,
       limits: LIMITS,
       accept: createForwarder({ mesh, log: SILENT, details: true, clock }),
@@ -149,18 +149,18 @@ export class SidecarServer {
     this.#events = new RestServer({
       clock,
       limits: LIMITS,
-      accept: (call, { publisher }) => void this.#publish(call, publisher),
+      accept: (call, { publisher }) => void this.#publishEvent(call, publisher),
     });
   }
 
   /** Responds to a request. */
   async fetch(request: Request, peer: Peer): Promise<Response> {
-    const admitted = checkHostAndOrigin(request, this.#policy, { arrival: { peer } });
-    if ("status" in admitted) return responseOf(admitted);
-    const response = await this.#route(request, peer).catch((error) =>
+    const admissionResult = checkHostAndOrigin(request, this.#policy, { arrival: { peer } });
+    if ("status" in admissionResult) return responseOf(admissionResult);
+    const response = await this.#routeRequest(request, peer).catch((error) =>
       refuseRestRequest(request, errorForClient(error))
     );
-    return responseOf({ ...response, headers: { ...admitted.headers, ...response.headers } });
+    return responseOf({ ...response, headers: { ...admissionResult.headers, ...response.headers } });
   }
 
   /** Whether a WebSocket can be opened at a path. */
@@ -205,7 +205,7 @@ export class SidecarServer {
 
   /** Waits for the running calls to end. When the signal is aborted, ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#calls.drain(signal), this.#events.drain(signal)]);
+    await Promise.all([this.#callServer.drain(signal), this.#events.drain(signal)]);
   }
 
   #remoteUserOf(caller: Caller | undefined): RemoteUser {
@@ -222,13 +222,13 @@ export class SidecarServer {
     const { identify, secrets } = this.#options;
     if (identify === undefined) return { guest: this.#remoteUserOf(undefined), without: secrets, check() {} };
     const { caller, current } = await identifyAndRemember(identify, header);
-    const guest = this.#remoteUserOf(caller);
+    const remoteUser = this.#remoteUserOf(caller);
     const metadata = metadataOf(caller, header("authorization"));
     const checkedCalls: Called[] = [];
     return {
       guest: {
-        ...guest,
-        exposure: exposureFor(caller, guest.exposure),
+        ...remoteUser,
+        exposure: exposureFor(caller, remoteUser.exposure),
         metadata,
         calls: (called) => checkedCalls.push(called),
       },
@@ -245,7 +245,7 @@ export class SidecarServer {
     };
   }
 
-  async #route(request: Request, peer: Peer): Promise<BareAnswer> {
+  async #routeRequest(request: Request, peer: Peer): Promise<BareAnswer> {
     const { service, check } = this.#options;
     const { method } = request;
     const { pathname: path, searchParams: query } = new URL(request.url);
@@ -261,7 +261,7 @@ export class SidecarServer {
         client.check(SIDECAR_ACCESS_NAME);
         return await serveCommand(request, guest, client.recheck);
       case "POST /rpc":
-        return await this.#call(request, { peer, client, ...await readRpc(request) });
+        return await this.#callMethod(request, { peer, client, ...await readRpc(request) });
       case "POST /broker":
         checkChangeAllowed(guest, "Publishing");
         client.check(query.get("topic") ?? "");
@@ -273,21 +273,26 @@ export class SidecarServer {
         if (method !== "GET") checkChangeAllowed(guest, "Changing the registry");
         return await serveRegistryRequest(request, { registry: await guest.line.registry(), query });
     }
-    const [, first, second] = /^\/([^/]+)\/([^/]+)$/.exec(path)?.map(decodeURIComponent) ?? [];
-    if (method !== "POST" || first === undefined || second === undefined) {
+    const [, firstSegment, secondSegment] = /^\/([^/]+)\/([^/]+)$/.exec(path)?.map(decodeURIComponent) ?? [];
+    if (method !== "POST" || firstSegment === undefined || secondSegment === undefined) {
       const detail = `nothing is served at ${method} ${
         path.slice(0, 200)
       }: use POST /SERVICE/METHOD or POST /publish/TOPIC`;
       throw new MuonError("not_found", detail, ERROR_OPTIONS);
     }
-    if (first !== "publish") {
-      return await this.#call(request, { peer, client, service: first, endpoint: second });
+    if (firstSegment !== "publish") {
+      return await this.#callMethod(request, {
+        peer,
+        client,
+        service: firstSegment,
+        endpoint: secondSegment,
+      });
     }
     checkChangeAllowed(guest, "Publishing");
-    client.check(second);
+    client.check(secondSegment);
     const { publisher } = guest;
-    publisher?.check(second);
-    const target = { service: "", endpoint: second, input: {}, publisher };
+    publisher?.check(secondSegment);
+    const target = { service: "", endpoint: secondSegment, input: {}, publisher };
     return await this.#events.respond(request, {
       peer,
       match: { target, parameters: {} },
@@ -296,7 +301,7 @@ export class SidecarServer {
     });
   }
 
-  async #call(
+  async #callMethod(
     request: Request,
     { peer, client, service, endpoint, input, address }: RpcRequest & {
       readonly peer: Peer;
@@ -320,8 +325,11 @@ export class SidecarServer {
     // Accept only the address of a registered node, because clients must not reach other hosts through the sidecar.
     const node = address === undefined ? undefined : findNode(records, address);
     const nodeVersion = node && method.versions!.find((version) => version.record.nodes.includes(node));
-    const target = adaptForCallByName(await this.#schemas.choose(nodeVersion ?? method, node), "program");
-    return await this.#calls.respond(request, {
+    const target = adaptForCallByName(
+      await this.#schemaLoader.choose(nodeVersion ?? method, node),
+      "program",
+    );
+    return await this.#callServer.respond(request, {
       peer,
       match: { target: { ...target, ...node && { node }, recheck: client.recheck }, parameters: {} },
       input,
@@ -331,12 +339,12 @@ export class SidecarServer {
   }
 
   #withSchemas(method: EndpointRecord, records: readonly ServiceRecord[]): ExposedMethod {
-    const cached = this.#methods.get(method);
+    const cachedMethod = this.#methodCache.get(method);
     if (
-      cached?.records.length === records.length &&
-      cached.records.every((record, at) => record === records[at])
+      cachedMethod?.records.length === records.length &&
+      cachedMethod.records.every((record, at) => record === records[at])
     ) {
-      return cached.target;
+      return cachedMethod.target;
     }
     const versions: ExposedMethod[] = [];
     for (const record of records) {
@@ -346,12 +354,12 @@ export class SidecarServer {
     const target = versions.at(-1) ?? createExposedMethod(records.at(-1)!, method);
     // Load schemas only for methods that declare one. Programs in other languages must not get requests that they do
     // not understand.
-    if (method.metadata.schema !== undefined) this.#schemas.load([target]);
-    this.#methods.set(method, { records, target });
+    if (method.metadata.schema !== undefined) this.#schemaLoader.load([target]);
+    this.#methodCache.set(method, { records, target });
     return target;
   }
 
-  async #publish(call: IncomingCall, publisher: EventPublisher | undefined): Promise<void> {
+  async #publishEvent(call: IncomingCall, publisher: EventPublisher | undefined): Promise<void> {
     const { head: { endpoint: topic, metadata }, body, signal } = call;
     try {
       const event = JSON_CODEC.decode(body!) ?? {};

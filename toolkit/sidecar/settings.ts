@@ -76,8 +76,8 @@ export async function readProgramSettings(
       "--server_address 127.0.0.1:5000, or let the sidecar start it: -- python app.py",
     );
   }
-  const local = isLoopback(hostname) && isLoopback(parseAddress(advertise ?? "").hostname);
-  if (!local && insecure !== true) {
+  const isLocal = isLoopback(hostname) && isLoopback(parseAddress(advertise ?? "").hostname);
+  if (!isLocal && insecure !== true) {
     throw wrongUse(
       `Will not register ${advertise ?? serverAddress}: calls go to the program without TLS`,
       "--insecure, on a network that you trust",
@@ -103,21 +103,21 @@ export async function readProgramSettings(
       "--healthcheck_url /health",
     );
   }
-  const check = healthUrl === undefined
+  const healthCheck = healthUrl === undefined
     ? portCheck({ hostname: reachableHost, port })
     : urlCheck(new URL(healthUrl, url));
   const workload = new Workload(line.system.clock);
   return {
     name,
     url,
-    local,
+    local: isLocal,
     subscriptions,
     concurrency,
     workload,
     listens: { hostname, port },
     address: advertise ?? advertisedAddress(withPort(hostname), { platform, log: SILENT }),
     endpoints: file === undefined ? [] : endpointsFromOpenApi(await readDocument(file), name),
-    check: (signal) => workload.check(check, signal),
+    check: (signal) => workload.check(healthCheck, signal),
   };
 }
 

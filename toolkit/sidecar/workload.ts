@@ -15,7 +15,7 @@ const MAX_BUSY_SILENCE = 10_000;
 /** Tracks the events and calls that the sidecar has sent to its program, and that have no response yet. */
 export class Workload {
   readonly #clock: Clock;
-  readonly #requests = new Set<object>();
+  readonly #openRequests = new Set<object>();
   /**
    * Since when the sidecar has been waiting for any response. A request that fails without a response does not reset
    * this time, because new requests would then hide a hang.
@@ -30,11 +30,11 @@ export class Workload {
   begin(): { end(result: { readonly answered: boolean }): void } {
     const request = {
       end: ({ answered }: { readonly answered: boolean }): void => {
-        this.#requests.delete(request);
-        if (answered) this.#silentSince = this.#requests.size === 0 ? undefined : this.#clock.now();
+        this.#openRequests.delete(request);
+        if (answered) this.#silentSince = this.#openRequests.size === 0 ? undefined : this.#clock.now();
       },
     };
-    this.#requests.add(request);
+    this.#openRequests.add(request);
     this.#silentSince ??= this.#clock.now();
     return request;
   }
@@ -46,24 +46,24 @@ export class Workload {
    * @param signal Ends the check.
    */
   async check(check: HealthCheck, signal?: AbortSignal): Promise<string | undefined> {
-    const earlierRequests = [...this.#requests];
+    const earlierRequests = [...this.#openRequests];
     const timeout = new AbortController();
-    const abort = (): void => timeout.abort();
+    const abortCheck = (): void => timeout.abort();
     const startTimer = (): Timer => {
-      const isBusy = earlierRequests.some((request) => this.#requests.has(request)) &&
+      const isBusy = earlierRequests.some((request) => this.#openRequests.has(request)) &&
         this.#clock.now() - this.#silentSince! < MAX_BUSY_SILENCE;
-      return this.#clock.after(HEALTH_CHECK_TIMEOUT, isBusy ? () => timer = startTimer() : abort);
+      return this.#clock.after(HEALTH_CHECK_TIMEOUT, isBusy ? () => timer = startTimer() : abortCheck);
     };
     let timer = startTimer();
-    signal?.addEventListener("abort", abort);
+    signal?.addEventListener("abort", abortCheck);
     try {
       const problem = await check(timeout.signal);
       // An idle program that passes its check is not hanging, even if its last request got no response.
-      if (problem === undefined && this.#requests.size === 0) this.#silentSince = undefined;
+      if (problem === undefined && this.#openRequests.size === 0) this.#silentSince = undefined;
       return problem;
     } finally {
       timer.cancel();
-      signal?.removeEventListener("abort", abort);
+      signal?.removeEventListener("abort", abortCheck);
     }
   }
 }

@@ -46,11 +46,11 @@ export async function streamBackup(
   const { store, time, selection = ALL_BUCKETS } = options;
   // Give a partial backup a higher format version. An earlier release would otherwise treat it as complete, and
   // `--replace` would delete the other buckets.
-  const format = isPartial(selection)
+  const formatFields = isPartial(selection)
     ? { muon_backup: PARTIAL_BACKUP_FORMAT, selection }
     : { muon_backup: 1 };
-  let lines = `${JSON.stringify({ ...format, store, time: new Date(time) })}\n`;
-  const flush = async () => {
+  let lines = `${JSON.stringify({ ...formatFields, store, time: new Date(time) })}\n`;
+  const flushLines = async () => {
     hash.update(lines);
     await write(lines);
     lines = "";
@@ -59,13 +59,13 @@ export async function streamBackup(
   for await (const entry of source.entries()) {
     lines += lineOf(entry);
     options.progress(++entries);
-    if (lines.length >= CHUNK_SIZE) await flush();
+    if (lines.length >= CHUNK_SIZE) await flushLines();
   }
-  const unique = await source.unique?.() ?? [];
+  const uniqueFields = await source.unique?.() ?? [];
   // Write the unique fields on a line of their own. An earlier release skips that line, and still restores the rows.
-  if (unique.length > 0) lines += `${JSON.stringify({ unique })}\n`;
+  if (uniqueFields.length > 0) lines += `${JSON.stringify({ unique: uniqueFields })}\n`;
   lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
-  await flush();
+  await flushLines();
   await write(`${JSON.stringify({ sha256: toHex(hash.digest()) })}\n`);
   return entries;
 }
@@ -93,8 +93,8 @@ export async function writeBackup(
     throw preconditionError(`${path} exists, and is no backup: choose another file`);
   }
   // If the path is a symbolic link, write to its target, so that the link is preserved.
-  const target = await realpath(path).catch(() => path);
-  const temporaryPath = `${target}.${options.time}.partial`;
+  const targetPath = await realpath(path).catch(() => path);
+  const temporaryPath = `${targetPath}.${options.time}.partial`;
   using _removal = removeOnInterruption(options.signal, temporaryPath);
   const file = await open(temporaryPath, "wx", 0o600).catch(throwWriteError);
   try {
@@ -106,7 +106,7 @@ export async function writeBackup(
     await file.sync().catch(throwWriteError);
     // Close the file first, because Windows may refuse to rename an open file.
     await file.close().catch(throwWriteError);
-    await rename(temporaryPath, target).catch(throwWriteError);
+    await rename(temporaryPath, targetPath).catch(throwWriteError);
     return entries;
   } finally {
     await file.close();
@@ -124,13 +124,13 @@ export function backupSource(path: string, name: string = path): TransferSource 
   let selection = ALL_BUCKETS;
   let store = "";
   let revision = 0;
-  let unique: readonly DbField[] = [];
+  let uniqueFields: readonly DbField[] = [];
   const throwReadError = (error: NodeJS.ErrnoException): never => {
     throw preconditionError(`Cannot read ${name}: ${describeFileError(error)}`);
   };
   return {
     revision: () => Promise.resolve(revision),
-    unique: () => Promise.resolve(unique),
+    unique: () => Promise.resolve(uniqueFields),
     covers: (key) => isKeySelected(selection, key),
     isPartial: () => isPartial(selection),
     origin: () => ({
@@ -157,7 +157,7 @@ export function backupSource(path: string, name: string = path): TransferSource 
           checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL_BACKUP_FORMAT);
           store = String(line.store ?? store);
           selection = line.selection ?? selection;
-          unique = line.unique ?? unique;
+          uniqueFields = line.unique ?? uniqueFields;
           if (line.entry !== undefined) yield line.entry;
           else revision = line.revision ?? revision;
         }
@@ -174,15 +174,15 @@ export function backupSource(path: string, name: string = path): TransferSource 
  * base64.
  */
 function lineOf({ key, value, revision, expires }: TransferEntry): string {
-  let readable: string | undefined;
+  let readableText: string | undefined;
   try {
-    readable = text(value);
+    readableText = text(value);
   } catch {
     // The value is not UTF-8, so it is written as base64.
   }
   // Also use base64 if the value may begin with a byte order mark, because decoding drops that mark.
-  const content = readable !== undefined && value[0] !== 0xef
-    ? { text: readable }
+  const content = readableText !== undefined && value[0] !== 0xef
+    ? { text: readableText }
     : { base64: toBase64(value) };
   return `${JSON.stringify({ key, revision, expires, ...content })}\n`;
 }
@@ -232,17 +232,21 @@ async function readFilePrefix(path: string): Promise<string> {
 
 /** Yields each line including its line ending, and then any bytes after the last line ending. */
 async function* linesOf(file: FileHandle): AsyncGenerator<Uint8Array, void> {
-  const parts: Uint8Array[] = [];
+  const lineChunks: Uint8Array[] = [];
   for (;;) {
     const { buffer, bytesRead } = await file.read(new Uint8Array(CHUNK_SIZE), 0, CHUNK_SIZE, null);
     if (bytesRead === 0) break;
-    let rest = buffer.subarray(0, bytesRead);
-    for (let end; (end = rest.indexOf(0x0a) + 1) > 0; rest = rest.subarray(end)) {
-      yield concat([...parts.splice(0), rest.subarray(0, end)]);
+    let remainingBytes = buffer.subarray(0, bytesRead);
+    for (
+      let lineEnd;
+      (lineEnd = remainingBytes.indexOf(0x0a) + 1) > 0;
+      remainingBytes = remainingBytes.subarray(lineEnd)
+    ) {
+      yield concat([...lineChunks.splice(0), remainingBytes.subarray(0, lineEnd)]);
     }
-    if (rest.length > 0) parts.push(rest);
+    if (remainingBytes.length > 0) lineChunks.push(remainingBytes);
   }
-  if (parts.length > 0) yield concat(parts);
+  if (lineChunks.length > 0) yield concat(lineChunks);
 }
 
 /**

@@ -51,11 +51,11 @@ export function sourceWithSelection(
     isPartial: () => true,
     origin: origin && (() => ({ ...origin(), name: `${origin().name} ${JSON.stringify(selection)}` })),
     async *entries() {
-      const groups = new Set<string>();
+      const bucketGroups = new Set<string>();
       let isEmpty = true;
       let omitsOutboxEvents = false;
       for await (const entry of source.entries()) {
-        groups.add(bucketGroupOf(entry.key));
+        bucketGroups.add(bucketGroupOf(entry.key));
         if (isKeySelected(selection, entry.key)) {
           isEmpty = false;
           yield entry;
@@ -64,7 +64,7 @@ export function sourceWithSelection(
         }
       }
       if (isChecked) return;
-      await checkNames(selection, groups, options);
+      await checkNames(selection, bucketGroups, options);
       if (isEmpty && !options.allowsEmpty) {
         throw preconditionError("--except leaves out all entries. Correct the names, or add --force");
       }
@@ -76,26 +76,26 @@ export function sourceWithSelection(
 
 async function checkNames(
   { buckets, except }: BucketSelection,
-  groups: ReadonlySet<string>,
+  bucketGroups: ReadonlySet<string>,
   options: SourceSelectionOptions,
 ): Promise<void> {
   const { allowsEmpty, groupsOfTarget, note } = options;
   const notInSource = (name: string): string =>
-    `The source has no entries in ${name}. Its buckets are: ${listOf(groups)}`;
+    `The source has no entries in ${name}. Its buckets are: ${listOf(bucketGroups)}`;
   const refuse = (problem: string): void => {
     if (!allowsEmpty) throw preconditionError(`${problem}. Correct the name, or add --force`);
     note(problem);
   };
-  for (const name of missingIn(groups, buckets)) refuse(notInSource(name));
+  for (const name of missingIn(bucketGroups, buckets)) refuse(notInSource(name));
 
-  const unknown = missingIn(groups, except).filter((name) => name !== INTERNAL_BUCKETS_PATTERN);
+  const unknownNames = missingIn(bucketGroups, except).filter((name) => name !== INTERNAL_BUCKETS_PATTERN);
   if (groupsOfTarget === undefined) {
     // Only warn when writing a backup. An extra bucket in a backup destroys nothing, and the backup must not fail
     // because an excluded bucket happens to be empty.
-    for (const name of unknown) note(notInSource(name));
-  } else if (unknown.length > 0) {
-    const allGroups = new Set([...groups, ...await groupsOfTarget()]);
-    for (const name of missingIn(allGroups, unknown)) {
+    for (const name of unknownNames) note(notInSource(name));
+  } else if (unknownNames.length > 0) {
+    const allGroups = new Set([...bucketGroups, ...await groupsOfTarget()]);
+    for (const name of missingIn(allGroups, unknownNames)) {
       refuse(
         `Neither the source nor the target has entries in ${name}. Their buckets are: ${listOf(allGroups)}`,
       );
@@ -103,11 +103,11 @@ async function checkNames(
   }
 }
 
-function missingIn(groups: ReadonlySet<string>, names: readonly string[]): string[] {
-  return names.filter((name) => ![...groups].some((group) => matchesBucketGroup(name, group)));
+function missingIn(bucketGroups: ReadonlySet<string>, names: readonly string[]): string[] {
+  return names.filter((name) => ![...bucketGroups].some((group) => matchesBucketGroup(name, group)));
 }
 
-function listOf(groups: ReadonlySet<string>): string {
-  const names = [...groups].sort().slice(0, MAX_LISTED_BUCKETS).join(", ") || "none";
-  return groups.size > MAX_LISTED_BUCKETS ? `${names}, …` : names;
+function listOf(bucketGroups: ReadonlySet<string>): string {
+  const namesText = [...bucketGroups].sort().slice(0, MAX_LISTED_BUCKETS).join(", ") || "none";
+  return bucketGroups.size > MAX_LISTED_BUCKETS ? `${namesText}, …` : namesText;
 }

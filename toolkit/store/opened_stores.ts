@@ -24,7 +24,7 @@ export interface InspectedStore {
 }
 
 /** Creates only the driver of a store. Opening the full store would read from it at once, and so create its tables. */
-const drivers: Resource<(url: string, kind: StoreKind) => Promise<Kv>> = {
+const driverFactory: Resource<(url: string, kind: StoreKind) => Promise<Kv>> = {
   name: "drivers of stores",
   open: (context) => (url, { kind, ...choice }) => context.plugin<Kv>(kind, { ...choice, url }),
 };
@@ -35,7 +35,7 @@ const drivers: Resource<(url: string, kind: StoreKind) => Promise<Kv>> = {
  */
 export class OpenedStores implements AsyncDisposable {
   readonly #mesh: Mesh;
-  readonly #opened = new Map<string, TargetStore>();
+  readonly #openedStores = new Map<string, TargetStore>();
   readonly #closers: (() => PromiseLike<void>)[] = [];
 
   constructor(mesh: Mesh) {
@@ -45,7 +45,7 @@ export class OpenedStores implements AsyncDisposable {
   /** Returns information about a store, without creating the store. */
   async inspect(rawUrl: string, namespace: string): Promise<InspectedStore> {
     const url = normalizeStoreUrl(rawUrl);
-    const kv = await this.#mesh.use(drivers)(url, kindOf(url, namespace));
+    const kv = await this.#mesh.use(driverFactory)(url, kindOf(url, namespace));
     // Close the driver only at the end, because a user's own plugin may return the same object when the store is opened
     // later.
     this.#closers.push(() => kv[Symbol.asyncDispose]());
@@ -60,7 +60,7 @@ export class OpenedStores implements AsyncDisposable {
   async open(rawUrl: string, namespace: string): Promise<TargetStore> {
     const url = normalizeStoreUrl(rawUrl);
     const key = `${namespace} ${url}`;
-    if (!this.#opened.has(key)) {
+    if (!this.#openedStores.has(key)) {
       const store = this.#mesh.use(stores).create(url, kindOf(url, namespace));
       this.#closers.push(() => store.close());
       store.leaveEvents();
@@ -72,9 +72,9 @@ export class OpenedStores implements AsyncDisposable {
         } cannot list its keys, so it cannot be backed up, restored or copied`;
         throw new MuonError("unimplemented", message, { id: "muon.kv" });
       }
-      this.#opened.set(key, { kv, url: displayUrl(url, namespace), store });
+      this.#openedStores.set(key, { kv, url: displayUrl(url, namespace), store });
     }
-    return this.#opened.get(key)!;
+    return this.#openedStores.get(key)!;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

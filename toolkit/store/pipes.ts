@@ -76,14 +76,14 @@ export async function spoolToTemporaryFile(
 ): Promise<AsyncDisposable & { readonly path: string }> {
   const { path: folder, [Symbol.asyncDispose]: remove } = await temporaryFolder(streams.signal);
   const path = join(folder, "backup.jsonl");
-  const copy = async (): Promise<void> => {
+  const copyToFile = async (): Promise<void> => {
     await appendFile(path, "", { mode: 0o600 });
     for await (const bytes of name === "-" ? streams.input() : createReadStream(name)) {
       await appendFile(path, bytes);
     }
   };
   try {
-    await untilAborted(copy(), streams.signal);
+    await untilAborted(copyToFile(), streams.signal);
     return { path, [Symbol.asyncDispose]: remove };
   } catch (error) {
     await remove();

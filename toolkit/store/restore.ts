@@ -35,10 +35,10 @@ export function restore(
   target: TargetStore,
   options: TransferOptions,
 ): Promise<TransferResult> {
-  const live = liveStoreOf(target.kv);
-  return live === undefined
+  const liveStore = liveStoreOf(target.kv);
+  return liveStore === undefined
     ? writeAll(source, target, options)
-    : restoreLive(source, { ...target, live }, options);
+    : restoreLive(source, { ...target, live: liveStore }, options);
 }
 
 async function writeAll(
@@ -62,15 +62,15 @@ async function restoreLive(
   // interrupted restore wrote, and nothing else.
   const keysHash = await hashOfKeys(source, target, options);
   const id = `${existing} ${keysHash}`;
-  const origin = createHash("sha256").update(source.origin?.().name ?? id).digest("hex");
-  const covers = (key: string): boolean => source.covers?.(key) ?? true;
+  const originHash = createHash("sha256").update(source.origin?.().name ?? id).digest("hex");
+  const coversKey = (key: string): boolean => source.covers?.(key) ?? true;
   const unfinishedId = await live.restoring(options);
   const record = await readRestoreRecord(target, options);
   const { found } = record;
-  const earlier = unfinishedId !== undefined && found?.ids.includes(unfinishedId) ? found : undefined;
+  const earlierRecord = unfinishedId !== undefined && found?.ids.includes(unfinishedId) ? found : undefined;
   const mayContinue = [undefined, id, `refuse ${keysHash}`].includes(unfinishedId) ||
     (existing === "replace" && !source.isPartial?.()) ||
-    (earlier?.origin === origin && mayContinueWithOtherKeys(earlier, source, options));
+    (earlierRecord?.origin === originHash && mayContinueWithOtherKeys(earlierRecord, source, options));
   if (!mayContinue) {
     throw preconditionError(
       `Another restore into ${url} has not ended. Repeat that command, or restore all buckets with --replace`,
@@ -78,15 +78,15 @@ async function restoreLive(
   }
   const checkTargetIsEmpty = async (): Promise<void> => {
     if (existing === "refuse" && unfinishedId === undefined) {
-      await checkEmpty(target, options, (key) => !key.startsWith(JOBS_KEY_PREFIX) && covers(key));
+      await checkEmpty(target, options, (key) => !key.startsWith(JOBS_KEY_PREFIX) && coversKey(key));
     }
   };
   try {
     await checkTargetIsEmpty();
   } catch (error) {
-    // The target may be non-empty because this same restore has already finished. Its record remains if the command was
-    // interrupted before it learned that the store was open again.
-    const hasEnded = found?.since !== undefined && found.origin === origin && found.ids.includes(id);
+    // Perhaps the target has entries because this restore has already finished. If the command was interrupted just after
+    // it had reopened the store to the services, the restore's record is still there.
+    const hasEnded = found?.since !== undefined && found.origin === originHash && found.ids.includes(id);
     if (!hasEnded || Object(error).status !== "failed_precondition") throw error;
     await record.remove();
     note("The interrupted command had written all entries, and had opened the store");
@@ -94,7 +94,7 @@ async function restoreLive(
   }
 
   let areServicesLockedOut = unfinishedId !== undefined;
-  const warn = (): void => {
+  const warnIfLockedOut = (): void => {
     if (areServicesLockedOut) note(`The Worker cannot use ${url} until a restore has ended`);
   };
   const endRestore = async (): Promise<void> => {
@@ -102,13 +102,14 @@ async function restoreLive(
     areServicesLockedOut = false;
     await record.remove();
   };
-  const hasLeftovers = existing !== "replace" && earlier?.ids.some((other) => !other.endsWith(keysHash));
+  const hasLeftovers = existing !== "replace" &&
+    earlierRecord?.ids.some((other) => !other.endsWith(keysHash));
   const lockOutServices = async (): Promise<void> => {
     // Save the record first, with both the old and the new ID. It then matches the ID that the store holds for the
     // unfinished restore, wherever the command is interrupted.
-    const ids = [...new Set([...earlier?.ids ?? [], id])];
-    const next = { ids, origin, existing, since: earlier?.since };
-    await record.save(next);
+    const ids = [...new Set([...earlierRecord?.ids ?? [], id])];
+    const nextRecord = { ids, origin: originHash, existing, since: earlierRecord?.since };
+    await record.save(nextRecord);
     areServicesLockedOut = true;
     await live.beginRestore(id, options);
     // Check again, because a service may have written since the first check.
@@ -117,21 +118,21 @@ async function restoreLive(
       areServicesLockedOut = false;
       throw error;
     });
-    const since = next.since ?? await record.save(next);
+    const startRevision = nextRecord.since ?? await record.save(nextRecord);
     if (hasLeftovers) {
       // Do not delete workflow runs, unless the target began empty. The repair of runs also rewrites those that the
       // target had before, so their revisions prove nothing, and it repairs any run that is left over.
       const isPreserved = (key: string): boolean =>
-        earlier?.existing !== "refuse" && key.startsWith(RUNS_KEY_PREFIX);
+        earlierRecord?.existing !== "refuse" && key.startsWith(RUNS_KEY_PREFIX);
       await deleteWhere(
         target,
         options,
-        ({ key, revision }) => revision > since && covers(key) && !isPreserved(key),
+        ({ key, revision }) => revision > startRevision && coversKey(key) && !isPreserved(key),
       );
     }
-    await record.save({ ...next, ids: [id], since });
+    await record.save({ ...nextRecord, ids: [id], since: startRevision });
   };
-  using _warning = onInterruption(signal, warn);
+  using _warning = onInterruption(signal, warnIfLockedOut);
   try {
     // Delete the leftovers of earlier attempts first, because rows that the source no longer has could fail the check
     // of unique fields.
@@ -150,7 +151,7 @@ async function restoreLive(
     // If only a unique field has duplicates, end the restore anyway. All entries are written, and the owner needs
     // access to the store to remove the duplicates.
     if (notUniqueField(Object(error).cause) !== undefined) await endRestore();
-    else if (!signal.aborted) warn();
+    else if (!signal.aborted) warnIfLockedOut();
     throw error;
   }
 }
@@ -160,14 +161,14 @@ async function restoreLive(
  * allowed only if no bucket can be left half written.
  */
 function mayContinueWithOtherKeys(
-  earlier: RestoreRecord,
+  earlierRecord: RestoreRecord,
   source: TransferSource,
   { existing }: TransferOptions,
 ): boolean {
-  if (existing === "replace" || earlier.existing === "refuse") return true;
+  if (existing === "replace" || earlierRecord.existing === "refuse") return true;
   // Entries that `--force` has overwritten cannot be recovered. So they may be deleted as leftovers only if the source
   // is the same store, which has then deleted them too.
-  return existing === earlier.existing && source.origin?.().isStore === true;
+  return existing === earlierRecord.existing && source.origin?.().isStore === true;
 }
 
 /**

@@ -54,21 +54,21 @@ export async function readRestoreRecord(
   { signal }: TransferOptions,
 ): Promise<StoredRestoreRecord> {
   const entry = await kv.get(RESTORE_RECORD_KEY, { signal });
-  const found = entry && JSON.parse(text(entry.value));
-  checkFormat("the record of a restore", found?.format);
+  const foundRecord = entry && JSON.parse(text(entry.value));
+  checkFormat("the record of a restore", foundRecord?.format);
   let revision = entry?.revision ?? 0;
   return {
-    found,
+    found: foundRecord,
     async save(record) {
       const value = utf8(JSON.stringify({ format: 1, ...record }));
-      const saved = await kv.commit([{ key: RESTORE_RECORD_KEY, value, revision }], { signal });
-      if (saved === undefined) {
+      const savedRevision = await kv.commit([{ key: RESTORE_RECORD_KEY, value, revision }], { signal });
+      if (savedRevision === undefined) {
         throw new MuonError("aborted", "Another restore has written to the store meanwhile", {
           id: "muon.kv",
         });
       }
-      live.fence({ key: RESTORE_RECORD_KEY, revision: saved });
-      return revision = saved;
+      live.fence({ key: RESTORE_RECORD_KEY, revision: savedRevision });
+      return revision = savedRevision;
     },
     remove: () =>
       kv.commit([{ key: RESTORE_RECORD_KEY, value: null, revision }], { signal }).then(() => {}, () => {}),

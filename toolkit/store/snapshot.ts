@@ -41,7 +41,7 @@ export async function takeSnapshot(live: LiveStore, context: SnapshotContext): P
   const { signal, note } = context;
   let folder: Awaited<ReturnType<typeof temporaryFolder>> | undefined;
   let storeError: unknown;
-  const pages = async function* (): ReturnType<LiveStore["snapshot"]> {
+  const readPages = async function* (): ReturnType<LiveStore["snapshot"]> {
     try {
       yield* live.snapshot({ signal });
     } catch (error) {
@@ -50,7 +50,7 @@ export async function takeSnapshot(live: LiveStore, context: SnapshotContext): P
   };
   try {
     folder = await temporaryFolder(signal);
-    return { ...folder, ...await writeFiles(pages(), folder.path, context) };
+    return { ...folder, ...await writeFiles(readPages(), folder.path, context) };
   } catch (error) {
     await folder?.[Symbol.asyncDispose]();
     if (error !== storeError) note(`A snapshot needs temporary files: set TMPDIR. ${messageOf(error)}`);
@@ -65,7 +65,7 @@ async function writeFiles(
   { system: { clock }, progress }: SnapshotContext,
 ): Promise<Pick<Snapshot, "lacksChanges" | "entries">> {
   const files = { pages: join(folder, "pages.jsonl"), changes: join(folder, "changes.jsonl") };
-  const write = (path: string, entries: () => AsyncIterable<TransferEntry>): Promise<number> =>
+  const writeEntries = (path: string, entries: () => AsyncIterable<TransferEntry>): Promise<number> =>
     writeBackup(path, { entries, revision: () => Promise.resolve(0) }, {
       store: "",
       time: 0,
@@ -75,12 +75,12 @@ async function writeFiles(
   let bytes = 0;
   let hasChangesFile = false;
   let lacksChanges = false;
-  const changes = (): AsyncIterable<TransferEntry> =>
-    overlay(
+  const readChanges = (): AsyncIterable<TransferEntry> =>
+    mergeSortedEntries(
       hasChangesFile ? backupSource(files.changes).entries() : [],
       [...bufferedChanges.values()].sort((a, b) => byUtf8(a.key, b.key)),
     );
-  await write(files.pages, async function* () {
+  await writeEntries(files.pages, async function* () {
     for await (const page of pages) {
       const now = clock.wall();
       const toCopied = ({ key, value, revision, ttl }: KvDumped): TransferEntry => ({
@@ -96,7 +96,7 @@ async function writeFiles(
         bytes += entry.key.length + entry.value.length + CHANGE_BUFFER.overhead;
       }
       if (bytes >= CHANGE_BUFFER.bytes) {
-        await write(files.changes, changes);
+        await writeEntries(files.changes, readChanges);
         hasChangesFile = true;
         bufferedChanges.clear();
         bytes = 0;
@@ -108,7 +108,7 @@ async function writeFiles(
   return {
     lacksChanges,
     async *entries() {
-      for await (const entry of overlay(backupSource(files.pages).entries(), changes())) {
+      for await (const entry of mergeSortedEntries(backupSource(files.pages).entries(), readChanges())) {
         if ((entry.expires ?? Infinity) > snapshotTime) yield entry;
       }
     },
@@ -118,25 +118,25 @@ async function writeFiles(
 type Entries = AsyncIterable<TransferEntry> | Iterable<TransferEntry>;
 
 /** Merges two sequences that are sorted by key. If both have a key, the entry from `newer` is used. */
-async function* overlay(older: Entries, newer: Entries): AsyncGenerator<TransferEntry, void> {
+async function* mergeSortedEntries(older: Entries, newer: Entries): AsyncGenerator<TransferEntry, void> {
   const newerEntries = (async function* (): AsyncGenerator<TransferEntry, undefined> {
     yield* newer;
   })();
   try {
-    let next = (await newerEntries.next()).value;
+    let nextNewerEntry = (await newerEntries.next()).value;
     for await (const entry of older) {
       let isReplaced = false;
       for (
         ;
-        next !== undefined && byUtf8(next.key, entry.key) <= 0;
-        next = (await newerEntries.next()).value
+        nextNewerEntry !== undefined && byUtf8(nextNewerEntry.key, entry.key) <= 0;
+        nextNewerEntry = (await newerEntries.next()).value
       ) {
-        isReplaced = next.key === entry.key;
-        yield next;
+        isReplaced = nextNewerEntry.key === entry.key;
+        yield nextNewerEntry;
       }
       if (!isReplaced) yield entry;
     }
-    if (next !== undefined) yield next;
+    if (nextNewerEntry !== undefined) yield nextNewerEntry;
     yield* newerEntries;
   } finally {
     await newerEntries.return(undefined);

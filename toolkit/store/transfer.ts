@@ -61,7 +61,7 @@ export function storeSource(
       `The store ${url} cannot tell when its entries expire. Name the store behind it, or add --without_expiries to keep them for ever`,
     );
   }
-  const dump = async function* (): AsyncIterable<TransferEntry> {
+  const dumpEntries = async function* (): AsyncIterable<TransferEntry> {
     const entries: AsyncIterable<KvDumped> = kv.dump?.({ signal }) ?? kv.list("", { signal });
     for await (const { key, value, revision, ttl } of entries) {
       yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
@@ -70,7 +70,7 @@ export function storeSource(
   let highestRevision = 0;
   return {
     async *entries() {
-      for await (const entry of snapshot?.entries() ?? dump()) {
+      for await (const entry of snapshot?.entries() ?? dumpEntries()) {
         signal.throwIfAborted();
         highestRevision = Math.max(highestRevision, entry.revision);
         if (isData(entry.key)) yield entry;
@@ -123,12 +123,12 @@ export async function transfer(
       id: "muon.kv",
     });
   }
-  const covers = (key: string): boolean => isData(key) && (source.covers?.(key) ?? true);
+  const coversKey = (key: string): boolean => isData(key) && (source.covers?.(key) ?? true);
   const unsupportedBuckets = new Set<string>();
-  let total = 0;
+  let totalCount = 0;
   for await (const { key, value } of source.entries()) {
     signal.throwIfAborted();
-    total++;
+    totalCount++;
     if (!canStoreHold(target.kv, key)) unsupportedBuckets.add(bucketGroupOf(key));
     if (value.length <= target.kv.can.maxValue) continue;
     throw preconditionError(
@@ -138,8 +138,8 @@ export async function transfer(
   if (unsupportedBuckets.size > 0) {
     throw unsupportedBucketsError(target, [...unsupportedBuckets].sort().join());
   }
-  if (existing === "refuse") await checkEmpty(target, options, covers);
-  if (total === 0 && existing === "replace") {
+  if (existing === "refuse") await checkEmpty(target, options, coversKey);
+  if (totalCount === 0 && existing === "replace") {
     throw preconditionError(`The source has no entries: --replace would only empty ${target.url}`);
   }
   const conflictingKeys = await checkUniqueFields(source, target, options);
@@ -150,12 +150,12 @@ export async function transfer(
   const result = { entries: 0, expired: 0, deleted: 0 };
   const writer = new BatchWriter(target.kv, options);
   const writtenKeys = new Set<string>();
-  const write = async ({ key, value, expires }: TransferEntry) => {
+  const writeEntry = async ({ key, value, expires }: TransferEntry) => {
     const ttl = expires === undefined ? undefined : expires - clock.wall();
     if (ttl !== undefined && ttl <= 0) return void result.expired++;
     if (existing === "replace") writtenKeys.add(key);
     await writer.add({ key, value, ...(ttl === undefined ? {} : { ttl }) });
-    progress(++result.entries, total);
+    progress(++result.entries, totalCount);
   };
   const events: TransferEntry[] = [];
   const advice = `${target.url} has only a part of the entries: repeat the command with --force`;
@@ -167,16 +167,20 @@ export async function transfer(
     await writer.flush();
     for await (const entry of source.entries()) {
       if (entry.key.startsWith(OUTBOX_KEY_PREFIX)) events.push(entry);
-      else await write(entry);
+      else await writeEntry(entry);
     }
     // Write the outbox events last, after the values that they report on, and one at a time, to preserve their order.
     for (const event of events.sort((a, b) => a.revision - b.revision)) {
-      await writer.flush().then(() => write(event));
+      await writer.flush().then(() => writeEntry(event));
     }
     await writer.flush();
     if (existing !== "replace") return result;
     result.deleted = [...conflictingKeys].filter((key) => !writtenKeys.has(key)).length;
-    result.deleted += await deleteWhere(target, options, ({ key }) => covers(key) && !writtenKeys.has(key));
+    result.deleted += await deleteWhere(
+      target,
+      options,
+      ({ key }) => coversKey(key) && !writtenKeys.has(key),
+    );
     return result;
   } catch (cause) {
     if (signal.aborted) throw cause;
@@ -195,14 +199,14 @@ export async function deleteWhere(
   isChosen: (entry: KvEntry) => boolean,
 ): Promise<number> {
   const writer = new BatchWriter(kv, context);
-  let deleted = 0;
+  let deletedCount = 0;
   for await (const entry of kv.list("", { signal: context.signal })) {
     if (!isData(entry.key) || !isChosen(entry)) continue;
     await writer.add({ key: entry.key, value: null });
-    deleted++;
+    deletedCount++;
   }
   await writer.flush();
-  return deleted;
+  return deletedCount;
 }
 
 function unsupportedBucketsError({ kv, url }: OpenStore, buckets: string): MuonError {
@@ -231,12 +235,14 @@ export function countEntriesByBucket(
   context: TransferContext,
 ): Promise<ReadonlyMap<string, number>> {
   return withIdleTimeout(context, async (signal, progressed) => {
-    const groups = new Map<string, number>();
+    const countsByGroup = new Map<string, number>();
     for await (const { key } of kv.list("", { signal, progressed })) {
-      if (isData(key)) groups.set(bucketGroupOf(key), (groups.get(bucketGroupOf(key)) ?? 0) + 1);
+      if (isData(key)) {
+        countsByGroup.set(bucketGroupOf(key), (countsByGroup.get(bucketGroupOf(key)) ?? 0) + 1);
+      }
       progressed();
     }
-    return groups;
+    return countsByGroup;
   });
 }
 
@@ -256,7 +262,7 @@ export async function countHeldLocks({ kv }: OpenStore, { signal }: TransferCont
 class BatchWriter {
   readonly #kv: Kv;
   readonly #context: TransferContext;
-  #steps: KvStep[] = [];
+  #pendingSteps: KvStep[] = [];
   #bytes = 0;
 
   constructor(kv: Kv, context: TransferContext) {
@@ -266,13 +272,15 @@ class BatchWriter {
 
   async add(step: KvStep): Promise<void> {
     this.#bytes += step.value?.length ?? 0;
-    if (this.#steps.push(step) >= WRITE_BATCH_LIMITS.writes || this.#bytes >= WRITE_BATCH_LIMITS.bytes) {
+    if (
+      this.#pendingSteps.push(step) >= WRITE_BATCH_LIMITS.writes || this.#bytes >= WRITE_BATCH_LIMITS.bytes
+    ) {
       await this.flush();
     }
   }
 
   async flush(): Promise<void> {
-    const steps = this.#steps.splice(0);
+    const steps = this.#pendingSteps.splice(0);
     this.#bytes = 0;
     // Give each commit its own signal, because Node warns about more than ten listeners on one signal.
     await withIdleTimeout(
@@ -319,13 +327,17 @@ async function checkFencingTokens(
   target: OpenStore,
   options: TransferOptions,
 ): Promise<void> {
-  let next = await probeRevision(target, options);
-  if (next <= granted && next > CLOCK_REVISIONS.since && granted - next < CLOCK_REVISIONS.skew) {
-    await sleep(options.system.clock, (granted - next) / 1_000 + CLOCK_REVISIONS.pause, options);
-    next = await probeRevision(target, options);
+  let nextRevision = await probeRevision(target, options);
+  if (
+    nextRevision <= granted && nextRevision > CLOCK_REVISIONS.since &&
+    granted - nextRevision < CLOCK_REVISIONS.skew
+  ) {
+    await sleep(options.system.clock, (granted - nextRevision) / 1_000 + CLOCK_REVISIONS.pause, options);
+    nextRevision = await probeRevision(target, options);
   }
-  if (next >= granted) return;
-  const problem = `Fencing tokens and revisions would go back from ${granted} to ${next} in ${target.url}`;
+  if (nextRevision >= granted) return;
+  const problem =
+    `Fencing tokens and revisions would go back from ${granted} to ${nextRevision} in ${target.url}`;
   if (!options.allowLowerTokens) {
     throw preconditionError(
       `${problem}. Reset those that your own databases keep, and add --allow_lower_tokens`,
@@ -351,12 +363,12 @@ async function withIdleTimeout<T>(
 ): Promise<T> {
   const idleController = new AbortController();
   let lastProgressAt = clock.now();
-  const check = (): void => {
+  const checkProgress = (): void => {
     const remainingTime = lastProgressAt + STORE_IDLE_TIMEOUT - clock.now();
-    if (remainingTime > 0) timer = clock.after(remainingTime, check, { background: false });
+    if (remainingTime > 0) timer = clock.after(remainingTime, checkProgress, { background: false });
     else idleController.abort();
   };
-  let timer = clock.after(STORE_IDLE_TIMEOUT, check, { background: false });
+  let timer = clock.after(STORE_IDLE_TIMEOUT, checkProgress, { background: false });
   const combinedSignal = AbortSignal.any([signal, idleController.signal]);
   try {
     return await untilAborted(work(combinedSignal, () => lastProgressAt = clock.now()), combinedSignal);

@@ -79,11 +79,11 @@ async function checkField(
     if (keysByValueHash.has(hash)) keysByValueHash.get(hash)!.push(key);
     else if (hash !== undefined) keysByValueHash.set(hash, [key]);
   };
-  const written = new Set<string>();
+  const writtenKeys = new Set<string>();
   for await (const entry of source.entries()) {
     signal.throwIfAborted();
     if (bucketOf(entry.key) !== table || (entry.expires ?? Infinity) <= clock.wall()) continue;
-    written.add(entry.key);
+    writtenKeys.add(entry.key);
     addKey(hashOf(entry, field), entry.key);
   }
   const hasConstraint = (fields: readonly DbField[] = []): boolean =>
@@ -94,7 +94,7 @@ async function checkField(
   const conflictingKeys: string[] = [];
   for await (const entry of target.kv.list(`${table}/`, { signal })) {
     const hash = hashOf(entry, field);
-    if (existing !== "replace" && !written.has(entry.key)) addKey(hash, entry.key);
+    if (existing !== "replace" && !writtenKeys.has(entry.key)) addKey(hash, entry.key);
     else if (keysByValueHash.get(hash)?.includes(entry.key) === false) conflictingKeys.push(entry.key);
   }
   const duplicateGroups = [...keysByValueHash.values()].filter((keys) => keys.length > 1);

@@ -53,8 +53,8 @@ export function withWarnings(
 }
 
 function keyWarning(namespace: string): string {
-  const from = namespace === "" ? "a store without a namespace" : `the namespace ${namespace}`;
-  return `The entries include the signing key of ${from}, so the services there accept the tokens that are issued here. ` +
+  const sourceDescription = namespace === "" ? "a store without a namespace" : `the namespace ${namespace}`;
+  return `The entries include the signing key of ${sourceDescription}, so the services there accept the tokens that are issued here. ` +
     `Unless the application moves, write to an empty store with --except ${AUTH_BUCKET}`;
 }
 

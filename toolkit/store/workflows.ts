@@ -48,15 +48,15 @@ export async function transferWithWorkflows(
   };
   const result = await transfer(checkedSource, target, options);
   for (const [name, keys] of keysByWorkflow) {
-    const warn = (): void =>
+    const warnOfUncheckedRuns = (): void =>
       note(`The runs of ${name} are not checked, so some may be stuck: repeat the command with --force`);
-    using _warning = onInterruption(signal, warn);
+    using _warning = onInterruption(signal, warnOfUncheckedRuns);
     const repairs = await repairRuns(new RunStore(target.store, keys), {
       now: Math.floor(clock.wall()),
       signal,
       onLoss: (id, loss) => note(`${name} ${id}: ${loss}`),
     }).catch((error) => {
-      if (!signal.aborted) warn();
+      if (!signal.aborted) warnOfUncheckedRuns();
       throw error;
     });
     if (repairs > 0) note(`The entries of ${name} were from different moments, and have been mended`);

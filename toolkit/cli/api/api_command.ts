@@ -62,16 +62,16 @@ export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}):
         );
       }
       const { flags } = line;
-      const handover = line.system.platform.env(HANDOVER);
-      const isForDev = handover !== undefined;
+      const handoverVariable = line.system.platform.env(HANDOVER);
+      const isForDev = handoverVariable !== undefined;
       const claimPort = isForDev ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
       const { onError } = line.options;
-      await using reports = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
-      await using api = await serveApi({ ...line, log: reports?.log ?? line.log }, {
+      await using errorReports = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
+      await using api = await serveApi({ ...line, log: errorReports?.log ?? line.log }, {
         web,
         withScope,
         claimPort,
-        record: handover === HANDOVER_WITH_REQUESTS
+        record: handoverVariable === HANDOVER_WITH_REQUESTS
           ? (request) => io.out(gatewayMessageLine({ state: "request", request }))
           : undefined,
       });
@@ -88,7 +88,7 @@ export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}):
       for (const name of missingServices) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      const timeAfterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
+      const timeAfterDrain = (errorReports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
       io.endWithin?.(DRAIN_TIMEOUT + timeAfterDrain + 1_000);
       if (isForDev) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
       else printRoutes(io, { url: api.url, gateway, isWaiting: missingServices.length > 0 });
@@ -118,11 +118,11 @@ function printRoutes(
         "  or name what to serve:  muon api --expose SERVICE\n",
     );
   }
-  const width = Math.max(...lines.map(({ path }) => path.length));
+  const pathWidth = Math.max(...lines.map(({ path }) => path.length));
   for (const { method, path, service, methods, stream, by } of lines) {
     const notes = [stream ? "stream" : "", by].filter((note) => note !== "").join("  ");
     io.out(
-      `  ${method.padEnd(7)}${sanitize(path).padEnd(width)}  ${sanitize(service)} ${
+      `  ${method.padEnd(7)}${sanitize(path).padEnd(pathWidth)}  ${sanitize(service)} ${
         sanitize(methods.join(" "))
       }${notes === "" ? "" : `  ${dim(notes)}`}\n`,
     );
@@ -149,8 +149,10 @@ interface RouteLine {
  * by name.
  */
 function routeLinesOf({ methods, conflicts }: Routes): readonly RouteLine[] {
-  const served = methods.filter((method) => !conflicts.some(({ second }) => second === method));
-  const declaredRouteLines = served.flatMap(({ route, service, member, streams }): readonly RouteLine[] =>
+  const servedMethods = methods.filter((method) => !conflicts.some(({ second }) => second === method));
+  const declaredRouteLines = servedMethods.flatMap((
+    { route, service, member, streams },
+  ): readonly RouteLine[] =>
     route === undefined
       ? []
       : [{ method: route.method, path: route.path, service, methods: [member], stream: streams, by: "" }]

@@ -45,11 +45,11 @@ export function gatewayMessageLine(message: GatewayDevMessage): string {
 
 /** Calls `listen`, and retries for a limited time while the port is in use. */
 export async function whenPortIsFree<T>(listen: () => Promise<T>): Promise<T> {
-  for (let waited = 0;; waited += RETRY_DELAY) {
+  for (let waitedMs = 0;; waitedMs += RETRY_DELAY) {
     try {
       return await listen();
     } catch (error) {
-      if (waited >= PORT_TIMEOUT || errorReason(error) !== "address_in_use") throw error;
+      if (waitedMs >= PORT_TIMEOUT || errorReason(error) !== "address_in_use") throw error;
       await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY));
     }
   }

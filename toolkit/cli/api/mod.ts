@@ -56,16 +56,16 @@ export async function runGateway(
   });
   const { stopTimeout } = SERVICE_DEFAULTS;
   let startedLine: Pick<CommandLine, "log" | "system"> | undefined;
-  const started = (line: typeof startedLine): number => {
+  const onStarted = (line: typeof startedLine): number => {
     startedLine = line;
     return afterStop === undefined ? 0 : stopTimeout;
   };
-  const [replaced, ended] = [new AbortController(), Promise.withResolvers<void>()];
-  const io = terminal(replaced.signal);
-  const [command, args] = [apiCommand({ web, withScope, started }), process.argv.slice(2)];
+  const [replacedController, whenEnded] = [new AbortController(), Promise.withResolvers<void>()];
+  const io = terminal(replacedController.signal);
+  const [command, args] = [apiCommand({ web, withScope, started: onStarted }), process.argv.slice(2)];
   if (asksForHelp(args)) {
-    const flags = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
-    io.out(`${command.summary}.\n\n${flags}\n${await meshFlagsHelpText()}`);
+    const flagsHelp = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
+    io.out(`${command.summary}.\n\n${flagsHelp}\n${await meshFlagsHelpText()}`);
     process.exit(0);
   }
   // Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while the gateway
@@ -76,17 +76,17 @@ export async function runGateway(
   const hotRun: HotRun = {
     evaluation: runGateway,
     services: ["muon api"],
-    isInterrupted: () => io.signal.reason !== replaced.signal.reason,
+    isInterrupted: () => io.signal.reason !== replacedController.signal.reason,
     stop() {
-      replaced.abort();
-      return ended.promise;
+      replacedController.abort();
+      return whenEnded.promise;
     },
   };
   const currentSystem = meshOptions.system ?? await system();
   const { reloadsInPlace } = currentSystem.platform as ModuleLoading;
   // Let the platform see Ctrl-C too: after a failed hot reload the timers are halted, and the platform must end the
   // process.
-  const listener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
+  const sigintListener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
   if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotRun);
   const exitCode = await run(entry, args, io, runOptions).catch((error) => reportFailure(io, error));
   const errors: unknown[] = [];
@@ -100,8 +100,8 @@ export async function runGateway(
     });
     for (const error of errors) startedLine.log.error("afterStop has failed", { error });
   }
-  listener?.[Symbol.dispose]();
-  ended.resolve();
+  sigintListener?.[Symbol.dispose]();
+  whenEnded.resolve();
   if (hotRun.isReplaced) return new Promise(() => {});
   process.exit(errors.length > 0 ? 1 : exitCode);
 }

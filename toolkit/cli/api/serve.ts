@@ -70,12 +70,12 @@ export interface ApiServer extends GuardedServer {
  * @throws {CommandError} If a flag is wrong.
  */
 export async function serveApi(line: ApiCommandLine, options: ServeOptions = {}): Promise<ApiServer> {
-  const opened: AsyncDisposable[] = [];
+  const openedResources: AsyncDisposable[] = [];
   const close = async (): Promise<void> => {
-    for (const resource of opened.splice(0).reverse()) await resource[Symbol.asyncDispose]();
+    for (const resource of openedResources.splice(0).reverse()) await resource[Symbol.asyncDispose]();
   };
   try {
-    return { ...await startGateway(line, options, opened), [Symbol.asyncDispose]: close };
+    return { ...await startGateway(line, options, openedResources), [Symbol.asyncDispose]: close };
   } catch (error) {
     await close();
     throw error;
@@ -115,14 +115,14 @@ async function startGateway(
     ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
   });
   const web = flags.api_web === undefined ? webFromCode : await loadWeb(flags.api_web, platform);
-  const site = web && await checked(() => webOptionsOf(web), "export default defineWeb({ … })");
+  const siteOptions = web && await checked(() => webOptionsOf(web), "export default defineWeb({ … })");
   const hosts = [
     ...listOf(flags.api_host),
-    ...site?.hosts ?? [],
+    ...siteOptions?.hosts ?? [],
     ...isLoopback(hostname) ? [] : [platform.hostname],
   ];
-  const expose = flags.expose ?? site?.expose;
-  const origins = await checked(
+  const exposePatterns = flags.expose ?? siteOptions?.expose;
+  const corsOrigins = await checked(
     () => listOf(flags.api_cors).map((origin) => parseOrigin(origin, "--api_cors")),
     "muon help api",
   );
@@ -135,7 +135,14 @@ async function startGateway(
     : [...files];
   if (flags.enable_rpc) handlers.unshift(rpc);
   const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
-  const goMicroHandlers = await handlerNamed(name, { mesh, clock, namespace, topics, expose, line });
+  const goMicroHandlers = await handlerNamed(name, {
+    mesh,
+    clock,
+    namespace,
+    topics,
+    expose: exposePatterns,
+    line,
+  });
   handlers.push(
     ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${name})`], handler)),
     ...fallback,
@@ -145,10 +152,10 @@ async function startGateway(
       await openGateway({
         web,
         mesh,
-        expose: expose ?? "",
+        expose: exposePatterns ?? "",
         expect: listOf(flags.api_expect),
         authorize: await apiAuthorize(line, mesh),
-        cors: origins,
+        cors: corsOrigins,
         corsFlag: "--api_cors",
         reconnectStreams: flags.api_reconnect_streams || undefined,
         rate: flags.api_rate,
@@ -172,7 +179,7 @@ async function startGateway(
   );
   opened.push(gateway);
   const isProxy = ["http", "proxy", "web"].includes(name);
-  const siteNeeds = site && serverNeedsOf(site);
+  const siteNeeds = siteOptions && serverNeedsOf(siteOptions);
   if (siteNeeds?.native !== undefined) {
     const otherFeatures = {
       [`--api_handler ${name}`]: isProxy,
@@ -189,19 +196,19 @@ async function startGateway(
   const routeOf = createRouteNamer(gateway, {
     proxies: isProxy,
     namespace,
-    app: site?.app,
-    prefix: site?.prefix,
+    app: siteOptions?.app,
+    prefix: siteOptions?.prefix,
   });
-  const ops = await openOps(line, { mesh, routeOf });
-  opened.push(ops);
-  const listen = (): Promise<GuardedServer> =>
+  const opsEndpoints = await openOps(line, { mesh, routeOf });
+  opened.push(opsEndpoints);
+  const startListening = (): Promise<GuardedServer> =>
     serveGuarded(line, {
       name: "api",
       door: web === undefined ? "gateway" : "web",
       address,
       hosts,
-      servesAnyHost: site?.hosts?.includes("*"),
-      origins,
+      servesAnyHost: siteOptions?.hosts?.includes("*"),
+      origins: corsOrigins,
       // Accept every content type here, because each handler decides which types it reads.
       types: ["*"],
       limits,
@@ -211,16 +218,16 @@ async function startGateway(
       // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
       // and its `Response` gets all headers of the guard.
       ...!isProxy && { answer: scoped(inScope, gateway.answer) },
-      ...(isProxy || site) && { upgrade: scoped(inScope, gateway.upgrade) },
+      ...(isProxy || siteOptions) && { upgrade: scoped(inScope, gateway.upgrade) },
       hasApp: false,
       ...siteNeeds,
       sockets: gateway,
       hasTypedSockets: true,
       isReady: () => routeOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
-      ops,
+      ops: opsEndpoints,
     });
   claimPort?.();
-  const server = await (claimPort === undefined ? listen() : whenPortIsFree(listen));
+  const server = await (claimPort === undefined ? startListening() : whenPortIsFree(startListening));
   opened.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
     await server.handOver?.(signal, claimPort === undefined);
@@ -254,11 +261,11 @@ function staticHandlers(
  * Lower request limits are ignored, because they must not restrict the responses and schemas of services.
  */
 function meshLimits(requestLimits: Limits, given: Partial<Limits> | undefined): Limits {
-  const configured = limitsOf(given);
+  const configuredLimits = limitsOf(given);
   const largerOf = (name: "maxMessage" | "maxMetadata" | "maxDepth") =>
-    Math.max(configured[name], requestLimits[name]);
+    Math.max(configuredLimits[name], requestLimits[name]);
   return {
-    ...configured,
+    ...configuredLimits,
     maxMessage: largerOf("maxMessage"),
     maxMetadata: largerOf("maxMetadata"),
     maxDepth: largerOf("maxDepth"),

@@ -19,12 +19,12 @@ export async function loadWeb(file: string, platform: Platform): Promise<Web> {
   // Load tsx first if it is installed, because Node itself supports neither decorators nor imports without an
   // extension. A project that needs those has tsx.
   if (platform.runtime === "node" && /\.[cm]?tsx?$/.test(file)) await platform.importModule?.("tsx");
-  const exports = await platform.importModule?.(resolve(file)).catch((cause) => {
+  const moduleExports = await platform.importModule?.(resolve(file)).catch((cause) => {
     const errorOptions = { status: "failed_precondition", next: `fix ${file}`, cause } as const;
     throw new CommandError(`Cannot load ${file}: ${messageOf(cause)}`, errorOptions);
   });
-  if (exports === undefined) {
+  if (moduleExports === undefined) {
     throw wrongUse(`--api_web must be a file, and there is no ${file}`, "--api_web web.ts");
   }
-  return (exports.web ?? exports.default ?? exports) as Web;
+  return (moduleExports.web ?? moduleExports.default ?? moduleExports) as Web;
 }

@@ -68,8 +68,8 @@ export default defineCommand({
       );
     const bot = botFor(flags.expose, flags.allow_changes, true);
     const allowedUsers = listOf(flags.bot_allow);
-    const ended = new AbortController();
-    const signal = AbortSignal.any([io.signal, ended.signal]);
+    const endController = new AbortController();
+    const signal = AbortSignal.any([io.signal, endController.signal]);
     try {
       const chats = await Promise.all(
         inputNames.filter((name) => name !== "terminal").map(async (name) => {
@@ -80,7 +80,7 @@ export default defineCommand({
         }),
       );
       await using _ = await openOps(line, { mesh: await line.mesh() });
-      const serving = chats.map(async ({ input, context }) => {
+      const chatPromises = chats.map(async ({ input, context }) => {
         if (allowedUsers.length === 0) {
           context.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
         }
@@ -89,13 +89,13 @@ export default defineCommand({
       });
       // Give the terminal user a bot without restrictions, because that user can run every command anyway.
       if (inputNames.includes("terminal") || inputNames.length === 0) {
-        serving.push(runShell({ ...io, signal }, { bot: botFor("*", true), line }));
+        chatPromises.push(runShell({ ...io, signal }, { bot: botFor("*", true), line }));
       }
-      const exitCodes = await Promise.all(serving);
+      const exitCodes = await Promise.all(chatPromises);
       io.signal.throwIfAborted();
       return Math.max(...exitCodes);
     } finally {
-      ended.abort();
+      endController.abort();
     }
   },
 });

@@ -92,11 +92,11 @@ export default defineCommand({
     // Send `{}` instead of no input to a program behind a sidecar: it expects JSON, and an empty body is not valid
     // JSON.
     if (input === undefined && records.at(-1)!.nodes[0]?.metadata.sidecar !== undefined) input = {};
-    const sent = { ...metadata, ...io.guest?.metadata };
+    const sentMetadata = { ...metadata, ...io.guest?.metadata };
     // Read the routes only if several versions are running. Routes only choose among versions, so most calls need no
     // store.
     const weights = records.length > 1 && node === undefined
-      ? await routeWeightsOf(io, { mesh, service, sent })
+      ? await routeWeightsOf(io, { mesh, service, sent: sentMetadata })
       : [];
     let decision: Decision | undefined;
     const { clock } = line.system;
@@ -109,7 +109,7 @@ export default defineCommand({
           ? {}
           : pinToNodeOptions(findNode(records, node))),
         ...(timeout === undefined ? {} : { timeout }),
-        metadata: sent,
+        metadata: sentMetadata,
         ...(weights.length === 0 ? {} : { weights }),
         ...(why ? { explain: (nodeDecision: Decision) => void (decision = nodeDecision) } : {}),
         credentials: mesh.use(osCredentials),
@@ -120,17 +120,17 @@ export default defineCommand({
     const isStream = stream === "true" && kind !== "client";
     const formatValue = (value: unknown) =>
       io.json || !io.terminal || isStream ? jsonLine(value) : jsonText(value, io.width);
-    let count = 0;
+    let outputCount = 0;
     try {
       // This loop also handles a unary call, which iterates as a stream with one value.
       for await (const value of call) {
         io.out(`${formatValue(value)}\n`);
-        if (++count >= first) break;
+        if (++outputCount >= first) break;
       }
     } finally {
       if (why && decision !== undefined) {
-        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${count} ${
-          count === 1 ? "answer" : "answers"
+        const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${outputCount} ${
+          outputCount === 1 ? "answer" : "answers"
         }`;
         io.err(
           io.json
@@ -141,7 +141,7 @@ export default defineCommand({
     }
     // Read the warning header only from muon's own services, because only they set it.
     const warning = isOsService(service) ? (await call.header).get(WARNING_HEADER) : undefined;
-    if (warning !== undefined) warn(io, warning);
+    if (warning !== undefined) printWarning(io, warning);
     return 0;
   },
 });
@@ -162,7 +162,7 @@ async function routeWeightsOf(io: Io, { mesh, service, sent }: {
     io.signal.throwIfAborted();
     // Hide the error's text from a remote user, because it may reveal the store's location.
     const reasonText = io.guest === undefined ? `: ${redact(MuonError.from(error).detail)}` : "";
-    warn(io, `The routes cannot be read, so any version may get the call${reasonText}`);
+    printWarning(io, `The routes cannot be read, so any version may get the call${reasonText}`);
     return [];
   }
 }
@@ -201,13 +201,13 @@ function warnOfIgnoredFields(
   const fields = Object.keys(schema.properties);
   for (const key of unknownFields(input, fields)) {
     const suggestion = nearest(key, fields);
-    warn(
+    printWarning(
       io,
       `The method has no field ${key}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
     );
   }
 }
 
-function warn(io: Io, note: string): void {
+function printWarning(io: Io, note: string): void {
   io.err(`${io.json ? jsonLine({ note }) : `${styleOf(io).yellow("warning")}  ${sanitize(note)}`}\n`);
 }

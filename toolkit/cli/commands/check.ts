@@ -66,19 +66,25 @@ export default defineCommand({
   async run(io, line) {
     const { save, against } = line.flags;
     const isOffline = (save ?? against) !== undefined;
-    const { pairs, alone, checked } =
+    const { pairs: versionPairs, alone: unpairedServices, checked } =
       await (isOffline ? pairsWithSaved(io, line, against) : pairsWithRunning(io, line));
-    const accepted = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
+    const acceptedNames = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
-      ...isOffline ? findingsIn(pairs) : await withCallers(io, line, findingsIn(pairs)),
-      ...pairs.flatMap((pair) => dataFindings(pair, accepted)),
+      ...isOffline ? findingsIn(versionPairs) : await withCallers(io, line, findingsIn(versionPairs)),
+      ...versionPairs.flatMap((pair) => dataFindings(pair, acceptedNames)),
     ];
     if (io.json) {
       io.out(`${jsonLine(findings)}\n`);
-      for (const pair of pairs) {
-        for (const warning of warningsOf(pair, accepted)) writeNote(io, `${titleOf(pair)}: ${warning}`);
+      for (const pair of versionPairs) {
+        for (const warning of warningsOf(pair, acceptedNames)) writeNote(io, `${titleOf(pair)}: ${warning}`);
       }
-    } else printReport(io, { pairs, alone, findings, accepted, against });
+    } else {printReport(io, {
+        pairs: versionPairs,
+        alone: unpairedServices,
+        findings,
+        accepted: acceptedNames,
+        against,
+      });}
     for (const service of checked) writeEditionAdvice(io, service);
     const cannotStart = checked.some(({ edition, editionRows }) =>
       edition !== undefined && editionRows !== undefined
@@ -104,19 +110,19 @@ interface Comparison {
 }
 
 async function pairsWithRunning(io: Io, line: CheckCommandLine): Promise<Comparison> {
-  const [word, unexpectedWord] = line.words;
-  const entryPaths = word === undefined && io.guest === undefined ? await projectFiles("dev") : [];
-  if (word === undefined && entryPaths.length === 0) {
+  const [targetWord, unexpectedWord] = line.words;
+  const entryPaths = targetWord === undefined && io.guest === undefined ? await projectFiles("dev") : [];
+  if (targetWord === undefined && entryPaths.length === 0) {
     throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
   }
   if (unexpectedWord !== undefined) {
     throw wrongUse(`check takes one file or service, but also got ${unexpectedWord}`, "muon help check");
   }
-  return word === undefined
+  return targetWord === undefined
     ? await pairsOfFiles(io, line, await requireEntries(entryPaths, ({ message }) => writeNote(io, message)))
-    : namesFile(io, word)
-    ? await pairsOfFiles(io, line, [word])
-    : await pairsOfService(io, line, word);
+    : namesFile(io, targetWord)
+    ? await pairsOfFiles(io, line, [targetWord])
+    : await pairsOfService(io, line, targetWord);
 }
 
 async function pairsWithSaved(
@@ -124,17 +130,17 @@ async function pairsWithSaved(
   line: CheckCommandLine,
   against: string | undefined,
 ): Promise<Comparison> {
-  const saved = against === undefined
+  const savedServices = against === undefined
     ? undefined
     : await readServices(against, `muon check --save ${against}`);
   const entryPaths = line.words.length > 0 ? line.words : await projectFiles("dev");
-  const checked: ServiceDescription[] = [];
+  const checkedServices: ServiceDescription[] = [];
   for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
-    checked.push(...await servicesOfEntry(file, describeOptionsOf(io, line)));
+    checkedServices.push(...await servicesOfEntry(file, describeOptionsOf(io, line)));
   }
-  if (saved === undefined) return { pairs: [], alone: [], checked };
-  const services = toStableFormat(checked);
-  const pairs = saved.flatMap((before): VersionPair | VersionPair[] => {
+  if (savedServices === undefined) return { pairs: [], alone: [], checked: checkedServices };
+  const services = toStableFormat(checkedServices);
+  const versionPairs = savedServices.flatMap((before): VersionPair | VersionPair[] => {
     const { name, version } = before;
     const versions = services.filter((service) => service.name === name);
     if (versions.length === 0) {
@@ -152,7 +158,11 @@ async function pairsWithSaved(
     const sameVersion = versions.filter((service) => service.version === version);
     return (sameVersion.length > 0 ? sameVersion : versions).map((after) => ({ before, after }));
   });
-  return { pairs, alone: services.filter(({ name }) => !saved.some((old) => old.name === name)), checked };
+  return {
+    pairs: versionPairs,
+    alone: services.filter(({ name }) => !savedServices.some((old) => old.name === name)),
+    checked: checkedServices,
+  };
 }
 
 /**
@@ -191,19 +201,22 @@ async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly stri
   const sharedProcesses = new Set(
     registeredNodesOf(otherServices.flatMap(({ records }) => records)).map(processKey),
   );
-  const pairs: VersionPair[] = [];
-  const alone: ServiceDescription[] = [];
-  for (const after of services) {
-    const records = await registry.getService(after.name, { signal: io.signal });
-    if (records.length === 0) alone.push(after);
+  const versionPairs: VersionPair[] = [];
+  const unpairedServices: ServiceDescription[] = [];
+  for (const newVersion of services) {
+    const records = await registry.getService(newVersion.name, { signal: io.signal });
+    if (records.length === 0) unpairedServices.push(newVersion);
     for (const [index, before] of (await describeAll(io, line, records)).entries()) {
       const isShared = registeredNodesOf([records[index]!]).some((location) =>
         sharedProcesses.has(processKey(location))
       );
-      pairs.push({ before: isShared ? withOwnBuckets({ before, after }) : before, after });
+      versionPairs.push({
+        before: isShared ? withOwnBuckets({ before, after: newVersion }) : before,
+        after: newVersion,
+      });
     }
   }
-  return { pairs, alone, checked: services };
+  return { pairs: versionPairs, alone: unpairedServices, checked: services };
 }
 
 /**
@@ -220,8 +233,8 @@ function withOwnBuckets({ before, after }: VersionPair): ServiceDescription {
 
 async function pairsOfService(io: Io, line: CheckCommandLine, name: string): Promise<Comparison> {
   const versions = await describeAll(io, line, await findService(await line.registry(), name, io.signal));
-  const pairs = versions.slice(1).map((after, index) => ({ before: versions[index]!, after }));
-  return { pairs, alone: versions.length === 1 ? versions : [], checked: versions.slice(-1) };
+  const versionPairs = versions.slice(1).map((after, index) => ({ before: versions[index]!, after }));
+  return { pairs: versionPairs, alone: versions.length === 1 ? versions : [], checked: versions.slice(-1) };
 }
 
 async function describeAll(
@@ -229,8 +242,10 @@ async function describeAll(
   line: CheckCommandLine,
   records: readonly ServiceRecord[],
 ): Promise<readonly ServiceDescription[]> {
-  const described = await Promise.all(records.map((record) => describeRecord(line, record, io.signal)));
-  return described.map(({ name, version, describe }) => {
+  const describedRecords = await Promise.all(
+    records.map((record) => describeRecord(line, record, io.signal)),
+  );
+  return describedRecords.map(({ name, version, describe }) => {
     if (describe !== null) return describe;
     throw new CommandError(`Cannot check ${name} ${version}: its nodes do not respond, or have no schemas`, {
       next: `muon health ${name}`,
@@ -239,8 +254,8 @@ async function describeAll(
   });
 }
 
-function findingsIn(pairs: readonly VersionPair[]): readonly Finding[] {
-  return pairs.flatMap(({ before, after, isRemoved }) => {
+function findingsIn(versionPairs: readonly VersionPair[]): readonly Finding[] {
+  return versionPairs.flatMap(({ before, after, isRemoved }) => {
     const changes = isRemoved
       ? [{ endpoint: before.name, path: "", reason: "is in none of the checked files" }]
       : [...breakingChanges(before, after), ...changedRoutes(before, after)];
@@ -267,8 +282,8 @@ async function withCallers(
   }));
 }
 
-function dataFindings({ before, after }: VersionPair, accepted: readonly string[]): readonly Finding[] {
-  const changes = dataChanges(before, after).breaking.filter(({ name }) => !accepted.includes(name));
+function dataFindings({ before, after }: VersionPair, acceptedNames: readonly string[]): readonly Finding[] {
+  const changes = dataChanges(before, after).breaking.filter(({ name }) => !acceptedNames.includes(name));
   return changes.map(({ reason, ...data }): Finding => ({
     service: after.name,
     endpoint: `${data.kind} ${data.name}`,
@@ -280,13 +295,13 @@ function dataFindings({ before, after }: VersionPair, accepted: readonly string[
 }
 
 /** Returns the warnings about a pair of versions. Warnings do not fail the check. */
-function warningsOf(pair: VersionPair, accepted: readonly string[]): readonly string[] {
+function warningsOf(pair: VersionPair, acceptedNames: readonly string[]): readonly string[] {
   const { breaking, warnings } = dataChanges(pair.before, pair.after);
   return [
     ...Array.from(uncomparableValues(pair), (value) => `${value} is not compared: it has no JSON Schema`),
     ...lostGuards(pair).map((endpoint) => `${endpoint} has lost its last guard, so anyone can call it`),
     ...warnings,
-    ...breaking.filter(({ name }) => accepted.includes(name))
+    ...breaking.filter(({ name }) => acceptedNames.includes(name))
       .map(({ kind, name, reason }) => `${kind} ${name}: ${reason} (accepted)`),
   ];
 }
@@ -298,10 +313,10 @@ function warningsOf(pair: VersionPair, accepted: readonly string[]): readonly st
 function lostGuards({ before, after }: VersionPair): readonly string[] {
   const hasGuard = (method: ServiceDescription["endpoints"][number]): boolean =>
     method.guards !== undefined || method.ignoresToken === true;
-  const guarded = new Set(before.endpoints.filter(hasGuard).map(({ name }) => name));
-  return after.endpoints.filter((method) => guarded.has(method.name) && !hasGuard(method)).map(({ name }) =>
-    name
-  );
+  const guardedEndpointNames = new Set(before.endpoints.filter(hasGuard).map(({ name }) => name));
+  return after.endpoints.filter((method) => guardedEndpointNames.has(method.name) && !hasGuard(method)).map((
+    { name },
+  ) => name);
 }
 
 /** Returns advice on how to make a breaking change safely. */
@@ -385,20 +400,22 @@ async function callersOf(io: Io, line: CheckCommandLine): Promise<ReadonlyMap<st
 
 function printReport(
   io: Io,
-  { pairs, alone, findings, accepted, against }: Omit<Comparison, "checked"> & {
-    readonly against: string | undefined;
-    readonly findings: readonly Finding[];
-    readonly accepted: readonly string[];
-  },
+  { pairs: versionPairs, alone: unpairedServices, findings, accepted: acceptedNames, against }:
+    & Omit<Comparison, "checked">
+    & {
+      readonly against: string | undefined;
+      readonly findings: readonly Finding[];
+      readonly accepted: readonly string[];
+    },
 ): void {
   const { green, red, yellow, dim } = styleOf(io);
   const reason = against === undefined ? "no other version is running" : `it is not in ${against}`;
-  for (const { name, version } of alone) {
+  for (const { name, version } of unpairedServices) {
     io.out(
       `${yellow("!")} ${sanitize(name)} ${sanitize(version)}: nothing to compare, ${reason}\n`,
     );
   }
-  for (const { before, after } of pairs) {
+  for (const { before, after } of versionPairs) {
     const title = titleOf({ before, after });
     const pairFindings = findings.filter(({ service, versions: [from, to] }) =>
       service === after.name && from === before.version && to === after.version
@@ -409,7 +426,7 @@ function printReport(
       const callersText = callers.length === 0 ? "" : dim(`  called by ${sanitize(callers.join(", "))}`);
       io.out(`    ${sanitize(endpoint)}${data === undefined ? "" : ":"} ${sanitize(what)}${callersText}\n`);
     }
-    for (const warning of warningsOf({ before, after }, accepted)) {
+    for (const warning of warningsOf({ before, after }, acceptedNames)) {
       io.out(`    ${yellow("!")} ${sanitize(warning)}\n`);
     }
   }
@@ -417,9 +434,11 @@ function printReport(
   if (against !== undefined && findings.length > 0) {
     io.err(`    → if you intend these changes, replace --against with --save once\n`);
   }
-  const names = new Set(findings.flatMap(({ data }) => data?.name ?? []));
-  if (names.size > 0) {
-    const list = sanitize([...accepted, ...names].join(","));
-    io.err(`    → once no such data is left, add --accept ${list}: docs/guides/versions.md#stored-data\n`);
+  const dataNames = new Set(findings.flatMap(({ data }) => data?.name ?? []));
+  if (dataNames.size > 0) {
+    const acceptFlagValue = sanitize([...acceptedNames, ...dataNames].join(","));
+    io.err(
+      `    → once no such data is left, add --accept ${acceptFlagValue}: docs/guides/versions.md#stored-data\n`,
+    );
   }
 }

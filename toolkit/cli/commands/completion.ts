@@ -9,7 +9,7 @@ import { sanitize } from "../view/style.ts";
 /** The command that the shell scripts run to get completions for the words after `--`. */
 const COMPLETE_COMMAND = "muon completion words --";
 
-const SCRIPTS: Readonly<Record<string, string>> = {
+const SCRIPTS_BY_SHELL: Readonly<Record<string, string>> = {
   // Do not use `compgen -W`: it would execute any shell command that is embedded in a name from the registry.
   bash: `_muon() {
   local word _
@@ -67,11 +67,11 @@ export default defineCommand({
       io.out(completions.map((word) => `${word}\n`).join(""));
       return 0;
     }
-    if (!Object.hasOwn(SCRIPTS, shell)) {
+    if (!Object.hasOwn(SCRIPTS_BY_SHELL, shell)) {
       const problem = shell === "" ? "Which shell?" : `There is no completion for ${shell}:`;
       throw wrongUse(`${problem} Write bash, zsh or fish after completion`, "muon completion bash");
     }
-    io.out(SCRIPTS[shell]!);
+    io.out(SCRIPTS_BY_SHELL[shell]!);
     return 0;
   },
 });
@@ -81,24 +81,28 @@ export async function completionCandidates(
   line: CommandLine,
   words: readonly string[],
 ): Promise<readonly string[]> {
-  const last = unquoted(words.at(-1) ?? "");
+  const lastWord = unquoteWord(words.at(-1) ?? "");
   const earlierWords = words.slice(0, -1).filter((word) => !word.startsWith("-"));
   const [name, ...commandArgs] = earlierWords;
   const entry = findCommand(name ?? "");
   const command = entry === undefined ? undefined : (await entry.load()).default;
-  if (last.startsWith("-")) {
+  if (lastWord.startsWith("-")) {
     const flags = { ...command?.flags, ...COMMON_FLAGS };
     return Object.entries(flags).map(([flag, { help }]) => `--${flag}\t${help}`).filter((flag) =>
-      flag.startsWith(last)
+      flag.startsWith(lastWord)
     );
   }
-  const kind: ArgumentKind | undefined = name === undefined ? "command" : command?.words[commandArgs.length];
-  const completions = kind === undefined ? [] : await completionsOfKind(kind, line, commandArgs);
-  return completions.filter((word) => word.startsWith(last));
+  const argumentKind: ArgumentKind | undefined = name === undefined
+    ? "command"
+    : command?.words[commandArgs.length];
+  const completions = argumentKind === undefined
+    ? []
+    : await completionsOfKind(argumentKind, line, commandArgs);
+  return completions.filter((word) => word.startsWith(lastWord));
 }
 
 /** Removes shell quoting from a word. Shells pass the word under the cursor as it is typed: `\$SYS` or `'$SYS`. */
-function unquoted(word: string): string {
+function unquoteWord(word: string): string {
   return word.replaceAll(/\\(.?)|'([^']*)'?|"([^"]*)"?/g, "$1$2$3");
 }
 
@@ -113,7 +117,7 @@ async function completionsOfKind(
         COMMANDS.map(async ({ name, load }) => `${name}\t${(await load()).default.summary}`),
       );
     case "shell":
-      return Object.keys(SCRIPTS);
+      return Object.keys(SCRIPTS_BY_SHELL);
     case "service":
       return (await allServices(await line.registry())).map(({ name }) => sanitize(name));
     case "method": {

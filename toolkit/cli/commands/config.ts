@@ -135,11 +135,11 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
     return { config: await store.update(name, patch, options), paths: words };
   }
   if (action === "rollback" && /^\d{1,9}$/.test(words.join(" "))) {
-    const before = leaves((await store.read(name)).values);
+    const leavesBefore = leaves((await store.read(name)).values);
     const config = await store.rollback(name, Number(words[0]), options);
-    const after = leaves(config.values);
-    const paths = [...new Set([...before.keys(), ...after.keys()])];
-    return { config, paths: paths.filter((path) => !isEqual(before.get(path), after.get(path))) };
+    const leavesAfter = leaves(config.values);
+    const paths = [...new Set([...leavesBefore.keys(), ...leavesAfter.keys()])];
+    return { config, paths: paths.filter((path) => !isEqual(leavesBefore.get(path), leavesAfter.get(path))) };
   }
   throw wrongUse(
     "Write get NAME, set NAME PATH=VALUE, unset NAME PATH, log NAME, or rollback NAME VERSION",
@@ -148,9 +148,11 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
 }
 
 async function valuesOf(words: readonly string[], io: Io): Promise<Tree> {
-  const pairs = words.map((word) => /^([^\s{@:=]+):?=(.*)$/s.exec(word));
-  if (!pairs.every((pair) => pair !== null)) return toStorable(await readInput(words, { io })) as Tree;
-  return pairs.reduce<Tree>((all, [word, path, text]) => {
+  const assignmentMatches = words.map((word) => /^([^\s{@:=]+):?=(.*)$/s.exec(word));
+  if (!assignmentMatches.every((pair) => pair !== null)) {
+    return toStorable(await readInput(words, { io })) as Tree;
+  }
+  return assignmentMatches.reduce<Tree>((all, [word, path, text]) => {
     const [value] = jsonOrText(text!);
     if (typeof value === "number" && String(value) !== text && word.startsWith(`${path}=`)) {
       writeNote(io, `${path} is stored as the number ${value}`, `for a text, write ${path}='"${text}"'`);
@@ -174,21 +176,21 @@ function toStorable(value: unknown): unknown {
 function keysOf(tree: unknown, path: string): string[] | undefined {
   if (typeof tree !== "object" || tree === null || Array.isArray(tree)) return undefined;
   for (const [key, inner] of Object.entries(tree)) {
-    const rest = path === key
+    const remainingKeys = path === key
       ? []
       : path.startsWith(`${key}.`)
       ? keysOf(inner, path.slice(key.length + 1))
       : undefined;
-    if (rest !== undefined) return [key, ...rest];
+    if (remainingKeys !== undefined) return [key, ...remainingKeys];
   }
   return undefined;
 }
 
 async function allPages<T>(fetchPage: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
-  for (const all: T[] = [];;) {
-    const page = await fetchPage(all.at(-1));
-    all.push(...page);
-    if (page.length < PAGE_SIZE) return all;
+  for (const allItems: T[] = [];;) {
+    const page = await fetchPage(allItems.at(-1));
+    allItems.push(...page);
+    if (page.length < PAGE_SIZE) return allItems;
   }
 }
 
@@ -213,14 +215,14 @@ async function printLog(io: Io, store: ConfigStore, name: string): Promise<void>
   if (io.json) return changes.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
   const rows = changes.map(({ version, time, author, comment, paths, values }) => {
     const currentValues = leaves(values);
-    const changed = paths.map((path) =>
+    const changeTexts = paths.map((path) =>
       currentValues.has(path) ? `${path}=${formatSetting(path, currentValues.get(path))}` : `${path} removed`
     );
     return [
       String(version),
       new Date(time).toISOString().replace(/\.\d+/, ""),
       author,
-      changed.join(", "),
+      changeTexts.join(", "),
       comment,
     ];
   });

@@ -102,17 +102,23 @@ export default defineCommand({
       await Promise.race([Promise.all([site.start(), workspace.track([site.file])]), untilInterrupted(io)]);
     }
     if (servers !== undefined) reportServers(io, servers);
-    for (let changed: readonly string[] = [];;) {
+    for (let changedFiles: readonly string[] = [];;) {
       try {
-        if (changed.length === 0) changed = await watcher.next(io.signal);
+        if (changedFiles.length === 0) changedFiles = await watcher.next(io.signal);
         const entries = await findEntries(entryPaths, warnOnce);
-        const affected = await workspace.affected(changed, entries.concat(site?.file ?? []), site?.file);
-        changed = [];
+        const affectedEntries = await workspace.affected(
+          changedFiles,
+          entries.concat(site?.file ?? []),
+          site?.file,
+        );
+        changedFiles = [];
         lastWarning = undefined;
         for (const file of supervisor.files) if (!entries.includes(file)) supervisor.stop(file);
         // Do not await the restarts, so that a start that hangs does not delay the handling of the next saved file.
-        for (const file of affected) void (file === site?.file ? site.start() : supervisor.replace(file));
-        await workspace.track(affected);
+        for (const file of affectedEntries) {
+          void (file === site?.file ? site.start() : supervisor.replace(file));
+        }
+        await workspace.track(affectedEntries);
       } catch (error) {
         io.signal.throwIfAborted();
         // Report the error and retry, so that the services keep running while the files cannot be read.
@@ -127,8 +133,8 @@ export default defineCommand({
 function reportServers(io: Io, { web, api, paths }: DevServers): void {
   if (io.json) return io.out(`${jsonLine({ event: "serving", web, api, ...paths && { paths } })}\n`);
   const { bold, dim } = styleOf(io);
-  const served = paths === undefined ? "every method, " : "";
-  io.out(`web  ${bold(web)}      api  ${bold(api)}  ${dim(`(${served}this machine only)`)}\n`);
+  const servedText = paths === undefined ? "every method, " : "";
+  io.out(`web  ${bold(web)}      api  ${bold(api)}  ${dim(`(${servedText}this machine only)`)}\n`);
   for (const path of paths ?? []) io.out(`  ${dim(sanitize(path))}\n`);
 }
 
@@ -138,8 +144,12 @@ function reportServers(io: Io, { web, api, paths }: DevServers): void {
  */
 function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolean }): void {
   const file = relative("", event.file);
-  const broken = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
-  if (io.json) return io.out(`${jsonLine({ ...event, hint: undefined, file, ...broken && { broken } })}\n`);
+  const brokenFile = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
+  if (io.json) {
+    return io.out(
+      `${jsonLine({ ...event, hint: undefined, file, ...brokenFile && { broken: brokenFile } })}\n`,
+    );
+  }
   const { green, red, yellow } = styleOf(io);
   const name = sanitize(file);
   if (event.event === "waiting") {
@@ -168,6 +178,6 @@ function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess
   }
   const suffix = event.event === "failed" && event.running ? "; the old process keeps running" : "";
   io.err(`${red(event.event)}  ${name}: ${sanitize(event.detail)}${suffix}\n`);
-  io.err(`    → fix ${sanitize(broken ?? file)} and save it to start it again\n`);
+  io.err(`    → fix ${sanitize(brokenFile ?? file)} and save it to start it again\n`);
   if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${sanitize(event.hint)}\n`);
 }

@@ -30,13 +30,13 @@ export default defineCommand({
       );
     }
     const { clock, platform } = line.system;
-    const findings: Finding[] = line.notes.map((what) => ({ ok: "warn", what }));
+    const findings: Finding[] = line.notes.map((findingText) => ({ ok: "warn", what: findingText }));
     const registry = await line.registry();
-    const runtime = RUNTIME_NAMES[platform.runtime] ?? platform.runtime;
+    const runtimeName = RUNTIME_NAMES[platform.runtime] ?? platform.runtime;
     const namespace = registry.namespace === undefined ? "" : `; namespace ${registry.namespace}`;
     findings.unshift({
       ok: true,
-      what: `${runtime} ${platform.version}; registry ${registry.name}${namespace}`,
+      what: `${runtimeName} ${platform.version}; registry ${registry.name}${namespace}`,
     });
     const startedAt = clock.now();
     let records: readonly ServiceRecord[] = [];
@@ -44,21 +44,25 @@ export default defineCommand({
       records = (await allServices(registry, io.signal)).flatMap((service) => service.records).filter(
         hasProtocol,
       );
-      const ms = Math.round(clock.now() - startedAt);
-      const what = `${records.length} ${records.length === 1 ? "record" : "records"} read in ${ms} ms`;
+      const durationMs = Math.round(clock.now() - startedAt);
+      const findingText = `${records.length} ${
+        records.length === 1 ? "record" : "records"
+      } read in ${durationMs} ms`;
       findings.push(
-        records.length > 0 || unreadableRecordText(registry) !== undefined ? { ok: true, what } : {
-          ok: "warn",
-          what,
-          next:
-            "start a service, or name the registry that yours use: --registry, --registry_address, --namespace",
-        },
+        records.length > 0 || unreadableRecordText(registry) !== undefined
+          ? { ok: true, what: findingText }
+          : {
+            ok: "warn",
+            what: findingText,
+            next:
+              "start a service, or name the registry that yours use: --registry, --registry_address, --namespace",
+          },
       );
     } catch (error) {
       io.signal.throwIfAborted();
       findings.push(registryFailure(registry, error));
     }
-    const answers = (await callEachNode(line, records, { endpoint: "Debug.Stats", signal: io.signal }))
+    const responses = (await callEachNode(line, records, { endpoint: "Debug.Stats", signal: io.signal }))
       .map(({ value, ...answer }) =>
         answer.error === undefined ? { ...answer, value: readStats(value) } : answer
       );
@@ -66,8 +70,8 @@ export default defineCommand({
       line,
       registry,
       registered: records,
-      records: answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] })),
-      answers,
+      records: responses.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] })),
+      answers: responses,
       ids: shortIds(records),
       signal: io.signal,
       timeout: line.flags.timeout,
@@ -76,13 +80,26 @@ export default defineCommand({
     const findingsWithCauses = await withCauses(findings, { ...snapshot, line });
     if (io.json) {
       io.out(
-        `${jsonLine(findingsWithCauses.map(({ ok, what, next, cause }) => ({ ok, what, next, cause })))}\n`,
+        `${
+          jsonLine(
+            findingsWithCauses.map(({ ok, what: findingText, next, cause }) => ({
+              ok,
+              what: findingText,
+              next,
+              cause,
+            })),
+          )
+        }\n`,
       );
     } else {
       const { green, yellow, red, dim } = styleOf(io);
-      for (const { ok, what, next, cause } of findingsWithCauses) {
-        const mark = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
-        io.out(`${mark} ${sanitize(what)}\n${next === undefined ? "" : dim(`    → ${sanitize(next)}\n`)}`);
+      for (const { ok, what: findingText, next, cause } of findingsWithCauses) {
+        const statusSymbol = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
+        io.out(
+          `${statusSymbol} ${sanitize(findingText)}\n${
+            next === undefined ? "" : dim(`    → ${sanitize(next)}\n`)
+          }`,
+        );
         if (cause !== undefined) io.out(`    cause: ${sanitize(cause)}\n`);
       }
     }

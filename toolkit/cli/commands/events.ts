@@ -90,9 +90,9 @@ export default defineCommand({
       await warnOfOtherBrokers(io, line);
       return await (await import("../event_history.ts")).printEvents(io, line, line.flags);
     }
-    const filter = FILTER_FLAGS.find((name) => (line.flags[name] ?? false) !== false);
-    if (filter !== undefined && !(later && filter === "first")) {
-      throw wrongUse(`--${filter} needs topics: write them after events`, "muon events");
+    const givenFilterFlag = FILTER_FLAGS.find((name) => (line.flags[name] ?? false) !== false);
+    if (givenFilterFlag !== undefined && !(later && givenFilterFlag === "first")) {
+      throw wrongUse(`--${givenFilterFlag} needs topics: write them after events`, "muon events");
     }
     const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
     await warnOfOtherBrokers(io, line);
@@ -116,7 +116,7 @@ export default defineCommand({
       publishersOf(line, queryOptions),
       readBacklog(line, { ...queryOptions, topic, patience: timeout }),
     ]);
-    const only = (["topic", "queue"] as const).flatMap((name) =>
+    const filterArguments = (["topic", "queue"] as const).flatMap((name) =>
       deadLetterQuery[name] === undefined ? [] : ` --${name} ${deadLetterQuery[name]}`
     ).join("");
     const broker = await line.broker();
@@ -126,11 +126,13 @@ export default defineCommand({
       handlers: handlersOf(records),
       publishers,
       backlog,
-      only,
+      only: filterArguments,
       now: line.system.clock.wall(),
     });
-    const unread = new Map([...backlog.unread, ...letters?.unread ?? []].map((entry) => [entry.node, entry]));
-    reportUnreadNodes(io, [...unread.values()], { all: false });
+    const unreadByNode = new Map(
+      [...backlog.unread, ...letters?.unread ?? []].map((entry) => [entry.node, entry]),
+    );
+    reportUnreadNodes(io, [...unreadByNode.values()], { all: false });
     const unreadBrokers = mergeUnreadBrokers(letters?.unreadBrokers ?? [], backlog.unreadBrokers ?? []);
     actions.reportUnreadBrokers(io, unreadBrokers);
     // Await the dead letters again at the end, so that a failure to read them fails the command only after the rest has
@@ -186,23 +188,26 @@ async function publishersOf(
   return byTopic;
 }
 
-function printTopics(io: Io, { letters, isCounted, handlers, publishers, backlog, only, now }: {
-  /** Whether the dead letters of a topic could be read from the topic's broker. */
-  readonly isCounted: (topic: string) => boolean;
-  /** The `--topic` and `--queue` flags that filtered the dead letters, as text for the suggested command. */
-  readonly only: string;
-  readonly backlog: Backlog;
-  readonly now: number;
-  readonly letters: LetterList | undefined;
-  readonly handlers: ReadonlyMap<string, ReadonlySet<string>>;
-  readonly publishers: ReadonlyMap<string, Publishers>;
-}): void {
-  const names = new Set([
+function printTopics(
+  io: Io,
+  { letters, isCounted, handlers, publishers, backlog, only: filterArguments, now }: {
+    /** Whether the dead letters of a topic could be read from the topic's broker. */
+    readonly isCounted: (topic: string) => boolean;
+    /** The `--topic` and `--queue` flags that filtered the dead letters, as text for the suggested command. */
+    readonly only: string;
+    readonly backlog: Backlog;
+    readonly now: number;
+    readonly letters: LetterList | undefined;
+    readonly handlers: ReadonlyMap<string, ReadonlySet<string>>;
+    readonly publishers: ReadonlyMap<string, Publishers>;
+  },
+): void {
+  const topicNames = new Set([
     ...handlers.keys(),
     ...publishers.keys(),
     ...letters?.topics.map(({ topic }) => topic) ?? [],
   ]);
-  const topics = [...names].sort().map((topic) => ({
+  const topics = [...topicNames].sort().map((topic) => ({
     topic,
     publishedBy: [...publishers.get(topic)?.services ?? []],
     events: publishers.get(topic)?.events ?? 0,
@@ -241,8 +246,8 @@ function printTopics(io: Io, { letters, isCounted, handlers, publishers, backlog
   }
   io.out(backlogText(backlog, { io, now }));
   if (letters === undefined) return;
-  const total = letters.topics.reduce((sum, { count }) => sum + count, 0);
-  if (total === 0) return;
+  const deadLetterCount = letters.topics.reduce((sum, { count }) => sum + count, 0);
+  if (deadLetterCount === 0) return;
   const columns = [
     "LETTER",
     "TOPIC",
@@ -254,8 +259,8 @@ function printTopics(io: Io, { letters, isCounted, handlers, publishers, backlog
     return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });
   io.out(`\n${table(columns, rows, { io })}`);
-  if (total > MAX_SHOWN_DEAD_LETTERS) {
-    io.out(`The latest ${MAX_SHOWN_DEAD_LETTERS} of ${total}; --json has more.\n`);
+  if (deadLetterCount > MAX_SHOWN_DEAD_LETTERS) {
+    io.out(`The latest ${MAX_SHOWN_DEAD_LETTERS} of ${deadLetterCount}; --json has more.\n`);
   }
-  io.out(`\nTo deliver them again:  muon events --again all${sanitize(only)}\n`);
+  io.out(`\nTo deliver them again:  muon events --again all${sanitize(filterArguments)}\n`);
 }

@@ -37,8 +37,11 @@ export default defineCommand({
       throw wrongUse("gen takes a folder, not a file", `muon gen ${dirname(folder)}`);
     }
     const { out = folder } = line.flags;
-    const packages = join(folder, "node_modules");
-    const input = [`${folder}#format=dir`, ...pathExists(packages) ? ["--exclude-path", packages] : []];
+    const nodeModulesPath = join(folder, "node_modules");
+    const inputArgs = [
+      `${folder}#format=dir`,
+      ...pathExists(nodeModulesPath) ? ["--exclude-path", nodeModulesPath] : [],
+    ];
     const bufOptions = {
       signal: io.signal,
       next: `check the .proto files in ${folder}; imports are relative to that folder`,
@@ -51,24 +54,24 @@ export default defineCommand({
       opt: `${PLUGIN_OPTIONS},erasable_syntax=true`,
       strategy: "all",
     };
-    const template = JSON.stringify({ version: "v2", plugins: [plugin] });
+    const bufTemplate = JSON.stringify({ version: "v2", plugins: [plugin] });
     const image: BufImage = JSON.parse(
-      await runBuf(["build", ...input, "--output", "-#format=json"], bufOptions),
+      await runBuf(["build", ...inputArgs, "--output", "-#format=json"], bufOptions),
     );
     checkDeclarations(io, image, folder);
-    await runBuf(["generate", ...input, "--include-imports", "--template", template], bufOptions);
+    await runBuf(["generate", ...inputArgs, "--include-imports", "--template", bufTemplate], bufOptions);
 
     const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) =>
       name
     );
     const services = generateServices(image, sourceFiles);
     for (const { name, content } of services) await writeOutput(io, content, join(out, name));
-    const written = [
+    const writtenFiles = [
       ...sourceFiles.map((name) => name.replace(/\.proto$/, "_pb.ts")),
       ...services.map(({ name }) => name),
     ]
       .map((name) => join(out, name)).sort();
-    io.out(`${io.json ? jsonLine(written) : written.join("\n")}\n`);
+    io.out(`${io.json ? jsonLine(writtenFiles) : writtenFiles.join("\n")}\n`);
     return 0;
   },
 });

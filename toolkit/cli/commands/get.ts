@@ -59,17 +59,17 @@ export default defineCommand({
       : await withAllMethods(line, registeredRecords, io.signal);
     const endpoint = method === undefined ? undefined : findMethod(records, method);
     if (method !== undefined && endpoint === undefined) throw noSuchMethod(records, method);
-    const described = await Promise.all(records.map(async (record) => {
+    const describedRecords = await Promise.all(records.map(async (record) => {
       const [description, uses] = await Promise.all([
         describeRecord(line, record, io.signal),
         endpoint === undefined ? readResourceUsage(line, record, io.signal) : undefined,
       ]);
       return { ...description, uses };
     }));
-    if (io.json) io.out(`${jsonLine(described)}\n`);
-    else if (endpoint !== undefined) showMethod(io, described, endpoint);
+    if (io.json) io.out(`${jsonLine(describedRecords)}\n`);
+    else if (endpoint !== undefined) showMethod(io, describedRecords, endpoint);
     else {
-      for (const [index, entry] of described.entries()) {
+      for (const [index, entry] of describedRecords.entries()) {
         showService(io, entry, index > 0);
         showUsage(io, entry, entry.uses!);
       }
@@ -81,8 +81,8 @@ export default defineCommand({
 function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): void {
   const style = styleOf(io);
   const { name, version, metadata, nodes } = record;
-  const owner = metadata.owner === undefined ? "" : style.dim(`  owner ${sanitize(metadata.owner)}`);
-  io.out(`${needsSeparator ? "\n" : ""}${style.bold(sanitize(name))} ${sanitize(version)}${owner}\n\n`);
+  const ownerText = metadata.owner === undefined ? "" : style.dim(`  owner ${sanitize(metadata.owner)}`);
+  io.out(`${needsSeparator ? "\n" : ""}${style.bold(sanitize(name))} ${sanitize(version)}${ownerText}\n\n`);
   const ids = shortIds([record]);
   const rows = nodes.map((node) => [
     ids.get(node)!,
@@ -128,13 +128,13 @@ function showUsage(io: Io, record: DescribedRecord, { node, resources, error }: 
   }
   if (resources.length === 0) return;
   const rows = resources.flatMap(({ name, problem, facts }) => {
-    const state = problem !== undefined
+    const stateRows = problem !== undefined
       ? [["state", "not ready", problem]]
       : facts.length === 0
       ? [["state", "ready", ""]]
       : [];
     return [
-      ...state,
+      ...stateRows,
       ...facts.map(({ name, value, note = "" }) => [name, name === IGNORED_FACT ? "see below" : value, note]),
     ]
       .map((row, index) => [index === 0 ? name : "", ...row]);
@@ -158,8 +158,9 @@ function showUsage(io: Io, record: DescribedRecord, { node, resources, error }: 
 function wrapParagraph(text: string, { width }: Io): string {
   const lines: string[] = [];
   for (const word of text.split(" ")) {
-    const fits = lines.length > 0 && widthOf(`${lines.at(-1)} ${word}`) <= Math.min(width, PARAGRAPH_WIDTH);
-    lines.push(fits ? `${lines.pop()} ${word}` : `  ${word}`);
+    const fitsOnLine = lines.length > 0 &&
+      widthOf(`${lines.at(-1)} ${word}`) <= Math.min(width, PARAGRAPH_WIDTH);
+    lines.push(fitsOnLine ? `${lines.pop()} ${word}` : `  ${word}`);
   }
   return `${lines.join("\n")}\n`;
 }
@@ -168,25 +169,25 @@ function methodText(record: DescribedRecord, endpoint: EndpointRecord, { dim }: 
   const description = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
   const takesNothing = description === undefined ? endpoint.request === null : description.input === null;
   const kind = description?.kind ?? endpoint.metadata.kind;
-  const [input, output] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
+  const [inputType, outputType] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
     takesNothing ? "" : description === undefined ? valueText(endpoint.request) : typeText(description.input),
     description === undefined ? valueText(endpoint.response) : typeText(description.output),
   ];
   const takesStream = kind === "client" || kind === "bidi";
   const givesStream = kind === "server" || kind === "bidi" ||
     kind === undefined && endpoint.metadata.stream === "true";
-  const signature = `(${takesStream ? "stream of " : ""}${input}) → ${
+  const signature = `(${takesStream ? "stream of " : ""}${inputType}) → ${
     givesStream ? "stream of " : ""
-  }${output}`;
+  }${outputType}`;
   const notes = endpoint.metadata.idempotent === "true" ? dim("  idempotent") : "";
-  const errors = Object.entries(description?.errors ?? {}).map(([type, { status, data, message }]) =>
+  const errorTexts = Object.entries(description?.errors ?? {}).map(([type, { status, data, message }]) =>
     `${type} (${status})${data ? ` ${typeText(data)}` : ""}${message === undefined ? "" : `  ${message}`}`
   );
   return {
     signature,
-    input,
-    output,
-    errors,
+    input: inputType,
+    output: outputType,
+    errors: errorTexts,
     takesStream,
     givesStream,
     description: description?.description,

@@ -26,12 +26,12 @@ export default defineCommand({
     const [topic] = line.words;
     if (topic === undefined) await showAllCommands(io);
     else if (topic === "flags") {
-      const proxy = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
-      const worker = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
+      const proxyFlagsHelp = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
+      const workerFlagsHelp = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
         flagLines(WORKER_FLAGS)[0]
       }\n`;
       const text =
-        `${await meshFlagsHelpText()}\nFor services that this machine cannot reach:\n${proxy}\n${worker}`;
+        `${await meshFlagsHelpText()}\nFor services that this machine cannot reach:\n${proxyFlagsHelp}\n${workerFlagsHelp}`;
       io.out(io.json ? `${jsonLine({ text })}\n` : text);
     } else await showCommandHelp(io, topic);
     return 0;
@@ -45,10 +45,10 @@ async function showAllCommands(io: Io): Promise<void> {
   if (io.json) return io.out(`${jsonLine(commands.map(({ entry, command }) => jsonOf(entry, command)))}\n`);
   const { bold, dim } = styleOf(io);
   const usages = commands.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
-  const width = Math.max(...usages.map((usage) => usage.length));
+  const usageWidth = Math.max(...usages.map((usage) => usage.length));
   io.out("muon COMMAND [FLAGS]\n\n");
   for (const [index, { entry: { name }, command: { summary } }] of commands.entries()) {
-    io.out(`  ${usages[index]!.padEnd(width).replace(name, bold(name))}  ${dim(summary)}\n`);
+    io.out(`  ${usages[index]!.padEnd(usageWidth).replace(name, bold(name))}  ${dim(summary)}\n`);
   }
   io.out(
     "\nmuon help COMMAND: its flags, with examples.   muon help flags: registry, TLS, timeouts and the rest.\n",

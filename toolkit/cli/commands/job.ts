@@ -23,14 +23,14 @@ export default defineCommand({
       throw wrongUse("job takes a service and one of its jobs", "muon help job");
     }
     // Accept `SERVICE/JOB` too, because `muon get` prints the names of jobs in that format.
-    const job = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
+    const jobName = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
     const locations = registeredNodesOf(await findService(await line.registry(), service, io.signal));
-    const access = {
+    const nodeAccess = {
       caller: await line.mesh(),
       system: line.system,
       timeout: line.flags.timeout ?? Infinity,
     };
-    const call = { endpoint: "Debug.RunJob", input: { job }, signal: io.signal };
+    const call = { endpoint: "Debug.RunJob", input: { job: jobName }, signal: io.signal };
     let refusal: Error | undefined;
     // Try the ready nodes first, and among them those with the newest version.
     for (
@@ -38,14 +38,14 @@ export default defineCommand({
         Number(isReady(b.node)) - Number(isReady(a.node))
       )
     ) {
-      const result = await callAsOwner<JobResult>(access, location, call).catch((error) =>
+      const result = await callAsOwner<JobResult>(nodeAccess, location, call).catch((error) =>
         MuonError.from(error)
       );
-      if (!(result instanceof MuonError)) return reportJobResult(io, `${service} ${job}`, result);
+      if (!(result instanceof MuonError)) return reportJobResult(io, `${service} ${jobName}`, result);
       if (!result.notProcessed && !lacksEndpoint(result)) {
         if (!["deadline_exceeded", "unavailable"].includes(result.status)) throw result;
-        const next = `the job may have run, or may still be running: muon logs ${service}`;
-        throw new CommandError(result.detail, { next, status: result.status });
+        const advice = `the job may have run, or may still be running: muon logs ${service}`;
+        throw new CommandError(result.detail, { next: advice, status: result.status });
       }
       if (result.status === "not_found") {
         refusal ??= new CommandError(result.detail, { next: `muon get ${service}`, status: "not_found" });

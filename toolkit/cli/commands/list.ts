@@ -30,14 +30,14 @@ export default defineCommand({
     }
     const registry = await line.registry();
     const services = await allServices(registry, io.signal);
-    const unreadable = unreadableRecordText(registry);
-    if (unreadable !== undefined) writeNote(io, unreadable);
+    const unreadableText = unreadableRecordText(registry);
+    if (unreadableText !== undefined) writeNote(io, unreadableText);
     if (!line.flags.watch) {
       printServices(io, services, registry);
       return 0;
     }
     if (!io.json) printServices(io, services, registry);
-    await watch(io, registry);
+    await watchRegistry(io, registry);
     return 0;
   },
 });
@@ -73,7 +73,7 @@ function printServices(io: Io, services: readonly KnownService[], registry: Regi
 const EVENT_LABELS = { create: "started", update: "changed", delete: "stopped" } as const;
 
 /** Watches the registry, and prints one line for each change. */
-async function watch(io: Io, registry: Registry): Promise<void> {
+async function watchRegistry(io: Io, registry: Registry): Promise<void> {
   const { green, red, dim } = styleOf(io);
   for await (const event of registry.watch({ signal: io.signal })) {
     if (event.type === "sync") {
@@ -100,8 +100,8 @@ async function watch(io: Io, registry: Registry): Promise<void> {
         `${jsonLine({ event, name, version, nodes: nodes.map(({ id, address }) => ({ id, address })) })}\n`,
       );
     }
-    const paint = type === "delete" ? red : green;
+    const colourize = type === "delete" ? red : green;
     const addresses = nodes.map(({ address }) => address).join(", ");
-    io.out(`${paint(event)}  ${sanitize(name)} ${sanitize(version)}  ${dim(sanitize(addresses))}\n`);
+    io.out(`${colourize(event)}  ${sanitize(name)} ${sanitize(version)}  ${dim(sanitize(addresses))}\n`);
   }
 }

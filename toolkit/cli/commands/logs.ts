@@ -41,21 +41,23 @@ export default defineCommand({
     // `from`, and the called service in `service`.
     const isOfNeighbour = ({ record, line: { from, service } }: NodeLine): boolean =>
       ![from, service].includes(record.name) && (neighbours.has(from) || neighbours.has(service));
-    const print = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
+    const printLines = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
       // Look up short ids by the node's id, because a followed stream keeps the node object from when it began, which
       // may not be in `records`.
       const byId = new Map(Array.from(shortIds(records), ([{ id }, short]) => [id, short]));
       const ids = new Map(lines.map(({ node }) => [node, byId.get(node.id) ?? node.id]));
-      const wanted = lines.filter((entry) => matchesLogQuery(entry.line, query) && !isOfNeighbour(entry));
-      for (const entry of wanted) io.out(formatNodeLogLine(entry, { io, ids }));
-      return wanted.length;
+      const matchingLines = lines.filter((entry) =>
+        matchesLogQuery(entry.line, query) && !isOfNeighbour(entry)
+      );
+      for (const entry of matchingLines) io.out(formatNodeLogLine(entry, { io, ids }));
+      return matchingLines.length;
     };
     const findRecords = () => servicesOf(line, io.signal);
     const records = await findRecords();
     if (line.words.length > 0) neighbours = await neighboursOf(records, await line.registry(), io.signal);
     if (!follow) {
       const recordings = await readRecordings(line, records, { request: { what: ["lines"] }, io });
-      if (print(linesOf(recordings), records) === 0) {
+      if (printLines(linesOf(recordings), records) === 0) {
         writeNote(io, "No log lines found. Each node keeps its latest 1,000.");
       }
       return 0;
@@ -63,7 +65,7 @@ export default defineCommand({
     const batches = followLines(await nodeAccessOf(line), { records: findRecords, signal: io.signal });
     for await (const { lines, records, unread } of batches) {
       reportUnreadNodes(io, unread, { all: false });
-      print(lines, records);
+      printLines(lines, records);
     }
     throw io.signal.reason;
   },
@@ -78,17 +80,17 @@ async function neighboursOf(
   registry: Registry,
   signal: AbortSignal,
 ): Promise<ReadonlySet<string>> {
-  const processes = new Set(registeredNodesOf(records).map(processKey));
+  const processKeys = new Set(registeredNodesOf(records).map(processKey));
   // Ignore a failure here, because a registry may allow looking up a service, but not listing all services.
-  const all = await allServices(registry, signal).catch(() => []);
-  const names = new Set(
-    all.filter((other) =>
-      registeredNodesOf(other.records).some((location) => processes.has(processKey(location)))
+  const registeredServices = await allServices(registry, signal).catch(() => []);
+  const neighbourNames = new Set(
+    registeredServices.filter((other) =>
+      registeredNodesOf(other.records).some((location) => processKeys.has(processKey(location)))
     )
       .map(({ name }) => name),
   );
-  for (const { name } of records) names.delete(name);
-  return names;
+  for (const { name } of records) neighbourNames.delete(name);
+  return neighbourNames;
 }
 
 /** Formats a node's log line, as text for people or as JSON. */

@@ -67,17 +67,17 @@ export default defineCommand({
     if (!isOverHttp && (auth !== undefined || rules)) {
       throw wrongUse("--mcp_auth and --mcp_rules are for callers over HTTP", "--mcp_address 127.0.0.1:8083");
     }
-    const identify = await serverIdentify(line, { server: "mcp", mesh });
+    const identifyCaller = await serverIdentify(line, { server: "mcp", mesh });
     let onCatalogChange = () => {};
     await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
-    const offered = { catalog, mesh, clock, exposure, allowChanges, maxResult };
-    const tools = new MeshTools(offered);
+    const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult };
+    const tools = new MeshTools(toolOptions);
     const server = new McpServer(tools, { notifies: !isOverHttp });
     const lookupInfo = {
       registry: mesh.registry,
       lacksExpose: expose === undefined && catalog.records.length > 0,
     };
-    await using ops = await openOps(line, { mesh });
+    await using opsEndpoints = await openOps(line, { mesh });
     if (!isOverHttp) {
       await reportOfferedTools(io, tools, lookupInfo);
       const send = (message: McpMessage | readonly McpMessage[]) => io.out(`${JSON.stringify(message)}\n`);
@@ -91,12 +91,12 @@ export default defineCommand({
       hosts: host === undefined ? [] : [host],
       token,
       authenticates: auth !== undefined,
-      ops,
-      fetch: identify === undefined
+      ops: opsEndpoints,
+      fetch: identifyCaller === undefined
         ? (request) => handleMcpRequest(request, server)
         : createPerCallerHandler(handleMcpRequest, {
-          identify,
-          tools: offered,
+          identify: identifyCaller,
+          tools: toolOptions,
           host,
           issuers: issuersOf(line),
         }),
@@ -110,10 +110,10 @@ export default defineCommand({
 
 /** Returns the OpenID providers whose tokens are accepted. */
 function issuersOf({ flags, setting }: CommandLine): readonly string[] {
-  const accepted = listOf(String(flags.mcp_auth)).flatMap((credential) =>
+  const acceptedIssuers = listOf(String(flags.mcp_auth)).flatMap((credential) =>
     credential === "auth:" ? listOf(setting("auth")) : credential
   );
-  return accepted.filter((credential) => /^https?:/.test(credential));
+  return acceptedIssuers.filter((credential) => /^https?:/.test(credential));
 }
 
 /** Reports on stderr how many tools are offered, and why other methods are not. */
@@ -122,10 +122,10 @@ async function reportOfferedTools(
   tools: MeshTools,
   { registry, lacksExpose }: { readonly registry: Registry; readonly lacksExpose: boolean },
 ): Promise<void> {
-  const list = await tools.list();
+  const offeredTools = await tools.list();
   const { leftOut } = tools;
   const countText = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
-  const summary = `muon mcp: ${countText(list.length, "tool")}`;
+  const summary = `muon mcp: ${countText(offeredTools.length, "tool")}`;
   if (leftOut > 0) {
     writeNote(
       io,
@@ -134,7 +134,7 @@ async function reportOfferedTools(
       } left out`,
       "declare readOnly: true at those that do not, or start it with --allow_changes",
     );
-  } else if (list.length === 0) {
+  } else if (offeredTools.length === 0) {
     writeNote(
       io,
       `${summary} in the ${registryLabelOf(registry)}${
@@ -154,12 +154,14 @@ async function serveStdio(
   send: (message: McpMessage | readonly McpMessage[]) => void,
 ): Promise<void> {
   const decoder = new TextDecoder();
-  const running = new Set<Promise<void>>();
+  const pendingRequests = new Set<Promise<void>>();
   let partialLine = "";
-  const handle = (text: string) => {
-    const done = server.handle(text, { signal: io.signal }).then((response) => response && send(response));
-    running.add(done);
-    void done.finally(() => running.delete(done));
+  const handleMessage = (text: string) => {
+    const whenHandled = server.handle(text, { signal: io.signal }).then((response) =>
+      response && send(response)
+    );
+    pendingRequests.add(whenHandled);
+    void whenHandled.finally(() => pendingRequests.delete(whenHandled));
   };
   for await (const value of iterateUntil(io.input(), io.signal)) {
     const lines = (partialLine + decoder.decode(value, { stream: true })).split("\n");
@@ -167,8 +169,8 @@ async function serveStdio(
     if (partialLine.length > MAX_MCP_MESSAGE_SIZE) {
       throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");
     }
-    for (const text of lines) if (text.trim() !== "") handle(text);
+    for (const text of lines) if (text.trim() !== "") handleMessage(text);
   }
-  if (partialLine.trim() !== "") handle(partialLine);
-  await Promise.all(running);
+  if (partialLine.trim() !== "") handleMessage(partialLine);
+  await Promise.all(pendingRequests);
 }

@@ -54,7 +54,7 @@ export default defineCommand({
       );
     }
     const edgeTemplate = edge ? EDGE_TEMPLATES[runtimeName] : undefined;
-    const runtime = edgeTemplate ?? TEMPLATES[runtimeName]!;
+    const template = edgeTemplate ?? TEMPLATES[runtimeName]!;
     await mkdir(name).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EEXIST") {
         throw new CommandError(`${name} already exists`, {
@@ -70,13 +70,13 @@ export default defineCommand({
       });
     });
     const folder = resolve(name);
-    const muon = await shareOwnPackage(folder);
-    if (edge && muon?.isClone === false) await useFullDeclarationNames(folder);
-    const muonLocation = muon ?? { path: VENDOR_FOLDER, isClone: true };
-    const project = { template: runtime, runtime: runtimeName, muon };
+    const muonPackage = await shareOwnPackage(folder);
+    if (edge && muonPackage?.isClone === false) await useFullDeclarationNames(folder);
+    const muonLocation = muonPackage ?? { path: VENDOR_FOLDER, isClone: true };
+    const project = { template, runtime: runtimeName, muon: muonPackage };
     const baseFiles = {
       ...projectSourcesOf(name, { route: edge }),
-      ...runtime.manifests(name, muonLocation),
+      ...template.manifests(name, muonLocation),
       "README.md": readmeOf(name, project),
       ...!edge && imageFilesOf(runtimeName, muonLocation),
     };
@@ -86,8 +86,8 @@ export default defineCommand({
       await writeFile(join(folder, file), text);
     }
     const paths = Object.keys(files).map((file) => `${name}/${file}`);
-    if (muon?.isClone === false) paths.push(`${name}/${VENDOR_FOLDER.slice(2)}`);
-    if (muon === undefined) {
+    if (muonPackage?.isClone === false) paths.push(`${name}/${VENDOR_FOLDER.slice(2)}`);
+    if (muonPackage === undefined) {
       writeNote(
         io,
         "This binary has no package of muon to copy",
@@ -99,11 +99,11 @@ export default defineCommand({
       return 0;
     }
     const { bold } = styleOf(io);
-    const call = drizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
+    const exampleCall = drizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
     const followUpText = edgeTemplate
       ? `Then:  ${bold(`curl http://localhost:${edgeTemplate.port}/hello/John`)}`
-      : `Then open the page that it prints, or:  ${bold(`${runtime.muon} call ${name} ${call}`)}`;
-    const dev = edgeTemplate?.dev ?? `${runtime.muon} dev`;
+      : `Then open the page that it prints, or:  ${bold(`${template.muon} call ${name} ${exampleCall}`)}`;
+    const devCommand = edgeTemplate?.dev ?? `${template.muon} dev`;
     io.out(`${paths.join("  ")}\n`);
     // Print no namespace for a service on the edge, because it is called by its URL, and not through a registry.
     if (!edge) {
@@ -112,7 +112,7 @@ export default defineCommand({
         `Namespace:  ${namespace} (in muon.json). A client needs connect({ namespace: "${namespace}" })\n`,
       );
     }
-    io.out(`Next:  ${bold(`cd ${name} && ${runtime.install} && ${dev}`)}\n${followUpText}\n`);
+    io.out(`Next:  ${bold(`cd ${name} && ${template.install} && ${devCommand}`)}\n${followUpText}\n`);
     return 0;
   },
 });

@@ -34,9 +34,9 @@ export default defineCommand({
     if (exposedMethods.length === 0) {
       throw new CommandError("No method declares a route", { next: "name a service: muon openapi SERVICE" });
     }
-    const describe = (record: unknown) =>
+    const describeRecord = (record: unknown) =>
       Promise.resolve(records.find((candidate) => candidate === record)?.describe ?? undefined);
-    const document = await buildOpenApiDocument({ routes, catalog: { describe } }, {
+    const document = await buildOpenApiDocument({ routes, catalog: { describe: describeRecord } }, {
       auth: line.flags.api_auth,
     });
     await writeOutput(

@@ -52,7 +52,7 @@ export default defineCommand({
     if (!readOnly) await checked(() => serveOs(service, parts), "muon help os");
     checkSettings(line, readOnly ? [] : parts);
     io.endWithin?.((line.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
-    const stopped = new Promise((resolve) =>
+    const whenStopped = new Promise((resolve) =>
       io.signal.addEventListener("abort", () => resolve(service.stop()))
     );
     io.signal.throwIfAborted();
@@ -64,7 +64,7 @@ export default defineCommand({
         ? `${jsonLine({ address, services })}\n`
         : `muon os on ${styleOf(io).bold(address)}\n${services.map((name) => `  ${name}\n`).join("")}`,
     );
-    await stopped;
+    await whenStopped;
     throw io.signal.reason;
   },
 });
@@ -74,8 +74,11 @@ export default defineCommand({
  * can start while the writer is down, and gets none of the writer's calls.
  */
 async function createDiscoveryReader(line: Pick<CommandLine, "registry" | "service">): Promise<Service> {
-  const source = await line.registry();
-  return serveDiscoveryReader(await line.service({ registry: withoutOwnRecord(source) }), source);
+  const sourceRegistry = await line.registry();
+  return serveDiscoveryReader(
+    await line.service({ registry: withoutOwnRecord(sourceRegistry) }),
+    sourceRegistry,
+  );
 }
 
 /** Returns the settings of the registry plugin if that plugin is `muon`, and otherwise `undefined`. */

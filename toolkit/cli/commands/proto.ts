@@ -62,8 +62,8 @@ function chooseSource(
       next: "give clients those files",
     });
   }
-  const matching = sources.filter(({ name }) => name === (service ?? name));
-  if (matching.length === 1) return matching[0]!;
+  const matchingSources = sources.filter(({ name }) => name === (service ?? name));
+  if (matchingSources.length === 1) return matchingSources[0]!;
   const names = sources.map(({ name }) => name);
   throw wrongUse(
     `Name one of the services of ${file}: ${names.join(", ")}`,
@@ -81,7 +81,7 @@ async function breakingChanges(
 ): Promise<string[]> {
   const folder = await mkdtemp(join(tmpdir(), "muon-proto-"));
   const bufOptions = { signal, next: "--against takes a file that muon proto --out wrote" };
-  const compile = async (version: string, content: string) => {
+  const compileProto = async (version: string, content: string) => {
     const path = join(folder, version);
     await mkdir(path);
     await writeFile(join(path, `${basename(against, ".proto")}.proto`), content);
@@ -96,14 +96,14 @@ async function breakingChanges(
     return `${path}.binpb`;
   };
   try {
-    const before = await compile("old", await readInputFile(against));
-    const after = await compile("new", text);
+    const oldImage = await compileProto("old", await readInputFile(against));
+    const newImage = await compileProto("new", text);
     // Pass an empty configuration, so that buf ignores the project's `runBuf.yaml`, which is meant for other files.
     const args = [
       "breaking",
-      after,
+      newImage,
       "--against",
-      before,
+      oldImage,
       "--config",
       '{"version":"v2"}',
       "--error-format",

@@ -28,8 +28,8 @@ export default defineCommand({
     }
     const ttl = line.options.registerTtl ?? DEFAULT_TTL;
     await checked(() => registry.register(record, { ttl, detached: true }), "muon help register");
-    const until = new Date(line.system.clock.wall() + ttl).toISOString();
-    io.out(io.json ? `${jsonLine({ ok: true, until })}\n` : "ok\n");
+    const expiresAt = new Date(line.system.clock.wall() + ttl).toISOString();
+    io.out(io.json ? `${jsonLine({ ok: true, until: expiresAt })}\n` : "ok\n");
     return 0;
   },
 });

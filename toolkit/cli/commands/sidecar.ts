@@ -80,12 +80,13 @@ export default defineCommand({
     if (words.length > command.length) {
       throw wrongUse("The program comes after --", `muon sidecar --server_name NAME -- ${words.join(" ")}`);
     }
-    const origins = await checked(
+    const corsOrigins = await checked(
       () => listOf(flags.sidecar_cors).map((origin) => parseOrigin(origin, "--sidecar_cors")),
       "muon help sidecar",
     );
     if (
-      origins.includes("*") && token === undefined && (auth === undefined || listOf(auth).includes("none"))
+      corsOrigins.includes("*") && token === undefined &&
+      (auth === undefined || listOf(auth).includes("none"))
     ) {
       throw wrongUse(
         "With --sidecar_cors '*', every website could use your services",
@@ -96,7 +97,7 @@ export default defineCommand({
       name: "sidecar",
       address,
       token,
-      origins,
+      origins: corsOrigins,
       hosts: listOf(flags.sidecar_host),
       types: ACCEPTED_CONTENT_TYPES,
       authenticates: auth !== undefined,
@@ -123,10 +124,10 @@ export default defineCommand({
       return service;
     }, "muon help sidecar");
     await using catalog = await Catalog.open({ mesh: service, clock });
-    const api = new SidecarServer({
+    const sidecarServer = new SidecarServer({
       service,
       catalog,
-      origins,
+      origins: corsOrigins,
       check: settings?.check,
       identify: await serverIdentify(line, { server: "sidecar", mesh: service }),
       guardsAudit: auth !== undefined,
@@ -139,12 +140,12 @@ export default defineCommand({
         report: (error) => reportBug(io, error),
       },
     });
-    await using ops = await openOps(line, { mesh: service });
+    await using opsEndpoints = await openOps(line, { mesh: service });
     await using server = await serveGuarded(line, {
       ...listenOptions,
-      fetch: (request, peer) => api.fetch(request, peer),
-      sockets: api,
-      ops,
+      fetch: (request, peer) => sidecarServer.fetch(request, peer),
+      sockets: sidecarServer,
+      ops: opsEndpoints,
     });
     const { url } = server;
     io.out(
@@ -155,7 +156,7 @@ export default defineCommand({
     // program's calls, and the service.
     io.endWithin?.(4 * stopTimeout + 1_000);
 
-    const ended = new AbortController();
+    const endController = new AbortController();
     const env = {
       MUON_SIDECAR_URL: url.replace("//0.0.0.0:", "//127.0.0.1:"),
       ...(token === undefined ? {} : { MUON_SIDECAR_TOKEN: token }),
@@ -164,22 +165,22 @@ export default defineCommand({
     const program = command.length === 0
       ? undefined
       : await startProgram(command, { env, clock, stopTimeout, signal: io.signal, output: io.json ? 2 : 1 });
-    const healthLoop = node && followHealth(io, { line, node, settings, signal: ended.signal });
+    const healthLoop = node && followHealth(io, { line, node, settings, signal: endController.signal });
     try {
-      const code = await Promise.race([
+      const exitCode = await Promise.race([
         untilInterrupted(io),
         ...(program === undefined ? [] : [program.exited]),
       ]);
-      reportProgramEvent(io, { event: "ended", code }, `${command[0]}, with exit code ${code}`);
-      return code;
+      reportProgramEvent(io, { event: "ended", code: exitCode }, `${command[0]}, with exit code ${exitCode}`);
+      return exitCode;
     } finally {
       // Deregister the node first, so that calls stop arriving. Drain the sidecar last, so that the program can use it
       // until the program has ended.
-      ended.abort();
+      endController.abort();
       await healthLoop;
       await node?.[Symbol.asyncDispose]();
       await program?.[Symbol.asyncDispose]();
-      await api.drain(AbortSignal.timeout(stopTimeout));
+      await sidecarServer.drain(AbortSignal.timeout(stopTimeout));
     }
   },
 });
@@ -225,10 +226,10 @@ function reportProgramEvent(
   const { green, red } = styleOf(io);
   if (io.json) return io.out(`${jsonLine(fields)}\n`);
   if (fields.event === "ready") return io.out(`${green("ready")}  ${sanitize(text)}\n`);
-  const next = fields.event === "failed"
+  const advice = fields.event === "failed"
     ? "muon doctor"
     : fields.event === "unhealthy"
     ? "check the program's output, and that it listens on $PORT or --server_address"
     : "check the program's output";
-  io.err(`${red(fields.event)}  ${sanitize(text)}\n${fields.code === 0 ? "" : `    → ${next}\n`}`);
+  io.err(`${red(fields.event)}  ${sanitize(text)}\n${fields.code === 0 ? "" : `    → ${advice}\n`}`);
 }

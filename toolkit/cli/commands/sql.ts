@@ -7,7 +7,7 @@ import { jsonLine } from "../view/json.ts";
 
 const COMPONENTS: readonly string[] = ["outbox", "broker", "store"];
 const DIALECTS: readonly Dialect[] = ["postgres", "mysql", "sqlite"];
-const EXAMPLE = "sql outbox broker store --dialect postgres";
+const EXAMPLE_COMMAND = "sql outbox broker store --dialect postgres";
 
 /** The SQL dialect, schema and namespace for which the tables are created. */
 interface SqlTarget {
@@ -20,7 +20,11 @@ export default defineCommand({
   summary: "Prints the SQL that creates muon's tables",
   usage: "outbox|broker|store...",
   words: [],
-  examples: [EXAMPLE, "sql broker store --dialect postgres --schema muon", "sql outbox --dialect mysql"],
+  examples: [
+    EXAMPLE_COMMAND,
+    "sql broker store --dialect postgres --schema muon",
+    "sql outbox --dialect mysql",
+  ],
   flags: {
     dialect: { type: "string", help: "The database: postgres, mysql or sqlite" },
     schema: { type: "string", help: "The schema in PostgreSQL (default: public, or that of --namespace)" },
@@ -30,21 +34,21 @@ export default defineCommand({
     "The SQL keeps tables that exist, and their rows.",
   needs: "nothing",
   async run(io, { words, flags, options: { namespace } }) {
-    const parts = [...new Set(words)];
-    if (parts.length === 0 || !parts.every((part) => COMPONENTS.includes(part))) {
-      throw wrongUse("Write outbox, broker or store after sql", `muon ${EXAMPLE}`);
+    const componentNames = [...new Set(words)];
+    if (componentNames.length === 0 || !componentNames.every((part) => COMPONENTS.includes(part))) {
+      throw wrongUse("Write outbox, broker or store after sql", `muon ${EXAMPLE_COMMAND}`);
     }
     const dialect = DIALECTS.find((name) => name === flags.dialect);
     if (dialect === undefined) {
       throw wrongUse(
         "--dialect must be postgres, mysql or sqlite",
-        `muon sql ${parts.join(" ")} --dialect postgres`,
+        `muon sql ${componentNames.join(" ")} --dialect postgres`,
       );
     }
     const target = { dialect, schema: flags.schema, namespace: namespace || undefined };
-    checkTarget(parts, target);
+    checkTarget(componentNames, target);
     const scripts = await Promise.all(
-      parts.map(async (part) => ({ part, sql: (await sqlOf(part, target)).trim() })),
+      componentNames.map(async (part) => ({ part, sql: (await sqlOf(part, target)).trim() })),
     );
     io.out(
       io.json
@@ -55,17 +59,17 @@ export default defineCommand({
   },
 });
 
-function checkTarget(parts: readonly string[], { dialect, schema }: SqlTarget): void {
+function checkTarget(componentNames: readonly string[], { dialect, schema }: SqlTarget): void {
   if (schema !== undefined && (dialect !== "postgres" || !/^[\p{L}\p{N}_ .-]{1,63}$/u.test(schema))) {
     throw wrongUse(
       "--schema needs --dialect postgres, and a name of letters, digits, spaces, _, . and -",
       "--dialect postgres --schema muon",
     );
   }
-  if (dialect === "mysql" && parts.includes("broker")) {
+  if (dialect === "mysql" && componentNames.includes("broker")) {
     throw wrongUse("There is no broker for MySQL", "muon sql outbox store --dialect mysql");
   }
-  if (dialect === "sqlite" && parts.length > 1) {
+  if (dialect === "sqlite" && componentNames.length > 1) {
     throw wrongUse(
       "In SQLite, each part has a file of its own: name one",
       "muon sql outbox --dialect sqlite",

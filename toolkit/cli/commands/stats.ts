@@ -83,8 +83,8 @@ function rowsOf(response: NodeResponse<Stats>, id: string): readonly (readonly C
   const rows = Object.entries(value.endpoints).map(([endpoint, counts]): readonly Cell[] => {
     const { requests, errors, inflight, latency } = counts;
     const quantileText = (q: number) => {
-      const ms = latency === undefined ? undefined : quantile(latency.counts, value.buckets ?? [], q);
-      return ms === undefined ? "–" : formatMillis(ms);
+      const latencyMs = latency === undefined ? undefined : quantile(latency.counts, value.buckets ?? [], q);
+      return latencyMs === undefined ? "–" : formatMillis(latencyMs);
     };
     return [
       ...leadingCells,

@@ -128,7 +128,7 @@ export default defineCommand({
     }
     const mesh = await line.mesh();
     const urls = await checked(() => mesh.use(chosenStoreUrls), HELP_COMMAND);
-    await using opened = new OpenedStores(mesh);
+    await using openedStores = new OpenedStores(mesh);
     const urlOf = (url: string | undefined): string => {
       if (url !== undefined || urls.length === 1) return url ?? urls[0]!;
       throw wrongUse(
@@ -154,38 +154,38 @@ export default defineCommand({
       if (!flags.force && !await hasEntries(store, context)) {
         throw preconditionError(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
       }
-      const live = liveStoreOf(store.kv);
-      return live && await takeSnapshot(live, { ...context, progress });
+      const liveStore = liveStoreOf(store.kv);
+      return liveStore && await takeSnapshot(liveStore, { ...context, progress });
     };
     const openSource = async (url: string): Promise<OpenStore> => {
-      const store = await opened.inspect(url, source);
-      if (store.isCreated || flags.force) return await opened.open(url, source);
+      const store = await openedStores.inspect(url, source);
+      if (store.isCreated || flags.force) return await openedStores.open(url, source);
       throw preconditionError(`${store.url} does not exist: check its address and namespace`);
     };
     const warnIfChanged = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
       if (!(snapshot?.lacksChanges ?? liveStoreOf(kv)?.changedDuringDump())) return;
       context.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
     };
-    if (action === "get") return await printEntry(io, words, { mesh, opened, namespace });
-    if (action === "find") return await printRows(io, words, { mesh, opened, namespace });
+    if (action === "get") return await printEntry(io, words, { mesh, opened: openedStores, namespace });
+    if (action === "find") return await printRows(io, words, { mesh, opened: openedStores, namespace });
     if (action === "buckets") {
-      const listed: OpenStore[] = [];
+      const listedStores: OpenStore[] = [];
       for (const url of words.length > 0 ? words : urls) {
-        const store = await opened.inspect(url, namespace);
-        if (store.isCreated && store.canList) listed.push(await opened.open(url, namespace));
+        const store = await openedStores.inspect(url, namespace);
+        if (store.isCreated && store.canList) listedStores.push(await openedStores.open(url, namespace));
         else context.note(`${store.url} ${store.canList ? NO_ENTRIES_TEXT : "cannot list its keys"}`);
       }
-      return await printBuckets(io, listed, context);
+      return await printBuckets(io, listedStores, context);
     }
     if (action === "migrate") {
       for (const url of words.length > 0 ? words : urls) {
-        const store = await opened.inspect(url, namespace);
+        const store = await openedStores.inspect(url, namespace);
         const hasFormat = store.isCreated && store.canList;
-        const open = hasFormat ? await opened.open(url, namespace) : undefined;
-        if (!store.isCreated || (open && !await hasEntries(open, context))) {
+        const openStore = hasFormat ? await openedStores.open(url, namespace) : undefined;
+        if (!store.isCreated || (openStore && !await hasEntries(openStore, context))) {
           context.note(`${store.url} ${NO_ENTRIES_TEXT}`);
         }
-        await migrate(io, open ?? store, { ...context, dryRun: flags.dry_run === true });
+        await migrateStore(io, openStore ?? store, { ...context, dryRun: flags.dry_run === true });
       }
       return 0;
     }
@@ -204,27 +204,27 @@ export default defineCommand({
       warnIfChanged(store, snapshot, "file");
       return 0;
     }
-    const from = action === "copy" ? await openSource(words[0]!) : undefined;
-    const to = await opened.open(urlOf(words[1]), namespace);
-    if (from === to) {
+    const sourceStore = action === "copy" ? await openSource(words[0]!) : undefined;
+    const targetStore = await openedStores.open(urlOf(words[1]), namespace);
+    if (sourceStore === targetStore) {
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
-    await using piped = from === undefined && await isPipe(words[0]!)
+    await using spooledFile = sourceStore === undefined && await isPipe(words[0]!)
       ? await spoolToTemporaryFile(words[0]!, io)
       : undefined;
-    await using snapshot = from && await prepareSource(from);
-    const wholeSource = from === undefined
-      ? backupSource(piped?.path ?? words[0]!, words[0]!)
-      : storeSource(from, readOptions, snapshot);
-    const isWorker = liveStoreOf(to.kv) !== undefined;
-    const selectedSource = withWarnings(applySelection(wholeSource, to), {
+    await using snapshot = sourceStore && await prepareSource(sourceStore);
+    const wholeSource = sourceStore === undefined
+      ? backupSource(spooledFile?.path ?? words[0]!, words[0]!)
+      : storeSource(sourceStore, readOptions, snapshot);
+    const isWorker = liveStoreOf(targetStore.kv) !== undefined;
+    const selectedSource = withWarnings(applySelection(wholeSource, targetStore), {
       namespace,
       broker: mesh.use(brokerName),
       isWorker,
     });
     const result = await restore(
       selectedSource,
-      to,
+      targetStore,
       {
         ...context,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
@@ -233,13 +233,13 @@ export default defineCommand({
         progress,
       },
     );
-    if (from !== undefined) warnIfChanged(from, snapshot, "copy");
+    if (sourceStore !== undefined) warnIfChanged(sourceStore, snapshot, "copy");
     // Ignore errors of this last check: the copy is complete, so a source that has become unreachable must not fail the
     // command.
-    if (from !== undefined && await countHeldLocks(from, context).catch(() => 0) > 0) {
+    if (sourceStore !== undefined && await countHeldLocks(sourceStore, context).catch(() => 0) > 0) {
       context.note(IN_USE_WARNING);
     }
-    return printTransferResult(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
+    return printTransferResult(io, { from: sourceStore?.url ?? words[0]!, to: targetStore.url, ...result });
   },
 });
 
@@ -289,7 +289,7 @@ const NO_ENTRIES_TEXT = "has no entries: check its address and namespace";
 const IN_USE_WARNING =
   "Locks are held in the source, so services may still use it. What they write from now on is not copied";
 
-async function migrate(
+async function migrateStore(
   io: Io,
   { kv, url }: Pick<OpenStore, "url"> & Partial<OpenStore>,
   { dryRun, signal, note }: TransferContext & { readonly dryRun: boolean },

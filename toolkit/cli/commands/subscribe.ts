@@ -30,21 +30,21 @@ export default defineCommand({
     if (!(first >= 1)) {
       throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help subscribe");
     }
-    const ended = Promise.withResolvers<void>();
+    const whenEnded = Promise.withResolvers<void>();
     const service = await line.service({
       name: "muon.subscriber",
       registry: withoutOwnRecord(await line.registry()),
       ops: false,
     });
-    let count = 0;
+    let eventCount = 0;
     const printEvent = (event: unknown, { eventId: id, eventKey: key, endpoint }: Context) => {
-      if (count >= first) return;
+      if (eventCount >= first) return;
       io.out(
         io.json
           ? `${jsonLine({ id, topic: endpoint, ...key !== undefined && { key }, event })}\n`
           : `${sanitize(endpoint)} ${jsonLine(event)}\n`,
       );
-      if (++count >= first) ended.resolve();
+      if (++eventCount >= first) whenEnded.resolve();
     };
     await checked(async () => {
       service.subscribe(topic, printEvent, { tombstones: true, ...queue !== undefined && { queue } });
@@ -54,7 +54,7 @@ export default defineCommand({
     if (io.terminal && !io.json) {
       io.err(`${styleOf(io).dim(`Waiting for ${sanitize(topic)}. Ctrl-C ends.`)}\n`);
     }
-    await Promise.race([ended.promise, untilInterrupted(io)]);
+    await Promise.race([whenEnded.promise, untilInterrupted(io)]);
     return 0;
   },
 });

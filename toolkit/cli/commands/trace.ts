@@ -66,20 +66,20 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
         { title: "MS", right: true },
         { title: "STATUS" },
       ];
-      const from = Math.min(...spans.map(({ span }) => span.start));
-      io.out(table(columns, rowsOf(spans, { ids, from }), { io }));
+      const traceStartAt = Math.min(...spans.map(({ span }) => span.start));
+      io.out(table(columns, rowsOf(spans, { ids, from: traceStartAt }), { io }));
     }
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
     }
-    const texts = lines.map(({ line: { trace: _, ...line }, ...entry }) => {
+    const logTexts = lines.map(({ line: { trace: _, ...line }, ...entry }) => {
       const stacks = stacksOf(line.error ?? line);
       if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
       const rows = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
-      const indented = rows.map((row) => `    ${sanitize(row)}\n`).join("");
-      return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids }) + indented;
+      const indentedText = rows.map((row) => `    ${sanitize(row)}\n`).join("");
+      return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids }) + indentedText;
     });
-    if (texts.length > 0) io.out(`\n${texts.join("")}`);
+    if (logTexts.length > 0) io.out(`\n${logTexts.join("")}`);
     return 0;
   },
 });
@@ -91,10 +91,10 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
 function stacksOf(error: unknown): readonly string[] {
   const { stack, name, message = "", cause, errors } = Object(error);
   if (typeof stack !== "string") return [];
-  const causes = [cause ?? [], errors ?? []].flat().flatMap((inner) =>
+  const causeStacks = [cause ?? [], errors ?? []].flat().flatMap((inner) =>
     typeof inner?.stack === "string" ? stacksOf(inner) : jsonLine(inner)
   );
-  return [name === undefined || stack.includes(message) ? stack : `${message}\n${stack}`, ...causes];
+  return [name === undefined || stack.includes(message) ? stack : `${message}\n${stack}`, ...causeStacks];
 }
 
 /**
@@ -102,18 +102,21 @@ function stacksOf(error: unknown): readonly string[] {
  * began there.
  */
 function showLatest(io: Io, spans: readonly NodeSpan[]): void {
-  const traces = Map.groupBy(spans.map(({ span }) => span), (span) => span.trace || span);
-  const origins = [...traces.values()].map((calls) =>
+  const spansByTrace = Map.groupBy(spans.map(({ span }) => span), (span) => span.trace || span);
+  const representativeSpans = [...spansByTrace.values()].map((calls) =>
     calls.findLast(({ status }) => status !== "ok") ?? calls.at(-1)!
   );
   // Show one entry per call name and status, so that a frequent failure does not hide a rare one.
-  const kinds = Map.groupBy(origins, (span) => `${nameOf(span)} ${span.status}`);
-  const latest = [...kinds.values()].map((group) => ({ ...group.at(-1)!, count: group.length }))
+  const spansByNameAndStatus = Map.groupBy(representativeSpans, (span) => `${nameOf(span)} ${span.status}`);
+  const latestSpans = [...spansByNameAndStatus.values()].map((group) => ({
+    ...group.at(-1)!,
+    count: group.length,
+  }))
     .sort((a, b) => a.start - b.start).slice(-MAX_LISTED_TRACES);
-  if (io.json) return io.out(`${jsonLine(latest)}\n`);
-  if (latest.length === 0) return io.out("No node has recorded a failed or slow call.\n");
+  if (io.json) return io.out(`${jsonLine(latestSpans)}\n`);
+  if (latestSpans.length === 0) return io.out("No node has recorded a failed or slow call.\n");
   const { dim, red } = styleOf(io);
-  for (const span of latest) {
+  for (const span of latestSpans) {
     const { start, ms, status, detail = "", trace, count } = span;
     const repeatText = count > 1 ? dim(`  (and ${count - 1} before)`) : "";
     const outcomeText = status === "ok"

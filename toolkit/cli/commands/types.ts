@@ -16,20 +16,20 @@ export default defineCommand({
   needs: "mesh",
   async run(io, line) {
     const versions = await describedServices(io, line);
-    const described = [...new Map(versions.map((service) => [service.name, service])).values()];
-    if (described.length === 0) {
+    const uniqueServices = [...new Map(versions.map((service) => [service.name, service])).values()];
+    if (uniqueServices.length === 0) {
       throw new CommandError("No service is running, so there are no types to write", {
         next: "muon doctor",
       });
     }
-    for (const { name } of described.filter(({ describe }) => describe === null)) {
+    for (const { name } of uniqueServices.filter(({ describe }) => describe === null)) {
       writeNote(
         io,
         `No node of ${name} sent its schemas, so its types may be incomplete`,
         `muon health ${name}`,
       );
     }
-    for (const { name, nodes, endpoints } of described) {
+    for (const { name, nodes, endpoints } of uniqueServices) {
       if (endpoints.length > 0 || nodes[0]?.metadata.sidecar === undefined) continue;
       writeNote(
         io,
@@ -37,7 +37,7 @@ export default defineCommand({
         "start its sidecar with --sidecar_describe openapi.json",
       );
     }
-    await writeOutput(io, generateTypesFile(described), line.flags.out);
+    await writeOutput(io, generateTypesFile(uniqueServices), line.flags.out);
     return 0;
   },
 });

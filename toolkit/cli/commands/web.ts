@@ -46,7 +46,7 @@ export default defineCommand({
     const { web_address: address, web_host: host, web_token: token } = line.flags;
     const { web_namespace: namespace, web_cors: cors, web_apps_address: appsAddress } = line.flags;
     const listenOptions = { name: "web", address, token, hosts: host === undefined ? [] : [host] };
-    const origins = await checked(
+    const corsOrigins = await checked(
       () => listOf(cors).map((origin) => parseOrigin(origin, "--web_cors")),
       "muon help web",
     );
@@ -56,22 +56,22 @@ export default defineCommand({
     }
     await checkListening(line, listenOptions);
     await using monitor = new MeshMonitor(line);
-    await using ops = await openOps(line, { mesh: await line.mesh() });
+    await using opsEndpoints = await openOps(line, { mesh: await line.mesh() });
     await using apps = (namespace ?? cors ?? appsAddress) === undefined
       ? undefined
       : await (await import("../../dashboard/apps.ts")).serveWebApps(line, {
         ...listenOptions,
         address: appsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
         namespace: namespace ?? DEFAULT_WEB_NAMESPACE,
-        origins,
-        ops,
+        origins: corsOrigins,
+        ops: opsEndpoints,
       });
     await using server = await serveGuarded(line, {
       ...listenOptions,
       isDashboard: true,
       fetch: createDashboardHandler({ line, monitor }),
       section: apps?.section,
-      ops,
+      ops: opsEndpoints,
     });
     const { url } = server;
     if (io.json) io.out(`${jsonLine({ url, apps: apps?.url })}\n`);

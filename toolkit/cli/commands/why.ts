@@ -41,19 +41,19 @@ export default defineCommand({
     const records = await findService(registry, service, io.signal);
     const endpoint = findMethod(records, method)?.name ?? method;
     const request = { service, endpoint };
-    const access = { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
+    const nodeAccess = { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
     const ids = new Map([...shortIds(records)].map(([{ id }, short]) => [id, short]));
     const { from } = line.flags;
     const decisions: { readonly caller: string; readonly decision: Decision }[] = [];
     if (from === undefined) decisions.push({ caller: "muon", decision: await line.explain(request) });
     else {
-      const callers = await findService(registry, from, io.signal);
-      const callerIds = shortIds(callers);
+      const callerRecords = await findService(registry, from, io.signal);
+      const callerIds = shortIds(callerRecords);
       decisions.push(
         ...await Promise.all(
-          processesOf(callers).map(async ({ record, node }) => {
+          processesOf(callerRecords).map(async ({ record, node }) => {
             const call = { endpoint: "Debug.Explain", input: request, signal: io.signal };
-            const decision = await callAsOwner<Decision>(access, { record, node }, call);
+            const decision = await callAsOwner<Decision>(nodeAccess, { record, node }, call);
             if (!Array.isArray(decision?.nodes)) {
               throw new CommandError(`${node.id} does not explain its calls`, {
                 next: "leave out --from: only services that use muon can explain their calls",
@@ -73,10 +73,12 @@ export default defineCommand({
 
 /** Returns the fraction of calls that each eligible node gets, by node id. */
 function callSharesOf({ nodes }: Decision): ReadonlyMap<string, number> {
-  const eligible = nodes.filter(({ leftOutBy }) => leftOutBy === "");
-  const total = eligible.reduce((sum, { weight = 1 }) => sum + weight, 0);
+  const eligibleNodes = nodes.filter(({ leftOutBy }) => leftOutBy === "");
+  const totalWeight = eligibleNodes.reduce((sum, { weight = 1 }) => sum + weight, 0);
   return new Map(
-    eligible.map(({ id, weight = 1 }) => [id, total === 0 ? 1 / eligible.length : weight / total]),
+    eligibleNodes.map((
+      { id, weight = 1 },
+    ) => [id, totalWeight === 0 ? 1 / eligibleNodes.length : weight / totalWeight]),
   );
 }
 
@@ -94,7 +96,7 @@ function formatDecisionText(
   const title = known === 0
     ? `knows no node of ${service}`
     : `would call ${service} ${method} on ${shareByNode.size} of ${known} ${known === 1 ? "node" : "nodes"}`;
-  const width = Math.max(...nodes.map(({ version }) => version.length));
+  const versionWidth = Math.max(...nodes.map(({ version }) => version.length));
   const idWidth = Math.max(...nodes.map(({ id }) => (ids.get(id) ?? id).length));
   const lines = nodes.map(({ id, version, leftOutBy, ejectedFor, zeroBy, unready }) => {
     const zeroWeightText = leftOutBy === "weight" && zeroBy !== undefined ? ` (${zeroBy})` : "";
@@ -116,7 +118,7 @@ function formatDecisionText(
     const remark = leftOutBy === "unready" ? "" : "; it is not ready";
     const unreadyText = unready === undefined ? "" : style.yellow(sanitize(`${remark} (${unready})`));
     return `  ${sanitize(ids.get(id) ?? id).padEnd(idWidth)}  ${
-      sanitize(version.padEnd(width))
+      sanitize(version.padEnd(versionWidth))
     }  ${outcomeText}${unreadyText}`;
   });
   return `${[sanitize(`${caller} ${title}`), ...lines].join("\n")}\n`;

@@ -63,10 +63,10 @@ export default defineCommand({
   changes: (_, [action = ""]) => RUN_CHANGING_ACTIONS.includes(action),
   async run(io, line) {
     const { flags } = line;
-    const words = readWorkflowArguments(line.words, flags);
-    const { action, service, workflow, id } = words;
-    checkFlags(words, flags);
-    if (io.guest !== undefined) checkRemoteUserAction(words, flags);
+    const workflowArguments = readWorkflowArguments(line.words, flags);
+    const { action, service, workflow, id } = workflowArguments;
+    checkFlags(workflowArguments, flags);
+    if (io.guest !== undefined) checkRemoteUserAction(workflowArguments, flags);
     const registry = await line.registry();
     const records = service === undefined
       ? (await allServices(registry, io.signal)).flatMap(({ records }) => records)
@@ -84,12 +84,12 @@ export default defineCommand({
       );
       return overview.some(({ error }) => error !== undefined) ? 1 : 0;
     }
-    const known = await nodes.named(records, workflow);
+    const knownWorkflow = await nodes.named(records, workflow);
     try {
-      if (id !== undefined) await actOnRun(io, { nodes, known }, { ...flags, action, id });
+      if (id !== undefined) await actOnRun(io, { nodes, known: knownWorkflow }, { ...flags, action, id });
       else if (isBulk(action)) {
         const change = new BulkChange(line, {
-          known,
+          known: knownWorkflow,
           action,
           criteria: criteriaOf(flags),
           noEffect: flags.no_effect || undefined,
@@ -97,7 +97,7 @@ export default defineCommand({
         });
         return await changeManyRuns(io, change, { isConfirmed: flags.yes, clock: line.system.clock });
       } else {
-        const page = await fillPage({ nodes, known }, filterOf(flags));
+        const page = await fillPage({ nodes, known: knownWorkflow }, filterOf(flags));
         io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
       }
       return 0;
@@ -122,14 +122,18 @@ export default defineCommand({
  * for each request.
  */
 async function fillPage(
-  { nodes, known }: WorkflowTarget,
+  { nodes, known: knownWorkflow }: WorkflowTarget,
   filter: ReturnType<typeof filterOf>,
 ): Promise<RunPage> {
   const runs: ListedRun[] = [];
   let { after } = filter;
-  for (let requests = 0; requests < MAX_REQUESTS_PER_PAGE && runs.length < filter.limit; requests++) {
+  for (
+    let requestCount = 0;
+    requestCount < MAX_REQUESTS_PER_PAGE && runs.length < filter.limit;
+    requestCount++
+  ) {
     const limit = Math.min(filter.limit - runs.length, PAGE_SIZE.most);
-    const page = await nodes.ask(known, { ...filter, action: "list", after, limit });
+    const page = await nodes.ask(knownWorkflow, { ...filter, action: "list", after, limit });
     runs.push(...page.runs);
     if (page.next === undefined) return { runs };
     after = page.next;
@@ -139,7 +143,7 @@ async function fillPage(
 
 async function actOnRun(
   io: Io,
-  { nodes, known }: WorkflowTarget,
+  { nodes, known: knownWorkflow }: WorkflowTarget,
   { action, id, account, values: showsValues, no_effect: noEffect, out }:
     & WorkflowFlags
     & Pick<WorkflowArguments, "action">
@@ -148,16 +152,21 @@ async function actOnRun(
     },
 ): Promise<void> {
   if (action === undefined) {
-    const run = await nodes.ask(known, { action: "show", id, account });
+    const run = await nodes.ask(knownWorkflow, { action: "show", id, account });
     const values = showsValues
-      ? recordedValuesOf(await nodes.ask(known, { action: "export", id, account }))
+      ? recordedValuesOf(await nodes.ask(knownWorkflow, { action: "export", id, account }))
       : undefined;
     const details = values === undefined ? "" : `\n${valuesText(values, io)}`;
-    io.out(io.json ? `${jsonLine({ ...run, values })}\n` : runText(run, known.service, io) + details);
+    io.out(io.json ? `${jsonLine({ ...run, values })}\n` : runText(run, knownWorkflow.service, io) + details);
   } else if (action === "export") {
-    await writeOutput(io, `${jsonLine(await nodes.ask(known, { action, id, account }))}\n`, out);
+    await writeOutput(io, `${jsonLine(await nodes.ask(knownWorkflow, { action, id, account }))}\n`, out);
   } else {
-    const { warning } = await nodes.ask(known, { action, id, account, noEffect: noEffect || undefined });
+    const { warning } = await nodes.ask(knownWorkflow, {
+      action,
+      id,
+      account,
+      noEffect: noEffect || undefined,
+    });
     io.out(
       `${
         io.json ? jsonLine({ action, id, warning }) : `${ACTION_PAST_TENSE[action]} the run ${sanitize(id)}`

@@ -32,14 +32,14 @@ export class EditionHint {
     if (this.#isWritten || this.#checkedFiles.has(file)) return;
     this.#checkedFiles.add(file);
     // Ignore errors, because the command works without the hint.
-    this.#watch(id, file).catch(() => {});
+    this.#watchServices(id, file).catch(() => {});
   }
 
   /**
    * Watches the registry, and checks each service of a process. A single lookup is not enough: a process counts as
    * ready with its first record, and its other services may register later.
    */
-  async #watch(id: string, file: string): Promise<void> {
+  async #watchServices(id: string, file: string): Promise<void> {
     const { signal } = this.#io;
     for await (const event of (await this.#line.registry()).watch({ signal })) {
       if (event.type === "delete") continue;

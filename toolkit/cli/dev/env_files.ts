@@ -49,8 +49,8 @@ function loadedFiles(): readonly string[] {
     );
   }
   return process.execArgv.flatMap((word, index, words) => {
-    const flag = /^--env-file(?:-if-exists)?(?:=(.*))?$/.exec(word);
-    return flag === null ? [] : flag[1] ?? words[index + 1]!;
+    const flagMatch = /^--env-file(?:-if-exists)?(?:=(.*))?$/.exec(word);
+    return flagMatch === null ? [] : flagMatch[1] ?? words[index + 1]!;
   });
 }
 
@@ -68,8 +68,8 @@ function namesLoadedFrom(files: readonly string[]): readonly string[] {
  * only the runtime knows the order of the files and how it expands their values.
  */
 function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  const names = files.flatMap(namesIn);
-  if (names.length === 0) return {};
+  const variableNames = files.flatMap(namesIn);
+  if (variableNames.length === 0) return {};
   const flags = "Bun" in globalThis
     ? []
     : files.filter((file) => existsSync(file)).map((file) => `--env-file=${file}`);
@@ -86,7 +86,7 @@ function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.Proc
   const childEnv: NodeJS.ProcessEnv = JSON.parse(
     /muon\.env(\{[^\n]*\})/.exec(new TextDecoder().decode(stdout ?? undefined))?.[1] ?? "{}",
   );
-  return Object.fromEntries(Object.entries(childEnv).filter(([name]) => names.includes(name)));
+  return Object.fromEntries(Object.entries(childEnv).filter(([name]) => variableNames.includes(name)));
 }
 
 function namesIn(file: string): readonly string[] {

@@ -51,10 +51,10 @@ export interface RuntimeChoiceOptions {
  * @param file An absolute path.
  */
 export async function firstRuntime(file: string, options: RuntimeChoiceOptions = {}): Promise<Runtime> {
-  const [alternative] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
-  return alternative === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
+  const [alternativeRuntime] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
+  return alternativeRuntime === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
     ? OWN_RUNTIME
-    : alternative;
+    : alternativeRuntime;
 }
 
 /**
@@ -82,20 +82,22 @@ async function otherRuntimes(
   { runtimeArgs = [] }: RuntimeChoiceOptions,
 ): Promise<readonly Runtime[]> {
   if (!runtimeArgs.every((word) => PORTABLE_ARGUMENT.test(word))) return [];
-  const others: Runtime[] = [];
+  const runtimes: Runtime[] = [];
   for (const name of new Set([projectRuntime(file), ...lacksTsx(file) ? ["bun", "deno"] as const : []])) {
     if (name === undefined || name === OWN_RUNTIME.name) continue;
     const path = await findRuntime(name);
-    if (path !== undefined) others.push({ name, path });
+    if (path !== undefined) runtimes.push({ name, path });
   }
-  return others;
+  return runtimes;
 }
 
 /** Returns the runtime that the project uses, judged by the nearest manifest or lock file above a file. */
 function projectRuntime(file: string): "deno" | "bun" | undefined {
   for (const folder of foldersAbove(file)) {
-    const found = Object.keys(RUNTIME_BY_PROJECT_FILE).find((name) => existsSync(join(folder, name)));
-    if (found !== undefined) return RUNTIME_BY_PROJECT_FILE[found];
+    const projectFileName = Object.keys(RUNTIME_BY_PROJECT_FILE).find((name) =>
+      existsSync(join(folder, name))
+    );
+    if (projectFileName !== undefined) return RUNTIME_BY_PROJECT_FILE[projectFileName];
   }
   return undefined;
 }
@@ -186,13 +188,13 @@ export class FileRuntimes {
    */
   choose(file: string): Promise<Runtime> {
     const ownRuntimeOptions = { ...this.#options, runtime: OWN_RUNTIME };
-    const choice =
+    const chosenRuntime =
       this.#runtimeByFile.get(file)?.then(async (last) =>
         last === OWN_RUNTIME || await canLoad(file, ownRuntimeOptions) ? OWN_RUNTIME : last
       ) ??
         firstRuntime(file, this.#options);
-    this.#runtimeByFile.set(file, choice);
-    return choice;
+    this.#runtimeByFile.set(file, chosenRuntime);
+    return chosenRuntime;
   }
 
   /**
@@ -200,8 +202,8 @@ export class FileRuntimes {
    * was switched.
    */
   async switchAfterFailure(file: string, failed: Runtime): Promise<boolean> {
-    const next = await nextRuntime(file, { ...this.#options, failed });
-    if (next !== undefined) this.#runtimeByFile.set(file, Promise.resolve(next));
-    return next !== undefined;
+    const fallbackRuntime = await nextRuntime(file, { ...this.#options, failed });
+    if (fallbackRuntime !== undefined) this.#runtimeByFile.set(file, Promise.resolve(fallbackRuntime));
+    return fallbackRuntime !== undefined;
   }
 }

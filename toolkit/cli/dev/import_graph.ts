@@ -66,7 +66,7 @@ export async function importGraph(
     : undefined;
   const isOfClone = (path: string): boolean =>
     cloneRoot !== undefined && isInside(path, cloneRoot) && !isInside(entry, cloneRoot);
-  const visit = (imported: string): boolean => {
+  const visitImport = (imported: string): boolean => {
     const path = realPath(imported);
     if (isInstalled(path) || isOfClone(path)) return false;
     files.add(path);
@@ -79,7 +79,9 @@ export async function importGraph(
   }[runtime.name];
   return {
     files,
-    ...await findImports({ entry, runtime, runtimeArgs, visit }).catch(() => ({ isComplete: false })),
+    ...await findImports({ entry, runtime, runtimeArgs, visit: visitImport }).catch(() => ({
+      isComplete: false,
+    })),
   };
 }
 
@@ -104,7 +106,7 @@ async function searchWithDenoOfflineFirst(search: ImportSearch): Promise<SearchO
 }
 
 async function searchWithDeno(
-  { entry, runtime, runtimeArgs, visit }: ImportSearch,
+  { entry, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
   extraFlags: readonly string[] = [],
 ): Promise<SearchOutcome> {
   const flags = ["--config", "-c", "--import-map"].flatMap((flag) =>
@@ -120,27 +122,27 @@ async function searchWithDeno(
   ], {
     maxBuffer: 2 ** 28,
   });
-  const info: { roots: string[]; modules: DenoModule[]; redirects: Record<string, string> } = JSON.parse(
+  const denoInfo: { roots: string[]; modules: DenoModule[]; redirects: Record<string, string> } = JSON.parse(
     stdout,
   );
-  const modules = new Map(info.modules.map((module) => [module.specifier, module]));
-  const reached = new Set(info.roots);
+  const modulesBySpecifier = new Map(denoInfo.modules.map((module) => [module.specifier, module]));
+  const reachedSpecifiers = new Set(denoInfo.roots);
   // Treat the graph as incomplete if `--conditions` is set, because `deno info` cannot resolve imports with custom
   // conditions.
   let isComplete = flagValuesOf(runtimeArgs, "--conditions").length === 0;
-  let broken: string | undefined;
-  for (const url of reached) {
-    if (!url.startsWith("file:") || !visit(fileURLToPath(url))) continue;
-    const { error, dependencies = [] } = modules.get(url) ?? {};
+  let brokenFile: string | undefined;
+  for (const url of reachedSpecifiers) {
+    if (!url.startsWith("file:") || !visitImport(fileURLToPath(url))) continue;
+    const { error, dependencies = [] } = modulesBySpecifier.get(url) ?? {};
     if (error !== undefined) isComplete = false;
-    if (/SyntaxError|could not be parsed/.test(error ?? "")) broken ??= fileURLToPath(url);
+    if (/SyntaxError|could not be parsed/.test(error ?? "")) brokenFile ??= fileURLToPath(url);
     for (const { specifier, code } of dependencies) {
       if (code === undefined || MUON_SPECIFIER.test(specifier)) continue;
       if (code.specifier === undefined) isComplete = false;
-      else reached.add(info.redirects[code.specifier] ?? code.specifier);
+      else reachedSpecifiers.add(denoInfo.redirects[code.specifier] ?? code.specifier);
     }
   }
-  return { isComplete, broken };
+  return { isComplete, broken: brokenFile };
 }
 
 /** The bundler API of the global `Bun`. */
@@ -173,17 +175,19 @@ async function searchWithBun(search: ImportSearch): Promise<SearchOutcome> {
  * package has been built or installed.
  */
 async function searchWithBunProcess(
-  { entry, runtime, runtimeArgs, visit }: ImportSearch,
+  { entry, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
 ): Promise<SearchOutcome> {
   const folder = await mkdtemp(join(tmpdir(), "muon-imports-"));
   const metafile = join(folder, "imports.json");
-  const conditions = flagValuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
+  const conditionFlags = flagValuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
   const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafile}`];
   try {
-    await promisify(execFile)(runtime.path, ["build", entry, ...flags, ...conditions], {
+    await promisify(execFile)(runtime.path, ["build", entry, ...flags, ...conditionFlags], {
       env: { ...process.env, ...RUNTIME_VARIABLES },
     });
-    for (const file of Object.keys(JSON.parse(await readFile(metafile, "utf8")).inputs)) visit(resolve(file));
+    for (const file of Object.keys(JSON.parse(await readFile(metafile, "utf8")).inputs)) {
+      visitImport(resolve(file));
+    }
     return { isComplete: true };
   } finally {
     await rm(folder, { recursive: true, force: true });
@@ -214,7 +218,7 @@ async function searchWithEsbuild(search: ImportSearch): Promise<SearchOutcome> {
  * Returns a plugin for esbuild and Bun that records each imported file. Unlike their metafile, a plugin also sees the
  * files of a build that fails.
  */
-function visitorPlugin({ visit }: ImportSearch): Plugin {
+function visitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
   return {
     name: "muon-imports",
     setup(build) {
@@ -224,10 +228,10 @@ function visitorPlugin({ visit }: ImportSearch): Plugin {
       // scripts are watched without being in a graph.
       build.onResolve(
         { filter: /^\..*\.json$/ },
-        ({ path, importer }): undefined => void visit(resolve(dirname(importer), path)),
+        ({ path, importer }): undefined => void visitImport(resolve(dirname(importer), path)),
       );
       build.onLoad({ filter: /./, namespace: "file" }, ({ path }) => {
-        const isRead = visit(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
+        const isRead = visitImport(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
         return isRead ? undefined : { contents: STUB_MODULE, loader: "js" };
       });
     },

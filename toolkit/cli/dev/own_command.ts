@@ -18,9 +18,9 @@ import { findPackage, OWN_RUNTIME, type Runtime } from "./program.ts";
 export function muonScriptFor(file: string, runtime: Runtime): string {
   const { Deno: deno } = globalThis as { readonly Deno?: { readonly mainModule: string } };
   if (deno !== undefined && runtime === OWN_RUNTIME) return deno.mainModule;
-  const manifest = findPackage("@muon/muon/package.json", file);
-  if (manifest === undefined || !isInstalled(manifest)) return realPath(process.argv[1]!);
-  return join(manifest, "..", createRequire(file)(manifest).bin.muon);
+  const manifestPath = findPackage("@muon/muon/package.json", file);
+  if (manifestPath === undefined || !isInstalled(manifestPath)) return realPath(process.argv[1]!);
+  return join(manifestPath, "..", createRequire(file)(manifestPath).bin.muon);
 }
 
 /**
@@ -33,10 +33,10 @@ export function muonRuntimeArguments(
 ): readonly string[] {
   const needsConfig = runtime.name === "deno" && !runtimeArgs.some((arg) => /^(?:-c|--config)\b/.test(arg));
   const folders = ["", ...runtime === OWN_RUNTIME ? [] : foldersAbove(file)];
-  const configs = folders.flatMap((folder) => [join(folder, "deno.json"), join(folder, "deno.jsonc")]);
-  const config = needsConfig ? configs.find((path) => existsSync(path)) : undefined;
+  const configPaths = folders.flatMap((folder) => [join(folder, "deno.json"), join(folder, "deno.jsonc")]);
+  const configPath = needsConfig ? configPaths.find((path) => existsSync(path)) : undefined;
   return [
     ...runtimeArgs.filter((arg) => !arg.startsWith("--inspect")),
-    ...config ? [`--config=${config}`] : [],
+    ...configPath ? [`--config=${configPath}`] : [],
   ];
 }

@@ -24,19 +24,19 @@ export async function withoutFrontEndFiles(
   files: readonly string[],
   { markers, entries }: { readonly markers: readonly string[]; readonly entries: readonly string[] },
 ): Promise<readonly string[]> {
-  const folders = markers.map((marker) => dirname(marker)).filter((folder) =>
+  const frontEndFolders = markers.map((marker) => dirname(marker)).filter((folder) =>
     !entries.some((entry) => isInside(entry, folder))
   );
-  let remaining = files.filter((file) =>
-    !FRONT_END_MARKER.test(basename(file)) && !folders.some((folder) => isInside(file, folder))
+  let remainingFiles = files.filter((file) =>
+    !FRONT_END_MARKER.test(basename(file)) && !frontEndFolders.some((folder) => isInside(file, folder))
   );
   for (const page of markers.filter((marker) => marker.endsWith(".html"))) {
-    if (remaining.length === 0) break;
+    if (remainingFiles.length === 0) break;
     const html = await readFile(page, "utf8").catch(() => "");
     for (const [, script] of html.matchAll(SCRIPT_SOURCE)) {
-      const imported = (await importGraph(join(dirname(page), script!))).files;
-      remaining = remaining.filter((file) => !imported.has(file));
+      const importedFiles = (await importGraph(join(dirname(page), script!))).files;
+      remainingFiles = remainingFiles.filter((file) => !importedFiles.has(file));
     }
   }
-  return remaining;
+  return remainingFiles;
 }

@@ -7,7 +7,7 @@
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { dirname, isAbsolute, join, relative, sep } from "node:path";
 
-const MANIFESTS = ["package.json", "deno.json", "deno.jsonc"];
+const MANIFEST_FILE_NAMES = ["package.json", "deno.json", "deno.jsonc"];
 
 /** Returns whether a path is the given folder, or is below that folder. */
 export function isInside(path: string, folder: string): boolean {
@@ -23,7 +23,9 @@ export function foldersAbove(path: string): readonly string[] {
 
 /** Returns the root folder of the package that contains a file. */
 export function packageOf(file: string): string | undefined {
-  return foldersAbove(file).find((folder) => MANIFESTS.some((name) => existsSync(join(folder, name))));
+  return foldersAbove(file).find((folder) =>
+    MANIFEST_FILE_NAMES.some((name) => existsSync(join(folder, name)))
+  );
 }
 
 /**
@@ -50,9 +52,9 @@ export function realPath(path: string): string {
 export function linkedPackages(file: string): readonly string[] {
   const packageFolders = new Set([packageOf(file) ?? dirname(file)]);
   for (const folder of packageFolders) {
-    const manifest = join(folder, "package.json");
-    for (const name of dependenciesIn(manifest)) {
-      const candidates = foldersAbove(manifest).map((above) => join(above, "node_modules", name));
+    const manifestPath = join(folder, "package.json");
+    for (const name of dependenciesIn(manifestPath)) {
+      const candidates = foldersAbove(manifestPath).map((above) => join(above, "node_modules", name));
       const symlink = candidates.find((candidate) => existsSync(candidate));
       if (symlink !== undefined && !isInstalled(realPath(symlink))) packageFolders.add(realPath(symlink));
     }

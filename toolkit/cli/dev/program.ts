@@ -43,8 +43,8 @@ export function runtimeArgumentsFor(file: string, runtime: Runtime = OWN_RUNTIME
   // runtime does not expect.
   if (runtime.name === "bun") return runtime === OWN_RUNTIME ? [] : ["--no-install"];
   // Load TypeScript through tsx if it is installed, because Node runs TypeScript, but not decorators.
-  const tsx = JAVASCRIPT_FILE.test(file) ? undefined : findPackage("tsx", file);
-  return tsx === undefined ? [] : ["--import", pathToFileURL(tsx).href];
+  const tsxPath = JAVASCRIPT_FILE.test(file) ? undefined : findPackage("tsx", file);
+  return tsxPath === undefined ? [] : ["--import", pathToFileURL(tsxPath).href];
 }
 
 /** Returns the arguments with which a runtime evaluates a script that imports a source file. */
@@ -71,9 +71,9 @@ export function lacksTsx(file: string): boolean {
  * and then from muon.
  */
 export function findPackage(name: string, file: string): string | undefined {
-  for (const from of [file, join(process.cwd(), "x"), import.meta.url]) {
+  for (const basePath of [file, join(process.cwd(), "x"), import.meta.url]) {
     try {
-      return createRequire(from).resolve(name);
+      return createRequire(basePath).resolve(name);
     } catch {
       // The package is not installed here, so try the next location.
     }

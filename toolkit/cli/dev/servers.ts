@@ -40,8 +40,8 @@ export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "r
 }
 
 /** Returns whether the gateway serves every method, which it does if neither `--api_web` nor `--expose` is set. */
-function servesEveryMethod({ api_web: site, expose }: ApiCommandLine["flags"]): boolean {
-  return site === undefined && expose === undefined;
+function servesEveryMethod({ api_web: siteProcess, expose }: ApiCommandLine["flags"]): boolean {
+  return siteProcess === undefined && expose === undefined;
 }
 
 /** Starts the servers. */
@@ -49,23 +49,26 @@ export async function startDevServers(
   line: CommandLine<typeof COMMON_FLAGS & typeof API_FLAGS>,
   options: DevServersOptions,
 ): Promise<DevServers> {
-  const opened: AsyncDisposable[] = [];
-  const track = <T extends AsyncDisposable>(resource: T): T => {
-    opened.unshift(resource);
+  const openedResources: AsyncDisposable[] = [];
+  const trackResource = <T extends AsyncDisposable>(resource: T): T => {
+    openedResources.unshift(resource);
     return resource;
   };
   const close = async () => {
-    for (const resource of opened.splice(0)) await resource[Symbol.asyncDispose]();
+    for (const resource of openedResources.splice(0)) await resource[Symbol.asyncDispose]();
   };
-  const requests = new RequestStore();
-  const record = (request: RecordedRequest): void => requests.add(request);
+  const requestStore = new RequestStore();
+  const record = (request: RecordedRequest): void => requestStore.add(request);
   // Call this only after the gateway has started, because the gateway's flags decide how the shared mesh is opened.
   const serveDashboard = async (): Promise<string> => {
-    const dashboard = createDashboardHandler({ line, monitor: track(new MeshMonitor(line, requests)) });
-    const { url } = track(
+    const dashboardHandler = createDashboardHandler({
+      line,
+      monitor: trackResource(new MeshMonitor(line, requestStore)),
+    });
+    const { url } = trackResource(
       await serveWithPortFallback(
         options.web,
-        (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: dashboard }),
+        (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: dashboardHandler }),
       ),
     );
     return url;
@@ -74,7 +77,7 @@ export async function startDevServers(
     const isServingAll = servesEveryMethod(line.flags);
     const flags = isServingAll ? flagsForServingAll(line.flags, options.note) : line.flags;
     if (flags.api_web === undefined) {
-      const { url: api, gateway } = track(
+      const { url: api, gateway } = trackResource(
         await serveWithPortFallback(
           flags.api_address,
           (address) =>
@@ -102,13 +105,13 @@ export async function startDevServers(
       env: line.variables,
       runtimeArgs: line.afterDashes,
     };
-    const site = track(new SiteProcess(resolve(flags.api_web), siteOptions));
+    const siteProcess = trackResource(new SiteProcess(resolve(flags.api_web), siteOptions));
     return {
       web: await serveDashboard(),
       api: `http://${address}`,
-      site,
+      site: siteProcess,
       get paths(): readonly string[] {
-        return site.paths;
+        return siteProcess.paths;
       },
       [Symbol.asyncDispose]: close,
     };

@@ -98,10 +98,11 @@ export class ServiceProcess {
       });
     });
     this.ended = new Promise((resolve) => {
-      const end = (): void => resolve(`it ended with ${child.signalCode ?? `exit code ${child.exitCode}`}`);
+      const reportExit = (): void =>
+        resolve(`it ended with ${child.signalCode ?? `exit code ${child.exitCode}`}`);
       child.once("error", (error) => resolve(error.message));
-      child.once("exit", () => setTimeout(end, STDERR_CLOSE_TIMEOUT));
-      child.once("close", end);
+      child.once("exit", () => setTimeout(reportExit, STDERR_CLOSE_TIMEOUT));
+      child.once("close", reportExit);
     });
   }
 

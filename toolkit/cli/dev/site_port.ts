@@ -20,7 +20,7 @@ export class SitePort implements Disposable {
   readonly hostname: string;
   readonly #port: number;
   readonly #sockets = new Set<Socket>();
-  readonly #server: Server = createServer(SOCKET_OPTIONS, (socket) => this.#forward(socket));
+  readonly #server: Server = createServer(SOCKET_OPTIONS, (socket) => this.#forwardConnection(socket));
 
   /** @param address `host:port` to listen on. */
   constructor(address: string) {
@@ -44,10 +44,10 @@ export class SitePort implements Disposable {
     return port;
   }
 
-  #forward(client: Socket): void {
+  #forwardConnection(client: Socket): void {
     if (this.target === undefined) return void client.destroy();
-    const gateway = connect({ ...SOCKET_OPTIONS, host: this.hostname, port: this.target });
-    for (const [from, to] of [[client, gateway], [gateway, client]] as const) {
+    const gatewaySocket = connect({ ...SOCKET_OPTIONS, host: this.hostname, port: this.target });
+    for (const [from, to] of [[client, gatewaySocket], [gatewaySocket, client]] as const) {
       this.#sockets.add(from);
       from.on("error", () => to.destroy()).on("close", () => this.#sockets.delete(from)).pipe(to);
     }

@@ -66,7 +66,7 @@ export class SiteProcess implements AsyncDisposable {
   /** All running gateway processes: the one that serves, and those that are starting or stopping. */
   readonly #processes = new Set<ServiceProcess>();
   readonly #port: SitePort;
-  #serving: ServiceProcess | undefined;
+  #servingProcess: ServiceProcess | undefined;
   #latestStart: symbol | undefined;
 
   constructor(file: string, options: SiteProcessOptions) {
@@ -82,15 +82,20 @@ export class SiteProcess implements AsyncDisposable {
   async start(): Promise<void> {
     const startToken = this.#latestStart = Symbol();
     for (const gateway of this.#processes) {
-      if (gateway !== this.#serving) void gateway.endWithin(DRAIN_TIMEOUTS.replaced);
+      if (gateway !== this.#servingProcess) void gateway.endWithin(DRAIN_TIMEOUTS.replaced);
     }
     try {
       const runtime = await this.#options.runtimes.choose(this.file);
       const port = await this.#port.freePort();
       if (this.#latestStart === startToken) await this.#run(port, runtime);
     } catch (error) {
-      const running = this.#serving !== undefined;
-      this.#options.report({ event: "failed", file: this.file, detail: messageOf(error), running });
+      const isRunning = this.#servingProcess !== undefined;
+      this.#options.report({
+        event: "failed",
+        file: this.file,
+        detail: messageOf(error),
+        running: isRunning,
+      });
     }
   }
 
@@ -119,14 +124,14 @@ export class SiteProcess implements AsyncDisposable {
         if (message.state === "request") return record(message.request);
         if (message.state !== "ready" || child.isStopping) return;
         this.paths = message.paths;
-        const ms = Math.round(performance.now() - child.startedAt);
+        const startupMs = Math.round(performance.now() - child.startedAt);
         this.#switchTo(child, port).then(() => {
           report({
             event: "ready",
             file,
             id: child.id,
             pid: child.pid,
-            ms,
+            ms: startupMs,
             ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
           });
           resolve();
@@ -134,15 +139,15 @@ export class SiteProcess implements AsyncDisposable {
       });
       void child.ended.then(async (detail) => {
         this.#processes.delete(child);
-        if (this.#serving === child) this.#serving = this.#port.target = undefined;
-        const latest = this.#latestStart;
+        if (this.#servingProcess === child) this.#servingProcess = this.#port.target = undefined;
+        const latestStart = this.#latestStart;
         if (!child.isStopping) {
           const hasSwitchedRuntime = await this.#options.runtimes.switchAfterFailure(file, runtime);
-          if (hasSwitchedRuntime && latest !== undefined && this.#latestStart === latest) {
+          if (hasSwitchedRuntime && latestStart !== undefined && this.#latestStart === latestStart) {
             return resolve(this.start());
           }
           const hint = runtimeHint(file, runtime);
-          report({ event: "failed", file, detail, running: this.#serving !== undefined, hint });
+          report({ event: "failed", file, detail, running: this.#servingProcess !== undefined, hint });
         }
         resolve();
       });
@@ -150,13 +155,13 @@ export class SiteProcess implements AsyncDisposable {
   }
 
   async #switchTo(next: ServiceProcess, port: number): Promise<void> {
-    const old = this.#serving;
-    this.#serving = next;
+    const oldProcess = this.#servingProcess;
+    this.#servingProcess = next;
     this.#port.target = port;
     await this.#port.open();
-    if (old === undefined) return;
+    if (oldProcess === undefined) return;
     await delay(SWITCH_DELAY);
-    void old.endWithin(DRAIN_TIMEOUTS.replaced);
+    void oldProcess.endWithin(DRAIN_TIMEOUTS.replaced);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -37,14 +37,14 @@ export async function readSources(folder: string, extraFiles: readonly string[])
     const stats = await stat(path).catch(ignoreDeniedOrMissing);
     if (stats?.isFile()) statsByPath.set(path, stats);
   };
-  const visit = async (path: string): Promise<void> => {
+  const visitFolder = async (path: string): Promise<void> => {
     const entries = await readdir(path, { withFileTypes: true }).catch(
       path === folder ? ignoreMissing : ignoreDeniedOrMissing,
     ) ?? [];
     await Promise.all(entries.map(async (entry) => {
       const childPath = join(path, entry.name);
       if (SKIPPED_NAME.test(entry.name) || childPath === join(folder, VENDOR_FOLDER)) return;
-      if (entry.isDirectory()) await visit(childPath);
+      if (entry.isDirectory()) await visitFolder(childPath);
       else if (
         FRONT_END_MARKER.test(entry.name) || SOURCE_FILE.test(entry.name) && !TEST_FILE.test(entry.name)
       ) {
@@ -52,7 +52,7 @@ export async function readSources(folder: string, extraFiles: readonly string[])
       }
     }));
   };
-  await visit(folder);
+  await visitFolder(folder);
   return statsByPath;
 }
 

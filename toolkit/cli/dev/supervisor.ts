@@ -97,7 +97,7 @@ export class Supervisor implements AsyncDisposable {
   /** The process that currently serves, by entry file. */
   readonly #servingByFile = new Map<string, ServiceProcess>();
   /** The controller that cancels the latest start, by entry file. */
-  readonly #starts = new Map<string, AbortController>();
+  readonly #startControllersByFile = new Map<string, AbortController>();
   /** The entry files that use a fixed port, so that their old and new processes cannot run at the same time. */
   readonly #filesWithFixedPort = new Set<string>();
   /** All processes that have not ended yet. */
@@ -115,7 +115,7 @@ export class Supervisor implements AsyncDisposable {
 
   /** The files that were started, and not stopped. */
   get files(): readonly string[] {
-    return [...this.#starts.keys()];
+    return [...this.#startControllersByFile.keys()];
   }
 
   /**
@@ -125,8 +125,8 @@ export class Supervisor implements AsyncDisposable {
    */
   replace(file: string): Promise<void> {
     const start = new AbortController();
-    this.#starts.get(file)?.abort();
-    this.#starts.set(file, start);
+    this.#startControllersByFile.get(file)?.abort();
+    this.#startControllersByFile.set(file, start);
     const signal = AbortSignal.any([this.#options.signal, start.signal]);
     return new Promise((resolve) => {
       const report = (event: DevEvent): void => {
@@ -144,15 +144,15 @@ export class Supervisor implements AsyncDisposable {
   /** Stops the processes of a file. */
   stop(file: string): void {
     const processes = this.#processesOf(file);
-    this.#starts.get(file)?.abort();
-    this.#starts.delete(file);
+    this.#startControllersByFile.get(file)?.abort();
+    this.#startControllersByFile.delete(file);
     this.#servingByFile.delete(file);
     for (const child of processes) child.stop();
     if (processes.length > 0) this.#options.report({ event: "stopped", file });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const start of this.#starts.values()) start.abort();
+    for (const start of this.#startControllersByFile.values()) start.abort();
     this.#servingByFile.clear();
     await Promise.all([...this.#liveProcesses].map((child) => child.endWithin(STOP_TIMEOUT)));
     process.off("exit", this.#killAll);
@@ -166,33 +166,35 @@ export class Supervisor implements AsyncDisposable {
     signal.throwIfAborted();
     if (this.#debugPorts.areFixed || this.#filesWithFixedPort.has(file)) {
       this.#servingByFile.delete(file);
-      await Promise.all(this.#processesOf(file).map((old) => old.endWithin(PORT_RELEASE_TIMEOUT)));
+      await Promise.all(
+        this.#processesOf(file).map((oldProcess) => oldProcess.endWithin(PORT_RELEASE_TIMEOUT)),
+      );
     }
     signal.throwIfAborted();
-    const overlaps = this.#processesOf(file).length > 0;
-    const next = new ServiceProcess(file, {
+    const hasOtherProcesses = this.#processesOf(file).length > 0;
+    const newProcess = new ServiceProcess(file, {
       ...this.#options,
       runtime,
       runtimeArgs: this.#debugPorts.argumentsFor(file, runtime),
     });
-    this.#liveProcesses.add(next);
-    void next.ended.then(() => this.#liveProcesses.delete(next));
-    if (overlaps) {
-      void next.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
+    this.#liveProcesses.add(newProcess);
+    void newProcess.ended.then(() => this.#liveProcesses.delete(newProcess));
+    if (hasOtherProcesses) {
+      void newProcess.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
     }
-    const nodeOf = await this.#untilMayServe(next, start).catch((error) => {
-      next.stop();
+    const nodeOf = await this.#untilMayServe(newProcess, start).catch((error) => {
+      newProcess.stop();
       throw error;
     });
-    if (nodeOf !== undefined) return await this.#serve(next, nodeOf, start);
-    const detail = next.hasSucceeded ? NO_SERVICE_DETAIL : await next.ended;
-    const broken = await this.#options.brokenFile(file);
+    if (nodeOf !== undefined) return await this.#switchToProcess(newProcess, nodeOf, start);
+    const detail = newProcess.hasSucceeded ? NO_SERVICE_DETAIL : await newProcess.ended;
+    const brokenFile = await this.#options.brokenFile(file);
     // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
-    const maySwitchRuntime = !next.hasSucceeded && !start.isSecondTry;
+    const maySwitchRuntime = !newProcess.hasSucceeded && !start.isSecondTry;
     if (maySwitchRuntime && await runtimes.switchAfterFailure(file, runtime)) {
       return await this.#run(file, { ...start, isSecondTry: true });
     }
-    const cause = broken ? { broken } : { hint: runtimeHint(file, runtime) };
+    const cause = brokenFile ? { broken: brokenFile } : { hint: runtimeHint(file, runtime) };
     report({ event: "failed", file, detail, running: this.#servingByFile.has(file), ...cause });
   }
 
@@ -226,8 +228,8 @@ export class Supervisor implements AsyncDisposable {
       const node = nodeOf(id);
       if (node === undefined) return false;
       slowStartTimer.cancel();
-      const old = this.#servingByFile.get(file);
-      const oldNode = old && nodeOf(old.id);
+      const oldProcess = this.#servingByFile.get(file);
+      const oldNode = oldProcess && nodeOf(oldProcess.id);
       if (isReady(node) || oldNode === undefined || !isReady(oldNode)) return true;
       if (!isWaiting) report({ event: "waiting", file, pid, unready: node.metadata[UNREADY]! });
       isWaiting = true;
@@ -247,27 +249,31 @@ export class Supervisor implements AsyncDisposable {
     return typeof outcome === "function" ? outcome : undefined;
   }
 
-  async #serve(next: ServiceProcess, nodeOf: NodeLookup, { report }: StartAttempt): Promise<void> {
-    const { file, id, pid, ended, startedAt, runtime } = next;
-    const ms = Math.round(performance.now() - startedAt);
-    const old = this.#servingByFile.get(file);
-    this.#servingByFile.set(file, next);
-    if (old !== undefined) {
+  async #switchToProcess(
+    newProcess: ServiceProcess,
+    nodeOf: NodeLookup,
+    { report }: StartAttempt,
+  ): Promise<void> {
+    const { file, id, pid, ended, startedAt, runtime } = newProcess;
+    const startupMs = Math.round(performance.now() - startedAt);
+    const oldProcess = this.#servingByFile.get(file);
+    this.#servingByFile.set(file, newProcess);
+    if (oldProcess !== undefined) {
       await delay(HANDOVER_DELAY);
-      old.stop();
+      oldProcess.stop();
     }
-    const unready = nodeOf(id)!.metadata[UNREADY];
+    const unreadyChecks = nodeOf(id)!.metadata[UNREADY];
     report({
       event: "ready",
       file,
       id,
       pid,
-      ms,
+      ms: startupMs,
       ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
-      ...unready !== undefined && { unready },
+      ...unreadyChecks !== undefined && { unready: unreadyChecks },
     });
     const detail = await ended;
-    if (this.#servingByFile.get(file) !== next) return;
+    if (this.#servingByFile.get(file) !== newProcess) return;
     this.#servingByFile.delete(file);
     // Report through the supervisor, and not through this start, which a later start may have silenced. If that later
     // start failed, this process was still serving, so its end must be reported.

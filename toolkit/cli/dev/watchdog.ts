@@ -45,36 +45,36 @@ const WATCHDOG_SCRIPT = `import("node:process").then(({ default: process }) => {
  */
 const EXCLUDED_VARIABLES = /^(?:NODE_OPTIONS|BUN_OPTIONS|BUN_INSPECT\w*)$/;
 
-const children = new Set<number>();
+const childPids = new Set<number>();
 let watchdog: ChildProcess | undefined;
 
 /** Makes sure that a child does not outlive this process. The watchdog runs only while there are children. */
 export function endWithThisProcess(child: ChildProcess): void {
   const { pid } = child;
   if (pid === undefined) return;
-  children.add(pid);
+  childPids.add(pid);
   notifyWatchdog();
   child.once("exit", () => {
-    children.delete(pid);
+    childPids.delete(pid);
     notifyWatchdog();
   });
 }
 
 function notifyWatchdog(): void {
   const { stdin } = watchdog ??= startWatchdog();
-  stdin?.write(`${JSON.stringify([...children])}\n`);
-  if (children.size > 0) return;
+  stdin?.write(`${JSON.stringify([...childPids])}\n`);
+  if (childPids.size > 0) return;
   stdin?.end();
   watchdog = undefined;
 }
 
 function startWatchdog(): ChildProcess {
   const args = "Deno" in globalThis ? ["eval", "--no-config", WATCHDOG_SCRIPT] : ["-e", WATCHDOG_SCRIPT];
-  const inherited = Object.entries(process.env).filter(([name]) => !EXCLUDED_VARIABLES.test(name));
-  const spawned = spawn(process.execPath, args, {
+  const inheritedVariables = Object.entries(process.env).filter(([name]) => !EXCLUDED_VARIABLES.test(name));
+  const spawnedProcess = spawn(process.execPath, args, {
     // Run outside the project's folder, where Bun would run the preload scripts of `bunfig.toml`.
     cwd: dirname(process.execPath),
-    env: { ...Object.fromEntries(inherited), ...RUNTIME_VARIABLES },
+    env: { ...Object.fromEntries(inheritedVariables), ...RUNTIME_VARIABLES },
     stdio: ["pipe", "ignore", "ignore"],
     // Detach the watchdog, so that the terminal's signals do not reach it.
     detached: true,
@@ -82,9 +82,9 @@ function startWatchdog(): ChildProcess {
   });
   // If the watchdog fails, forget it: `muon dev` works without it, and starts a new one the next time a child starts or
   // ends.
-  const forget = (): void => {
-    if (watchdog === spawned) watchdog = undefined;
+  const forgetWatchdog = (): void => {
+    if (watchdog === spawnedProcess) watchdog = undefined;
   };
-  spawned.on("error", forget).on("exit", forget).stdin?.on("error", forget);
-  return spawned;
+  spawnedProcess.on("error", forgetWatchdog).on("exit", forgetWatchdog).stdin?.on("error", forgetWatchdog);
+  return spawnedProcess;
 }

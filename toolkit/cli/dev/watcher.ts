@@ -27,9 +27,9 @@ export interface WatchScope {
 export class Watcher implements Disposable {
   readonly #files = new Set<string>();
   readonly #folders = new Set<string>();
-  readonly #notifiers = new Map<string, FSWatcher>();
+  readonly #fsWatchersByFolder = new Map<string, FSWatcher>();
   #lastStats: SourceStats = new Map();
-  #notified = Promise.withResolvers<void>();
+  #whenNotified = Promise.withResolvers<void>();
 
   /** The watched files that exist. */
   get files(): readonly string[] {
@@ -51,8 +51,10 @@ export class Watcher implements Disposable {
       this.#files.add(file);
       this.#watchFolder(dirname(file));
     }
-    const found = [...await readScope({ files, folders })].filter(([, { mtimeMs }]) => mtimeMs < readAt);
-    this.#lastStats = new Map([...found, ...this.#lastStats]);
+    const existingFileEntries = [...await readScope({ files, folders })].filter(([, { mtimeMs }]) =>
+      mtimeMs < readAt
+    );
+    this.#lastStats = new Map([...existingFileEntries, ...this.#lastStats]);
   }
 
   /**
@@ -62,30 +64,30 @@ export class Watcher implements Disposable {
    */
   async next(signal: AbortSignal): Promise<readonly string[]> {
     for (;;) {
-      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#notified.promise]);
-      this.#notified = Promise.withResolvers();
+      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#whenNotified.promise]);
+      this.#whenNotified = Promise.withResolvers();
       const currentStats = await readScope({ files: [...this.#files], folders: [...this.#folders] });
-      const changed = changedFiles(this.#lastStats, currentStats);
-      if (changed.length === 0) continue;
+      const changedPaths = changedFiles(this.#lastStats, currentStats);
+      if (changedPaths.length === 0) continue;
       await delay(SETTLE_TIME, undefined, { signal });
-      const settledStats = await readFileStats(changed);
-      if (changedFiles(currentStats, settledStats).some((file) => changed.includes(file))) continue;
+      const settledStats = await readFileStats(changedPaths);
+      if (changedFiles(currentStats, settledStats).some((file) => changedPaths.includes(file))) continue;
       this.#lastStats = currentStats;
-      return changed;
+      return changedPaths;
     }
   }
 
   [Symbol.dispose](): void {
-    for (const notifier of this.#notifiers.values()) notifier.close();
+    for (const fsWatcher of this.#fsWatchersByFolder.values()) fsWatcher.close();
   }
 
   #watchFolder(folder: string): void {
-    if (this.#notifiers.has(folder)) return;
+    if (this.#fsWatchersByFolder.has(folder)) return;
     try {
-      const notifier = watch(folder, (_, name) => {
-        if (this.#files.has(join(folder, name ?? ""))) this.#notified.resolve();
+      const fsWatcher = watch(folder, (_, name) => {
+        if (this.#files.has(join(folder, name ?? ""))) this.#whenNotified.resolve();
       });
-      this.#notifiers.set(folder, notifier.on("error", () => notifier.close()));
+      this.#fsWatchersByFolder.set(folder, fsWatcher.on("error", () => fsWatcher.close()));
     } catch {
       // Ignore a folder that cannot be watched, because the next poll finds the change anyway.
     }
@@ -94,6 +96,8 @@ export class Watcher implements Disposable {
 
 async function readScope({ files, folders }: WatchScope): Promise<SourceStats> {
   const sources = await Promise.all(folders.map((folder) => readSources(folder, [])));
-  const otherStats = await readFileStats(files.filter((file) => !sources.some((found) => found.has(file))));
-  return new Map([...sources, otherStats].flatMap((found) => [...found]));
+  const otherStats = await readFileStats(
+    files.filter((file) => !sources.some((existingFileEntries) => existingFileEntries.has(file))),
+  );
+  return new Map([...sources, otherStats].flatMap((existingFileEntries) => [...existingFileEntries]));
 }

@@ -41,7 +41,7 @@ export interface WorkspaceOptions {
 export class Workspace {
   readonly #watcher: Watcher;
   readonly #options: WorkspaceOptions;
-  readonly #dependencies = new Map<string, Promise<Dependencies>>();
+  readonly #dependenciesByEntry = new Map<string, Promise<Dependencies>>();
 
   constructor(watcher: Watcher, options: WorkspaceOptions) {
     this.#watcher = watcher;
@@ -57,8 +57,8 @@ export class Workspace {
   async track(entries: readonly string[]): Promise<void> {
     const { folder } = this.#options;
     const readAt = Date.now();
-    for (const entry of entries) this.#dependencies.set(entry, dependenciesOf(entry, this.#options));
-    const allDependencies = await Promise.all(entries.map((entry) => this.#dependencies.get(entry)!));
+    for (const entry of entries) this.#dependenciesByEntry.set(entry, dependenciesOf(entry, this.#options));
+    const allDependencies = await Promise.all(entries.map((entry) => this.#dependenciesByEntry.get(entry)!));
     const isSibling = (other: string): boolean => !isInside(other, folder) && !isInside(folder, other);
     await this.#watcher.add({
       files: [...new Set([...entries, ...allDependencies.flatMap(({ files }) => [...files])])],
@@ -68,7 +68,7 @@ export class Workspace {
 
   /** Returns a file with a syntax error among the imports of an entry, if there is one. */
   async brokenFile(entry: string): Promise<string | undefined> {
-    return (await this.#dependencies.get(entry))?.broken;
+    return (await this.#dependenciesByEntry.get(entry))?.broken;
   }
 
   /**
@@ -83,20 +83,26 @@ export class Workspace {
     site?: string,
   ): Promise<readonly string[]> {
     const dependenciesByEntry = new Map<string, Dependencies>();
-    for (const [entry, dependencies] of this.#dependencies) {
+    for (const [entry, dependencies] of this.#dependenciesByEntry) {
       dependenciesByEntry.set(entry, await dependencies);
-      if (!entries.includes(entry)) this.#dependencies.delete(entry);
+      if (!entries.includes(entry)) this.#dependenciesByEntry.delete(entry);
     }
     const allDependencies = [...dependenciesByEntry.values()];
-    const modules = changed.filter((file) => !dependenciesByEntry.has(file) && !entries.includes(file)).map(
-      realPath,
+    const changedModules = changed.filter((file) => !dependenciesByEntry.has(file) && !entries.includes(file))
+      .map(
+        realPath,
+      );
+    const importedModules = changedModules.filter((file) =>
+      allDependencies.some(({ files }) => files.has(file))
     );
-    const imported = modules.filter((file) => allDependencies.some(({ files }) => files.has(file)));
-    const markers = this.#watcher.files.filter((file) => FRONT_END_MARKER.test(basename(file)));
-    const unimported = await withoutFrontEndFiles(modules.filter((file) => !imported.includes(file)), {
-      markers,
-      entries,
-    });
+    const frontEndMarkers = this.#watcher.files.filter((file) => FRONT_END_MARKER.test(basename(file)));
+    const unimportedModules = await withoutFrontEndFiles(
+      changedModules.filter((file) => !importedModules.includes(file)),
+      {
+        markers: frontEndMarkers,
+        entries,
+      },
+    );
     // A changed file that no entry imports may still be loaded by a library or a flag. So it affects the entries that
     // use its package, or all entries if none uses that package.
     const mayUse = ({ packages }: Dependencies, file: string): boolean => {
@@ -110,9 +116,9 @@ export class Workspace {
         changed.some((file) => file === entry || entryDependencies.files.has(file))
       ) return true;
       if (!entryDependencies.isComplete || entryDependencies.mayLoadMore) {
-        return imported.length + unimported.length > 0;
+        return importedModules.length + unimportedModules.length > 0;
       }
-      return entry !== site && unimported.some((file) => mayUse(entryDependencies, file));
+      return entry !== site && unimportedModules.some((file) => mayUse(entryDependencies, file));
     });
   }
 }
@@ -126,8 +132,8 @@ async function dependenciesOf(
   for (const file of graph.files) {
     mayLoadMore ||= SCRIPT_FILE.test(file) && DYNAMIC_LOAD.test(await readFile(file, "utf8").catch(() => ""));
   }
-  const imported = [...graph.files].flatMap((file) => packageOf(file) ?? []);
-  const declared = graph.isComplete && !mayLoadMore ? [] : linkedPackages(entry);
+  const importedPackages = [...graph.files].flatMap((file) => packageOf(file) ?? []);
+  const declaredPackages = graph.isComplete && !mayLoadMore ? [] : linkedPackages(entry);
   const files = new Set([...graph.files, ...ENV_FILES.map((name) => resolve(name))]);
-  return { ...graph, files, mayLoadMore, packages: new Set([...imported, ...declared]) };
+  return { ...graph, files, mayLoadMore, packages: new Set([...importedPackages, ...declaredPackages]) };
 }

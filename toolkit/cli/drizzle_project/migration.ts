@@ -8,11 +8,11 @@
 import { createOutboxTablesSql } from "../../../os/outbox/sql/tables.ts";
 import { jsonFileText, type ProjectFiles } from "../project_sources.ts";
 
-const TAG = "0000_first";
+const MIGRATION_TAG = "0000_first";
 /** Drizzle applies only migrations that are newer than the last applied one. A date in the past precedes all later migrations. */
-const CREATED = Date.UTC(2026, 0, 1);
+const MIGRATION_CREATED_AT = Date.UTC(2026, 0, 1);
 
-const CUSTOMERS = `CREATE TABLE "customers" (
+const CREATE_CUSTOMERS_SQL = `CREATE TABLE "customers" (
   "id" uuid PRIMARY KEY DEFAULT gen_random_uuid() NOT NULL,
   "email" text NOT NULL,
   "name" text NOT NULL,
@@ -20,7 +20,7 @@ const CUSTOMERS = `CREATE TABLE "customers" (
   CONSTRAINT "customers_email_unique" UNIQUE("email")
 )`;
 
-const SNAPSHOT = {
+const SCHEMA_SNAPSHOT = {
   id: "65971bad-5b0a-488b-acaa-81e705b9ecdd",
   prevId: "00000000-0000-0000-0000-000000000000",
   version: "7",
@@ -61,14 +61,22 @@ const SNAPSHOT = {
 
 /** Returns the files of the folder `migrations`. */
 export function firstMigration(): ProjectFiles {
-  const statements = [CUSTOMERS, ...createOutboxTablesSql("postgres")].map((statement) => `${statement};\n`);
-  const entry = { idx: 0, version: SNAPSHOT.version, when: CREATED, tag: TAG, breakpoints: true };
+  const statements = [CREATE_CUSTOMERS_SQL, ...createOutboxTablesSql("postgres")].map((statement) =>
+    `${statement};\n`
+  );
+  const entry = {
+    idx: 0,
+    version: SCHEMA_SNAPSHOT.version,
+    when: MIGRATION_CREATED_AT,
+    tag: MIGRATION_TAG,
+    breakpoints: true,
+  };
   return {
-    [`migrations/${TAG}.sql`]: statements.join("--> statement-breakpoint\n"),
-    "migrations/meta/0000_snapshot.json": jsonFileText(SNAPSHOT),
+    [`migrations/${MIGRATION_TAG}.sql`]: statements.join("--> statement-breakpoint\n"),
+    "migrations/meta/0000_snapshot.json": jsonFileText(SCHEMA_SNAPSHOT),
     "migrations/meta/_journal.json": jsonFileText({
-      version: SNAPSHOT.version,
-      dialect: SNAPSHOT.dialect,
+      version: SCHEMA_SNAPSHOT.version,
+      dialect: SCHEMA_SNAPSHOT.dialect,
       entries: [entry],
     }),
   };

@@ -25,14 +25,14 @@ type Manifest = Readonly<
 
 /** Returns the files of a plain project with the service replaced, and with all that the database needs. */
 export function withDrizzle(name: string, plain: ProjectFiles, project: NewProject): ProjectFiles {
-  const manifest: ProjectFiles = project.runtime === "deno"
+  const manifestFiles: ProjectFiles = project.runtime === "deno"
     ? { "deno.json": jsonFileText(denoConfigOf(JSON.parse(plain["deno.json"]!))) }
     : { "package.json": jsonFileText(packageOf(JSON.parse(plain["package.json"]!))) };
   return {
     ...plain,
     ...drizzleSourcesOf(name),
     ...firstMigration(),
-    ...manifest,
+    ...manifestFiles,
     "README.md": readmeOf(name, { ...project, sections: sectionsOf(project) }),
     ".gitignore": `${plain[".gitignore"]}.pglite\n`,
     ".dockerignore": `${plain[".dockerignore"]}.pglite\n`,
@@ -75,7 +75,7 @@ function denoConfigOf(config: Manifest): object {
 
 function sectionsOf({ runtime, template: { muon } }: NewProject): string {
   const run = RUN_SCRIPT[runtime]!;
-  const binary = runtime === "bun"
+  const binaryNote = runtime === "bun"
     ? "\nThe binary of `bun run build` takes the argument `migrate`, too."
     : "";
   return `## The database
@@ -103,7 +103,7 @@ ${run} migrate
 ${run} start
 \`\`\`
 
-Run \`migrate\` before each deployment. Several replicas may run it together.${binary}
+Run \`migrate\` before each deployment. Several replicas may run it together.${binaryNote}
 
 On several hosts, also set \`MUON_BROKER\` and \`MUON_KV\` to a server, such as this
 database. To develop on the server, run \`${muon} dev main.ts\`.

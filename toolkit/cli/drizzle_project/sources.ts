@@ -20,7 +20,7 @@ import {
 /** The ports from which `dev.ts` takes its lock. They are below the ports that operating systems hand out. */
 const LOCK_PORTS = { first: 20_000, count: 10_000 };
 
-const SCHEMA = `import { integer, pgTable, text, uuid } from "drizzle-orm/pg-core";
+const SCHEMA_SOURCE = `import { integer, pgTable, text, uuid } from "drizzle-orm/pg-core";
 import { createInsertSchema, createSelectSchema } from "drizzle-zod";
 import * as z from "zod";
 
@@ -37,7 +37,7 @@ export const NewCustomer = createInsertSchema(customers, {
 }).pick({ email: true, name: true });
 `;
 
-const DB = `import type { Resource } from "@muon/muon";
+const DB_SOURCE = `import type { Resource } from "@muon/muon";
 import { outbox } from "@muon/muon/os";
 import { sql } from "drizzle-orm";
 import type { PgDatabase, PgQueryResultHKT } from "drizzle-orm/pg-core";
@@ -61,7 +61,7 @@ export const db: Resource<Database> = {
 export const events = outbox(db);
 `;
 
-const MIGRATE = `import process from "node:process";
+const MIGRATE_SOURCE = `import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { drizzle } from "drizzle-orm/postgres-js";
 import { migrate } from "drizzle-orm/postgres-js/migrator";
@@ -91,7 +91,7 @@ export async function migrateDatabase(url = process.env.MUON_SQL) {
 }
 `;
 
-const PGLITE = `import { PGlite } from "@electric-sql/pglite";
+const PGLITE_SOURCE = `import { PGlite } from "@electric-sql/pglite";
 import { readMigrationFiles } from "drizzle-orm/migrator";
 import { drizzle } from "drizzle-orm/pglite";
 import { migrate } from "drizzle-orm/pglite/migrator";
@@ -134,10 +134,10 @@ export function drizzleSourcesOf(name: string): ProjectFiles {
     "main.ts": mainOf(name),
     "main_test.ts": testOf(name),
     "web.ts": siteSourceOf(name, { isForEdge: false, method: "register" }),
-    "schema.ts": SCHEMA,
-    "db.ts": DB,
-    "migrate.ts": MIGRATE,
-    "pglite.ts": PGLITE,
+    "schema.ts": SCHEMA_SOURCE,
+    "db.ts": DB_SOURCE,
+    "migrate.ts": MIGRATE_SOURCE,
+    "pglite.ts": PGLITE_SOURCE,
     "dev.ts": devOf(name),
     "drizzle.config.ts": DRIZZLE_CONFIG,
     [PROJECT_FILE]: jsonFileText({

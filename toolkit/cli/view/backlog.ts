@@ -13,15 +13,20 @@ import { table } from "./table.ts";
 
 /** Returns the backlog as `--json` prints it. */
 export function backlogJson({ queues, scheduled, outboxes, left, stranded }: Backlog): object {
-  const iso = (time: number | undefined) => time === undefined ? undefined : new Date(time).toISOString();
-  const queueJson = (queue: ListedQueue) => ({ ...queue, oldest: iso(queue.oldest) });
-  const scheduledJson = (topic: Backlog["scheduled"][number]) => ({ ...topic, next: iso(topic.next) });
+  const toIsoTime = (time: number | undefined) =>
+    time === undefined ? undefined : new Date(time).toISOString();
+  const queueJson = (queue: ListedQueue) => ({ ...queue, oldest: toIsoTime(queue.oldest) });
+  const scheduledJson = (topic: Backlog["scheduled"][number]) => ({ ...topic, next: toIsoTime(topic.next) });
   return {
     queues: queues.filter((queue) => !stranded?.queues.includes(queue)).map(queueJson),
     scheduled: scheduled.map(scheduledJson),
     outboxes: outboxes.map((outbox) => ({
       ...outbox,
-      lanes: outbox.lanes.map((lane) => ({ ...lane, oldest: iso(lane.oldest), next: iso(lane.next) })),
+      lanes: outbox.lanes.map((lane) => ({
+        ...lane,
+        oldest: toIsoTime(lane.oldest),
+        next: toIsoTime(lane.next),
+      })),
     })),
     left: left && { ...left, queues: left.queues.map(queueJson) },
     stranded: stranded &&
@@ -36,15 +41,15 @@ export function backlogText(
 ): string {
   const ageText = (time: number | undefined) =>
     time === undefined ? "–" : formatDuration(Math.max(0, now - time) / 1_000);
-  const columns = (names: string, numbers: string) => [
+  const columnsOf = (names: string, numbers: string) => [
     ...names.split(","),
     ...numbers.split(",").map((title) => ({ title, right: true })),
   ];
-  const section = (sectionColumns: ReturnType<typeof columns>, rows: readonly string[][]) =>
+  const formatSection = (sectionColumns: ReturnType<typeof columnsOf>, rows: readonly string[][]) =>
     rows.length === 0 ? "" : `\n${table(sectionColumns, rows, { io })}`;
   const queueSection = (listedQueues: readonly ListedQueue[]) =>
-    section(
-      columns("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
+    formatSection(
+      columnsOf("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
       listedQueues.map((
         { topic, queue, members, waiting, oldest },
       ) => [topic, queue || "–", `${members}`, `${waiting}`, ageText(oldest)]),
@@ -54,14 +59,14 @@ export function backlogText(
     stranded?.queues.length
       ? `\nLeft on muon's own broker by topics that are external now:${queueSection(stranded.queues)}`
       : "",
-    section(
-      columns("TOPIC", "FOR LATER,NEXT IN"),
+    formatSection(
+      columnsOf("TOPIC", "FOR LATER,NEXT IN"),
       scheduled.map((
         { topic, count, next },
       ) => [topic, `${count}`, next === undefined ? "–" : formatDuration(Math.max(0, next - now) / 1_000)]),
     ),
-    section(
-      columns("OUTBOX,FOR BROKER", "WAITING,OLDEST,FOR LATER"),
+    formatSection(
+      columnsOf("OUTBOX,FOR BROKER", "WAITING,OLDEST,FOR LATER"),
       outboxes.flatMap(({ name, lanes }) =>
         lanes.map((
           { broker, waiting, oldest, scheduled },

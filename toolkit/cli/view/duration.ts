@@ -36,14 +36,17 @@ export function quantile(
   buckets: readonly number[],
   q: number,
 ): number | undefined {
-  const total = counts.reduce((sum, count) => sum + count, 0);
-  if (total === 0) return undefined;
+  const totalCount = counts.reduce((sum, count) => sum + count, 0);
+  if (totalCount === 0) return undefined;
   let countBelow = 0;
   for (const [index, count] of counts.entries()) {
-    const from = buckets[index - 1] ?? 0;
-    const to = buckets[index];
-    if (countBelow + count >= q * total && count > 0) {
-      return 1_000 * (to === undefined ? from : from + (to - from) * (q * total - countBelow) / count);
+    const lowerBound = buckets[index - 1] ?? 0;
+    const upperBound = buckets[index];
+    if (countBelow + count >= q * totalCount && count > 0) {
+      return 1_000 *
+        (upperBound === undefined
+          ? lowerBound
+          : lowerBound + (upperBound - lowerBound) * (q * totalCount - countBelow) / count);
     }
     countBelow += count;
   }

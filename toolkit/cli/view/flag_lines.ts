@@ -25,7 +25,7 @@ export function commandFlagLines({ flags, serviceFlags = [] }: Command): readonl
 /** Returns a help line for each flag. */
 export function flagLines(flags: OwnFlags): readonly string[] {
   const usages = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUE_PLACEHOLDERS[type]}`);
-  const width = Math.max(...usages.map((usage) => usage.length));
+  const usageWidth = Math.max(...usages.map((usage) => usage.length));
   return Object.values(flags).map(({ help, type, default: defaultValue }, index) => {
     const shownDefault = type === "duration" && typeof defaultValue === "number"
       ? seconds(defaultValue)
@@ -33,7 +33,7 @@ export function flagLines(flags: OwnFlags): readonly string[] {
     const defaultText = defaultValue === undefined || help.includes("(default")
       ? ""
       : ` (default: ${shownDefault})`;
-    return `${usages[index]!.padEnd(width)}  ${help}${defaultText}`;
+    return `${usages[index]!.padEnd(usageWidth)}  ${help}${defaultText}`;
   });
 }
 

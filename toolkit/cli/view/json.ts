@@ -51,7 +51,7 @@ function formatValue(original: unknown, layout: Layout): string {
   }
   if (layout.depth >= MAX_DEPTH) return `"…"`;
   const isList = Array.isArray(value);
-  const [open, close] = isList ? "[]" : "{}";
+  const [openingBracket, closingBracket] = isList ? "[]" : "{}";
   const formatMembers = (inner: Layout): readonly string[] =>
     isList ? value.map((item) => formatValue(item, inner)) : Object.entries(value)
       .filter(([, item]) => item !== undefined && typeof item !== "function")
@@ -61,15 +61,19 @@ function formatValue(original: unknown, layout: Layout): string {
         }`
       );
   const nestedLayout = { ...layout, depth: layout.depth + 1 };
-  if (!layout.spaced) return `${open}${formatMembers(nestedLayout).join(",")}${close}`;
-  const flat = formatMembers({ ...nestedLayout, width: Infinity });
-  if (flat.length === 0) return `${open}${close}`;
-  const space = isList ? "" : " ";
-  const line = `${open}${space}${flat.join(", ")}${space}${close}`;
+  if (!layout.spaced) return `${openingBracket}${formatMembers(nestedLayout).join(",")}${closingBracket}`;
+  const singleLineText = formatMembers({ ...nestedLayout, width: Infinity });
+  if (singleLineText.length === 0) return `${openingBracket}${closingBracket}`;
+  const bracketPadding = isList ? "" : " ";
+  const line = `${openingBracket}${bracketPadding}${
+    singleLineText.join(", ")
+  }${bracketPadding}${closingBracket}`;
   if (line.length <= layout.width - layout.indent) return line;
-  const margin = " ".repeat(layout.indent + 2);
-  const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((part) => margin + part);
-  return `${open}\n${lines.join(",\n")}\n${" ".repeat(layout.indent)}${close}`;
+  const memberIndent = " ".repeat(layout.indent + 2);
+  const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((part) =>
+    memberIndent + part
+  );
+  return `${openingBracket}\n${lines.join(",\n")}\n${" ".repeat(layout.indent)}${closingBracket}`;
 }
 
 function toJsonValue(value: unknown): unknown {

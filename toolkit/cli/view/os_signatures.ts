@@ -13,54 +13,55 @@ import type { SyncMethods } from "../../../os/sync/service.ts";
 
 type Signature = readonly [input: string, output: string];
 
-const ENTRY = "{ key: string, value: bytes, revision: integer }";
-const ROW = "{ key: string, value: object, revision: integer }";
-const SEARCH = "{ table: string, where?: object, order?: object, limit?: integer, after?: string }";
-const FIELD = "{ table: string, field: string }";
-const FENCE = "{ lock: string, token: integer }";
+const ENTRY_TYPE = "{ key: string, value: bytes, revision: integer }";
+const ROW_TYPE = "{ key: string, value: object, revision: integer }";
+const SEARCH_TYPE = "{ table: string, where?: object, order?: object, limit?: integer, after?: string }";
+const FIELD_TYPE = "{ table: string, field: string }";
+const FENCE_TYPE = "{ lock: string, token: integer }";
 
-const STORE: Record<keyof StoreMethods, Signature> = {
+const STORE_SIGNATURES: Record<keyof StoreMethods, Signature> = {
   abilities: ["", "object"],
-  get: ["{ key: string }", `${ENTRY} | nothing`],
+  get: ["{ key: string }", `${ENTRY_TYPE} | nothing`],
   commit: [
     "{ steps: { key: string, value?: bytes | null, revision?: integer, ttl?: number, keepTtl?: boolean }[] }",
     "{ revision?: integer }",
   ],
-  list: ["{ prefix: string, after?: string, limit?: integer }", ENTRY],
+  list: ["{ prefix: string, after?: string, limit?: integer }", ENTRY_TYPE],
   watch: ["{ prefix: string }", "object"],
 };
 
-const DB: Record<keyof DbMethods, Signature> = {
-  ...STORE,
-  read: ["{ table: string, key: string }", ROW],
-  create: ["{ table: string, key: string, value: object, ttl?: number }", ROW],
-  update: ["{ table: string, key: string, value: object, ttl?: number, revision?: integer }", ROW],
+const DB_SIGNATURES: Record<keyof DbMethods, Signature> = {
+  ...STORE_SIGNATURES,
+  read: ["{ table: string, key: string }", ROW_TYPE],
+  create: ["{ table: string, key: string, value: object, ttl?: number }", ROW_TYPE],
+  update: ["{ table: string, key: string, value: object, ttl?: number, revision?: integer }", ROW_TYPE],
   delete: ["{ table: string, key: string, revision?: integer }", "nothing"],
-  search: [SEARCH, `{ rows: ${ROW}[], next?: string }`],
+  search: [SEARCH_TYPE, `{ rows: ${ROW_TYPE}[], next?: string }`],
   count: ["{ table: string, where?: object }", "{ count: integer }"],
-  find: [SEARCH, ENTRY],
-  index: [FIELD, "nothing"],
-  unique: [FIELD, "nothing"],
+  find: [SEARCH_TYPE, ENTRY_TYPE],
+  index: [FIELD_TYPE, "nothing"],
+  unique: [FIELD_TYPE, "nothing"],
 };
 
-const KV: Record<keyof KvMethods, Signature> = {
-  ...STORE,
+const KV_SIGNATURES: Record<keyof KvMethods, Signature> = {
+  ...STORE_SIGNATURES,
   put: ["{ key: string, value: bytes, ttl?: number }", "nothing"],
   del: ["{ key: string }", "nothing"],
 };
 
-const SYNC: Record<keyof SyncMethods, Signature> = {
+const SYNC_SIGNATURES: Record<keyof SyncMethods, Signature> = {
   acquire: [
     "{ lock: string, ttl?: number, wait?: boolean, node?: string }",
     "{ lock: string, token: integer, ttl: number, metadata: object }",
   ],
-  renew: [FENCE, "{ ttl: number }"],
-  release: [FENCE, "{ released: boolean }"],
+  renew: [FENCE_TYPE, "{ ttl: number }"],
+  release: [FENCE_TYPE, "{ released: boolean }"],
 };
 
 /** The signatures, by `SERVICE METHOD`. */
 export const OS_SIGNATURES: ReadonlyMap<string, Signature> = new Map(
-  Object.entries({ "muon.db": DB, "muon.kv": KV, "muon.sync": SYNC }).flatMap(([service, methods]) =>
-    Object.entries(methods).map(([method, signature]) => [`${service} ${method}`, signature] as const)
-  ),
+  Object.entries({ "muon.db": DB_SIGNATURES, "muon.kv": KV_SIGNATURES, "muon.sync": SYNC_SIGNATURES })
+    .flatMap(([service, methods]) =>
+      Object.entries(methods).map(([method, signature]) => [`${service} ${method}`, signature] as const)
+    ),
 );

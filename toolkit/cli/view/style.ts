@@ -19,20 +19,26 @@ export interface Style {
   yellow(text: string): string;
 }
 
-const paint = (code: number) => (text: string) => text === "" ? "" : `\x1b[${code}m${text}\x1b[0m`;
-const unchanged = (text: string) => text;
-const COLOURED: Style = {
-  dim: paint(2),
-  bold: paint(1),
-  red: paint(31),
-  green: paint(32),
-  yellow: paint(33),
+const ansiStylerOf = (code: number) => (text: string) => text === "" ? "" : `\x1b[${code}m${text}\x1b[0m`;
+const leaveUnchanged = (text: string) => text;
+const COLOURED_STYLE: Style = {
+  dim: ansiStylerOf(2),
+  bold: ansiStylerOf(1),
+  red: ansiStylerOf(31),
+  green: ansiStylerOf(32),
+  yellow: ansiStylerOf(33),
 };
-const PLAIN: Style = { dim: unchanged, bold: unchanged, red: unchanged, green: unchanged, yellow: unchanged };
+const PLAIN_STYLE: Style = {
+  dim: leaveUnchanged,
+  bold: leaveUnchanged,
+  red: leaveUnchanged,
+  green: leaveUnchanged,
+  yellow: leaveUnchanged,
+};
 
 /** Returns the style for an output: coloured or plain. */
 export function styleOf({ colour }: { readonly colour: boolean }): Style {
-  return colour ? COLOURED : PLAIN;
+  return colour ? COLOURED_STYLE : PLAIN_STYLE;
 }
 
 /** Makes untrusted text safe for a terminal: puts it on one line, and replaces its control characters. */
@@ -43,10 +49,10 @@ export function sanitize(text: string): string {
 /** Returns the number of terminal columns that a text takes, ignoring colour codes. */
 export function widthOf(text: string): number {
   // deno-lint-ignore no-control-regex
-  const uncoloured = text.includes("\x1b") ? text.replaceAll(/\x1b\[\d+m/g, "") : text;
-  if (/^[\x20-\x7e]*$/.test(uncoloured)) return uncoloured.length;
+  const uncolouredText = text.includes("\x1b") ? text.replaceAll(/\x1b\[\d+m/g, "") : text;
+  if (/^[\x20-\x7e]*$/.test(uncolouredText)) return uncolouredText.length;
   let width = 0;
-  for (const character of uncoloured) {
+  for (const character of uncolouredText) {
     if (/\p{M}/u.test(character)) continue;
     // East Asian letters and emoji take two columns.
     width +=

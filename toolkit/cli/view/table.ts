@@ -48,22 +48,24 @@ export function table(
     )
   );
   const widths = columns.map((_, index) => Math.max(...cells.map((row) => widthOf(row[index]!.text))));
-  let excess = indent.length + widths.reduce((sum, width) => sum + width + 2, -2) - io.width;
+  let excessWidth = indent.length + widths.reduce((sum, width) => sum + width + 2, -2) - io.width;
   for (const [index, { flexible }] of columns.entries()) {
-    if (flexible !== true || excess <= 0) continue;
-    const width = Math.max(MIN_COLUMN_WIDTH, widths[index]! - excess);
-    excess -= Math.max(0, widths[index]! - width);
+    if (flexible !== true || excessWidth <= 0) continue;
+    const width = Math.max(MIN_COLUMN_WIDTH, widths[index]! - excessWidth);
+    excessWidth -= Math.max(0, widths[index]! - width);
     widths[index] = Math.min(widths[index]!, width);
   }
   const lines = cells.map((row) => {
-    const parts = row.map(({ text, ...cell }, index) => {
+    const formattedCells = row.map(({ text, ...cell }, index) => {
       // Never truncate an error, which is a red cell. Its line gets longer instead.
-      const shown = "colour" in cell && cell.colour === "red" ? text : truncateToWidth(text, widths[index]!);
-      const space = " ".repeat(Math.max(0, widths[index]! - widthOf(shown)));
-      const painted = "colour" in cell ? style[cell.colour as keyof Style](shown) : shown;
-      return columns[index]!.right === true ? space + painted : painted + space;
+      const shownText = "colour" in cell && cell.colour === "red"
+        ? text
+        : truncateToWidth(text, widths[index]!);
+      const padding = " ".repeat(Math.max(0, widths[index]! - widthOf(shownText)));
+      const colouredText = "colour" in cell ? style[cell.colour as keyof Style](shownText) : shownText;
+      return columns[index]!.right === true ? padding + colouredText : colouredText + padding;
     });
-    return (indent + parts.join("  ")).trimEnd();
+    return (indent + formattedCells.join("  ")).trimEnd();
   });
   return `${lines.join("\n")}\n`;
 }

@@ -41,8 +41,8 @@ function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
   if (Array.isArray(schemaNode.enum)) {
     return schemaNode.enum.map((value) => JSON.stringify(value)).join(" | ");
   }
-  const choices = schemaNode.anyOf ?? schemaNode.oneOf;
-  if (Array.isArray(choices)) return [...new Set(choices.map(nestedTypeOf))].join(" | ");
+  const unionMembers = schemaNode.anyOf ?? schemaNode.oneOf;
+  if (Array.isArray(unionMembers)) return [...new Set(unionMembers.map(nestedTypeOf))].join(" | ");
   if (Array.isArray(schemaNode.allOf)) {
     return schemaNode.allOf.map(nestedTypeOf).map((part) => hasOperator(part) ? `(${part})` : part).join(
       " & ",
@@ -53,8 +53,8 @@ function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
     if (Array.isArray(schemaNode.prefixItems)) {
       return `[${schemaNode.prefixItems.map(nestedTypeOf).join(", ")}]`;
     }
-    const item = nestedTypeOf(schemaNode.items);
-    return hasOperator(item) ? `(${item})[]` : `${item}[]`;
+    const itemType = nestedTypeOf(schemaNode.items);
+    return hasOperator(itemType) ? `(${itemType})[]` : `${itemType}[]`;
   }
   if (type === "object" || isObject(schemaNode.properties)) return objectType(schemaNode, nestedTypeOf);
   if (typeof type !== "string") return "any";
@@ -63,11 +63,11 @@ function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
 
 /** Returns whether a type's text has a `|` or `&` outside of brackets and string literals. */
 function hasOperator(type: string): boolean {
-  let depth = 0;
+  let nestingDepth = 0;
   for (const [token] of type.matchAll(/"(?:\\.|[^"\\])*"|[{}()[\]|&]/g)) {
-    if ("{([".includes(token)) depth++;
-    else if ("})]".includes(token)) depth--;
-    else if (depth === 0 && "|&".includes(token)) return true;
+    if ("{([".includes(token)) nestingDepth++;
+    else if ("})]".includes(token)) nestingDepth--;
+    else if (nestingDepth === 0 && "|&".includes(token)) return true;
   }
   return false;
 }
@@ -79,12 +79,12 @@ function objectType(schema: Schema, nestedTypeOf: (schema: unknown) => string): 
       ? `{ [key]: ${nestedTypeOf(schema.additionalProperties)} }`
       : "{}";
   }
-  const required = Array.isArray(schema.required) ? schema.required : [];
-  const list = fields.map(([name, field]) => {
-    const optional = !required.includes(name) || isObject(field) && field.default !== undefined;
-    return `${name}${optional ? "?" : ""}: ${nestedTypeOf(field)}`;
+  const requiredNames = Array.isArray(schema.required) ? schema.required : [];
+  const fieldTexts = fields.map(([name, field]) => {
+    const isOptional = !requiredNames.includes(name) || isObject(field) && field.default !== undefined;
+    return `${name}${isOptional ? "?" : ""}: ${nestedTypeOf(field)}`;
   });
-  return `{ ${list.join(", ")} }`;
+  return `{ ${fieldTexts.join(", ")} }`;
 }
 
 /**

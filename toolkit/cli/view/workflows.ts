@@ -32,7 +32,10 @@ export function countText(count: number): string {
 /** Returns the table of workflows, and the groups of their failed runs. */
 export function overviewText(workflows: readonly WorkflowOverview[], io: Io): string {
   if (workflows.length === 0) return "No workflow is found.\n";
-  const numbers = ["VERSION", "BLOCKED", "OLDEST DUE", "FAILED"].map((title) => ({ title, right: true }));
+  const numberColumns = ["VERSION", "BLOCKED", "OLDEST DUE", "FAILED"].map((title) => ({
+    title,
+    right: true,
+  }));
   const rows = workflows.map((overview): Cell[] => {
     const { service, workflow, version, blocked = 0, overdue, newer, error } = overview;
     const { failed, hasMoreFailed, uncounted = "" } = overview;
@@ -46,7 +49,7 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
       newer ? { text: `${countText(newer)} of a higher version`, colour: "yellow" } : uncounted,
     ];
   });
-  return table(["SERVICE", "WORKFLOW", ...numbers, ""], rows, { io }) +
+  return table(["SERVICE", "WORKFLOW", ...numberColumns, ""], rows, { io }) +
     workflows.map((overview) => failuresText(overview, io)).join("");
 }
 
@@ -54,10 +57,10 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
 export function orphanAdvice(
   { service, workflow, due, overdue, haveEnded }: OrphanedWorkflow,
 ): Readonly<Record<"what" | "next", string>> {
-  const runs = `${countText(due)} ${haveEnded ? "ended" : "due"} ${due === 1 ? "run" : "runs"}`;
-  const wait = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdue)}`;
+  const runCountText = `${countText(due)} ${haveEnded ? "ended" : "due"} ${due === 1 ? "run" : "runs"}`;
+  const waitText = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdue)}`;
   return {
-    what: `no node has the code for ${runs} of ${service} ${workflow}; the ${wait}`,
+    what: `no node has the code for ${runCountText} of ${service} ${workflow}; the ${waitText}`,
     next:
       `start a node of ${service} with this workflow; if its method was renamed, write @Workflow({ name: "${workflow}" })`,
   };
@@ -75,13 +78,15 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
   const { service, workflow, failed = 0, failures = [] } = overview;
   if (failures.length === 0) return "";
   const { bold, dim } = styleOf(io);
-  const width = String(failures[0]!.count).length;
-  const margin = " ".repeat(width + 4);
+  const countWidth = String(failures[0]!.count).length;
+  const indent = " ".repeat(countWidth + 4);
   const lines = failures.map((group) => {
     const { count, step, error, latest } = group;
     const locationText = step === undefined ? "in the method" : `in the step "${step}"`;
-    return `  ${String(count).padStart(width)}  ${sanitize(locationText)}, last at ${dateText(latest)}\n` +
-      `${margin}${sanitize(error)}\n${margin}${dim(`→ ${sanitize(retryCommand(overview, group))}`)}\n`;
+    return `  ${String(count).padStart(countWidth)}  ${sanitize(locationText)}, last at ${
+      dateText(latest)
+    }\n` +
+      `${indent}${sanitize(error)}\n${indent}${dim(`→ ${sanitize(retryCommand(overview, group))}`)}\n`;
   });
   const ungroupedCount = failures.reduce((sum, { count }) => sum - count, failed);
   return `\n${bold(sanitize(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
@@ -98,17 +103,21 @@ export function retryCommand(
   { group, step, parent, hasUndone }: FailureGroup,
 ): string {
   const stepFilter = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
-  const runs = `${service} ${workflow} ${group === undefined ? stepFilter : `--group ${group}`}`;
-  if (hasUndone) return `muon workflows ${runs}   # they have undone steps, so only new runs help`;
-  if (parent === undefined) return `muon workflows retry ${runs}`;
+  const selectionArguments = `${service} ${workflow} ${
+    group === undefined ? stepFilter : `--group ${group}`
+  }`;
+  if (hasUndone) {
+    return `muon workflows ${selectionArguments}   # they have undone steps, so only new runs help`;
+  }
+  if (parent === undefined) return `muon workflows retry ${selectionArguments}`;
   return `muon workflows ${service} ${parent} --state failed   # retry their parents`;
 }
 
 /** Returns the command that shows a run. */
 export function showCommand(service: string, { workflow, id, account }: ChildRun): string {
-  const words = id.startsWith("-") ? `-- ${shellWord(id)}` : shellWord(id);
-  const owner = account === undefined ? "" : `--account=${shellWord(account)} `;
-  return `muon workflows show ${service} ${workflow} ${owner}${words}`;
+  const idArguments = id.startsWith("-") ? `-- ${shellWord(id)}` : shellWord(id);
+  const accountFlag = account === undefined ? "" : `--account=${shellWord(account)} `;
+  return `muon workflows show ${service} ${workflow} ${accountFlag}${idArguments}`;
 }
 
 /** Formats the recorded values of a run, such as its input and outputs. */
@@ -184,36 +193,39 @@ export function runText(run: RunDetails, service: string, io: Io): string {
   const omittedText = omitted === 0
     ? ""
     : `The latest ${tasks.length} of ${tasks.length + omitted}; muon workflows export has all.\n`;
-  const children = tasks.flatMap(({ type, name, child }) =>
+  const childRunLines = tasks.flatMap(({ type, name, child }) =>
     type === "call" && child !== undefined
       ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showCommand(service, child))}\n`
       : []
   );
   return `${heading}\n${table(columns, rows, { io })}${omittedText}${
-    children.length === 0 ? "" : `\n${children.join("")}`
+    childRunLines.length === 0 ? "" : `\n${childRunLines.join("")}`
   }`;
 }
 
 /** Draws a task's bar in the time line. Elapsed time is solid, and the time that the task may still wait is shaded. */
 function barOf({ began, ended, until }: TimedTask, { tasks, now }: RunDetails): string {
-  const first = tasks[0]!.began;
-  const last = Math.max(first + 1, ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)));
-  const columnOf = (time: number): number => Math.round((time - first) / (last - first) * TIME_LINE_WIDTH);
+  const startAt = tasks[0]!.began;
+  const endAt = Math.max(startAt + 1, ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)));
+  const columnOf = (time: number): number =>
+    Math.round((time - startAt) / (endAt - startAt) * TIME_LINE_WIDTH);
   return `${" ".repeat(Math.min(TIME_LINE_WIDTH - 1, columnOf(began)))}█`.padEnd(columnOf(ended ?? now), "█")
-    .padEnd(columnOf(until ?? first), "░");
+    .padEnd(columnOf(until ?? startAt), "░");
 }
 
 function resultText(task: TimedTask): string {
   const { outcome, signal, failures, reason } = task;
-  const awaited = awaitedText(task);
-  const openText = awaited === "" ? "open" : `waits ${awaited}`;
+  const awaitedDescription = awaitedText(task);
+  const openText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
   const result = outcome === "open" ? openText : signal === undefined ? outcome : `got ${signal}`;
   return failures === 0 ? result : `${result}; error in attempt ${failures}: ${reason}`;
 }
 
 function awaitedText({ signals, child, until }: OpenTask): string {
-  const awaited = child === undefined ? signals?.join(" or ") : `its child in ${child.workflow}`;
-  return [awaited && `for ${awaited}`, until && `until ${dateText(until)}`].filter(Boolean).join(
+  const awaitedDescription = child === undefined ? signals?.join(" or ") : `its child in ${child.workflow}`;
+  return [awaitedDescription && `for ${awaitedDescription}`, until && `until ${dateText(until)}`].filter(
+    Boolean,
+  ).join(
     " ",
   );
 }

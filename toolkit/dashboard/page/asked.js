@@ -50,10 +50,10 @@ export function usePolledRequest(path, body, minPause = POLL_INTERVAL) {
         const startedAt = performance.now();
         const response = document.hidden ? undefined : await requestJson(path, body);
         if (isActive && response !== undefined) setResult(response);
-        const pause = response?.error
+        const pauseMs = response?.error
           ? POLL_INTERVAL
           : Math.max(minPause, SLOW_POLL_PAUSE_FACTOR * (performance.now() - startedAt));
-        await new Promise((resolve) => setTimeout(resolve, pause));
+        await new Promise((resolve) => setTimeout(resolve, pauseMs));
       }
     })();
     return () => isActive = false;

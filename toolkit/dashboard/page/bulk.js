@@ -36,10 +36,10 @@ const runsText = (/** @type {number} */ count) => `${count} ${count === 1 ? "run
 
 /** @param {object} request */
 async function requestWithRetries(request) {
-  for (const pause of RETRY_DELAYS) {
+  for (const pauseMs of RETRY_DELAYS) {
     const result = await requestJson("-/runs", request);
     if (!result.isPassing) return result;
-    await new Promise((resolve) => setTimeout(resolve, pause));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   return await requestJson("-/runs", request);
 }
@@ -52,8 +52,11 @@ async function requestWithRetries(request) {
 function mergeOutcomes(before, { done, skipped, refused }) {
   const byReason = new Map(before.refused.map((refusal) => [refusal.reason, refusal]));
   for (const refusal of refused) {
-    const earlier = byReason.get(refusal.reason);
-    byReason.set(refusal.reason, earlier ? { ...earlier, count: earlier.count + refusal.count } : refusal);
+    const earlierRefusal = byReason.get(refusal.reason);
+    byReason.set(
+      refusal.reason,
+      earlierRefusal ? { ...earlierRefusal, count: earlierRefusal.count + refusal.count } : refusal,
+    );
   }
   return { done: before.done + done, skipped: before.skipped + skipped, refused: [...byReason.values()] };
 }
@@ -94,11 +97,11 @@ export function BulkActionDialog({ action, filter, changed, close }) {
         setAfter(next);
       } else {
         const isLast = processedCount + batch.length === runs.length;
-        const sum = mergeOutcomes(outcome, /** @type {BulkOutcome} */ (value));
+        const mergedOutcome = mergeOutcomes(outcome, /** @type {BulkOutcome} */ (value));
         setProgress({
           runs,
           at: processedCount + batch.length,
-          outcome: sum,
+          outcome: mergedOutcome,
           phase: isLast ? "over" : "changing",
         });
         if (isLast) changed();
@@ -113,7 +116,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
   const [verb, pastTense] = BULK_ACTION_LABELS[action];
   const closeButton = (/** @type {string} */ text) =>
     html`<button type="button" onClick=${close}>${text}</button>`;
-  const confirm = () => setProgress({ ...progress, phase: "changing" });
+  const confirmAction = () => setProgress({ ...progress, phase: "changing" });
   const [content, buttons] = phase === "counting"
     ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, closeButton("Stop")]
     : phase === "changing"
@@ -135,7 +138,9 @@ export function BulkActionDialog({ action, filter, changed, close }) {
         </p>
       `,
       [
-        html`<button type="button" class="main" onClick=${confirm}>${verb} ${runsText(runs.length)}</button>`,
+        html`<button type="button" class="main" onClick=${confirmAction}>${verb} ${
+          runsText(runs.length)
+        }</button>`,
         closeButton("Change nothing"),
       ],
     ];
@@ -153,14 +158,14 @@ export function BulkActionDialog({ action, filter, changed, close }) {
  * @param {string | undefined} pastTense
  */
 function summaryOf({ runs, at: processedCount, outcome: { done, skipped, refused } }, pastTense) {
-  const refusal = (/** @type {RefusedRuns} */ { count, reason, ids }) =>
+  const renderRefusal = (/** @type {RefusedRuns} */ { count, reason, ids }) =>
     html`<p class="broken">${count} refused: ${reason} <small>${ids.join(", ")}${
       count > ids.length && ", …"
     }</small></p>`;
   return html`
     <p><b>${pastTense} ${done} of ${runsText(runs.length)}</b></p>
     ${skipped > 0 && html`<p>${skipped} skipped: no longer what was counted</p>`}
-    ${refused.map(refusal)}
+    ${refused.map(renderRefusal)}
     ${processedCount < runs.length &&
       html`<p>${runs.length - processedCount} left: repeat the action to go on</p>`}
   `;

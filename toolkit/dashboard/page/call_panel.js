@@ -36,21 +36,21 @@ export function CallPanel({ state, service, method, recorded }) {
   const [value, setValue] = useState(() =>
     takesStream ? [] : input === null ? undefined : initialValueOf(input, input)
   );
-  const items = recorded?.values.join(",\n") ?? "";
-  const original = takesStream ? `[${items}]` : items;
-  const [text, setText] = useState(original);
+  const recordedItemsText = recorded?.values.join(",\n") ?? "";
+  const originalInput = takesStream ? `[${recordedItemsText}]` : recordedItemsText;
+  const [text, setText] = useState(originalInput);
   const [node, setNode] = useState("");
   const [token, setToken] = useState("");
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
-  const [running, setRunning] = useState(/** @type {AbortController | undefined} */ (undefined));
+  const [runningCall, setRunningCall] = useState(/** @type {AbortController | undefined} */ (undefined));
   const [isConfirming, setConfirming] = useState(false);
-  useEffect(() => () => running?.abort(), [running]);
+  useEffect(() => () => runningCall?.abort(), [runningCall]);
 
-  const call = async () => {
+  const makeCall = async () => {
     confirmedMethods.add(`${service} ${endpoint}`);
     setConfirming(false);
     const stop = new AbortController();
-    setRunning(stop);
+    setRunningCall(stop);
     /** @type {Result} */
     let currentResult = { values: [], count: 0 };
     setResult(currentResult);
@@ -76,11 +76,11 @@ export function CallPanel({ state, service, method, recorded }) {
         setResult({ ...currentResult, error: { status: "unavailable", detail: error.message } });
       }
     }
-    setRunning(undefined);
+    setRunningCall(undefined);
   };
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
-    if (method.reads || confirmedMethods.has(`${service} ${endpoint}`)) void call();
+    if (method.reads || confirmedMethods.has(`${service} ${endpoint}`)) void makeCall();
     else setConfirming(true);
   };
   const nodes = nodesOf(state, service);
@@ -92,7 +92,7 @@ export function CallPanel({ state, service, method, recorded }) {
       <form onSubmit=${submit}>
         ${recorded !== undefined
           ? html`<${RecordedInput} text=${text} isCut=${
-            recorded.isCut && text === original
+            recorded.isCut && text === originalInput
           } onChange=${setText} />`
           : takesStream
           ? html`
@@ -131,15 +131,15 @@ export function CallPanel({ state, service, method, recorded }) {
         </div>
         ${isConfirming
           ? html`
-            <${ConfirmPrompt} verb="call" onYes=${call}
+            <${ConfirmPrompt} verb="call" onYes=${makeCall}
               onNo=${() =>
                 setConfirming(false)}>${member} may change something. Call it? You are asked only once.<//>
           `
           : html`
             <div class="actions">
-              ${running === undefined
+              ${runningCall === undefined
                 ? html`<button class="main">Call</button>`
-                : html`<button type="button" onClick=${() => running.abort()}>Stop</button>`}
+                : html`<button type="button" onClick=${() => runningCall.abort()}>Stop</button>`}
               ${recorded === undefined && html`<${CopyButton} text=${
                 shellCommandOf(
                   { service, member, node },
@@ -150,7 +150,7 @@ export function CallPanel({ state, service, method, recorded }) {
           `}
       </form>
       ${result !== undefined &&
-        html`<${CallResponse} state=${state} result=${result} isRunning=${running !== undefined} />`}
+        html`<${CallResponse} state=${state} result=${result} isRunning=${runningCall !== undefined} />`}
     </section>
   `;
 }
@@ -178,9 +178,9 @@ export function ConfirmPrompt({ verb, children, onYes, onNo }) {
 /** @param {{ state: State, result: Result, isRunning: boolean }} props */
 function CallResponse({ state, result, isRunning }) {
   const { values, count, error, declared, decision, ms, trace } = result;
-  const list = useRef(/** @type {HTMLElement | null} */ (null));
+  const listRef = useRef(/** @type {HTMLElement | null} */ (null));
   useEffect(() => {
-    if (list.current !== null) list.current.scrollTop = list.current.scrollHeight;
+    if (listRef.current !== null) listRef.current.scrollTop = listRef.current.scrollHeight;
   }, [count]);
   const status = error !== undefined
     ? declared === undefined ? error.status : `${declared.type} (${error.status})`
@@ -189,24 +189,24 @@ function CallResponse({ state, result, isRunning }) {
     : isRunning
     ? count > 0 ? `${count} values so far` : "waiting for the response"
     : `stopped after ${count === 1 ? "1 value" : `${count} values`}`;
-  const colour = error === undefined || declared !== undefined ? "" : "broken";
+  const statusClass = error === undefined || declared !== undefined ? "" : "broken";
   return html`
     <div class="response">
       <header>
-        <b role="status" class=${colour}>${status}</b>
+        <b role="status" class=${statusClass}>${status}</b>
         ${ms !== undefined && html`<span>${formatDuration(ms)}</span>`}
         ${trace !== undefined && state.traces.has(trace) &&
           html`<a href=${`#/calls/${trace}`}>Show the call</a>`}
       </header>
       ${error !== undefined && error.detail !== declared?.type &&
-        html`<p class=${colour}>${error.detail}</p>`}
+        html`<p class=${statusClass}>${error.detail}</p>`}
       ${declared?.data !== undefined && html`
         <div class="values" tabindex="0" role="region" aria-label="Data of the error">
           <${HighlightedJson} text=${declared.data} />
         </div>
       `}
       ${values.length > 0 && html`
-        <div class="values" ref=${list} tabindex="0" role="region" aria-label="Response">
+        <div class="values" ref=${listRef} tabindex="0" role="region" aria-label="Response">
           ${values.map((text, at) =>
             html`<${HighlightedJson} key=${count - values.length + at} text=${text} />`
           )}
@@ -234,12 +234,12 @@ export function HighlightedJson({ text }) {
 /** @param {{ text: string, children: any }} props */
 function CopyButton({ text, children }) {
   const [isCopied, setCopied] = useState(false);
-  const copy = async () => {
+  const copyToClipboard = async () => {
     await navigator.clipboard.writeText(text);
     setCopied(true);
     setTimeout(() => setCopied(false), 1_500);
   };
-  return html`<button type="button" class="plain" title=${text} onClick=${copy}>${
+  return html`<button type="button" class="plain" title=${text} onClick=${copyToClipboard}>${
     isCopied ? "Copied" : children
   }</button>`;
 }
@@ -251,16 +251,18 @@ function CopyButton({ text, children }) {
  * @param {unknown} input
  */
 export function shellCommandOf({ service, member, node = "" }, input) {
-  const quoted = (/** @type {string} */ text) =>
+  const quoteForShell = (/** @type {string} */ text) =>
     /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
   const words = ["muon", "call", service, member];
   const isPlain = typeof input === "object" && input !== null && !Array.isArray(input) &&
     Object.entries(input).every(([key, value]) => /^\w+$/.test(key) && typeof value !== "object");
   if (isPlain) {
     for (const [key, value] of Object.entries(input)) {
-      words.push(quoted(typeof value === "string" ? `${key}=${value}` : `${key}:=${JSON.stringify(value)}`));
+      words.push(
+        quoteForShell(typeof value === "string" ? `${key}=${value}` : `${key}:=${JSON.stringify(value)}`),
+      );
     }
-  } else if (input !== undefined) words.push(quoted(JSON.stringify(input)));
+  } else if (input !== undefined) words.push(quoteForShell(JSON.stringify(input)));
   if (node !== "") words.push("--node", node);
   return words.join(" ");
 }
@@ -278,12 +280,12 @@ export async function* postAndReadLines(path, body, signal) {
   const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal });
   if (!response.ok || response.body === null) throw new Error((await response.json()).detail);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
+  let incompleteLine = "";
   for (;;) {
     const { value, done } = await reader.read();
     if (done) return;
-    const lines = (rest + value).split("\n");
-    rest = lines.pop() ?? "";
+    const lines = (incompleteLine + value).split("\n");
+    incompleteLine = lines.pop() ?? "";
     for (const line of lines) yield JSON.parse(line);
   }
 }

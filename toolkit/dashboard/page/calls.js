@@ -29,17 +29,17 @@ export function Calls({ state, id }) {
   const [service, setService] = useState("");
   const matchesService = (/** @type {Trace} */ { spans }) =>
     service === "" || spans.some((span) => span.service === service);
-  const all = latestTraces(state).filter(matchesService).map((trace) => ({
+  const allTraces = latestTraces(state).filter(matchesService).map((trace) => ({
     trace,
     first: waterfallRowsOf(trace)[0],
   }));
-  const sorted = order === "latest"
-    ? all
+  const sortedTraces = order === "latest"
+    ? allTraces
     : order === "failed"
-    ? all.filter(({ trace }) => trace.spans.some(({ status }) => status !== "ok"))
-    : all.toSorted((a, b) => b.first.ms - a.first.ms);
-  const { held, hold } = useFreezeOnHover(
-    sorted.slice(0, MAX_SHOWN_CALLS).map(({ trace }) => trace),
+    ? allTraces.filter(({ trace }) => trace.spans.some(({ status }) => status !== "ok"))
+    : allTraces.toSorted((a, b) => b.first.ms - a.first.ms);
+  const { held, hold: hoverHandlers } = useFreezeOnHover(
+    sortedTraces.slice(0, MAX_SHOWN_CALLS).map(({ trace }) => trace),
     `${order} ${service}`,
   );
   // Until the user selects a call, keep showing the call that was shown first. Details that changed every second could
@@ -50,7 +50,7 @@ export function Calls({ state, id }) {
   const trace = selectedId === undefined ? undefined : state.traces.get(selectedId);
   return html`
     <div class=${`columns calls ${id === undefined ? "" : "opened"}`}>
-      <section class="panel" ...${hold}>
+      <section class="panel" ...${hoverHandlers}>
         <header>
           <h2>Calls</h2>
           <${ServiceFilter} state=${state} value=${service} onChange=${(/** @type {string} */ name) => {
@@ -88,11 +88,16 @@ export function Calls({ state, id }) {
  */
 export function useFreezeOnHover(currentValue, key) {
   const [isFrozen, setFrozen] = useState(false);
-  const last = useRef({ value: currentValue, key });
-  if (!isFrozen || last.current.key !== key) last.current = { value: currentValue, key };
+  const lastValueRef = useRef({ value: currentValue, key });
+  if (!isFrozen || lastValueRef.current.key !== key) lastValueRef.current = { value: currentValue, key };
   const [freeze, unfreeze] = [() => setFrozen(true), () => setFrozen(false)];
-  const hold = { onMouseEnter: freeze, onMouseLeave: unfreeze, onFocusIn: freeze, onFocusOut: unfreeze };
-  return { held: last.current.value, hold };
+  const hoverHandlers = {
+    onMouseEnter: freeze,
+    onMouseLeave: unfreeze,
+    onFocusIn: freeze,
+    onFocusOut: unfreeze,
+  };
+  return { held: lastValueRef.current.value, hold: hoverHandlers };
 }
 
 /**
@@ -169,13 +174,14 @@ function endOf(rows) {
 
 /** @param {{ rows: readonly Row[] }} props */
 function MiniWaterfall({ rows }) {
-  const end = endOf(rows);
+  const endTime = endOf(rows);
   return html`
     <svg viewBox="0 0 200 16" preserveAspectRatio="none" aria-hidden="true">
       ${rows.slice(0, 40).map(({ start, ms, span, depth }, at) =>
         html`
-          <rect key=${at} class=${`${colourOf(span)} ${depth === 0 ? "whole" : ""}`} x=${start / end * 200}
-            width=${Math.max(1, ms / end * 200)} y=${Math.min(depth, 2) * 5.5} height="4" />
+          <rect key=${at} class=${`${colourOf(span)} ${depth === 0 ? "whole" : ""}`} x=${start / endTime *
+            200}
+            width=${Math.max(1, ms / endTime * 200)} y=${Math.min(depth, 2) * 5.5} height="4" />
         `
       )}
     </svg>
@@ -185,14 +191,14 @@ function MiniWaterfall({ rows }) {
 /** @param {{ state: State, trace: Trace }} props */
 function TraceDetails({ state, trace }) {
   const rows = waterfallRowsOf(trace);
-  const end = endOf(rows);
-  const origin = failureOriginOf(trace);
-  const failedRow = rows.find(({ span, handler }) => span === origin || handler === origin);
-  const slowest = rows.filter(({ span }) => span.decision).toSorted((a, b) => b.ms - a.ms)[0];
+  const endTime = endOf(rows);
+  const failureOrigin = failureOriginOf(trace);
+  const failedRow = rows.find(({ span, handler }) => span === failureOrigin || handler === failureOrigin);
+  const slowestRow = rows.filter(({ span }) => span.decision).toSorted((a, b) => b.ms - a.ms)[0];
   const [openRowIndex, setOpen] = useState(/** @type {number | undefined} */ (undefined));
-  const rowWithPayload = [origin && failedRow, ...rows].find((row) => row?.handler?.hasPayload);
+  const rowWithPayload = [failureOrigin && failedRow, ...rows].find((row) => row?.handler?.hasPayload);
   const openRow = openRowIndex === undefined
-    ? rowWithPayload ?? (failedRow?.span.decision ? failedRow : slowest)
+    ? rowWithPayload ?? (failedRow?.span.decision ? failedRow : slowestRow)
     : rows[openRowIndex];
   const lines = state.lines.filter((line) => line.trace === trace.id);
   const [{ span: first, ms }] = rows;
@@ -204,12 +210,12 @@ function TraceDetails({ state, trace }) {
         <span>${formatTime(first.start)}, ${formatDuration(ms)}</span>
         <code title="Trace">${trace.id.slice(0, 8)}</code>
       </header>
-      ${origin !== undefined && html`
+      ${failureOrigin !== undefined && html`
         <p class="origin">
-          <b class=${colourOf(origin)}>It failed in ${shortName(origin.service)} ${methodNameOf(
+          <b class=${colourOf(failureOrigin)}>It failed in ${shortName(failureOrigin.service)} ${methodNameOf(
             state,
-            origin,
-          )}:</b> ${origin.detail ?? origin.status}
+            failureOrigin,
+          )}:</b> ${failureOrigin.detail ?? failureOrigin.status}
         </p>
       `}
       <ol class="waterfall">
@@ -230,7 +236,7 @@ function TraceDetails({ state, trace }) {
                     : span.endpoint}
                 </span>
                 <span class=${`bar ${colourOf(span)}`}>
-                  <i style=${{ left: `${start / end * 100}%`, width: `${took / end * 100}%` }}>
+                  <i style=${{ left: `${start / endTime * 100}%`, width: `${took / endTime * 100}%` }}>
                     <i style=${{ left: `${part.start * 100}%`, width: `${part.width * 100}%` }}></i>
                   </i>
                 </span>

@@ -49,8 +49,8 @@ function maxOf(points, of) {
  * @param {{ points: readonly Point[], of?: 0 | 1 | 2 | 3, label: string }} props
  */
 export function Sparkline({ points, of = RATE_INDEX, label }) {
-  const top = maxOf(points, of) * 1.15 || 1;
-  const line = svgPathOf(points, { of, top, width: 120, height: 30 });
+  const axisMaximum = maxOf(points, of) * 1.15 || 1;
+  const line = svgPathOf(points, { of, top: axisMaximum, width: 120, height: 30 });
   const start = (HISTORY_POINTS - points.length) / (HISTORY_POINTS - 1) * 120;
   return html`
     <svg class=${`spark ${
@@ -71,8 +71,8 @@ export function Sparkline({ points, of = RATE_INDEX, label }) {
 export function TrafficChart({ points }) {
   const [maxRate, maxP99] = [maxOf(points, RATE_INDEX), maxOf(points, P99_INDEX)];
   const size = { width: 600, height: 120 };
-  const calls = svgPathOf(points, { of: RATE_INDEX, top: maxRate * 1.1 || 1, ...size });
-  const failed = maxOf(points, ERRORS_INDEX) > 0
+  const callsPath = svgPathOf(points, { of: RATE_INDEX, top: maxRate * 1.1 || 1, ...size });
+  const failuresPath = maxOf(points, ERRORS_INDEX) > 0
     ? svgPathOf(points, { of: ERRORS_INDEX, top: maxRate * 1.1 || 1, ...size })
     : "";
   const start = (HISTORY_POINTS - points.length) / (HISTORY_POINTS - 1) * 600;
@@ -83,15 +83,15 @@ export function TrafficChart({ points }) {
           formatDuration(maxP99)
         }`}>
         <path class="grid" d="M0 .5H600M0 60H600M0 119.5H600" />
-        <path class="area" d=${`${calls}L600 120L${start} 120Z`} />
-        <path class="calls" d=${calls} />
-        <path class="failed" d=${failed} />
+        <path class="area" d=${`${callsPath}L600 120L${start} 120Z`} />
+        <path class="calls" d=${callsPath} />
+        <path class="failed" d=${failuresPath} />
         <path class="slow" d=${svgPathOf(points, { of: P99_INDEX, top: maxP99 * 1.1 || 1, ...size })} />
       </svg>
       <figcaption>
         <span class="key calls">calls and events, up to ${formatNumber(maxRate)}/s</span>
         <span class="key slow">slowest 1%, up to ${formatDuration(maxP99)}</span>
-        ${failed !== "" && html`<span class="key failed">failed</span>`}
+        ${failuresPath !== "" && html`<span class="key failed">failed</span>`}
         <span class="end">last 2 minutes</span>
       </figcaption>
     </figure>

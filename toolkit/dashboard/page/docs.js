@@ -55,9 +55,9 @@ function Docs({ document }) {
 /** @param {Endpoint & { token: string }} props */
 function Operation({ verb, path, operation, root, token }) {
   const { operationId, summary, parameters = [], requestBody } = operation;
-  const json = requestBody?.content["application/json"];
-  const body = json && simplifySchema(json.schema, root);
-  const takesFile = requestBody !== undefined && json === undefined;
+  const jsonContent = requestBody?.content["application/json"];
+  const body = jsonContent && simplifySchema(jsonContent.schema, root);
+  const takesFile = requestBody !== undefined && jsonContent === undefined;
   const schemaOf = (/** @type {Json} */ parameter) =>
     parameter.schema ?? parameter.content?.["application/json"]?.schema;
   const fields = {
@@ -162,8 +162,9 @@ async function sendRequest(url, { verb, body, token }) {
  */
 async function downloadOf(response) {
   const disposition = response.headers.get("content-disposition") ?? "";
-  const [, encoded, plain] = /filename\*=UTF-8''(\S+)|filename="([^"]+)"$/.exec(disposition) ?? [];
-  const name = encoded === undefined ? plain : decodeURIComponent(encoded);
+  const [, encodedFileName, plainFileName] =
+    /filename\*=UTF-8''(\S+)|filename="([^"]+)"$/.exec(disposition) ?? [];
+  const name = encodedFileName === undefined ? plainFileName : decodeURIComponent(encodedFileName);
   if (name === undefined && /^text\/|json|^$/.test(response.headers.get("content-type") ?? "")) {
     return undefined;
   }

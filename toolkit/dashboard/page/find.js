@@ -14,7 +14,7 @@ const MAX_SEARCH_RESULTS = 9;
 export function SearchBox({ state }) {
   const [text, setText] = useState("");
   const [selectedIndex, setSelectedIndex] = useState(0);
-  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const inputRef = useRef(/** @type {HTMLInputElement | null} */ (null));
   useEffect(() => {
     const onKey = (/** @type {KeyboardEvent} */ event) => {
       const isTyping = /^(INPUT|TEXTAREA|SELECT)$/.test(document.activeElement?.tagName ?? "");
@@ -22,7 +22,7 @@ export function SearchBox({ state }) {
         event.key === "k" && (event.metaKey || event.ctrlKey);
       if (!isSearchShortcut) return;
       event.preventDefault();
-      input.current?.focus();
+      inputRef.current?.focus();
     };
     addEventListener("keydown", onKey);
     return () => removeEventListener("keydown", onKey);
@@ -33,23 +33,23 @@ export function SearchBox({ state }) {
     setSelectedIndex(0);
   };
   const onKeyDown = (/** @type {KeyboardEvent} */ event) => {
-    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (step !== undefined && hits.length > 0) {
+    const selectionStep = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (selectionStep !== undefined && hits.length > 0) {
       event.preventDefault();
-      setSelectedIndex((selectedIndex + step + hits.length) % hits.length);
+      setSelectedIndex((selectedIndex + selectionStep + hits.length) % hits.length);
     } else if (event.key === "Enter" && hits[selectedIndex] !== undefined) {
       location.hash = hits[selectedIndex].href;
       close();
-      input.current?.blur();
+      inputRef.current?.blur();
     } else if (event.key === "Escape") {
       close();
-      input.current?.blur();
+      inputRef.current?.blur();
     }
   };
   return html`
     <div class="find" onFocusOut=${(/** @type {any} */ event) =>
       event.currentTarget.contains(event.relatedTarget) || close()}>
-      <input ref=${input} type="text" role="combobox" aria-label="Find a service, a method or a topic"
+      <input ref=${inputRef} type="text" role="combobox" aria-label="Find a service, a method or a topic"
         placeholder="Find or call"
         autocomplete="off" spellcheck=${false} aria-expanded=${hits.length > 0} aria-controls="hits"
         aria-autocomplete="list"
@@ -69,7 +69,7 @@ export function SearchBox({ state }) {
                 event.preventDefault();
                 location.hash = href;
                 close();
-                input.current?.blur();
+                inputRef.current?.blur();
               }}>${name}<small>${kind}</small></li>
           `
         )}
@@ -89,7 +89,7 @@ export function SearchBox({ state }) {
  */
 export function search({ services, topics, prefix }, text) {
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  const all = [
+  const candidates = [
     ...services.map(({ name }) => ({ name, kind: "service", href: `#/services/${name}` })),
     ...services.flatMap(({ name, methods }) =>
       methods.map(({ member }) => ({
@@ -100,10 +100,10 @@ export function search({ services, topics, prefix }, text) {
     ),
     ...topics.map(({ topic }) => ({ name: topic, kind: "topic", href: "#/events" })),
   ];
-  const rank = (/** @type {string} */ name) => {
+  const rankOf = (/** @type {string} */ name) => {
     const unprefixedName = name.toLowerCase().slice(name.startsWith(prefix) ? prefix.length : 0);
     return unprefixedName.startsWith(words[0]) ? 0 : unprefixedName.includes(` ${words[0]}`) ? 1 : 2;
   };
-  return all.filter(({ name }) => words.every((word) => name.toLowerCase().includes(word)))
-    .sort((a, b) => rank(a.name) - rank(b.name)).slice(0, MAX_SEARCH_RESULTS);
+  return candidates.filter(({ name }) => words.every((word) => name.toLowerCase().includes(word)))
+    .sort((a, b) => rankOf(a.name) - rankOf(b.name)).slice(0, MAX_SEARCH_RESULTS);
 }

@@ -23,10 +23,10 @@ export function simplifySchema(schema = {}, root) {
     const path = schema.$ref.replace(/^#\/?/, "").split("/").filter(Boolean);
     return simplifySchema(path.reduce((at, key) => at?.[key], /** @type {any} */ (root)), root);
   }
-  const choices = schema.anyOf ?? schema.oneOf;
-  if (!Array.isArray(choices)) return schema;
+  const unionMembers = schema.anyOf ?? schema.oneOf;
+  if (!Array.isArray(unionMembers)) return schema;
   // Drop the choice `null`. For a form, `null` is the same as omitting an optional value.
-  const nonNullChoices = choices.filter((/** @type {Schema} */ each) => each.type !== "null");
+  const nonNullChoices = unionMembers.filter((/** @type {Schema} */ each) => each.type !== "null");
   return nonNullChoices.length === 1
     ? { ...simplifySchema(nonNullChoices[0], root), ...omitKeys(schema, ["anyOf", "oneOf"]) }
     : schema;
@@ -50,10 +50,10 @@ export function initialValueOf(rawSchema, root, depth = 0) {
   const suggestedValue = schema.default ?? schema.examples?.[0] ?? schema.const ?? schema.enum?.[0];
   if (suggestedValue !== undefined) return suggestedValue;
   if (schema.type === "object" && schema.properties !== undefined && depth < MAX_FIELD_DEPTH) {
-    const required = new Set(schema.required ?? []);
+    const requiredNames = new Set(schema.required ?? []);
     const fields = Object.entries(schema.properties).map(([name, field]) => {
       const { default: value } = simplifySchema(field, root);
-      return [name, required.has(name) ? initialValueOf(field, root, depth + 1) : value];
+      return [name, requiredNames.has(name) ? initialValueOf(field, root, depth + 1) : value];
     });
     return Object.fromEntries(fields.filter(([, value]) => value !== undefined));
   }
@@ -87,12 +87,16 @@ export function Field({ name, label, schema: rawSchema, root, value, isRequired,
   }
   const hint = [description, rangeHintOf(schema)].filter(Boolean).join("; ");
   const id = `field-${name}`;
-  const control = { id, required: isRequired, "aria-describedby": hint === "" ? undefined : `${id}-hint` };
-  const change = (/** @type {any} */ next) => onChange(next === "" && !isRequired ? undefined : next);
-  let input;
+  const controlAttributes = {
+    id,
+    required: isRequired,
+    "aria-describedby": hint === "" ? undefined : `${id}-hint`,
+  };
+  const handleChange = (/** @type {any} */ next) => onChange(next === "" && !isRequired ? undefined : next);
+  let inputElement;
   if (schema.enum !== undefined) {
-    input = html`
-      <select ...${control} value=${JSON.stringify(value)}
+    inputElement = html`
+      <select ...${controlAttributes} value=${JSON.stringify(value)}
         onChange=${(/** @type {any} */ event) =>
           onChange(event.target.value === "" ? undefined : JSON.parse(event.target.value))}>
         ${!isRequired && html`<option value=""></option>`}
@@ -106,8 +110,8 @@ export function Field({ name, label, schema: rawSchema, root, value, isRequired,
       </select>
     `;
   } else if (type === "boolean") {
-    input = html`
-      <input ...${control} required=${false} type="checkbox" checked=${value === true}
+    inputElement = html`
+      <input ...${controlAttributes} required=${false} type="checkbox" checked=${value === true}
         onChange=${(/** @type {any} */ event) => onChange(event.target.checked)} />
     `;
   } else if (type === "integer" || type === "number") {
@@ -116,33 +120,33 @@ export function Field({ name, label, schema: rawSchema, root, value, isRequired,
       max: meaningfulLimit(schema.maximum),
       step: type === "integer" ? 1 : "any",
     };
-    input = html`
-      <input ...${control} ...${limits} type="number" value=${value ?? ""}
+    inputElement = html`
+      <input ...${controlAttributes} ...${limits} type="number" value=${value ?? ""}
         onInput=${(/** @type {any} */ event) =>
           onChange(event.target.value === "" ? undefined : event.target.valueAsNumber)} />
     `;
   } else if (schema.contentEncoding === "base64") {
-    input = html`
-      <input ...${control} type="file"
+    inputElement = html`
+      <input ...${controlAttributes} type="file"
         onChange=${async (/** @type {any} */ { target: { files: [file] } }) =>
           onChange(file && await base64Of(file))} />
     `;
   } else if (type === "string") {
-    const kind = schema.format === "email" ? "email" : schema.format === "uri" ? "url" : "text";
-    input = html`
-      <input ...${control} type=${kind} value=${value ?? ""} maxlength=${meaningfulLimit(
+    const inputType = schema.format === "email" ? "email" : schema.format === "uri" ? "url" : "text";
+    inputElement = html`
+      <input ...${controlAttributes} type=${inputType} value=${value ?? ""} maxlength=${meaningfulLimit(
         schema.maxLength,
       )} autocomplete="off"
         spellcheck=${false} required=${isRequired && schema.minLength > 0}
-        onInput=${(/** @type {any} */ event) => change(event.target.value)} />
+        onInput=${(/** @type {any} */ event) => handleChange(event.target.value)} />
     `;
   } else {
-    input = html`<${JsonField} control=${control} value=${value} onChange=${onChange} />`;
+    inputElement = html`<${JsonField} control=${controlAttributes} value=${value} onChange=${onChange} />`;
   }
   return html`
     <div class="field">
       <label for=${id}>${label}${!isRequired && html`<small> optional</small>`}</label>
-      ${input}
+      ${inputElement}
       ${hint !== "" && html`<small id=${`${id}-hint`}>${hint}</small>`}
     </div>
   `;
@@ -154,12 +158,12 @@ export function Field({ name, label, schema: rawSchema, root, value, isRequired,
  * @param {{ name: string, schema: Schema, root: Schema, value: any, depth?: number, onChange: (value: any) => void }} props
  */
 export function Fields({ name, schema, root, value, depth = 0, onChange }) {
-  const required = new Set(schema.required ?? []);
+  const requiredNames = new Set(schema.required ?? []);
   return Object.entries(schema.properties ?? {}).map(([key, field]) =>
     html`
       <${Field} key=${key} name=${`${name}-${key}`} label=${key} schema=${field} root=${root}
         value=${value?.[key]} depth=${depth}
-        isRequired=${required.has(key) && simplifySchema(field, root).default === undefined}
+        isRequired=${requiredNames.has(key) && simplifySchema(field, root).default === undefined}
         onChange=${(/** @type {any} */ next) => {
           const { [key]: _, ...others } = value ?? {};
           onChange(next === undefined ? others : { ...value, [key]: next });
@@ -173,10 +177,13 @@ export function Fields({ name, schema, root, value, depth = 0, onChange }) {
  *
  * @param {{ control: object, value: unknown, onChange: (value: unknown) => void }} props
  */
-export function JsonField({ control, value, onChange }) {
+export function JsonField({ control: controlAttributes, value, onChange }) {
   const text = value === undefined ? "" : JSON.stringify(value, null, 2);
   return html`
-    <textarea ...${control} rows=${Math.min(12, Math.max(2, text.split("\n").length))} spellcheck=${false}
+    <textarea ...${controlAttributes} rows=${Math.min(
+      12,
+      Math.max(2, text.split("\n").length),
+    )} spellcheck=${false}
       onInput=${(/** @type {any} */ { target }) => {
         try {
           onChange(target.value.trim() === "" ? undefined : JSON.parse(target.value));
@@ -210,11 +217,15 @@ function meaningfulLimit(limit) {
 
 /** @param {Schema} schema */
 function rangeHintOf({ minimum, maximum, minLength, maxLength, format }) {
-  const range = (/** @type {number | undefined} */ from, /** @type {number | undefined} */ to, unit = "") => {
+  const formatRange = (
+    /** @type {number | undefined} */ from,
+    /** @type {number | undefined} */ to,
+    unit = "",
+  ) => {
     const [min, max] = [meaningfulLimit(from), meaningfulLimit(to)];
     if (min !== undefined && max !== undefined) return `${min} to ${max}${unit}`;
     return min !== undefined ? `at least ${min}${unit}` : max !== undefined ? `at most ${max}${unit}` : "";
   };
   const unit = (meaningfulLimit(maxLength) ?? minLength) === 1 ? " character" : " characters";
-  return range(minimum, maximum) || range(minLength, maxLength, unit) || format || "";
+  return formatRange(minimum, maximum) || formatRange(minLength, maxLength, unit) || format || "";
 }

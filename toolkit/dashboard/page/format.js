@@ -112,12 +112,12 @@ export function formatCount(n, noun) {
  * @param {readonly string[]} names
  */
 export function commonPrefix(names) {
-  const [first = ""] = names;
-  let end = first.lastIndexOf(".") + 1;
-  while (end > 0 && !names.every((name) => name.startsWith(first.slice(0, end)))) {
-    end = first.lastIndexOf(".", end - 2) + 1;
+  const [firstName = ""] = names;
+  let prefixEnd = firstName.lastIndexOf(".") + 1;
+  while (prefixEnd > 0 && !names.every((name) => name.startsWith(firstName.slice(0, prefixEnd)))) {
+    prefixEnd = firstName.lastIndexOf(".", prefixEnd - 2) + 1;
   }
-  return names.length > 1 ? first.slice(0, end) : "";
+  return names.length > 1 ? firstName.slice(0, prefixEnd) : "";
 }
 
 /**

@@ -22,7 +22,7 @@ import { workflowLinkOf } from "./run.js";
  * @returns {readonly Insight[]}
  */
 export function insightsOf(state) {
-  const seen = new Set();
+  const seenKeys = new Set();
   return state.findings.map((finding) => {
     const { ok, what, next, isUrgent = false, cause, about } = finding;
     const isBroken = ok === false || isUrgent;
@@ -31,8 +31,8 @@ export function insightsOf(state) {
     // Rank a service's further findings of the same kind lower, so that its many methods do not push another incident
     // off the screen.
     const key = `${isBroken} ${about?.kind ?? what} ${about?.service}`;
-    const rank = (isBroken ? 0 : 4) + (seen.has(key) ? 2 : 0) + Number(isCausedByOthers);
-    seen.add(key);
+    const rank = (isBroken ? 0 : 4) + (seenKeys.has(key) ? 2 : 0) + Number(isCausedByOthers);
+    seenKeys.add(key);
     return { rank, insight: { title: what, cause, next, isBroken, ...linkOf(state, about) } };
   }).sort((a, b) => a.rank - b.rank).map(({ insight }) => insight);
 }
@@ -50,9 +50,9 @@ function linkOf(state, about) {
   const { kind, service = "", name } = about;
   if (kind === "events") return { href: "#/events", link: "Show events" };
   if (kind === "workflow") return { href: workflowLinkOf(service, name), link: "Show its runs" };
-  const last = kind === "failure" ? lastFailure(state, about) : undefined;
-  if (last === undefined) return { href: `#/services/${service}`, link: "Show the service" };
-  const { trace, span } = last;
+  const latestFailure = kind === "failure" ? lastFailure(state, about) : undefined;
+  if (latestFailure === undefined) return { href: `#/services/${service}`, link: "Show the service" };
+  const { trace, span } = latestFailure;
   return { href: `#/calls/${trace.id}`, link: "Show the last failure", cause: span.detail ?? span.status };
 }
 
@@ -63,10 +63,10 @@ function linkOf(state, about) {
  * @param {string} name
  */
 export function failsBecauseOfDependencies({ edges }, name) {
-  const sum = (/** @type {"from" | "to"} */ side) =>
+  const sumForSide = (/** @type {"from" | "to"} */ side) =>
     edges.filter((edge) => edge[side] === name && edge.topic === undefined)
       .reduce((errors, edge) => errors + edge.errors, 0);
-  return sum("from") > sum("to") / 2;
+  return sumForSide("from") > sumForSide("to") / 2;
 }
 
 /**
@@ -95,12 +95,12 @@ function lastFailure({ traces }, { service, name }) {
  * @param {Trace} trace
  */
 export function failureOriginOf({ spans }) {
-  const failed = spans.filter(({ status }) => status !== "ok");
+  const failedSpans = spans.filter(({ status }) => status !== "ok");
   const isCause = (/** @type {SpanView} */ span) =>
     span.kind === "client" || span.kind === "producer"
-      ? !failed.some(({ kind, service, endpoint }) =>
+      ? !failedSpans.some(({ kind, service, endpoint }) =>
         kind === "server" && service === span.service && endpoint === span.endpoint
       )
-      : !failed.some((other) => other.kind === "client" && other.from === span.service);
-  return failed.findLast(isCause);
+      : !failedSpans.some((other) => other.kind === "client" && other.from === span.service);
+  return failedSpans.findLast(isCause);
 }

@@ -55,10 +55,10 @@ function textOf({ edge: { from, topic = "", rate }, room }) {
  * @param {readonly Area[]} boxes The areas that the services cover.
  */
 export function labelsOf(wires, boxes) {
-  const dots = wires.flatMap(({ points }) =>
+  const wirePointAreas = wires.flatMap(({ points }) =>
     points.map((point) => ({ ...point, width: LABEL_SIZES.line, height: LABEL_SIZES.line }))
   );
-  const occupiedAreas = [...boxes, ...dots];
+  const occupiedAreas = [...boxes, ...wirePointAreas];
   return wires.flatMap((wire) => {
     const text = textOf(wire);
     if (text === "") return [];
@@ -89,13 +89,13 @@ function findFreeArea({ x, y, points }, width, occupiedAreas) {
     width: width + 2 * POSITION_SEARCH.reach,
     height: height + 2 * POSITION_SEARCH.reach,
   };
-  const obstacles = occupiedAreas.filter((other) => overlap(searchArea, other));
+  const obstacles = occupiedAreas.filter((other) => areasOverlap(searchArea, other));
   // Allow a label to be one label's height away from its line, because several topics may share a line and their labels
   // are then stacked.
-  const surroundings = points.map((point) => ({ ...point, width: height, height: 3 * height }));
+  const areasAroundPoints = points.map((point) => ({ ...point, width: height, height: 3 * height }));
   return CANDIDATE_OFFSETS.map((move) => ({ x: x + move.x, y: y + move.y, width, height })).find((area) =>
-    area.y >= height / 2 && !obstacles.some((other) => overlap(area, other)) &&
-    surroundings.some((near) => overlap(area, near))
+    area.y >= height / 2 && !obstacles.some((other) => areasOverlap(area, other)) &&
+    areasAroundPoints.some((near) => areasOverlap(area, near))
   );
 }
 
@@ -103,7 +103,7 @@ function findFreeArea({ x, y, points }, width, occupiedAreas) {
  * @param {Area} a
  * @param {Area} b
  */
-function overlap(a, b) {
+function areasOverlap(a, b) {
   return Math.abs(a.x - b.x) < (a.width + b.width) / 2 && Math.abs(a.y - b.y) < (a.height + b.height) / 2;
 }
 

@@ -27,14 +27,14 @@ export function DelayedEvents({ now }) {
     });
     return () => isCurrent = false;
   }, [query]);
-  const find = (/** @type {SubmitEvent & { target: HTMLFormElement }} */ event) => {
+  const findEvents = (/** @type {SubmitEvent & { target: HTMLFormElement }} */ event) => {
     event.preventDefault();
     const fields = Array.from(new FormData(event.target), ([name, value]) => [name, String(value).trim()]);
     setQuery(new URLSearchParams(fields.filter(([, value]) => value !== "")));
   };
   const { events = [], problems = [] } = list ?? {};
   return html`
-    <form class="panel later" onSubmit=${find}>
+    <form class="panel later" onSubmit=${findEvents}>
         <header class="filters">
           <h2>Events for later</h2>
           <input type="search" name="id" aria-label="Id of the event" placeholder="Id" />
@@ -70,22 +70,22 @@ export function DelayedEvents({ now }) {
 function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
   const [progress, setProgress] = useState("");
   const [error, setError] = useState("");
-  const deliver = async () => {
+  const deliverNow = async () => {
     setProgress("Sending…");
     const result = await requestJson("-/deliver", { topic, id });
     setProgress(result.error === undefined ? "On its way" : "");
     setError(result.error ?? "");
   };
-  const due = at > now && progress === "" ? `in ${formatAge((at - now) / 1_000)}` : "now";
+  const dueText = at > now && progress === "" ? `in ${formatAge((at - now) / 1_000)}` : "now";
   return html`
     <tr>
-      <td class="time" title=${new Date(at).toISOString()}>${due}</td>
+      <td class="time" title=${new Date(at).toISOString()}>${dueText}</td>
       <td class="topic">${topic}</td>
       <td class="topic">${id}</td>
       <td class="wide">${keptIn}</td>
       <td class="wide signature">${event}</td>
       <td>
-        ${progress || html`<button type="button" onClick=${deliver}>Deliver now</button>`}
+        ${progress || html`<button type="button" onClick=${deliverNow}>Deliver now</button>`}
         ${error !== "" && html`<p class="broken" role="alert">${error}</p>`}
       </td>
     </tr>

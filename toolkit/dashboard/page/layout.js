@@ -28,25 +28,25 @@ const LAYOUT_PASSES = 8;
  */
 export function layOutMap(edges, heights) {
   const ids = [...new Set(edges.flatMap(({ from, to }) => [from, to]))].sort();
-  const layers = layersOf(ids, edges);
+  const layersById = layersOf(ids, edges);
   /** @type {Map<string, Place>} */
-  const places = new Map(
-    ids.map((id) => [id, { id, column: layers.get(id) ?? 0, y: 0, height: heights.node, isLane: false }]),
+  const placesById = new Map(
+    ids.map((id) => [id, { id, column: layersById.get(id) ?? 0, y: 0, height: heights.node, isLane: false }]),
   );
   const routes = edges.map((edge, at) => {
-    const [from, to] = [layers.get(edge.from) ?? 0, layers.get(edge.to) ?? 0];
+    const [from, to] = [layersById.get(edge.from) ?? 0, layersById.get(edge.to) ?? 0];
     const path = [edge.from];
-    const step = from < to ? 1 : -1;
-    for (let column = from + step; from !== to && column !== to; column += step) {
+    const columnStep = from < to ? 1 : -1;
+    for (let column = from + columnStep; from !== to && column !== to; column += columnStep) {
       const id = `${at}:${column}`;
-      places.set(id, { id, column, y: 0, height: heights.lane, isLane: true });
+      placesById.set(id, { id, column, y: 0, height: heights.lane, isLane: true });
       path.push(id);
     }
     return { edge, path: [...path, edge.to] };
   });
-  const columns = orderedColumns(places, routes);
+  const columns = orderedColumns(placesById, routes);
   const height = assignVerticalPositions(columns, neighboursOf(routes));
-  return { places, routes, columns: columns.length, height };
+  return { places: placesById, routes, columns: columns.length, height };
 }
 
 /**
@@ -56,39 +56,39 @@ export function layOutMap(edges, heights) {
  * @param {readonly Edge[]} edges
  */
 function layersOf(ids, edges) {
-  const callees = Map.groupBy(edges, ({ from }) => from);
-  const hasOutside = callees.has("");
+  const edgesByCaller = Map.groupBy(edges, ({ from }) => from);
+  const hasOutside = edgesByCaller.has("");
   /** @type {Map<string, number>} */
-  const layers = new Map();
+  const layersById = new Map();
   /** @type {Set<string>} */
   const ancestors = new Set();
   /** @type {string[]} */
-  const order = [];
+  const visitOrder = [];
   /** @type {Set<Edge>} */
   const backEdges = new Set();
   const visit = (/** @type {string} */ id) => {
-    if (layers.has(id)) return;
+    if (layersById.has(id)) return;
     // The first column is reserved for callers from outside the services.
-    layers.set(id, id !== "" && hasOutside ? 1 : 0);
+    layersById.set(id, id !== "" && hasOutside ? 1 : 0);
     ancestors.add(id);
-    for (const edge of callees.get(id) ?? []) {
+    for (const edge of edgesByCaller.get(id) ?? []) {
       if (ancestors.has(edge.to)) backEdges.add(edge);
       else visit(edge.to);
     }
     ancestors.delete(id);
-    order.unshift(id);
+    visitOrder.unshift(id);
   };
   const calledIds = new Set(edges.map(({ to }) => to));
   for (const id of ids) if (!calledIds.has(id)) visit(id);
   for (const id of ids) visit(id);
-  for (const id of order) {
-    for (const edge of callees.get(id) ?? []) {
+  for (const id of visitOrder) {
+    for (const edge of edgesByCaller.get(id) ?? []) {
       if (!backEdges.has(edge)) {
-        layers.set(edge.to, Math.max(layers.get(edge.to) ?? 0, (layers.get(id) ?? 0) + 1));
+        layersById.set(edge.to, Math.max(layersById.get(edge.to) ?? 0, (layersById.get(id) ?? 0) + 1));
       }
     }
   }
-  return layers;
+  return layersById;
 }
 
 /** @param {readonly Route[]} routes */
@@ -97,10 +97,10 @@ function neighboursOf(routes) {
   const neighbours = new Map();
   for (const { path } of routes) {
     for (const [at, id] of path.entries()) {
-      const next = path[at + 1];
-      if (next === undefined) continue;
-      neighbours.set(id, [...neighbours.get(id) ?? [], next]);
-      neighbours.set(next, [...neighbours.get(next) ?? [], id]);
+      const nextId = path[at + 1];
+      if (nextId === undefined) continue;
+      neighbours.set(id, [...neighbours.get(id) ?? [], nextId]);
+      neighbours.set(nextId, [...neighbours.get(nextId) ?? [], id]);
     }
   }
   return neighbours;
@@ -118,19 +118,19 @@ function orderedColumns(places, routes) {
     .sort(([a], [b]) => a - b).map(([, column]) => column);
   const neighbours = neighboursOf(routes);
   /** @type {Map<string, number>} */
-  const rank = new Map();
+  const rankById = new Map();
   const assignRanks = (/** @type {Place[]} */ column) => {
-    for (const [at, { id }] of column.entries()) rank.set(id, (at + 0.5) / column.length);
+    for (const [at, { id }] of column.entries()) rankById.set(id, (at + 0.5) / column.length);
   };
   columns.forEach(assignRanks);
   for (let round = 0; round < LAYOUT_PASSES; round++) {
     for (const column of round % 2 === 0 ? columns : columns.toReversed()) {
       const targetRanks = new Map(column.map(({ id }) => {
-        const neighbourPositions = (neighbours.get(id) ?? []).map((other) => rank.get(other) ?? 0);
+        const neighbourPositions = (neighbours.get(id) ?? []).map((other) => rankById.get(other) ?? 0);
         return [
           id,
           neighbourPositions.length === 0
-            ? rank.get(id) ?? 0
+            ? rankById.get(id) ?? 0
             : neighbourPositions.reduce((sum, at) => sum + at, 0) / neighbourPositions.length,
         ];
       }));
@@ -151,10 +151,10 @@ function orderedColumns(places, routes) {
 function assignVerticalPositions(columns, neighbours) {
   const heightOf = (/** @type {readonly Place[]} */ column) =>
     column.reduce((sum, { height }) => sum + height, 0);
-  const total = Math.max(0, ...columns.map(heightOf));
+  const totalHeight = Math.max(0, ...columns.map(heightOf));
   const placesById = new Map(columns.flat().map((place) => [place.id, place]));
   for (const column of columns) {
-    let top = (total - heightOf(column)) / 2;
+    let top = (totalHeight - heightOf(column)) / 2;
     for (const place of column) {
       place.y = top + place.height / 2;
       top += place.height;
@@ -173,12 +173,12 @@ function assignVerticalPositions(columns, neighbours) {
         place.y = Math.max(place.y, top + place.height / 2);
         top = place.y + place.height / 2;
       }
-      let bottom = total;
+      let bottom = totalHeight;
       for (const place of column.toReversed()) {
         place.y = Math.min(place.y, bottom - place.height / 2);
         bottom = place.y - place.height / 2;
       }
     }
   }
-  return total;
+  return totalHeight;
 }

@@ -19,10 +19,10 @@ const LEVELS = ["debug", "info", "warn", "error"];
 
 /** @param {{ state: State }} props */
 export function Logs({ state }) {
-  const [words, setWords] = useState("");
+  const [searchText, setSearchText] = useState("");
   const [level, setLevel] = useState("debug");
   const [service, setService] = useState("");
-  const searchWords = words.toLowerCase().split(/\s+/).filter(Boolean);
+  const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
   const lines = state.lines.filter((line) => {
     const text = `${line.message} ${line.fields} ${line.node}`.toLowerCase();
     return LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) &&
@@ -31,15 +31,15 @@ export function Logs({ state }) {
   });
   const { held, hold } = useFreezeOnHover(
     lines.slice(-MAX_SHOWN_LINES).reverse(),
-    `${words} ${level} ${service}`,
+    `${searchText} ${level} ${service}`,
   );
   const inputHandlerFor = (/** @type {(value: string) => void} */ set) => (/** @type {any} */ event) =>
     set(event.target.value);
   return html`
     <section class="panel" ...${hold}>
       <header class="filters">
-        <input type="search" aria-label="Words in the lines" placeholder="Filter" value=${words} onInput=${inputHandlerFor(
-          setWords,
+        <input type="search" aria-label="Words in the lines" placeholder="Filter" value=${searchText} onInput=${inputHandlerFor(
+          setSearchText,
         )} />
         <select aria-label="Least level" value=${level} onChange=${inputHandlerFor(setLevel)}>
           ${LEVELS.map((each) =>
@@ -61,8 +61,8 @@ export function Logs({ state }) {
 export function LogTable({ state, lines }) {
   // A row's key must not change when newer lines arrive. Otherwise the fields that the user has expanded would
   // collapse.
-  const names = lines.map(({ time, node }) => `${time} ${node}`);
-  const keys = names.map((name, at) => `${name} ${at - names.indexOf(name)}`);
+  const lineKeys = lines.map(({ time, node }) => `${time} ${node}`);
+  const keys = lineKeys.map((name, at) => `${name} ${at - lineKeys.indexOf(name)}`);
   return html`
     <${Table} class="log" columns=${["Time", "Level", "Service", ["Node", "wide"], "Message"]}>
       ${lines.map(({ time, level, service, node, message, fields, trace }, at) =>
@@ -111,12 +111,12 @@ function LogFields({ fields }) {
  * @param {{ state: State, value: string, onChange: (service: string) => void }} props
  */
 export function ServiceFilter({ state, value, onChange }) {
-  const names = new Set([...state.services.map(({ name }) => name), ...value === "" ? [] : [value]]);
+  const serviceNames = new Set([...state.services.map(({ name }) => name), ...value === "" ? [] : [value]]);
   return html`
     <select aria-label="Service" value=${value} onChange=${(/** @type {any} */ event) =>
       onChange(event.target.value)}>
       <option value="">all services</option>
-      ${Array.from(names, (name) => html`<option key=${name}>${name}</option>`)}
+      ${Array.from(serviceNames, (name) => html`<option key=${name}>${name}</option>`)}
     </select>
   `;
 }

@@ -56,8 +56,8 @@ const MAX_WINDOW_HEIGHT_FRACTION = 0.8, MIN_READABLE_ZOOM = 0.7;
  * @param {State} state
  */
 export function isCrowded({ services, edges }) {
-  const linked = new Set(edges.flatMap(({ from, to }) => [from, to]));
-  return services.filter(({ name }) => !isOsService(name) || linked.has(name)).length >
+  const linkedServices = new Set(edges.flatMap(({ from, to }) => [from, to]));
+  return services.filter(({ name }) => !isOsService(name) || linkedServices.has(name)).length >
     MAX_SERVICES_AT_NORMAL_SIZE;
 }
 
@@ -67,16 +67,18 @@ export function isCrowded({ services, edges }) {
  * @param {{ nodes: readonly NodeView[] }} props
  */
 export function NodeDots({ nodes }) {
-  const down = nodes.filter(({ state }) => state === "down").length;
+  const downCount = nodes.filter(({ state }) => state === "down").length;
   const notReady = nodes.filter(({ unready }) => unready !== undefined).length;
-  const responding = `${nodes.length - down} of ${nodes.length} nodes respond`;
-  const label = notReady === 0 ? responding : `${responding}, ${notReady} not ready`;
-  const shown = nodes.length > 6 ? [] : nodes;
+  const respondingText = `${nodes.length - downCount} of ${nodes.length} nodes respond`;
+  const label = notReady === 0 ? respondingText : `${respondingText}, ${notReady} not ready`;
+  const shownNodes = nodes.length > 6 ? [] : nodes;
   return html`
     <span class="dots" role="img" aria-label=${label} title=${label}>
-      ${shown.map(({ id, state, unready }) => html`<i key=${id} class=${unready ? "unready" : state} />`)}
-      ${shown.length === 0 &&
-        html`<span class=${down > 0 ? "broken" : ""}>${nodes.length - down}/${nodes.length}</span>`}
+      ${shownNodes.map(({ id, state, unready }) =>
+        html`<i key=${id} class=${unready ? "unready" : state} />`
+      )}
+      ${shownNodes.length === 0 &&
+        html`<span class=${downCount > 0 ? "broken" : ""}>${nodes.length - downCount}/${nodes.length}</span>`}
     </span>
   `;
 }
@@ -84,46 +86,46 @@ export function NodeDots({ nodes }) {
 /** @param {{ state: State }} props */
 export function ServiceMap({ state }) {
   const { services, edges } = state;
-  const box = useRef(/** @type {HTMLElement | null} */ (null));
-  const [space, setSpace] = useState(900);
+  const containerRef = useRef(/** @type {HTMLElement | null} */ (null));
+  const [availableWidth, setAvailableWidth] = useState(900);
   useEffect(() => {
-    const resizeObserver = new ResizeObserver(([entry]) => setSpace(entry.contentRect.width));
-    if (box.current !== null) resizeObserver.observe(box.current);
+    const resizeObserver = new ResizeObserver(([entry]) => setAvailableWidth(entry.contentRect.width));
+    if (containerRef.current !== null) resizeObserver.observe(containerRef.current);
     return () => resizeObserver.disconnect();
   }, []);
   const isSmall = isCrowded(state);
   const sizes = isSmall ? COMPACT_SIZES : NORMAL_SIZES;
   const serviceNames = new Set(["", ...services.map(({ name }) => name)]);
-  const shown = edges.filter(({ from, to }) => serviceNames.has(from) && serviceNames.has(to));
+  const shownEdges = edges.filter(({ from, to }) => serviceNames.has(from) && serviceNames.has(to));
   // Recompute the layout only when the set of edges changes, and not when their rates do, so that the services do not
   // move.
-  const key = shown.map(({ from, to, topic = "" }) => `${from}>${to}>${topic}`).sort().join();
+  const key = shownEdges.map(({ from, to, topic = "" }) => `${from}>${to}>${topic}`).sort().join();
   const { places, routes, columns, height } = useMemo(
     () =>
       layOutMap(
-        shown.toSorted((a, b) => `${a.from}${a.to}${a.topic}` < `${b.from}${b.to}${b.topic}` ? -1 : 1),
+        shownEdges.toSorted((a, b) => `${a.from}${a.to}${a.topic}` < `${b.from}${b.to}${b.topic}` ? -1 : 1),
         sizes.heights,
       ),
     [key, sizes],
   );
-  const currentEdges = new Map(shown.map((edge) => [`${edge.from}>${edge.to}>${edge.topic}`, edge]));
-  const outside = places.get("");
-  const hasOutside = outside !== undefined;
+  const currentEdges = new Map(shownEdges.map((edge) => [`${edge.from}>${edge.to}>${edge.topic}`, edge]));
+  const outsidePlace = places.get("");
+  const hasOutside = outsidePlace !== undefined;
   const serviceColumnCount = columns - (hasOutside ? 1 : 0);
   const left = MARGIN + (hasOutside ? OUTSIDE_LABEL_WIDTH + sizes.gap / 2 : 0);
   const minWidth = left + serviceColumnCount * sizes.width + (serviceColumnCount - 1) * sizes.gap + MARGIN;
   const columnGap = Math.min(
     sizes.widest,
-    sizes.gap + Math.max(0, space - minWidth) / Math.max(1, serviceColumnCount - 1),
+    sizes.gap + Math.max(0, availableWidth - minWidth) / Math.max(1, serviceColumnCount - 1),
   );
-  const step = sizes.width + columnGap;
-  const width = left + serviceColumnCount * step - columnGap + MARGIN;
+  const columnStep = sizes.width + columnGap;
+  const width = left + serviceColumnCount * columnStep - columnGap + MARGIN;
   /**
    * Returns the x coordinate of a box's left edge.
    *
    * @param {Place} place
    */
-  const xOf = ({ column, id }) => id === "" ? MARGIN : left + (column - (hasOutside ? 1 : 0)) * step;
+  const xOf = ({ column, id }) => id === "" ? MARGIN : left + (column - (hasOutside ? 1 : 0)) * columnStep;
   const idleServices = services.filter(({ name }) => !places.has(name))
     .sort((a, b) => Number(isOsService(a.name)) - Number(isOsService(b.name)));
   const wires = routes.map(({ edge, path }) => {
@@ -144,12 +146,12 @@ export function ServiceMap({ state }) {
   const totalHeight = Math.max(height, ...labels.map(({ y }) => y + MARGIN));
   const zoom = Math.min(
     1,
-    space / width,
+    availableWidth / width,
     Math.max(MIN_READABLE_ZOOM, innerHeight * MAX_WINDOW_HEIGHT_FRACTION / totalHeight),
   );
 
   return html`
-    <div class=${`map ${isSmall ? "small" : ""}`} ref=${box}>
+    <div class=${`map ${isSmall ? "small" : ""}`} ref=${containerRef}>
       ${places.size > 0 && html`
         <div class="plan" style=${{ height: `${totalHeight}px`, width: `${width}px`, zoom: String(zoom) }}>
           <svg width=${width} height=${totalHeight} aria-hidden="true">
@@ -158,14 +160,14 @@ export function ServiceMap({ state }) {
           </svg>
           ${hasOutside &&
             html`<span class="outside" style=${{
-              top: `${outside.y}px`,
+              top: `${outsidePlace.y}px`,
               left: `${MARGIN}px`,
             }}>outside</span>`}
           ${services.map(({ name }) => {
             const place = places.get(name);
             if (place === undefined) return null;
-            const at = { left: `${xOf(place)}px`, top: `${place.y - sizes.height / 2}px` };
-            return html`<${ServiceBox} key=${name} state=${state} name=${name} style=${at} />`;
+            const positionStyle = { left: `${xOf(place)}px`, top: `${place.y - sizes.height / 2}px` };
+            return html`<${ServiceBox} key=${name} state=${state} name=${name} style=${positionStyle} />`;
           })}
         </div>
       `}
@@ -177,13 +179,13 @@ export function ServiceMap({ state }) {
       `}
       <ul class="list">
         ${services.map(({ name }) => {
-          const calls = [
+          const calleeNames = [
             ...new Set(edges.filter(({ from }) => from === name).map(({ to }) => withoutPrefix(state, to))),
           ];
           return html`
             <li key=${name}>
               <${ServiceBox} state=${state} name=${name} />
-              ${calls.length > 0 && html`<p>→ ${calls.join(", ")}</p>`}
+              ${calleeNames.length > 0 && html`<p>→ ${calleeNames.join(", ")}</p>`}
             </li>
           `;
         })}
@@ -202,12 +204,12 @@ function ServiceBox({ state, name, style }) {
   const nodes = nodesOf(state, name);
   const events = summarizePoints(deliveriesOf(state, name));
   const failedShare = summarizePoints(callsAndDeliveriesOf(state, name)).share;
-  const outgoing = state.edges.filter(({ from, topic }) => from === name && topic === undefined)
+  const outgoingTraffic = state.edges.filter(({ from, topic }) => from === name && topic === undefined)
     .reduce((sum, edge) => sum + edge.rate, 0);
   const isDown = nodes.every((node) => node.state === "down");
   const isBroken = isDown || events.share >= FAILING_SHARE_THRESHOLD ||
     share >= FAILING_SHARE_THRESHOLD && !failsBecauseOfDependencies(state, name);
-  const started = Math.max(...nodes.map((node) => node.started ?? 0));
+  const latestStartAt = Math.max(...nodes.map((node) => node.started ?? 0));
   const trafficText = failedShare >= FAILING_SHARE_THRESHOLD
     ? html`${formatNumber(rate + events.rate)}/s${" · "}<em>${formatPercent(failedShare)} fail</em>`
     : rate >= 0.05
@@ -221,10 +223,10 @@ function ServiceBox({ state, name, style }) {
           ? html`<em>does not respond</em>`
           : rate + events.rate >= 0.05
           ? trafficText
-          : outgoing >= 0.05
-          ? `makes ${formatNumber(outgoing)} calls/s`
-          : started > 0
-          ? `quiet, up ${formatAge(state.time / 1_000 - started)}`
+          : outgoingTraffic >= 0.05
+          ? `makes ${formatNumber(outgoingTraffic)} calls/s`
+          : latestStartAt > 0
+          ? `quiet, up ${formatAge(state.time / 1_000 - latestStartAt)}`
           : "quiet"}
       </small>
     </a>

@@ -8,7 +8,7 @@
 import { html } from "./preact.js";
 
 /** What the recorder writes in place of a credential or of bytes. */
-const PLACEHOLDER = /\[(?:redacted|\d+ bytes)\]/;
+const PLACEHOLDER_PATTERN = /\[(?:redacted|\d+ bytes)\]/;
 
 /**
  * Returns the reason why a text must not be sent, or an empty string if it may be sent.
@@ -17,7 +17,7 @@ const PLACEHOLDER = /\[(?:redacted|\d+ bytes)\]/;
  * @param {boolean} isCut Whether the text is a truncated recording that the user has not edited yet.
  */
 function problemOf(text, isCut) {
-  const [placeholder] = PLACEHOLDER.exec(text) ?? [];
+  const [placeholder] = PLACEHOLDER_PATTERN.exec(text) ?? [];
   if (placeholder !== undefined) return `Replace ${placeholder} with the value, which was not recorded.`;
   if (isCut) return "Complete the input, which was not recorded in full.";
   try {

@@ -19,28 +19,33 @@ const POLL_INTERVAL = 1_000;
 
 /** @param {{ state: State }} props */
 export function Requests({ state }) {
-  const [words, setWords] = useState("");
+  const [searchText, setSearchText] = useState("");
   const [onlyFailed, setOnlyFailed] = useState(false);
-  const polled = usePolledRequest("-/requests", undefined, POLL_INTERVAL);
-  const all = /** @type {readonly RecordedRequest[]} */ (polled.value ?? []);
-  const searchWords = words.toLowerCase().split(/\s+/).filter(Boolean);
-  const matchingRequests = all.filter(({ verb, path, status, account = "", service = "", member = "" }) => {
-    const text = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
-    return (!onlyFailed || status >= 400) && searchWords.every((word) => text.includes(word));
-  });
-  const { held, hold } = useFreezeOnHover(matchingRequests, `${words} ${onlyFailed} ${all.length === 0}`);
+  const polledResponse = usePolledRequest("-/requests", undefined, POLL_INTERVAL);
+  const allRequests = /** @type {readonly RecordedRequest[]} */ (polledResponse.value ?? []);
+  const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
+  const matchingRequests = allRequests.filter(
+    ({ verb, path, status, account = "", service = "", member = "" }) => {
+      const text = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
+      return (!onlyFailed || status >= 400) && searchWords.every((word) => text.includes(word));
+    },
+  );
+  const { held, hold } = useFreezeOnHover(
+    matchingRequests,
+    `${searchText} ${onlyFailed} ${allRequests.length === 0}`,
+  );
   return html`
     <section class="panel requests">
       <header class="filters">
-        <input type="search" aria-label="Words in the requests" placeholder="Filter" value=${words}
-          onInput=${(/** @type {any} */ event) => setWords(event.target.value)} />
+        <input type="search" aria-label="Words in the requests" placeholder="Filter" value=${searchText}
+          onInput=${(/** @type {any} */ event) => setSearchText(event.target.value)} />
         <div class="choice" role="group" aria-label="Which requests">
           <button type="button" aria-pressed=${!onlyFailed} onClick=${() => setOnlyFailed(false)}>all</button>
           <button type="button" aria-pressed=${onlyFailed} onClick=${() =>
             setOnlyFailed(true)}>failed</button>
         </div>
       </header>
-      ${all.length === 0
+      ${allRequests.length === 0
         ? html`<p class="empty">None yet. Under <code>muon dev</code>, each HTTP request to your site appears here.</p>`
         : held.length === 0
         ? html`<p class="empty">No request fits.</p>`

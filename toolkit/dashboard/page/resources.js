@@ -21,19 +21,19 @@ export function Resources({ name, listed }) {
     let isActive = true;
     (async () => {
       while (isActive) {
-        const found = await fetch(`-/resources?name=${encodeURIComponent(name)}`).then((response) =>
+        const fetchedUsages = await fetch(`-/resources?name=${encodeURIComponent(name)}`).then((response) =>
           response.json()
         ).catch(() => {});
-        if (isActive) setUsages(Array.isArray(found) ? found : []);
+        if (isActive) setUsages(Array.isArray(fetchedUsages) ? fetchedUsages : []);
         await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL));
       }
     })();
     return () => isActive = false;
   }, [name]);
-  const shown = usages.filter(({ resources, error }) =>
+  const shownUsages = usages.filter(({ resources, error }) =>
     resources.length > 0 || error !== undefined && listed.length > 0
   );
-  return shown.map(({ version, node, resources, error }) =>
+  return shownUsages.map(({ version, node, resources, error }) =>
     html`
       <section key=${version} class="panel resources">
         <header>

@@ -24,8 +24,8 @@ export function Routes({ state, service: { name, methods } }) {
   const rows = [...methods, ...appRoutes.map((route) => ({ route, member: "" }))].flatMap(
     ({ route, member }) => {
       if (route === undefined) return [];
-      const [verb, ...path] = route.split(" ");
-      return [{ verb, path: path.join(" "), member }];
+      const [httpMethod, ...path] = route.split(" ");
+      return [{ verb: httpMethod, path: path.join(" "), member }];
     },
   ).sort((a, b) => a.path.localeCompare(b.path));
   if (rows.length === 0) return null;
@@ -35,10 +35,10 @@ export function Routes({ state, service: { name, methods } }) {
         <h2>Routes</h2>
       </header>
       <${Table} columns=${["Route", "Served by"]}>
-        ${rows.map(({ verb, path, member }, at) =>
+        ${rows.map(({ verb: httpMethod, path, member }, at) =>
           html`
             <tr key=${at}>
-              <td><code><b>${verb}</b> ${path}</code></td>
+              <td><code><b>${httpMethod}</b> ${path}</code></td>
               <td>${member === ""
                 ? "service.app"
                 : html`<a href=${`#/services/${name}/${member}`}>${member}</a>`}</td>

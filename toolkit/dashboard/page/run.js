@@ -125,11 +125,11 @@ function runSummaryOf(run, service) {
  * @param {string} service
  */
 function timeLineOf({ tasks, omitted, ended, now }, service) {
-  const first = Math.min(...tasks.map(({ began }) => began));
-  const last = Math.max(first + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
-  const percentOfTimeline = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (last - first)}%`;
+  const startAt = Math.min(...tasks.map(({ began }) => began));
+  const endAt = Math.max(startAt + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
+  const percentOfTimeline = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (endAt - startAt)}%`;
   const timelineBar = (/** @type {string} */ kind, /** @type {number} */ from, to = from) => {
-    const style = { left: percentOfTimeline(from - first), width: percentOfTimeline(to - from) };
+    const style = { left: percentOfTimeline(from - startAt), width: percentOfTimeline(to - from) };
     return html`<i class=${kind} style=${style} />`;
   };
   const rows = tasks.map((task) => {
@@ -163,7 +163,7 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
         </small>
       </header>
       <div class="scale">
-        <p><small>${formatDateTime(first)}</small><small>${formatDateTime(last)}</small></p>
+        <p><small>${formatDateTime(startAt)}</small><small>${formatDateTime(endAt)}</small></p>
       </div>
       <ol>${rows}</ol>
     </section>

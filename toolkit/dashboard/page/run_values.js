@@ -16,7 +16,7 @@ export function RunValues({ names }) {
   const [{ value: values, error }, setResult] = useState(
     /** @type {{ value?: unknown, error?: string }} */ ({}),
   );
-  const read = async () => setResult(await requestJson("-/runs", { ...names, action: "values" }));
+  const readValues = async () => setResult(await requestJson("-/runs", { ...names, action: "values" }));
   const rows = /** @type {ShownValue[] | undefined} */ (values)?.map(({ kind, signal, type, name, text }) =>
     html`
       <dt>${[kind, signal, name && `of ${type} ${name}`].filter(Boolean).join(" ")}</dt>
@@ -27,7 +27,7 @@ export function RunValues({ names }) {
     <section class="panel run">
       <header>
         <h2>Values</h2>
-        <button type="button" onClick=${read}>${rows ? "Read again" : "Show values"}</button>
+        <button type="button" onClick=${readValues}>${rows ? "Read again" : "Show values"}</button>
       </header>
       ${error && html`<p class="empty broken" role="alert">${error}</p>`}
       ${rows && html`<dl class="run-values">${rows}</dl>`}

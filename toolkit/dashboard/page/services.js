@@ -24,7 +24,7 @@ import { Table } from "./table.js";
 /** @param {{ state: State }} props */
 export function Services({ state }) {
   const { services } = state;
-  const period = formatCoveredTime(state.history);
+  const periodText = formatCoveredTime(state.history);
   const hasOwners = services.some(({ metadata }) => metadata.owner);
   return html`
     <section class="panel">
@@ -32,7 +32,7 @@ export function Services({ state }) {
         "Service",
         "Version",
         "Nodes",
-        [`Last ${period}`, "wide"],
+        [`Last ${periodText}`, "wide"],
         ["Calls", "number"],
         ["Events", "number wide"],
         ["Median", "number wide"],

@@ -58,8 +58,8 @@ const EMPTY_STATE = {
 export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines = [], history, ...parts }) {
   // An update with `history` is complete, so drop the old traces and lines. The server sends it after a restart, or
   // after a time without connected pages.
-  const base = history === undefined ? previous : EMPTY_STATE;
-  const mergedTraces = new Map(base.traces);
+  const baseState = history === undefined ? previous : EMPTY_STATE;
+  const mergedTraces = new Map(baseState.traces);
   for (const trace of traces) mergedTraces.set(trace.id, trace);
   for (const id of mergedTraces.keys()) {
     if (mergedTraces.size <= MAX_TRACES) break;
@@ -68,20 +68,22 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines
   const state = {
     ...previous,
     ...parts,
-    history: [...(history ?? base.history), ...(points === undefined ? [] : [points])].slice(-HISTORY_POINTS),
+    history: [...(history ?? baseState.history), ...(points === undefined ? [] : [points])].slice(
+      -HISTORY_POINTS,
+    ),
     traces: mergedTraces,
-    lines: [...base.lines, ...lines].slice(-MAX_LOG_LINES),
+    lines: [...baseState.lines, ...lines].slice(-MAX_LOG_LINES),
   };
   const endedNodeIds = new Set(previous.nodes.map(({ id }) => id)).difference(
     new Set(state.nodes.map(({ id }) => id)),
   );
-  const ended = previous.nodes.filter(({ id }) => endedNodeIds.has(id))
+  const endedNodes = previous.nodes.filter(({ id }) => endedNodeIds.has(id))
     .map(({ id, service, version }) => ({ id, service, version, time: state.time }));
   return {
     ...state,
     edges: withIdleEdges(state, previous.edges),
     prefix: prefixOf(state.services),
-    ended: [...ended, ...previous.ended].slice(0, MAX_ENDED_NODES),
+    ended: [...endedNodes, ...previous.ended].slice(0, MAX_ENDED_NODES),
   };
 }
 
@@ -94,13 +96,13 @@ export function applyUpdate(previous = EMPTY_STATE, { points, traces = [], lines
  * @returns {() => void} A function that closes the connection.
  */
 export function subscribeToUpdates(onUpdate, onLive) {
-  const source = new EventSource("-/live");
-  source.onmessage = ({ data }) => {
+  const eventSource = new EventSource("-/live");
+  eventSource.onmessage = ({ data }) => {
     onLive(true);
     onUpdate(JSON.parse(data));
   };
-  source.onerror = () => onLive(false);
-  return () => source.close();
+  eventSource.onerror = () => onLive(false);
+  return () => eventSource.close();
 }
 
 /** @type {Point} */
@@ -139,8 +141,8 @@ export function deliveriesOf(state, service) {
 export function callsAndDeliveriesOf(state, service) {
   const deliveries = deliveriesOf(state, service);
   return pointsOf(state, service).map(([rate, errors, p50, p99], at) => {
-    const [delivered, failed] = deliveries[at];
-    return [rate + delivered, errors + failed, p50, p99];
+    const [deliveryRate, failureRate] = deliveries[at];
+    return [rate + deliveryRate, errors + failureRate, p50, p99];
   });
 }
 
@@ -151,9 +153,9 @@ export function callsAndDeliveriesOf(state, service) {
  */
 export function summarizePoints(points) {
   const recentPoints = points.slice(-SUMMARY_POINTS);
-  const mean = (/** @type {0 | 1} */ at) =>
+  const meanOf = (/** @type {0 | 1} */ at) =>
     recentPoints.reduce((sum, point) => sum + point[at], 0) / Math.max(1, recentPoints.length);
-  const [rate, errors] = [mean(0), mean(1)];
+  const [rate, errors] = [meanOf(0), meanOf(1)];
   const [, , p50 = null, p99 = null] = recentPoints.findLast((point) => point[3] !== null) ?? [];
   // Cap the share at 1. Errors can outnumber calls, because a call is counted when it arrives, and its error when it
   // ends.
@@ -170,9 +172,9 @@ export function summarizePoints(points) {
 function withIdleEdges({ edges, services }, before) {
   const key = (/** @type {Edge} */ { from, to, topic = "" }) => `${from}>${to}>${topic}`;
   const keys = new Set(edges.map(key));
-  const names = new Set(["", ...services.map(({ name }) => name)]);
+  const serviceNames = new Set(["", ...services.map(({ name }) => name)]);
   const idleEdges = before.filter((edge) =>
-    !keys.has(key(edge)) && names.has(edge.from) && names.has(edge.to)
+    !keys.has(key(edge)) && serviceNames.has(edge.from) && serviceNames.has(edge.to)
   );
   return idleEdges.length === 0
     ? edges

@@ -19,33 +19,38 @@
  * @returns {readonly Row[]}
  */
 export function waterfallRowsOf({ spans }) {
-  const children = Map.groupBy(spans, (span) => parentOf(span, spans));
+  const spansByParent = Map.groupBy(spans, (span) => parentOf(span, spans));
   /** @type {Row[]} */
   const rows = [];
-  const seen = new Set();
-  const visit = (/** @type {SpanView} */ span, /** @type {number} */ depth) => {
-    if (seen.has(span)) return;
-    seen.add(span);
-    const directChildren = children.get(span) ?? [];
-    const handler = span.kind === "client" ? directChildren.find(({ kind }) => kind === "server") : undefined;
-    if (handler !== undefined) seen.add(handler);
+  const seenSpans = new Set();
+  const visitSpan = (/** @type {SpanView} */ span, /** @type {number} */ depth) => {
+    if (seenSpans.has(span)) return;
+    seenSpans.add(span);
+    const directChildren = spansByParent.get(span) ?? [];
+    const handlerSpan = span.kind === "client"
+      ? directChildren.find(({ kind }) => kind === "server")
+      : undefined;
+    if (handlerSpan !== undefined) seenSpans.add(handlerSpan);
     rows.push({
       span,
-      handler: span.kind === "server" || span.kind === "consumer" ? span : handler,
+      handler: span.kind === "server" || span.kind === "consumer" ? span : handlerSpan,
       depth,
       start: span.start,
       ms: span.ms,
       status: span.status,
       detail: span.detail,
     });
-    const childSpans = [...directChildren, ...handler === undefined ? [] : children.get(handler) ?? []];
-    for (const child of childSpans.toSorted((a, b) => a.start - b.start)) visit(child, depth + 1);
+    const childSpans = [
+      ...directChildren,
+      ...handlerSpan === undefined ? [] : spansByParent.get(handlerSpan) ?? [],
+    ];
+    for (const child of childSpans.toSorted((a, b) => a.start - b.start)) visitSpan(child, depth + 1);
   };
-  for (const span of children.get(undefined) ?? []) visit(span, 0);
+  for (const span of spansByParent.get(undefined) ?? []) visitSpan(span, 0);
   // Also add the spans that no root leads to, because their parent links form a cycle.
-  for (const span of spans) visit(span, 0);
-  const first = Math.min(...rows.map(({ start }) => start));
-  return rows.map((row) => ({ ...row, start: row.start - first }));
+  for (const span of spans) visitSpan(span, 0);
+  const earliestStart = Math.min(...rows.map(({ start }) => start));
+  return rows.map((row) => ({ ...row, start: row.start - earliestStart }));
 }
 
 /**

@@ -40,15 +40,15 @@ export function NodeChoiceExplanation({ decision, by }) {
       </p>
       <ul>
         ${nodes.map(({ id, version, address, leftOutBy, weight, unready }) => {
-          const failing = unready === undefined ? "" : `, failing: ${unready}`;
+          const failingText = unready === undefined ? "" : `, failing: ${unready}`;
           const isPicked = id === picked;
-          const share = weight !== undefined && totalWeight > 0 && leftOutBy === ""
+          const shareText = weight !== undefined && totalWeight > 0 && leftOutBy === ""
             ? `, gets ${Math.round(weight / totalWeight * 100)}% of the calls`
             : "";
           return html`
             <li key=${id} class=${isPicked ? "picked" : ""}>
               <code title=${`${id} at ${address}`}>${shortId(service, id)}</code>
-              <span>${version}${share}${failing}</span>
+              <span>${version}${shareText}${failingText}</span>
               <span>${isPicked
                 ? "✓ picked"
                 : leftOutBy === ""

@@ -28,22 +28,24 @@ export function wireThrough(stops) {
   /** @type {Position[]} */
   const points = [];
   for (const [at, { left, right, y }] of stops.entries()) {
-    const next = stops[at + 1];
-    if (next === undefined) break;
+    const nextStop = stops[at + 1];
+    if (nextStop === undefined) break;
     // A line that runs back to the left also connects the sides of the boxes that face each other.
-    const [x1, x2] = isForward ? [right, next.left] : [left, next.right];
-    const bend = (x2 - x1) / 2;
-    line += `${at === 0 ? "M" : "L"}${x1} ${y}C${x1 + bend} ${y} ${x2 - bend} ${next.y} ${x2} ${next.y}`;
+    const [x1, x2] = isForward ? [right, nextStop.left] : [left, nextStop.right];
+    const controlPointOffset = (x2 - x1) / 2;
+    line += `${at === 0 ? "M" : "L"}${x1} ${y}C${x1 + controlPointOffset} ${y} ${
+      x2 - controlPointOffset
+    } ${nextStop.y} ${x2} ${nextStop.y}`;
     if (at > 0) points.push(...pointsBetween({ x: left, y }, { x: right, y }));
-    points.push(...pointsBetween({ x: x1, y }, { x: x2, y: next.y }));
+    points.push(...pointsBetween({ x: x1, y }, { x: x2, y: nextStop.y }));
   }
-  const [first, second] = stops;
+  const [firstStop, secondStop] = stops;
   if (stops.length > 2) {
-    return { line, points, x: (second.left + second.right) / 2, y: second.y, room: Infinity };
+    return { line, points, x: (secondStop.left + secondStop.right) / 2, y: secondStop.y, room: Infinity };
   }
-  const x = isForward ? (first.right + second.left) / 2 : (first.left + second.right) / 2;
-  const room = isForward ? second.left - first.right : first.left - second.right;
-  return { line, points, x, y: (first.y + second.y) / 2, room };
+  const x = isForward ? (firstStop.right + secondStop.left) / 2 : (firstStop.left + secondStop.right) / 2;
+  const gapWidth = isForward ? secondStop.left - firstStop.right : firstStop.left - secondStop.right;
+  return { line, points, x, y: (firstStop.y + secondStop.y) / 2, room: gapWidth };
 }
 
 /**
@@ -54,9 +56,9 @@ export function wireThrough(stops) {
  * @returns {Position[]}
  */
 function pointsBetween(from, to) {
-  const steps = Math.ceil(Math.hypot(to.x - from.x, to.y - from.y) / SAMPLE_POINT_DISTANCE);
-  return Array.from({ length: steps }, (_, step) => {
-    const t = step / steps;
+  const stepCount = Math.ceil(Math.hypot(to.x - from.x, to.y - from.y) / SAMPLE_POINT_DISTANCE);
+  return Array.from({ length: stepCount }, (_, step) => {
+    const t = step / stepCount;
     // A cubic Bézier curve with both control points halfway between the ends.
     return {
       x: from.x + (to.x - from.x) * (1.5 * t * (1 - t) + t ** 3),
@@ -81,10 +83,10 @@ export function wireClassesOf({ topic, rate, errors }) {
  * @param {{ edge: Edge, line: string }} props
  */
 export function WireLine({ edge, line }) {
-  const flow = Math.log10(1 + edge.rate);
+  const logRate = Math.log10(1 + edge.rate);
   const style = {
-    strokeWidth: 3.5 + Math.min(2, flow / 2),
-    animationDuration: `${Math.max(0.8, 4 - flow * 1.2)}s`,
+    strokeWidth: 3.5 + Math.min(2, logRate / 2),
+    animationDuration: `${Math.max(0.8, 4 - logRate * 1.2)}s`,
   };
   return html`
     <g class=${wireClassesOf(edge)}>

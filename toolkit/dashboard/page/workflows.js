@@ -52,7 +52,7 @@ function WorkflowList(selection) {
       </section>
     `;
   }
-  const selected =
+  const selectedOverview =
     overviews.find(({ service, workflow }) =>
       service === selection.service && workflow === selection.workflow
     ) ?? overviews[0];
@@ -65,13 +65,13 @@ function WorkflowList(selection) {
         ["Failed", "number"],
         ["Oldest due", "number"],
       ]}>
-        ${overviews.map((overview) => workflowRow(overview, overview === selected))}
+        ${overviews.map((overview) => workflowRow(overview, overview === selectedOverview))}
       <//>
     </section>
-    ${selected &&
+    ${selectedOverview &&
       html`<${Runs} key=${
-        workflowLinkOf(selected.service, selected.workflow)
-      } overview=${selected} recount=${refresh} />`}
+        workflowLinkOf(selectedOverview.service, selectedOverview.workflow)
+      } overview=${selectedOverview} recount=${refresh} />`}
   `;
 }
 
@@ -157,7 +157,7 @@ function Runs({ overview, recount }) {
   const [filter, setFilter] = useState(/** @type {RunCriteria} */ ({}));
   const [latest, setLatest] = useState(false);
   const [cursors, setCursors] = useState(/** @type {string[]} */ ([]));
-  const [bulk, setBulk] = useState(
+  const [bulkAction, setBulkAction] = useState(
     /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
   );
   /** @type {{ value?: RunPage, error?: string, refresh: () => void }} */
@@ -178,7 +178,7 @@ function Runs({ overview, recount }) {
   ) => {
     setFilter(newFilter);
     setCursors([]);
-    setBulk(action && { action, key: {} });
+    setBulkAction(action && { action, key: {} });
   };
   const onInput = (/** @type {{ target: HTMLInputElement }} */ { target: { name, value } }) => {
     if (name === "order") {
@@ -190,7 +190,7 @@ function Runs({ overview, recount }) {
       undefined,
     );
   };
-  const changed = () => {
+  const onRunsChanged = () => {
     refresh();
     recount();
   };
@@ -207,8 +207,8 @@ function Runs({ overview, recount }) {
     `;
   });
   const emptyText = error ?? (page ? `No run is found${next ? " so far" : ""}.` : "Looking for runs…");
-  const back = () => setCursors(cursors.slice(0, -1));
-  const forward = () => next && next !== cursors.at(-1) && setCursors([...cursors, next]);
+  const goToPreviousPage = () => setCursors(cursors.slice(0, -1));
+  const goToNextPage = () => next && next !== cursors.at(-1) && setCursors([...cursors, next]);
   const field = (
     /** @type {"prefix" | "step" | "account"} */ name,
     /** @type {string} */ label,
@@ -242,9 +242,13 @@ function Runs({ overview, recount }) {
           html`<button type="button" title="Remove this filter" onClick=${withoutGroup}>Group ${filter.group} ×</button>`}
         ${buttons}
       </header>
-      ${bulk && html`
-        <${BulkActionDialog} ...${bulk} filter=${{ service, workflow, ...filter }} changed=${changed}
-          close=${() => setBulk(undefined)} />
+      ${bulkAction && html`
+        <${BulkActionDialog} ...${bulkAction} filter=${{
+          service,
+          workflow,
+          ...filter,
+        }} changed=${onRunsChanged}
+          close=${() => setBulkAction(undefined)} />
       `}
       ${rows.length === 0 ? html`<p class="empty">${emptyText}</p>` : html`
         <${Table} columns=${["Run", "State", "Started", ["Details", "wide"]]}>
@@ -252,8 +256,8 @@ function Runs({ overview, recount }) {
         <//>
       `}
       <div class="actions">
-        ${cursors.length > 0 && html`<button type="button" onClick=${back}>Back</button>`}
-        ${next && html`<button type="button" onClick=${forward}>Further runs</button>`}
+        ${cursors.length > 0 && html`<button type="button" onClick=${goToPreviousPage}>Back</button>`}
+        ${next && html`<button type="button" onClick=${goToNextPage}>Further runs</button>`}
       </div>
     </section>
   `;
