@@ -38,14 +38,14 @@ export interface AuthorOptions {
 
 /** Returns a topic whose events are {@link RecordedChange} records. */
 export function changeTopic(name: string): Topic<StandardSchemaV1<RecordedChange>> {
-  const state = optional(OBJECT);
+  const stateSchema = optional(OBJECT);
   const schema = fields<RecordedChange>({
     action: TEXT,
     id: ANY_TEXT,
     author: ANY_TEXT,
     time: integer(0),
-    before: state,
-    after: state,
+    before: stateSchema,
+    after: stateSchema,
   });
   return { name, schema };
 }

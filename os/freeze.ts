@@ -14,7 +14,7 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
 /** Freezes plain objects and arrays at all levels. Instances of classes, such as a `URL`, stay as they are. */
 export function deepFreeze<T>(value: T): T {
   if ((isPlainObject(value) || Array.isArray(value)) && !Object.isFrozen(value)) {
-    for (const inner of Object.values(Object.freeze(value))) deepFreeze(inner);
+    for (const nestedValue of Object.values(Object.freeze(value))) deepFreeze(nestedValue);
   }
   return value;
 }

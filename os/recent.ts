@@ -43,8 +43,8 @@ export async function cachedOrRead<T>(
   slot: IsolateCacheSlot<T> | undefined,
   read: () => Promise<T>,
 ): Promise<T> {
-  const cached = slot?.get();
-  if (cached !== undefined) return cached.value;
+  const cachedValue = slot?.get();
+  if (cachedValue !== undefined) return cachedValue.value;
   const value = await read();
   slot?.set(value);
   return value;

@@ -106,7 +106,7 @@ export class Accounts {
   readonly #entropy: Entropy;
   readonly #accounts: JsonDocuments<StoredAccount>;
   readonly #refreshGrants: JsonDocuments<Grant>;
-  readonly #changes: ChangeRecorder;
+  readonly #changeRecorder: ChangeRecorder;
 
   constructor({ use, system, log }: ResourceContext, signer: StoreAuth) {
     const store = use(stores).of(AUTH_BUCKET);
@@ -114,7 +114,7 @@ export class Accounts {
     this.#entropy = system.entropy;
     this.#accounts = new JsonDocuments(store, ACCOUNTS_PREFIX);
     this.#refreshGrants = new JsonDocuments(store, REFRESH_TOKENS_PREFIX);
-    this.#changes = new ChangeRecorder({ system, log }, { store, topic: authChanged });
+    this.#changeRecorder = new ChangeRecorder({ system, log }, { store, topic: authChanged });
   }
 
   async create(
@@ -125,7 +125,9 @@ export class Accounts {
     const secret = this.#newSecret();
     const account = { id, scopes, hash: hashOf(secret), session: uuid(this.#entropy) };
     const step = this.#accounts.step(id, account, { revision: 0 });
-    if (await this.#changes.commit(step, { action: "account.created", id, author, after: { scopes } })) {
+    if (
+      await this.#changeRecorder.commit(step, { action: "account.created", id, author, after: { scopes } })
+    ) {
       return { id, scopes, secret };
     }
     throw new MuonError("already_exists", `The account "${id}" exists`, { id: "muon.auth" });
@@ -156,7 +158,7 @@ export class Accounts {
       // Revoke the old session before the update, so that no old token survives if this process dies between the two
       // writes.
       await this.signer.revokeId(old.session, TOKEN_TTL);
-      const isCommitted = await this.#changes.commit(this.#accounts.step(id, account, { revision }), {
+      const isCommitted = await this.#changeRecorder.commit(this.#accounts.step(id, account, { revision }), {
         action: "account.updated",
         id,
         author: change.author,
@@ -174,7 +176,9 @@ export class Accounts {
       const { value: { session, scopes }, revision } = await this.#getOrThrow(id);
       await this.signer.revokeId(session, TOKEN_TTL);
       const step = this.#accounts.step(id, null, { revision });
-      if (await this.#changes.commit(step, { action: "account.deleted", id, author, before: { scopes } })) {
+      if (
+        await this.#changeRecorder.commit(step, { action: "account.deleted", id, author, before: { scopes } })
+      ) {
         return;
       }
     }
@@ -202,7 +206,7 @@ export class Accounts {
     const requestedScopes = new Set(scope.split(" ").filter((name) => name !== ""));
     const wantsRefreshToken = requestedScopes.delete(OFFLINE_SCOPE) || type === "refresh_token";
     const grant = type === "refresh_token"
-      ? await this.#redeem(refresh_token, { account, asked: requestedScopes })
+      ? await this.#redeemRefreshToken(refresh_token, { account, asked: requestedScopes })
       : { ...account, scopes: narrowScopes(account, requestedScopes) };
     const scopes = narrowScopes(grant, requestedScopes);
     const claims = {
@@ -224,8 +228,8 @@ export class Accounts {
   }
 
   async introspect(token: string): Promise<Introspection> {
-    const verified = await this.signer.inspect(token);
-    return { ...verified?.account.claims, active: verified !== undefined };
+    const verifiedToken = await this.signer.inspect(token);
+    return { ...verifiedToken?.account.claims, active: verifiedToken !== undefined };
   }
 
   /** Revokes an access token or a refresh token. If `of` is given, the token must belong to the account with that id. */
@@ -241,7 +245,7 @@ export class Accounts {
       throw oauthError("unauthorized_client", "The token belongs to another account");
     }
     if (grant === undefined) return await this.signer.revoke(token, { author });
-    await this.#changes.commit(this.#refreshGrants.step(hash, null), {
+    await this.#changeRecorder.commit(this.#refreshGrants.step(hash, null), {
       action: "token.revoked",
       id: grant.id,
       author,
@@ -249,25 +253,27 @@ export class Accounts {
   }
 
   /** Redeems a refresh token, which deletes it. If two requests use the same token, one of them fails. */
-  async #redeem(
+  async #redeemRefreshToken(
     token: string,
     { account, asked: requestedScopes }: { readonly account: Grant; readonly asked: ReadonlySet<string> },
   ): Promise<Grant> {
     const hash = hashOf(token);
-    const stored = await this.#refreshGrants.get(hash);
-    if (stored?.value.session === account.session) {
-      narrowScopes(stored.value, requestedScopes);
-      if (await this.#refreshGrants.write(hash, null, { revision: stored.revision })) return stored.value;
+    const storedGrant = await this.#refreshGrants.get(hash);
+    if (storedGrant?.value.session === account.session) {
+      narrowScopes(storedGrant.value, requestedScopes);
+      if (await this.#refreshGrants.write(hash, null, { revision: storedGrant.revision })) {
+        return storedGrant.value;
+      }
     }
     throw oauthError("invalid_grant", "The refresh token is unknown, used, expired or revoked");
   }
 
   async #getOrThrow(id: string): Promise<{ readonly value: StoredAccount; readonly revision: number }> {
-    const stored = await this.#accounts.get(id);
-    if (stored === undefined) {
+    const storedAccount = await this.#accounts.get(id);
+    if (storedAccount === undefined) {
       throw new MuonError("not_found", `There is no account "${id}"`, { id: "muon.auth" });
     }
-    return stored;
+    return storedAccount;
   }
 
   #newSecret(): string {
@@ -280,9 +286,9 @@ export class Accounts {
  * requested scope.
  */
 function narrowScopes(grant: Grant, requestedScopes: ReadonlySet<string>): readonly string[] {
-  const missing = [...requestedScopes].find((scope) => !grant.scopes.includes(scope));
-  if (missing !== undefined) {
-    throw oauthError("invalid_scope", `The scope ${missing} was not granted to ${grant.id}`);
+  const missingScope = [...requestedScopes].find((scope) => !grant.scopes.includes(scope));
+  if (missingScope !== undefined) {
+    throw oauthError("invalid_scope", `The scope ${missingScope} was not granted to ${grant.id}`);
   }
   return requestedScopes.size === 0 ? grant.scopes : [...requestedScopes];
 }

@@ -140,8 +140,10 @@ function createGuard(
     };
     return (invocation) => {
       const call = completeInvocationOf(invocation);
-      const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
-      const account = proof === undefined ? authenticateByToken(call) : authenticateByOwnerProof(call, proof);
+      const ownerProof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
+      const account = ownerProof === undefined
+        ? authenticateByToken(call)
+        : authenticateByOwnerProof(call, ownerProof);
       return isPromise(account)
         ? account.then((resolved) => proceedAs(resolved, call))
         : proceedAs(account, call);
@@ -187,11 +189,11 @@ function authorizeByRules(account: Account | undefined, call: Invocation, next: 
 
 /** Authorizes a call to a service of `muon os`. A rule must grant access to each resource that the call uses. */
 function authorizeByRulesInOs(account: Account | undefined, call: Invocation, next: Handler): unknown {
-  const rules = call.use(authenticator);
-  const resources = rules.hasResources ? resourcesOf(call) : undefined;
+  const auth = call.use(authenticator);
+  const resources = auth.hasResources ? resourcesOf(call) : undefined;
   if (resources === undefined) return authorizeByRules(account, call, next);
   const { service, endpoint, definition } = call;
-  return rules.decider().then((decide) => {
+  return auth.decider().then((decide) => {
     for (const resource of resources) {
       const rule = decide(account, { service, endpoint, definition, resource });
       if (rule?.access === "granted") continue;

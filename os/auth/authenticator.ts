@@ -90,7 +90,7 @@ export class Authenticator implements Auth, Disposable {
   readonly endsExpiredStreams: boolean | undefined;
   readonly #context: ResourceContext;
   readonly #rulesMirror: Mirror<Rule>;
-  readonly #tokens: TokenCache;
+  readonly #tokenCache: TokenCache;
   /** For each valid owner proof, the time at which it must be checked again. */
   readonly #proofExpiries = new Map<string, number>();
   #sortedRules: readonly Rule[] = [];
@@ -101,8 +101,8 @@ export class Authenticator implements Auth, Disposable {
     const store = context.use(stores).of(AUTH_BUCKET);
     this.#context = context;
     this.endsExpiredStreams = endsExpiredStreams(context);
-    this.#tokens = new TokenCache({
-      verify: (token) => this.#verify(token),
+    this.#tokenCache = new TokenCache({
+      verify: (token) => this.#verifyToken(token),
       verifyExpired: (token) => this.#verifyExpired(token),
       endsExpiredStreams: this.endsExpiredStreams,
       scheme: context.use(tokenScheme),
@@ -154,7 +154,7 @@ export class Authenticator implements Auth, Disposable {
 
   /** Returns the account for the value of an `authorization` header. The result is synchronous if the token is cached. */
   authenticate(authorization: string): Account | Promise<Account> {
-    return this.#tokens.authenticate(authorization);
+    return this.#tokenCache.authenticate(authorization);
   }
 
   /**
@@ -165,7 +165,9 @@ export class Authenticator implements Auth, Disposable {
    */
   recheck(authorization: string, admitted: Account, service = ""): Promise<Account> {
     const refusal = this.refusalByEdition(admitted, findServiceInContext(this.#context, service));
-    return refusal === undefined ? this.#tokens.recheck(authorization, admitted) : Promise.reject(refusal);
+    return refusal === undefined
+      ? this.#tokenCache.recheck(authorization, admitted)
+      : Promise.reject(refusal);
   }
 
   /**
@@ -176,7 +178,7 @@ export class Authenticator implements Auth, Disposable {
     admitted: Pick<Account, "claims">,
     service: HasEdition | undefined,
   ): MuonError | undefined {
-    return this.#tokens.refusalByEdition(admitted, service);
+    return this.#tokenCache.refusalByEdition(admitted, service);
   }
 
   async #verifyExpired(token: string): Promise<VerifiedToken | undefined> {
@@ -187,15 +189,15 @@ export class Authenticator implements Auth, Disposable {
     }
   }
 
-  async #verify(token: string): Promise<VerifiedToken> {
+  async #verifyToken(token: string): Promise<VerifiedToken> {
     try {
-      const verified = await (await this.#context.use(provider)).verify(token);
-      const { id, scopes } = verified.account;
+      const verifiedToken = await (await this.#context.use(provider)).verify(token);
+      const { id, scopes } = verifiedToken.account;
       // Insist on an array: if `scopes` were a string, `includes` would accept any substring as a scope.
       if (typeof id !== "string" || !Array.isArray(scopes)) {
         throw new TypeError("The auth provider must return an account with an id and an array of scopes");
       }
-      return verified;
+      return verifiedToken;
     } catch (error) {
       throw this.errorForCaller(error);
     }

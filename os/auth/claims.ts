@@ -70,15 +70,15 @@ function checkAudience(claims: Claims, { audiences, audienceClaims }: ClaimRules
     throw invalidToken("it is an ID token; send the access token");
   }
   if (audiences === undefined) return;
-  const names = audienceClaims ?? ["aud"];
-  const name = names.find((item) => claimAt(claims, item) !== undefined);
+  const claimNames = audienceClaims ?? ["aud"];
+  const name = claimNames.find((item) => claimAt(claims, item) !== undefined);
   if (
     name !== undefined && [claimAt(claims, name)].flat().some((item) => audiences.includes(item as string))
   ) {
     return;
   }
   const problem = name === undefined
-    ? `it has no audience (${names.join(", ")})`
+    ? `it has no audience (${claimNames.join(", ")})`
     : `it has another audience (${name})`;
   throw invalidToken(`${problem}; it must be "${audiences.join('" or "')}"`);
 }
@@ -98,9 +98,9 @@ function scopesIn(claims: Claims, name: string): readonly string[] {
 function claimAt(claims: unknown, path: string): unknown {
   if (!isPlainObject(claims)) return undefined;
   if (Object.hasOwn(claims, path)) return claims[path];
-  for (let dot = path.lastIndexOf("."); dot > 0; dot = path.lastIndexOf(".", dot - 1)) {
-    const name = path.slice(0, dot);
-    const value = Object.hasOwn(claims, name) ? claimAt(claims[name], path.slice(dot + 1)) : undefined;
+  for (let dotIndex = path.lastIndexOf("."); dotIndex > 0; dotIndex = path.lastIndexOf(".", dotIndex - 1)) {
+    const name = path.slice(0, dotIndex);
+    const value = Object.hasOwn(claims, name) ? claimAt(claims[name], path.slice(dotIndex + 1)) : undefined;
     if (value !== undefined) return value;
   }
   return undefined;

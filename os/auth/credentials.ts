@@ -32,16 +32,16 @@ export const osCredentials: Resource<Credentials> = {
     const requestToken = configuredToken(context, []);
     const { os } = meshInternalsOf(context);
     if (requestToken === undefined && os !== undefined) return os.credentials;
-    const source = requestToken && new TokenSource(context, requestToken, osCredentials);
+    const tokenSource = requestToken && new TokenSource(context, requestToken, osCredentials);
     const proofFor = createOwnerProver(context);
     const credentials: Credentials = async ({ service, address }) => {
-      const proof = isOsService(service) ? await proofFor(service, address) : undefined;
+      const ownerProof = isOsService(service) ? await proofFor(service, address) : undefined;
       return {
-        ...(proof === undefined ? {} : { [OWNER_PROOF]: proof }),
-        ...(source === undefined ? {} : { authorization: `Bearer ${await source.get()}` }),
+        ...(ownerProof === undefined ? {} : { [OWNER_PROOF]: ownerProof }),
+        ...(tokenSource === undefined ? {} : { authorization: `Bearer ${await tokenSource.get()}` }),
       };
     };
-    credentials.refused = () => source?.refused();
+    credentials.refused = () => tokenSource?.refused();
     return credentials;
   },
 };
@@ -109,12 +109,12 @@ export function serviceToken(id: string, options: ServiceTokenOptions = {}): Int
     if (call.kind === "event" || call.metadata.has("authorization") || to?.includes(call.service) === false) {
       return await next(call);
     }
-    const source = call.use(tokenSourceResource);
-    call.metadata = call.metadata.with({ authorization: `Bearer ${await source.get()}` });
+    const tokenSource = call.use(tokenSourceResource);
+    call.metadata = call.metadata.with({ authorization: `Bearer ${await tokenSource.get()}` });
     try {
       return await next(call);
     } catch (error) {
-      if (error instanceof MuonError && error.status === "unauthenticated") source.refused();
+      if (error instanceof MuonError && error.status === "unauthenticated") tokenSource.refused();
       throw error;
     }
   };

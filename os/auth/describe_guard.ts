@@ -38,15 +38,15 @@ export function describeGuard(guard: Interceptor, description: GuardDescription)
   warnOfNames(description, { names: ["accepts", "optional", "scopes", "denies"], of: "describeGuard" });
   checkScopes(scopes);
   // Wrap the guard instead of modifying it, because several descriptions may share one guard.
-  const described: Interceptor = (next) => guard(next);
-  Object.defineProperty(described, "name", { value: guard.name });
-  return Object.assign(described, guard, { guardDescription: { accepts, optional, scopes, denies } });
+  const describedGuard: Interceptor = (next) => guard(next);
+  Object.defineProperty(describedGuard, "name", { value: guard.name });
+  return Object.assign(describedGuard, guard, { guardDescription: { accepts, optional, scopes, denies } });
 }
 
 function isCredential(value: unknown): boolean {
   if (value === "token" || value === "basic") return true;
-  const [[location, name] = [], ...others] = Object.entries(Object(value));
+  const [[location, name] = [], ...otherEntries] = Object.entries(Object(value));
   return (location === "header" || location === "cookie") && typeof name === "string" &&
     SECURITY_SCHEME_NAME.test(name) &&
-    others.length === 0;
+    otherEntries.length === 0;
 }

@@ -62,7 +62,7 @@ export class Issuer {
   readonly #isolateCache: IsolateCacheSlot<PublishedKeys> | undefined;
   /** On the edge, marks for a short time that some request has begun to fetch the keys. */
   readonly #recentFetchMark: IsolateCacheSlot<true> | undefined;
-  #cached: PublishedKeys | undefined;
+  #cachedKeys: PublishedKeys | undefined;
   #latestFetch: Promise<PublishedKeys> | undefined;
   #nextFetchAt = -Infinity;
   #isFailing = false;
@@ -79,7 +79,7 @@ export class Issuer {
     this.#fetch = fetcher(options.system);
     this.#isolateCache = isolateCacheSlot(options, `keys of ${this.#url}`, MAX_KEY_AGE);
     this.#recentFetchMark = isolateCacheSlot(options, `fetch of ${this.#url}`, MIN_FETCH_INTERVAL);
-    this.#cached = this.#isolateCache?.get()?.value;
+    this.#cachedKeys = this.#isolateCache?.get()?.value;
   }
 
   /** Whether the value of a claim `iss` names this provider. */
@@ -92,10 +92,10 @@ export class Issuer {
    * refresh when one is due.
    */
   get known(): PublishedKeys | undefined {
-    if (this.#cached === undefined) return undefined;
-    const age = this.#options.system.clock.now() - this.#cached.fetched;
+    if (this.#cachedKeys === undefined) return undefined;
+    const age = this.#options.system.clock.now() - this.#cachedKeys.fetched;
     if (age >= KEY_REFRESH_AGE) void this.refresh();
-    return age < MAX_KEY_AGE ? this.#cached : undefined;
+    return age < MAX_KEY_AGE ? this.#cachedKeys : undefined;
   }
 
   /**
@@ -107,21 +107,21 @@ export class Issuer {
   refresh(): Promise<PublishedKeys> {
     const { log, system: { clock } } = this.#options;
     if (clock.now() < this.#nextFetchAt) return this.#latestFetch!;
-    const cached = this.#recentFetchMark?.get() && this.#isolateCache?.get();
-    if (cached) return Promise.resolve(cached.value);
+    const cachedKeys = this.#recentFetchMark?.get() && this.#isolateCache?.get();
+    if (cachedKeys) return Promise.resolve(cachedKeys.value);
     this.#recentFetchMark?.set(true);
     this.#nextFetchAt = Infinity;
-    this.#latestFetch = this.#load().finally(() => this.#nextFetchAt = clock.now() + MIN_FETCH_INTERVAL);
-    const settled = this.#latestFetch.then((published) => {
+    this.#latestFetch = this.#loadKeys().finally(() => this.#nextFetchAt = clock.now() + MIN_FETCH_INTERVAL);
+    const whenSettled = this.#latestFetch.then((published) => {
       this.#isFailing = false;
       this.#isolateCache?.set(published);
     }, (error) => {
-      if (this.#cached !== undefined && !this.#isFailing) {
+      if (this.#cachedKeys !== undefined && !this.#isFailing) {
         log.warn("cannot fetch the issuer's keys; known keys are used for up to an hour", { error });
       }
       this.#isFailing = true;
     });
-    this.#options.isolate?.waitUntil(settled);
+    this.#options.isolate?.waitUntil(whenSettled);
     return this.#latestFetch;
   }
 
@@ -136,22 +136,22 @@ export class Issuer {
     return secureUrl(metadata[name], `The ${name} of ${this.name}`, { httpOrigin: this.#url.origin });
   }
 
-  async #load(): Promise<PublishedKeys> {
+  async #loadKeys(): Promise<PublishedKeys> {
     const { isKeySet, system: { clock } } = this.#options;
-    const metadata = isKeySet ? {} : await this.#discover();
+    const metadata = isKeySet ? {} : await this.#discoverMetadata();
     const keySet = await this.#fetchJson(isKeySet ? this.#url : this.endpoint(metadata, "jwks_uri"));
     if (!Array.isArray(keySet.keys) || !keySet.keys.every(isPlainObject)) {
       throw this.#misconfigurationError("it publishes no keys");
     }
     // Reuse the old array if the keys are unchanged, because verified tokens stay cached only as long as the array
     // keeps its identity.
-    const keys = JSON.stringify(keySet.keys) === JSON.stringify(this.#cached?.keys)
-      ? this.#cached!.keys
+    const keys = JSON.stringify(keySet.keys) === JSON.stringify(this.#cachedKeys?.keys)
+      ? this.#cachedKeys!.keys
       : keySet.keys;
-    return this.#cached = { metadata, keys, fetched: clock.now() };
+    return this.#cachedKeys = { metadata, keys, fetched: clock.now() };
   }
 
-  async #discover(): Promise<Record<string, unknown>> {
+  async #discoverMetadata(): Promise<Record<string, unknown>> {
     const { namesItself, flags } = this.#options;
     const metadata = await this.#fetchJson(new URL(`${this.name}/.well-known/openid-configuration`));
     if (!namesItself || this.is(metadata.issuer)) return metadata;

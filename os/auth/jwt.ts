@@ -69,11 +69,11 @@ export async function verifyJwt(
 ): Promise<JwtClaims> {
   const { createLocalJWKSet, errors, jwtVerify } = await loadJoseForCall();
   try {
-    const verification: Promise<{ readonly payload: JwtClaims }> = jwtVerify(token, async (header) => {
+    const pendingVerification: Promise<{ readonly payload: JwtClaims }> = jwtVerify(token, async (header) => {
       const keys = await keysFor(typeof header.kid === "string" ? header.kid : undefined);
       // Make a virtual clock wait for the verification only from here on, because `keysFor` may itself wait for that
       // clock.
-      void clock.outside?.(verification.catch(() => {}));
+      void clock.outside?.(pendingVerification.catch(() => {}));
       // Cache a single key by the key object, because the store returns a new array for each token, but the same key
       // object.
       const cacheKey = keys.length === 1 ? keys[0]! : keys;
@@ -85,7 +85,7 @@ export async function verifyJwt(
       requiredClaims: ["exp"],
       currentDate: new Date(atAnyTime ? 0 : clock.wall()),
     });
-    return (await verification).payload;
+    return (await pendingVerification).payload;
   } catch (cause) {
     const isTokenError = [
       errors.JWTInvalid,
@@ -136,16 +136,16 @@ export async function signJwt(claims: JwtClaims, key: Jwk): Promise<string> {
 }
 
 /** The cached module `jose`. Each readiness probe and each new token needs it. */
-let jose: typeof import("jose") | undefined;
+let joseModule: typeof import("jose") | undefined;
 
 /** @throws {PackageError} If `jose` is not installed. */
 export async function checkJose(clock?: Clock): Promise<void> {
-  if (jose === undefined) await (clock?.outside?.(loadJose()) ?? loadJose());
+  if (joseModule === undefined) await (clock?.outside?.(loadJose()) ?? loadJose());
 }
 
 // Do not export this function: muon's type declarations would then depend on the package `jose`.
 async function loadJose(): Promise<typeof import("jose")> {
-  return jose ??= await loadPackage<typeof import("jose")>("jose", {
+  return joseModule ??= await loadPackage<typeof import("jose")>("jose", {
     neededBy: "A JSON Web Token",
     load: async () => {
       try {

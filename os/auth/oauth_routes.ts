@@ -29,15 +29,15 @@ const CLIENT_AUTH_METHODS = ["client_secret_basic", "client_secret_post"];
  * with 404.
  */
 export function oauthRoutes(service: Pick<Caller, "use">): Routes {
-  const route =
+  const createRouteHandler =
     (work: (serviceAccounts: Accounts, request: Request) => unknown) =>
     ({ req }: { readonly req: { readonly raw: Request } }) =>
       withAccountsForAnonymousCaller(service, async (serviceAccounts) => await work(serviceAccounts, req.raw))
         .then(
-          (body) => json(200, body ?? {}),
+          (body) => jsonResponse(200, body ?? {}),
           errorResponse,
         );
-  const metadata = route((serviceAccounts, request) => {
+  const metadata = createRouteHandler((serviceAccounts, request) => {
     const issuer = issuerOf(serviceAccounts, request);
     return {
       issuer,
@@ -53,7 +53,7 @@ export function oauthRoutes(service: Pick<Caller, "use">): Routes {
     };
   });
   const tokenRoute = (work: (serviceAccounts: Accounts, token: string, client: string) => unknown) =>
-    route(async (serviceAccounts, request) => {
+    createRouteHandler(async (serviceAccounts, request) => {
       const form = await readForm(request);
       const { id } = await serviceAccounts.authenticate(form);
       if (form.token === undefined) throw oauthError("invalid_request", "The parameter token is missing");
@@ -62,10 +62,13 @@ export function oauthRoutes(service: Pick<Caller, "use">): Routes {
   return (app) => {
     app.get("/.well-known/openid-configuration", metadata);
     app.get("/.well-known/oauth-authorization-server", metadata);
-    app.get("/.well-known/jwks.json", route(async ({ signer }) => ({ keys: await signer.publicKeys() })));
+    app.get(
+      "/.well-known/jwks.json",
+      createRouteHandler(async ({ signer }) => ({ keys: await signer.publicKeys() })),
+    );
     app.post(
       "/oauth2/token",
-      route(async (serviceAccounts, request) =>
+      createRouteHandler(async (serviceAccounts, request) =>
         await serviceAccounts.token(await readForm(request), issuerOf(serviceAccounts, request))
       ),
     );
@@ -134,14 +137,16 @@ function oauthCodeOf({ details }: MuonError): unknown {
 function errorResponse(failure: MuonError): Response {
   const error = oauthCodeOf(failure);
   const error_description = failure.detail;
-  if (failure.status === "unimplemented") return json(404, { error: "invalid_request", error_description });
-  if (error === undefined) return json(503, { error: "temporarily_unavailable", error_description });
-  return json(error === "invalid_client" ? 401 : 400, { error, error_description });
+  if (failure.status === "unimplemented") {
+    return jsonResponse(404, { error: "invalid_request", error_description });
+  }
+  if (error === undefined) return jsonResponse(503, { error: "temporarily_unavailable", error_description });
+  return jsonResponse(error === "invalid_client" ? 401 : 400, { error, error_description });
 }
 
-function json(status: number, body: unknown): Response {
-  const challenge: Record<string, string> = status === 401
+function jsonResponse(status: number, body: unknown): Response {
+  const challengeHeaders: Record<string, string> = status === 401
     ? { "www-authenticate": `Basic realm="muon.auth"` }
     : {};
-  return Response.json(body, { status, headers: { "cache-control": "no-store", ...challenge } });
+  return Response.json(body, { status, headers: { "cache-control": "no-store", ...challengeHeaders } });
 }

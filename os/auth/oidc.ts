@@ -88,27 +88,27 @@ export class OidcAuth implements AuthProvider {
   }
 
   verify(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, { atAnyTime: false });
+    return this.#verifyToken(token, { atAnyTime: false });
   }
 
   verifyExpired(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, { atAnyTime: true });
+    return this.#verifyToken(token, { atAnyTime: true });
   }
 
-  async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
+  async #verifyToken(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     const issuer = await this.#issuerOf(token);
     // Refuse a token that is not a JWT before contacting the provider.
     if (issuer.known === undefined) await unverifiedClaims(token);
-    let published = issuer.known ?? await issuer.refresh();
+    let publishedKeys = issuer.known ?? await issuer.refresh();
     let keyId: string | undefined;
     const claims = await verifyJwt(token, async (kid) => {
       keyId = kid;
-      if (kid !== undefined && !published.keys.some((key) => key.kid === kid)) {
-        published = await issuer.refresh();
+      if (kid !== undefined && !publishedKeys.keys.some((key) => key.kid === kid)) {
+        publishedKeys = await issuer.refresh();
       }
-      return published.keys;
+      return publishedKeys.keys;
     }, { clock: this.#options.system.clock, atAnyTime });
-    const { metadata, keys } = published;
+    const { metadata, keys } = publishedKeys;
     // If the token has no key id, any of the keys may have signed it.
     const candidateKeys = keys.filter((key) => keyId === undefined || key.kid === keyId);
     const foreignKey = candidateKeys.find((key) => !maySignFor(key, claims));
@@ -173,8 +173,8 @@ export class OidcAuth implements AuthProvider {
     const issuer = this.#issuers[0]!;
     const { metadata } = issuer.known ?? await issuer.refresh();
     const [audience = ""] = this.#options.audiences ?? [];
-    const methods = metadata.token_endpoint_auth_methods_supported;
-    const usesBasicAuth = !Array.isArray(methods) || methods.includes("client_secret_basic");
+    const authMethods = metadata.token_endpoint_auth_methods_supported;
+    const usesBasicAuth = !Array.isArray(authMethods) || authMethods.includes("client_secret_basic");
     const { status, body } = await fetcher(this.#options.system)(
       issuer.endpoint(metadata, "token_endpoint"),
       {
@@ -253,13 +253,13 @@ export function createOidcProvider(
   { address, caller, system, log, resources }: PluginContext<Record<never, never>, "auth">,
   { isKeySet }: Pick<OidcOptions, "isKeySet">,
 ): AuthProvider {
-  const flags = { url: "--auth", issuer: "--auth_issuer" };
+  const flagNames = { url: "--auth", issuer: "--auth_issuer" };
   const isolate = resources?.isolate;
   const provider = new OidcAuth({
     ...caller.use(oidcSettings),
     address,
     isKeySet,
-    flags,
+    flags: flagNames,
     system,
     log,
     isolate,

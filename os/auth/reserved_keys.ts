@@ -62,8 +62,10 @@ export function checkAccess(call: Call, access: "read" | "write", key: string): 
 export function checkedEvent(call: Call & Pick<Context, "log">, step: KvStep): KvStep {
   const event = outboxEventOfStep(step);
   if (event === undefined) return step;
-  const header = checkedHeader(call, event.topic, event.header);
-  return header === event.header ? step : { ...step, value: encodeOutboxEntry({ ...event, header }) };
+  const headers = checkedHeader(call, event.topic, event.header);
+  return headers === event.header
+    ? step
+    : { ...step, value: encodeOutboxEntry({ ...event, header: headers }) };
 }
 
 /**

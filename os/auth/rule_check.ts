@@ -34,7 +34,7 @@ function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | un
     );
     if (rule.endpoint === "*" && [...topics, "muon.sidecar"].includes(rule.service)) return undefined;
     return `no service ${rule.service} is registered${
-      suggestion(rule.service, records.map(({ name }) => name))
+      suggestionFor(rule.service, records.map(({ name }) => name))
     }`;
   }
   // Skip the endpoint check if a record lists no endpoints, as may happen for a program behind a sidecar.
@@ -51,7 +51,7 @@ function nameProblem(rule: Rule, records: readonly ServiceRecord[]): string | un
   const suggestedEndpoint = caseInsensitiveMatch ??
     endpoints.find(({ metadata }) => closestMember !== undefined && metadata.member === closestMember);
   const advice = suggestedEndpoint === undefined
-    ? suggestion(rule.endpoint, names)
+    ? suggestionFor(rule.endpoint, names)
     : `; did you mean ${suggestedEndpoint.metadata.topic ?? suggestedEndpoint.name}?`;
   return `${rule.service} has no endpoint ${rule.endpoint}${advice}`;
 }
@@ -76,11 +76,12 @@ function appliesToEndpoint(
 ): boolean {
   if (topic === undefined) return matchesMethod(rule, { endpoint: name, definition: { member } });
   // A subscription with a wildcard gets the events of many topics, so accept any topic that begins like its pattern.
-  const wildcard = topic.search(/[*>]/);
-  return matches(rule.endpoint, topic) || wildcard >= 0 && rule.endpoint.startsWith(topic.slice(0, wildcard));
+  const wildcardIndex = topic.search(/[*>]/);
+  return matches(rule.endpoint, topic) ||
+    wildcardIndex >= 0 && rule.endpoint.startsWith(topic.slice(0, wildcardIndex));
 }
 
-function suggestion(wrong: string, names: readonly string[]): string {
+function suggestionFor(wrong: string, names: readonly string[]): string {
   const closestName = nearest(wrong, names);
   return closestName === undefined ? "" : `; did you mean ${closestName}?`;
 }

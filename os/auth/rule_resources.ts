@@ -111,7 +111,7 @@ const RESOURCE_FINDERS: Readonly<Record<string, Readonly<Record<string, Resource
 export function resourcesOf(
   { service, definition, input }: Pick<Invocation, "service" | "definition" | "input">,
 ): readonly string[] | undefined {
-  const kind = service.startsWith("muon.ring.") ? "muon.ring" : service;
-  if (!Object.hasOwn(RESOURCE_FINDERS, kind)) return undefined;
-  return RESOURCE_FINDERS[kind]![definition?.member ?? ""]?.(Object(input)) ?? [ALL_RESOURCES];
+  const serviceKind = service.startsWith("muon.ring.") ? "muon.ring" : service;
+  if (!Object.hasOwn(RESOURCE_FINDERS, serviceKind)) return undefined;
+  return RESOURCE_FINDERS[serviceKind]![definition?.member ?? ""]?.(Object(input)) ?? [ALL_RESOURCES];
 }

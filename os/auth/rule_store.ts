@@ -41,12 +41,12 @@ function fromStoredFormat(stored: Rule): Rule {
 /** Reads and changes the access rules in the store. Each change is recorded. */
 export class RuleStore {
   readonly #rules: JsonDocuments<Rule>;
-  readonly #changes: ChangeRecorder;
+  readonly #changeRecorder: ChangeRecorder;
 
   constructor(context: ResourceContext) {
     const store = context.use(stores).of(AUTH_BUCKET);
     this.#rules = new JsonDocuments(store, RULES_PREFIX);
-    this.#changes = new ChangeRecorder(context, { store, topic: authChanged });
+    this.#changeRecorder = new ChangeRecorder(context, { store, topic: authChanged });
   }
 
   /** @throws {MuonError} `not_found` if there is no such rule. */
@@ -67,7 +67,7 @@ export class RuleStore {
    */
   async change<T extends Rule | undefined>(
     id: string,
-    edit: (before: Rule | undefined) => T | Promise<T>,
+    edit: (oldRule: Rule | undefined) => T | Promise<T>,
     { author }: AuthorOptions = {},
   ): Promise<T> {
     for (;;) {
@@ -75,18 +75,20 @@ export class RuleStore {
       const entry = await this.#rules.get(id).catch((error) =>
         error instanceof SyntaxError ? { value: {} as Rule, revision: undefined } : Promise.reject(error)
       );
-      const before = entry && fromStoredFormat(Object(entry.value));
-      const after = await edit(before);
-      const stored = after && storedRule(after);
-      if (JSON.stringify(stored) === JSON.stringify(entry?.value)) return after;
+      const oldRule = entry && fromStoredFormat(Object(entry.value));
+      const newRule = await edit(oldRule);
+      const ruleToStore = newRule && storedRule(newRule);
+      if (JSON.stringify(ruleToStore) === JSON.stringify(entry?.value)) return newRule;
       const revision = entry === undefined ? 0 : entry.revision;
-      const step = this.#rules.step(id, stored ?? null, revision === undefined ? {} : { revision });
-      const action = before === undefined
+      const step = this.#rules.step(id, ruleToStore ?? null, revision === undefined ? {} : { revision });
+      const action = oldRule === undefined
         ? "rule.created"
-        : after === undefined
+        : newRule === undefined
         ? "rule.deleted"
         : "rule.updated";
-      if (await this.#changes.commit(step, { action, id, author, before, after })) return after;
+      if (await this.#changeRecorder.commit(step, { action, id, author, before: oldRule, after: newRule })) {
+        return newRule;
+      }
     }
   }
 }

@@ -70,26 +70,29 @@ const VALID_NAME_PATTERN = /^(?:[^\s*]{1,256}\*?|\*)$/;
  */
 export function parseRule(value: unknown): Rule {
   const { id, scope, service, endpoint, resource = ALL_RESOURCES, access, priority } = Object(value) as Rule;
-  const check = (valid: boolean, problem: string) => {
+  const assertValid = (valid: boolean, problem: string) => {
     if (!valid) throw new MuonError("invalid_argument", `The rule's ${problem}`, { id: "muon.auth" });
   };
   const isValid = (text: unknown, format: RegExp) => typeof text === "string" && format.test(text);
-  check(isValid(id, AUTH_ID_PATTERN), "id must be 1 to 128 letters, digits or ._@-");
-  check(
+  assertValid(isValid(id, AUTH_ID_PATTERN), "id must be 1 to 128 letters, digits or ._@-");
+  assertValid(
     scope === "" || isValid(scope, SCOPE_PATTERN),
     `scope must be one scope, "*" for any account, or "" for everybody`,
   );
-  check(isValid(service, VALID_NAME_PATTERN), "service must be a name; it may end in *");
-  check(isValid(endpoint, VALID_NAME_PATTERN), "endpoint must be a name, as Orders.Place; it may end in *");
-  check(access === "granted" || access === "denied", `access must be "granted" or "denied"`);
-  check(Number.isFinite(priority), "priority must be a number");
+  assertValid(isValid(service, VALID_NAME_PATTERN), "service must be a name; it may end in *");
+  assertValid(
+    isValid(endpoint, VALID_NAME_PATTERN),
+    "endpoint must be a name, as Orders.Place; it may end in *",
+  );
+  assertValid(access === "granted" || access === "denied", `access must be "granted" or "denied"`);
+  assertValid(Number.isFinite(priority), "priority must be a number");
   const rule = { id, scope, service, endpoint, access, priority };
   if (resource === ALL_RESOURCES) return Object.freeze(rule);
-  check(
+  assertValid(
     isValid(resource, VALID_RESOURCE),
     "resource must be a name of up to 200 characters, without spaces and %; it may end in *",
   );
-  check(
+  assertValid(
     /^muon\.(?:[a-z]{0,16}|ring\.[a-z\d.-]{0,40})\*?$/.test(service) && service !== "muon.auth",
     "resource needs a service of muon that has buckets, tables, locks, topics, configs or services, as muon.kv",
   );
@@ -98,9 +101,9 @@ export function parseRule(value: unknown): Rule {
 
 /** Sorts rules for {@link decide}: the highest priority first, then denying rules before granting rules, then by id. */
 export function sortRules(rules: Iterable<Rule>): readonly Rule[] {
-  const denies = (rule: Rule) => Number(rule.access === "denied");
+  const denialRankOf = (rule: Rule) => Number(rule.access === "denied");
   return [...rules].sort((a, b) =>
-    b.priority - a.priority || denies(b) - denies(a) || (a.id < b.id ? -1 : 1)
+    b.priority - a.priority || denialRankOf(b) - denialRankOf(a) || (a.id < b.id ? -1 : 1)
   );
 }
 
@@ -142,14 +145,14 @@ function matchesResource({ resource: pattern, access }: Rule, resource: string |
   if (pattern === undefined) return true;
   if (resource === undefined) return false;
   if (resource === NO_RESOURCE) return access === "granted";
-  if (access === "granted") return covers(pattern, resource);
+  if (access === "granted") return coversResource(pattern, resource);
   // Compare denials without case, because some registries ignore case.
-  const [denied, used] = [pattern.toLowerCase(), resource.toLowerCase()];
-  return covers(denied, used) || matches(used, denied);
+  const [lowerCasePattern, lowerCaseResource] = [pattern.toLowerCase(), resource.toLowerCase()];
+  return coversResource(lowerCasePattern, lowerCaseResource) || matches(lowerCaseResource, lowerCasePattern);
 }
 
 /** Whether a pattern matches a resource or one of its parents: `orders` covers `orders/42`, but not `orders2`. */
-function covers(pattern: string, resource: string): boolean {
+function coversResource(pattern: string, resource: string): boolean {
   return matches(pattern, resource) || resource.startsWith(pattern.endsWith("/") ? pattern : `${pattern}/`);
 }
 

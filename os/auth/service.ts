@@ -43,7 +43,7 @@ const SIGNER_SCOPE = "muon:signer";
 type ById = { readonly id: string };
 type Scopes = { readonly scopes?: readonly string[] };
 /** Selects a page of a list: up to `limit` entries (100 by default) after the id `after`. */
-type Page = { readonly after?: string; readonly limit?: number };
+type PageSelection = { readonly after?: string; readonly limit?: number };
 /** The methods of the service `muon.auth`. */
 export interface AuthMethods {
   /** Exchanges an account's secret for a token. Anyone may call it. */
@@ -66,7 +66,10 @@ export interface AuthMethods {
   /** Deletes an account, and revokes its tokens. */
   deleteAccount(input: ById, ctx: Context): Promise<void>;
   /** Lists the accounts. */
-  searchAccounts(input: Page, ctx: Context): Promise<{ readonly accounts: readonly ServiceAccount[] }>;
+  searchAccounts(
+    input: PageSelection,
+    ctx: Context,
+  ): Promise<{ readonly accounts: readonly ServiceAccount[] }>;
   /**
    * Creates a rule. By default it grants all endpoints, with priority 0. If the rule matches nothing, the response
    * header `muon-warning` says so.
@@ -82,7 +85,7 @@ export interface AuthMethods {
   /** Deletes a rule. */
   deleteRule(input: ById, ctx: Context): Promise<void>;
   /** Lists the rules. */
-  searchRules(input: Page, ctx: Context): Promise<{ readonly rules: readonly Rule[] }>;
+  searchRules(input: PageSelection, ctx: Context): Promise<{ readonly rules: readonly Rule[] }>;
   /** Replaces the signing key. Tokens that were signed with the old key stay valid for `grace` ms, by default an hour. */
   rotateKey(input: { readonly grace?: number }, ctx: Context): Promise<void>;
 }
@@ -91,7 +94,7 @@ const id = matching(AUTH_ID_PATTERN, "1 to 128 letters, digits or ._@-");
 const scopes = optional(listOf(matching(SCOPE_PATTERN, "a scope without spaces"), 32));
 const token = textUpTo(16_384);
 const shortText = textUpTo(257);
-const page = fields({ after: optional(id), limit: optional(integer(1, 1_000)) });
+const pageSchema = fields({ after: optional(id), limit: optional(integer(1, 1_000)) });
 const rule = {
   id,
   scope: optional(shortText),
@@ -135,7 +138,7 @@ export const authDefinition: ServiceDefinition<AuthMethods> = {
         input: fields({ id, scopes, newSecret: optional(BOOLEAN) }),
       },
       deleteAccount: { ...writeEndpoint, name: "Account.Delete", input: fields({ id }) },
-      searchAccounts: { ...readEndpoint, name: "Account.Search", input: page },
+      searchAccounts: { ...readEndpoint, name: "Account.Search", input: pageSchema },
       createRule: {
         ...writeEndpoint,
         name: "Rule.Create",
@@ -144,7 +147,7 @@ export const authDefinition: ServiceDefinition<AuthMethods> = {
       readRule: { ...readEndpoint, name: "Rule.Read", input: fields({ id }) },
       updateRule: { ...writeEndpoint, name: "Rule.Update", input: fields(rule) },
       deleteRule: { ...writeEndpoint, name: "Rule.Delete", input: fields({ id }) },
-      searchRules: { ...readEndpoint, name: "Rule.Search", input: page },
+      searchRules: { ...readEndpoint, name: "Rule.Search", input: pageSchema },
       rotateKey: {
         ...writeEndpoint,
         name: "Key.Rotate",
@@ -220,10 +223,10 @@ async function writeRule(
   const auth = ctx.use(authenticator);
   const records = await auth.registered();
   const rule = await auth.rules.change(input.id, (before) => {
-    const parsed = parseRule({ ...base(before), ...input });
+    const parsedRule = parseRule({ ...base(before), ...input });
     // Store the endpoint's name instead of the method's name in the code: only the endpoint's name can grant, and only
     // that name denies in every release of muon.
-    return input.endpoint === undefined ? parsed : withEndpointName(parsed, records ?? []);
+    return input.endpoint === undefined ? parsedRule : withEndpointName(parsedRule, records ?? []);
   }, authorOf(ctx));
   const warning = records === undefined
     ? "it was not checked, as the registry does not respond"

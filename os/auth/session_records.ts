@@ -66,7 +66,7 @@ export class SessionRecords {
 
   /** Records the expiry of a further token. Returns `false` if the session is closed or has expired. */
   async extend(session: Session, expires: number): Promise<boolean> {
-    const record = await this.#update(
+    const record = await this.#updateRecord(
       session,
       (old) => ({ ...old, expires: Math.max(old.expires, expires) }),
     );
@@ -78,7 +78,7 @@ export class SessionRecords {
    * {@link SessionRecords.expiryOf} does.
    */
   async close(session: Session): Promise<number> {
-    return (await this.#update(session, (old) => ({ ...old, closed: true })))?.expires ?? 0;
+    return (await this.#updateRecord(session, (old) => ({ ...old, closed: true })))?.expires ?? 0;
   }
 
   /** Returns when the last token of a session expires, in ms since 1970; 0 if the session has no record. */
@@ -99,7 +99,7 @@ export class SessionRecords {
   }
 
   /** Changes a session's record unless the session is closed. Returns the resulting record. */
-  async #update(
+  async #updateRecord(
     session: Session,
     change: (old: SessionRecord) => SessionRecord,
   ): Promise<SessionRecord | undefined> {
@@ -108,8 +108,8 @@ export class SessionRecords {
       const entry = await this.#records.get(key);
       if (entry === undefined || entry.value.closed) return entry?.value;
       const record = change(entry.value);
-      const conditions = { revision: entry.revision, ttl: this.#ttlOf(record) };
-      if (await this.#records.write(key, record, conditions)) return record;
+      const writeOptions = { revision: entry.revision, ttl: this.#ttlOf(record) };
+      if (await this.#records.write(key, record, writeOptions)) return record;
     }
   }
 

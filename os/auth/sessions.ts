@@ -64,7 +64,7 @@ class StoreSessions implements Sessions {
     warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "sessions.start" });
     const { clock, entropy } = this.#context.system;
-    const signer = await this.#signer();
+    const signer = await this.#getSigner();
     const sid = newSid(entropy);
     const claims = { auth_time: Math.floor(clock.wall() / 1_000), ...account.claims, sid };
     const token = await signer.issue({ ...account, claims }, options);
@@ -75,18 +75,18 @@ class StoreSessions implements Sessions {
   async extend(token: string | undefined, options: ExtendOptions = {}): Promise<string> {
     warnOfNames(options, { names: ["ttl", "scopes", "claims"], of: "sessions.extend" });
     const { ttl, scopes, claims } = options;
-    const signer = await this.#signer();
+    const signer = await this.#getSigner();
     if (token === undefined) throw invalidToken("it is missing");
-    const current = await this.#context.use(authenticator).verify(token);
-    const session = sessionOf(current);
+    const currentAccount = await this.#context.use(authenticator).verify(token);
+    const session = sessionOf(currentAccount);
     if (session === undefined) throw invalidToken("it belongs to no session; log in again");
     const newToken = await signer.issue(
       {
-        id: current.id,
-        scopes: scopes ?? current.scopes,
-        claims: { ...current.claims, ...claims, sid: session.sid },
+        id: currentAccount.id,
+        scopes: scopes ?? currentAccount.scopes,
+        claims: { ...currentAccount.claims, ...claims, sid: session.sid },
       },
-      { ttl: ttl ?? (Number(current.claims.exp) - Number(current.claims.iat)) * 1_000 },
+      { ttl: ttl ?? (Number(currentAccount.claims.exp) - Number(currentAccount.claims.iat)) * 1_000 },
     );
     // Let the store decide whether the session is still open, because this process may not have learnt of a logout yet.
     if (await signer.sessions.extend(session, await expiryOf(newToken))) return newToken;
@@ -95,7 +95,7 @@ class StoreSessions implements Sessions {
 
   async end(token: string | undefined, options?: AuthorOptions): Promise<void> {
     warnOfNames(options, { names: ["author"], of: "sessions.end" });
-    const signer = await this.#signer();
+    const signer = await this.#getSigner();
     const account = await signer.signedAccount(token);
     if (account === undefined) return;
     const session = sessionOf(account);
@@ -109,14 +109,14 @@ class StoreSessions implements Sessions {
     if (typeof id !== "string" || id === "") {
       throw new TypeError(`endAll needs the id of an account: current value is ${valueText(id)}`);
     }
-    const signer = await this.#signer();
+    const signer = await this.#getSigner();
     const exceptedSid = (await signer.signedAccount(except))?.claims.sid;
     for await (const session of signer.sessions.of(id)) {
       if (session.sid !== exceptedSid) await signer.endSession(session, { author });
     }
   }
 
-  async #signer(): Promise<StoreAuth> {
+  async #getSigner(): Promise<StoreAuth> {
     const authProvider = await this.#context.use(provider);
     if (authProvider instanceof StoreAuth) return authProvider;
     throw unsupportedByProvider("keep sessions");

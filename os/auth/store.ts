@@ -56,7 +56,7 @@ const IGNORED_AUDIENCE_WARNING = {
 
 type Context = PluginContext<Record<never, never>, "auth">;
 
-const THUMBPRINT = /^[\w-]{43}$/;
+const THUMBPRINT_PATTERN = /^[\w-]{43}$/;
 
 /** A token whose signature is valid. */
 interface SignedToken {
@@ -92,7 +92,7 @@ export class StoreAuth implements AuthProvider {
     const { address, caller } = context;
     this.issuer = address && secureUrl(address, "The URL in --auth store:URL").href.replace(/\/$/, "");
     const store = caller.use(stores).of(AUTH_BUCKET);
-    const changed = () => void this.#changeCount++;
+    const onChange = () => void this.#changeCount++;
     this.#context = context;
     this.#audience = caller.use(audience);
     this.#secrets = new JsonDocuments(store, SECRETS_PREFIX);
@@ -107,13 +107,13 @@ export class StoreAuth implements AuthProvider {
       store,
       prefix: PUBLIC_KEYS_PREFIX,
       parse: (key) => key as Jwk,
-      changed,
+      changed: onChange,
     });
     this.#revocationMirror = new Mirror(context, {
       store,
       prefix: REVOKED_PREFIX,
       parse: () => true,
-      changed,
+      changed: onChange,
     });
   }
 
@@ -123,33 +123,33 @@ export class StoreAuth implements AuthProvider {
   }
 
   async verify(token: string): Promise<VerifiedToken> {
-    const verified = await this.#verify(token, { atAnyTime: false });
-    return sessionOf(verified.account) === undefined
-      ? verified
-      : this.#currentUntil(verified, verified.expires);
+    const verifiedToken = await this.#verifyToken(token, { atAnyTime: false });
+    return sessionOf(verifiedToken.account) === undefined
+      ? verifiedToken
+      : this.#currentUntil(verifiedToken, verifiedToken.expires);
   }
 
   async verifyExpired(token: string): Promise<VerifiedToken> {
-    const verified = await this.#verify(token, { atAnyTime: true });
-    const session = sessionOf(verified.account);
-    if (session === undefined) return verified;
+    const verifiedToken = await this.#verifyToken(token, { atAnyTime: true });
+    const session = sessionOf(verifiedToken.account);
+    if (session === undefined) return verifiedToken;
     // End the stream when its session expires. Otherwise the stream would outlive the session record, through which a
     // logout of the account finds the session.
-    const expiry = await this.sessions.expiryOf(session);
-    if (expiry <= this.#context.system.clock.wall()) throw invalidToken("its session has expired");
-    return this.#currentUntil(verified, expiry);
+    const expiresAt = await this.sessions.expiryOf(session);
+    if (expiresAt <= this.#context.system.clock.wall()) throw invalidToken("its session has expired");
+    return this.#currentUntil(verifiedToken, expiresAt);
   }
 
   /**
    * Returns a result that stops being current at `time` (ms since 1970), so that open streams then verify the token
    * again.
    */
-  #currentUntil(verified: VerifiedToken, time: number): VerifiedToken {
+  #currentUntil(verifiedToken: VerifiedToken, time: number): VerifiedToken {
     const { clock } = this.#context.system;
-    return { ...verified, isCurrent: () => clock.wall() < time && verified.isCurrent!() };
+    return { ...verifiedToken, isCurrent: () => clock.wall() < time && verifiedToken.isCurrent!() };
   }
 
-  async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
+  async #verifyToken(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     await checkJose(this.#context.system.clock);
     await Promise.all([this.#publicKeyMirror.load(), this.#revocationMirror.load()]);
     const { keyId, claims } = await this.#verifySignature(token, atAnyTime);
@@ -176,16 +176,16 @@ export class StoreAuth implements AuthProvider {
 
   async #verifySignature(token: string, atAnyTime: boolean): Promise<SignedToken> {
     const { clock } = this.#context.system;
-    const cached = this.#verifiedSignatures?.get(token);
+    const cachedVerification = this.#verifiedSignatures?.get(token);
     if (
-      cached && this.#publicKeyMirror.entries.has(cached.keyId) &&
-      Number(cached.claims.exp) * 1_000 > clock.wall()
+      cachedVerification && this.#publicKeyMirror.entries.has(cachedVerification.keyId) &&
+      Number(cachedVerification.claims.exp) * 1_000 > clock.wall()
     ) {
-      return cached;
+      return cachedVerification;
     }
     let keyId = "";
     const claims = await verifyJwt(token, async (kid = "") => {
-      if (!THUMBPRINT.test(keyId = kid)) return [];
+      if (!THUMBPRINT_PATTERN.test(keyId = kid)) return [];
       // Fall back to reading the store, because the watch may not have reported a new key yet.
       const key = this.#publicKeyMirror.entries.get(kid) ?? (await this.#publicKeys.get(kid))?.value;
       return key === undefined ? [] : [key];
@@ -258,9 +258,9 @@ export class StoreAuth implements AuthProvider {
 
   async revoke(token: string, { author }: AuthorOptions = {}): Promise<void> {
     // Revoke an expired token too, because it may still have open streams.
-    const verified = await this.#verify(token, { atAnyTime: true }).catch(ignoreInvalid);
-    if (verified === undefined) return;
-    const { account: { id, claims: { jti } }, expires } = verified;
+    const verifiedToken = await this.#verifyToken(token, { atAnyTime: true }).catch(ignoreInvalid);
+    if (verifiedToken === undefined) return;
+    const { account: { id, claims: { jti } }, expires } = verifiedToken;
     const step = this.#revocationStep(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
     await this.#changeRecorder.commit(step, { action: "token.revoked", id, author, before: { jti } });
     this.#revocationMirror.written(String(jti), true);
@@ -288,8 +288,8 @@ export class StoreAuth implements AuthProvider {
     const { account: id, sid } = session;
     await this.#revocationMirror.load();
     // Close the session first, so that no new token can be issued that outlasts the revocation.
-    const expiry = Math.max(await this.sessions.close(session), atLeastUntil);
-    const step = this.#revocationStep(sid, Math.max(0, expiry - this.#context.system.clock.wall()));
+    const expiresAt = Math.max(await this.sessions.close(session), atLeastUntil);
+    const step = this.#revocationStep(sid, Math.max(0, expiresAt - this.#context.system.clock.wall()));
     // Require revision 0, so that a repeated logout writes and records nothing.
     await this.#changeRecorder.commit({ ...step, revision: 0 }, {
       action: "session.ended",
@@ -355,8 +355,8 @@ export class StoreAuth implements AuthProvider {
    */
   async #signingKey(): Promise<Jwk> {
     for (;;) {
-      const stored = await this.#secrets.get(SIGNING_KEY);
-      if (stored !== undefined) return stored.value;
+      const storedKey = await this.#secrets.get(SIGNING_KEY);
+      if (storedKey !== undefined) return storedKey.value;
       await this.#createKey(0);
     }
   }
@@ -372,7 +372,7 @@ export class StoreAuth implements AuthProvider {
     const key = await outsideOfTime(this.#context.system.clock, generateKey());
     const { d: _private, ...publicKey } = key;
     await this.#publicKeys.write(key.kid!, publicKey);
-    const written = rotation === undefined
+    const pendingWrite = rotation === undefined
       ? this.#secrets.write(SIGNING_KEY, key, { revision })
       : this.#changeRecorder.commit(this.#secrets.step(SIGNING_KEY, key, { revision }), {
         action: "key.rotated",
@@ -380,7 +380,7 @@ export class StoreAuth implements AuthProvider {
         author: rotation.author,
         after: { grace: rotation.grace },
       });
-    if (await written) {
+    if (await pendingWrite) {
       this.#context.log.warn(
         "created a signing key in the store: anyone who can read the store can sign tokens. To use an OpenID provider, set --auth",
       );

@@ -47,7 +47,7 @@ export class TokenCache {
   readonly #verifier: Verifier;
   readonly #clock: Clock;
   /** The verified tokens, keyed by the whole value of `authorization`, so that a cached token needs no parsing. */
-  readonly #tokens = new Map<string, VerifiedToken>();
+  readonly #tokensByAuthorization = new Map<string, VerifiedToken>();
   #bytes = 0;
 
   constructor(verifier: Verifier, clock: Clock) {
@@ -57,10 +57,10 @@ export class TokenCache {
 
   /** Returns the account for the value of an `authorization` header. The result is synchronous if the token is cached. */
   authenticate(authorization: string): Account | Promise<Account> {
-    const cached = this.#tokens.get(authorization);
-    const isValid = cached !== undefined && cached.expires > this.#clock.wall() &&
-      cached.isCurrent?.() !== false;
-    return isValid ? cached.account : this.#verifyAndCache(authorization);
+    const cachedToken = this.#tokensByAuthorization.get(authorization);
+    const isValid = cachedToken !== undefined && cachedToken.expires > this.#clock.wall() &&
+      cachedToken.isCurrent?.() !== false;
+    return isValid ? cachedToken.account : this.#verifyAndCache(authorization);
   }
 
   /**
@@ -72,13 +72,13 @@ export class TokenCache {
   async recheck(authorization: string, admitted: Account): Promise<Account> {
     if (!this.#hasExpired(admitted)) return await this.authenticate(authorization);
     if (this.#verifier.endsExpiredStreams) throw invalidToken("it has expired");
-    const cached = this.#tokens.get(authorization);
-    if (cached?.isCurrent?.() === true) return cached.account;
-    const verified = await this.#verifier.verifyExpired(tokenIn(authorization, this.#verifier.scheme)!);
-    if (verified === undefined) return admitted;
+    const cachedToken = this.#tokensByAuthorization.get(authorization);
+    if (cachedToken?.isCurrent?.() === true) return cachedToken.account;
+    const verifiedToken = await this.#verifier.verifyExpired(tokenIn(authorization, this.#verifier.scheme)!);
+    if (verifiedToken === undefined) return admitted;
     // Cache the result as already expired, so that it admits no new call, whatever expiry the provider reports.
-    this.#add(authorization, { ...verified, expires: 0 });
-    return deepFreeze(verified.account);
+    this.#add(authorization, { ...verifiedToken, expires: 0 });
+    return deepFreeze(verifiedToken.account);
   }
 
   /**
@@ -103,28 +103,28 @@ export class TokenCache {
     const { scheme } = this.#verifier;
     const token = tokenIn(authorization, scheme);
     if (token === undefined) throw invalidToken(`send it as authorization: ${scheme} TOKEN`);
-    const verified = await this.#verifier.verify(token);
-    this.#add(authorization, verified);
-    return deepFreeze(verified.account);
+    const verifiedToken = await this.#verifier.verify(token);
+    this.#add(authorization, verifiedToken);
+    return deepFreeze(verifiedToken.account);
   }
 
   /**
    * Adds a token. Once the cache has {@link MAX_CACHE_ENTRIES} entries, it drops its oldest tokens if they have expired
    * or the byte limit is exceeded.
    */
-  #add(authorization: string, verified: VerifiedToken): void {
+  #add(authorization: string, verifiedToken: VerifiedToken): void {
     this.#delete(authorization);
     this.#bytes += Math.max(authorization.length, MIN_BYTES_PER_TOKEN);
-    while (this.#tokens.size >= MAX_CACHE_ENTRIES) {
-      const [oldest, { expires }] = this.#tokens.entries().next().value!;
+    while (this.#tokensByAuthorization.size >= MAX_CACHE_ENTRIES) {
+      const [oldestAuthorization, { expires }] = this.#tokensByAuthorization.entries().next().value!;
       if (this.#bytes <= MAX_TOKEN_BYTES && expires > this.#clock.wall()) break;
-      this.#delete(oldest);
+      this.#delete(oldestAuthorization);
     }
-    this.#tokens.set(authorization, verified);
+    this.#tokensByAuthorization.set(authorization, verifiedToken);
   }
 
   #delete(authorization: string): void {
-    if (this.#tokens.delete(authorization)) {
+    if (this.#tokensByAuthorization.delete(authorization)) {
       this.#bytes -= Math.max(authorization.length, MIN_BYTES_PER_TOKEN);
     }
   }

@@ -42,8 +42,8 @@ export function setTokenCookie(context: Pick<Context, "setHeader">, token: strin
     );
   }
   const expiry = expiryOf(token);
-  const expires = expiry === undefined ? "" : `; Expires=${expiry.toUTCString()}`;
-  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=${token}; ${COOKIE_ATTRIBUTES}${expires}` });
+  const expiresAttribute = expiry === undefined ? "" : `; Expires=${expiry.toUTCString()}`;
+  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=${token}; ${COOKIE_ATTRIBUTES}${expiresAttribute}` });
 }
 
 /** Deletes the cookie of {@link setTokenCookie}. The token stays valid until it expires or is revoked. */

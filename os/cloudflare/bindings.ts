@@ -84,8 +84,8 @@ export function durableObjectsOf(
   purpose: string,
   binding: string = OBJECTS_BINDING,
 ): ObjectNamespace {
-  const objects = environment[binding] as ObjectNamespace | undefined;
-  if (typeof objects?.idFromName === "function") return objects;
+  const objectNamespace = environment[binding] as ObjectNamespace | undefined;
+  if (typeof objectNamespace?.idFromName === "function") return objectNamespace;
   const entry = `"name": "${binding}", "class_name": "MuonObject"`;
   throw missingBindingError(
     `${purpose} needs the binding ${binding}`,
@@ -114,9 +114,9 @@ export function serviceBindingNameOf(service: string): string {
 
 /** Returns the error for a call to a service without a binding. */
 export function missingServiceBindingError(service: string): MuonError {
-  const binding = serviceBindingNameOf(service);
-  return missingBindingError(`A call to "${service}" needs the binding ${binding}`, [
-    `"services": [{ "binding": "${binding}", "service": "ITS-WORKER", "entrypoint": "internal" }]`,
+  const bindingName = serviceBindingNameOf(service);
+  return missingBindingError(`A call to "${service}" needs the binding ${bindingName}`, [
+    `"services": [{ "binding": "${bindingName}", "service": "ITS-WORKER", "entrypoint": "internal" }]`,
   ]);
 }
 

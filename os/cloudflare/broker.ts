@@ -85,7 +85,7 @@ export class QueuesDriver implements QueueDriver {
   readonly letters: ObjectDeadLetterStore;
   readonly #options: QueuesOptions;
   readonly #fairLoop: FairLoop;
-  readonly #queues: ReadonlyMap<string, QueueBinding>;
+  readonly #queuesByBinding: ReadonlyMap<string, QueueBinding>;
 
   /** @throws {MuonError} `failed_precondition`, if the Worker has no queue. */
   constructor(options: QueuesOptions) {
@@ -94,7 +94,7 @@ export class QueuesDriver implements QueueDriver {
     if (queues.size === 0) throw missingQueueError("An event");
     this.namespace = namespace;
     this.#fairLoop = new FairLoop(system.platform);
-    this.#queues = queues;
+    this.#queuesByBinding = queues;
     const kv = (): Kv => new ObjectStore(eventsObjectClient(environment, namespace, log), system.clock);
     this.schedule = new ObjectDelayedEventStore(kv, namespace, system.clock);
     this.letters = new ObjectDeadLetterStore(kv, system, async (queuedEvent) => {
@@ -111,7 +111,7 @@ export class QueuesDriver implements QueueDriver {
   ): Promise<number> {
     const queuedEvent = { namespace: this.namespace, topic, message };
     const body = encodeNewEvent(queuedEvent);
-    const otherQueues = [...this.#queues.keys()].filter((binding) => binding !== OWN_QUEUE_BINDING);
+    const otherQueues = [...this.#queuesByBinding.keys()].filter((binding) => binding !== OWN_QUEUE_BINDING);
     const messages = [
       ...this.#inboxesFor(queuedEvent).map((inbox) => this.#messageFor(inbox, queuedEvent)),
       ...otherQueues.map((binding) => ({ binding, body })),
@@ -148,7 +148,7 @@ export class QueuesDriver implements QueueDriver {
     const { log } = this.#options;
     await Promise.all(
       messages.map((queueMessage) =>
-        this.#receive(queueMessage).catch((error) => leaveInQueue(queueMessage, error, log))
+        this.#receiveMessage(queueMessage).catch((error) => leaveInQueue(queueMessage, error, log))
       ),
     );
   }
@@ -157,7 +157,7 @@ export class QueuesDriver implements QueueDriver {
     return Promise.resolve();
   }
 
-  async #receive(queueMessage: QueueMessage): Promise<void> {
+  async #receiveMessage(queueMessage: QueueMessage): Promise<void> {
     const { mailbox, system: { clock } } = this.#options;
     const queuedEvent = decodeQueuedEvent(queueMessage.body);
     if (queuedEvent.namespace !== this.namespace) {
@@ -197,31 +197,35 @@ export class QueuesDriver implements QueueDriver {
     queue: string | undefined,
   ): Reserved {
     const { topic, message, attempt } = queuedEvent;
-    const done = (): void => {
+    const acknowledge = (): void => {
       queueMessage.ack();
       settled();
     };
     const redeliver = (nextAttempt: number, delay: number): Promise<void> =>
-      this.#sendToSubscription(inbox, { ...queuedEvent, attempt: nextAttempt }, delay).then(done, (error) => {
-        this.#options.log.warn("an event is left to the retries of the queue", {
-          topic,
-          id: message.id,
-          error,
-        });
-        const pause = retryDelayAfter(MIN_RETRY_DELAY * 2 ** (queueMessage.attempts - 1));
-        queueMessage.retry({ delaySeconds: delaySecondsOf(Math.max(delay, pause)) });
-        settled();
-      });
+      this.#sendToSubscription(inbox, { ...queuedEvent, attempt: nextAttempt }, delay).then(
+        acknowledge,
+        (error) => {
+          this.#options.log.warn("an event is left to the retries of the queue", {
+            topic,
+            id: message.id,
+            error,
+          });
+          const retryDelay = retryDelayAfter(MIN_RETRY_DELAY * 2 ** (queueMessage.attempts - 1));
+          queueMessage.retry({ delaySeconds: delaySecondsOf(Math.max(delay, retryDelay)) });
+          settled();
+        },
+      );
     return {
       topic,
       message,
       attempt,
-      done,
+      done: acknowledge,
       retry: (delay) => redeliver(attempt + 1, delay),
       postpone: (delay) => redeliver(attempt, delay),
-      release: ({ begun }) => begun && queue === undefined ? done() : redeliver(attempt + Number(begun), 0),
+      release: ({ begun }) =>
+        begun && queue === undefined ? acknowledge() : redeliver(attempt + Number(begun), 0),
       giveUp: (reason, attempts = attempt) =>
-        this.letters.add({ parcel: queuedEvent, queue, attempts, reason }).then(done),
+        this.letters.add({ parcel: queuedEvent, queue, attempts, reason }).then(acknowledge),
     };
   }
 
@@ -239,7 +243,7 @@ export class QueuesDriver implements QueueDriver {
    */
   async #sendAll(messages: readonly OutgoingMessage[]): Promise<void> {
     const { environment, namespace, log } = this.#options;
-    const refusals = await sendToQueues(messages, this.#queues);
+    const refusals = await sendToQueues(messages, this.#queuesByBinding);
     if (refusals.length === 0) return;
     const { error } = refusals[0]!;
     if (refusals.length === messages.length) throw error;
@@ -256,7 +260,7 @@ export class QueuesDriver implements QueueDriver {
   /** Sends an event to one subscription of this Worker, for delivery after `delay` ms. */
   async #sendToSubscription(inbox: SubscriptionInbox, queuedEvent: QueuedEvent, delay = 0): Promise<void> {
     const { binding, body } = this.#messageFor(inbox, queuedEvent, delay);
-    await sendToQueue(this.#queues.get(binding)!, body, delaySecondsOf(delay));
+    await sendToQueue(this.#queuesByBinding.get(binding)!, body, delaySecondsOf(delay));
   }
 
   /**
@@ -268,12 +272,17 @@ export class QueuesDriver implements QueueDriver {
     { stalled: _, ...queuedEvent }: QueuedEvent,
     delay = 0,
   ): OutgoingMessage {
-    if (!this.#queues.has(OWN_QUEUE_BINDING)) throw missingQueueError(`The subscription to "${inbox.topic}"`);
-    const due = delay > MAX_QUEUE_DELAY_SECONDS * 1_000
+    if (!this.#queuesByBinding.has(OWN_QUEUE_BINDING)) {
+      throw missingQueueError(`The subscription to "${inbox.topic}"`);
+    }
+    const dueAt = delay > MAX_QUEUE_DELAY_SECONDS * 1_000
       ? this.#options.system.clock.wall() + delay
       : undefined;
     if (delay <= 0) inbox.inTransitCount++;
-    return { binding: OWN_QUEUE_BINDING, body: encodeQueuedEvent({ ...queuedEvent, to: inbox.name, due }) };
+    return {
+      binding: OWN_QUEUE_BINDING,
+      body: encodeQueuedEvent({ ...queuedEvent, to: inbox.name, due: dueAt }),
+    };
   }
 
   /**

@@ -43,7 +43,7 @@ export class ChangeReports {
    * The latest snapshot of each prefix. While the Durable Object stays in memory, new isolates get their entries from
    * this cache.
    */
-  readonly #snapshots = new Map<string, Snapshot>();
+  readonly #snapshotsByPrefix = new Map<string, Snapshot>();
 
   /** @param list Reads all entries with a prefix. */
   constructor(database: SqlRunner, table: SqliteKvTable, list: (prefix: string) => Iterable<KvEntry>) {
@@ -91,7 +91,7 @@ export class ChangeReports {
   }
 
   #entriesOf(prefix: string, revision: number, changesOf: ChangesOf): readonly KvEntry[] {
-    const snapshot = this.#snapshots.get(prefix);
+    const snapshot = this.#snapshotsByPrefix.get(prefix);
     const changes = snapshot && changesOf({ prefix, since: snapshot.revision });
     const entries = snapshot && changes
       ? snapshot.entries
@@ -100,7 +100,7 @@ export class ChangeReports {
       if (change.type === "set") entries.set(change.entry.key, change.entry);
       if (change.type === "delete") entries.delete(change.key);
     }
-    this.#snapshots.set(prefix, { entries, revision });
+    this.#snapshotsByPrefix.set(prefix, { entries, revision });
     return [...entries.values()];
   }
 }

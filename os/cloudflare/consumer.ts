@@ -83,8 +83,8 @@ export class QueueConsumer {
     messages: readonly QueueMessage[],
     { core, environment, waitUntil }: { core: EdgeCore; environment: EdgeEnvironment; waitUntil: WaitUntil },
   ): Promise<void> {
-    const opened = this.open(core, environment);
-    await using broker = opened.broker;
+    const openResult = this.open(core, environment);
+    await using broker = openResult.broker;
     const invocation = core.visit(waitUntil, environment);
     for (const { service, member, topic, options, deliver } of core.subscriptions) {
       const queue = queueNameOf(service, { ...options, member });
@@ -96,7 +96,7 @@ export class QueueConsumer {
     const timedOut = Promise.withResolvers<true>();
     const timer = core.parts.system.clock.after(MAX_BATCH_DURATION, () => timedOut.resolve(true));
     const hasTimedOut = await invocation.keepOpenDuring(() =>
-      Promise.race([opened.driver.receive(messages), timedOut.promise])
+      Promise.race([openResult.driver.receive(messages), timedOut.promise])
     );
     timer.cancel();
     if (!hasTimedOut) return;

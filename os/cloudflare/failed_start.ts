@@ -44,7 +44,7 @@ export async function postponeBatch(
   log.error("the Worker cannot start, so its events wait", { events: messages.length, error });
   await Promise.all(
     messages.map((queueMessage) =>
-      postpone(queueMessage, failedStart).then(
+      postponeMessage(queueMessage, failedStart).then(
         () => queueMessage.ack(),
         (reason) => leaveInQueue(queueMessage, reason, log),
       )
@@ -52,7 +52,7 @@ export async function postponeBatch(
   );
 }
 
-async function postpone(
+async function postponeMessage(
   queueMessage: QueueMessage,
   { error, environment, system, log }: FailedStart,
 ): Promise<void> {

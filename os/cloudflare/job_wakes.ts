@@ -20,7 +20,7 @@ export function wakeJob(job: string, { parts }: EdgeCore, environment: EdgeEnvir
 
 /** Wakes the Durable Objects of all jobs, and remembers whether that has succeeded. */
 export class JobWaker {
-  readonly #jobs: readonly string[];
+  readonly #jobNames: readonly string[];
   readonly #core: EdgeCore;
   /** When the first attempt began, and when the next one may begin, in ms on the monotonic clock. */
   #firstAttemptAt: number | undefined;
@@ -30,7 +30,7 @@ export class JobWaker {
 
   constructor(jobs: readonly string[], core: EdgeCore) {
     this.#core = core;
-    this.#jobs = jobs;
+    this.#jobNames = jobs;
     this.isDone = jobs.length === 0;
   }
 
@@ -44,7 +44,7 @@ export class JobWaker {
     this.#firstAttemptAt ??= clock.now();
     this.#retryAt = clock.now() + retryDelayAfter(clock.now() - this.#firstAttemptAt);
     try {
-      await Promise.all(this.#jobs.map((job) => wakeJob(job, this.#core, environment)));
+      await Promise.all(this.#jobNames.map((job) => wakeJob(job, this.#core, environment)));
       this.isDone = true;
     } catch (error) {
       log.error("the alarms of jobs cannot be set; a later request will try again", { error });

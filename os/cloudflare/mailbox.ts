@@ -93,9 +93,9 @@ export class SubscriptionInbox {
       signal.addEventListener("abort", wake);
       await promise;
     }
-    const taken = signal.aborted ? [] : this.waiting.splice(0, count);
+    const takenMessages = signal.aborted ? [] : this.waiting.splice(0, count);
     if (this.waiting.length > 0) this.#waitingConsumers.values().next().value?.();
-    return taken;
+    return takenMessages;
   }
 
   /** Stops new events from being sent to this subscription, and wakes all waiting consumers. */

@@ -60,7 +60,7 @@ export { withAdmin } from "./admin/with_admin.ts";
 export type { MuonObjectClass } from "./object.ts";
 export type { CloudflareWorker } from "./worker_types.ts";
 
-const DEFAULTS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };
+const DEFAULT_PLUGINS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };
 /** The execution context for a caller that passes no `ctx`. Work that continues after the response may then be cut off. */
 const NOOP_EXECUTION_CONTEXT = { waitUntil(): void {} };
 /** Matches the health checks that verify a deployment. Only these requests wait until the alarms of jobs are set. */
@@ -90,20 +90,22 @@ export function cloudflare(
     withShortcuts({ definition: definitionOf(service as never), implementation: {} }, { edge: true })
       .definition
   );
-  const schedulers = new Map<string, Pick<Partial<EveryScheduler>, "name" | "times">>(
+  const schedulersByJob = new Map<string, Pick<Partial<EveryScheduler>, "name" | "times">>(
     definitions.flatMap(({ name, jobs = [] }) =>
       jobs.map((job) => [`${name}/${storedNameOf(job)}`, job.scheduler] as const)
     ),
   );
-  const jobs = [...schedulers.keys()];
-  const hasWorkflows = definitions.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined));
+  const jobNames = [...schedulersByJob.keys()];
+  const hasWorkflows = definitions.some(({ jobs }) =>
+    jobs?.some(({ workflow }) => workflow !== undefined)
+  );
   const consumer = new QueueConsumer(definitions);
   const plugins = [BINDINGS_REGISTRY_PLUGIN, consumer.plugin, ...OBJECT_STORE_PLUGINS];
   const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
     const options = typeof settings === "function" ? settings(environment) : settings;
     const host: EdgeHost = {
       plugins,
-      defaults: DEFAULTS,
+      defaults: DEFAULT_PLUGINS,
       fetch: fetchThroughBindings(environment),
       wakesWorkflows: true,
     };
@@ -113,10 +115,10 @@ export function cloudflare(
     });
     const deliversEvents = broker?.name === "cloudflare";
     if (deliversEvents) consumer.check(environment);
-    if (jobs.length > 0) durableObjectsOf(environment, `The job ${jobs[0]}`);
+    if (jobNames.length > 0) durableObjectsOf(environment, `The job ${jobNames[0]}`);
     return { ...options, [EDGE_HOST]: { ...host, delivers: deliversEvents } };
   };
-  const warmUp = warmUpFor(definitions, { plugins, defaults: DEFAULTS });
+  const warmUp = warmUpFor(definitions, { plugins, defaults: DEFAULT_PLUGINS });
   const app = edge(services as never, Object.assign(hostedOptionsOf, { [WARM_UP]: warmUp })) as
     & Edge
     & HasCore;
@@ -141,7 +143,7 @@ export function cloudflare(
     const context = (rawContext ?? NOOP_EXECUTION_CONTEXT) as StartedInvocation["context"];
     const waitUntil: WaitUntil = (promise) => context.waitUntil(promise);
     const core = await app[CORE](environment, waitUntil);
-    if (!jobWakers.has(core)) jobWakers.set(core, new JobWaker(jobs, core));
+    if (!jobWakers.has(core)) jobWakers.set(core, new JobWaker(jobNames, core));
     return { core, environment, context, waitUntil, wakes: jobWakers.get(core)! };
   };
   const createFetchHandler =
@@ -181,8 +183,8 @@ export function cloudflare(
     return await manageDeadLetters(request, broker.deadLetters!);
   };
   const objectHost: DurableObjectHost = {
-    jobs,
-    timesOf: (job) => schedulers.get(job)?.times,
+    jobs: jobNames,
+    timesOf: (job) => schedulersByJob.get(job)?.times,
     systemAndLogOf,
     start: app[CORE],
     wake: wakeJob,

@@ -129,7 +129,7 @@ class MuonObject {
   }
 
   fetch(request: Request): Promise<Response> {
-    return handleObjectRequest(request, this.#perform);
+    return handleObjectRequest(request, this.#performOperation);
   }
 
   async alarm(): Promise<void> {
@@ -145,9 +145,9 @@ class MuonObject {
       if (this.#sql.needsCleanUp) this.#wakeAt(clock.wall());
       if (failingSince !== undefined) this.#sql.setNote("failing", undefined);
     } catch (error) {
-      const pause = retryDelayAfter(clock.wall() - Number(failingSince ?? clock.wall()));
-      this.#log.error("an alarm has failed, and is tried again", { pause, error });
-      this.#wakeAt(clock.wall() + pause);
+      const retryDelay = retryDelayAfter(clock.wall() - Number(failingSince ?? clock.wall()));
+      this.#log.error("an alarm has failed, and is tried again", { pause: retryDelay, error });
+      this.#wakeAt(clock.wall() + retryDelay);
       // Store when the failures began, because Cloudflare evicts the object from memory during a long pause.
       if (failingSince === undefined) this.#openedSql?.setNote("failing", String(clock.wall()));
     }
@@ -168,7 +168,7 @@ class MuonObject {
     return this.#uniqueFields ??= new SqlUniqueFields(this.#sql.constraints, {
       get: async (key) => await this.#sql.get(key),
       find: async (query) => await this.#sql.find(query),
-      commit: async (steps) => await this.#commit(steps),
+      commit: async (steps) => await this.#commitSteps(steps),
     });
   }
 
@@ -221,7 +221,7 @@ class MuonObject {
     },
   };
 
-  #commit(steps: readonly KvStep[]): number | undefined {
+  #commitSteps(steps: readonly KvStep[]): number | undefined {
     this.#wakeAt(this.#workflows.note(steps, { isRestore: this.#sql.restoring !== undefined }));
     const revision = this.#sql.commit(steps);
     const now = this.#system.clock.wall();
@@ -232,7 +232,7 @@ class MuonObject {
     return revision;
   }
 
-  readonly #perform: DurableObjectClient = async (operation, input): Promise<never> => {
+  readonly #performOperation: DurableObjectClient = async (operation, input): Promise<never> => {
     const isForAdmin = operation.startsWith(ADMIN_OPERATION_PREFIX);
     if (!isForAdmin) this.#refuseDuringRestore();
     const operations = isForAdmin ? this.#adminOperations() : this.#operations;
@@ -245,11 +245,11 @@ class MuonObject {
   };
 
   #adminOperations(): object {
-    const wake = (): void => this.#wakeAt(this.#system.clock.wall());
+    const wakeNow = (): void => this.#wakeAt(this.#system.clock.wall());
     const operations = this.#host.adminOperations?.({
       operations: this.#operations,
       sql: this.#sql,
-      wake,
+      wake: wakeNow,
       log: this.#log,
     });
     if (operations !== undefined) return operations;
@@ -276,7 +276,7 @@ class MuonObject {
   readonly #performInAlarm: DurableObjectClient = async (operation, input): Promise<never> =>
     (operation === "commit" && this.#sql.restoring === undefined
       ? this.#sql.commit(input as KvStep[])
-      : await this.#perform(operation, input)) as never;
+      : await this.#performOperation(operation, input)) as never;
 
   /** Does the work that is due, and returns the time of the next alarm. */
   async #runDueWork(): Promise<number> {
@@ -285,15 +285,15 @@ class MuonObject {
     const start = (): Promise<EdgeCore> => this.#host.start(this.#environment, waitUntil);
     const job = this.#sql.note("job");
     if (job !== undefined) {
-      const next = await (await start()).runJobs(waitUntil, job);
-      this.#sql.setNote("plan", this.#scheduleFingerprintOf(job, next));
-      return next;
+      const nextRunAt = await (await start()).runJobs(waitUntil, job);
+      this.#sql.setNote("plan", this.#scheduleFingerprintOf(job, nextRunAt));
+      return nextRunAt;
     }
-    const wake = async (workflow: string): Promise<void> =>
+    const wakeWorkflow = async (workflow: string): Promise<void> =>
       await this.#host.wake(workflow, await start(), this.#environment);
     await using kv = new ObjectStore(this.#performInAlarm, clock);
     return Math.min(
-      await this.#workflows.wakeDue(clock.wall(), wake),
+      await this.#workflows.wakeDue(clock.wall(), wakeWorkflow),
       await publishDueEvents(this.#sql, (body) => this.#sendToAll(body), clock.wall()),
       await this.#unsent.resend(queuesOf(this.#environment)),
       await this.#outbox.relay({ kv, start, waitUntil }),

@@ -80,7 +80,7 @@ export function durableObjectClient(
   name: string,
   log: Logger = SILENT,
 ): DurableObjectClient {
-  const send = async (operation: string, init: RequestInit): Promise<[number, ArrayBuffer]> => {
+  const sendRequest = async (operation: string, init: RequestInit): Promise<[number, ArrayBuffer]> => {
     // Get a new stub for each request, because a stub that has failed stays broken.
     const response = await objects.get(objects.idFromName(name)).fetch(
       `http://muon.invalid/${operation}`,
@@ -90,7 +90,7 @@ export function durableObjectClient(
   };
   return async (operation, input, signal) => {
     signal?.throwIfAborted();
-    const pendingResponse = send(operation, {
+    const pendingResponse = sendRequest(operation, {
       method: "POST",
       body: encodeCbor(input),
       signal: signal ?? null,
@@ -101,9 +101,9 @@ export function durableObjectClient(
       const error = new MuonError("unavailable", text, { id: "muon.cloudflare", cause });
       // Retry only if Cloudflare marks the error as `retryable` and not as `overloaded`. The error for exceeding the
       // subrequest limit has neither property.
-      const retryable = cause?.retryable === true && cause.overloaded !== true;
-      log.warn("a call to a Durable Object has failed", { operation, retryable, error });
-      throw retryable ? error : markNotRetryable(error);
+      const isRetryable = cause?.retryable === true && cause.overloaded !== true;
+      log.warn("a call to a Durable Object has failed", { operation, retryable: isRetryable, error });
+      throw isRetryable ? error : markNotRetryable(error);
     });
     if (httpStatus === 200) return decodeCbor<never>(body);
     const { status, detail, id, details } = decodeCbor<MuonError>(body);

@@ -79,7 +79,7 @@ export class ObjectSql {
   readonly #clock: Clock;
   readonly #table: SqliteKvTable;
   readonly #longPolls = new Set<{ readonly prefix: string; wake(): void }>();
-  #reports: ChangeReports | undefined;
+  #changeReports: ChangeReports | undefined;
   #restoreId: string | undefined;
   #commitCount = 0;
   /**
@@ -133,9 +133,9 @@ export class ObjectSql {
   /** Stores a metadata value about the object. The value `undefined` deletes it. */
   setNote(name: MetadataName, value: string | undefined): void {
     // Use an upsert, because `REPLACE` would also write an index row, which Cloudflare bills.
-    const upsert = "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value";
+    const upsertSql = "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value";
     if (value === undefined) this.database.prepare("DELETE FROM muon WHERE name=?").run(name);
-    else this.database.prepare(upsert).run(name, value);
+    else this.database.prepare(upsertSql).run(name, value);
   }
 
   /** The id of the unfinished restore, if there is one. */
@@ -194,9 +194,9 @@ export class ObjectSql {
   /** Returns the changes under several prefixes at once. Unlike `changes`, it does not wait for a change. */
   report(queries: readonly ChangeQuery[]): ChangeReport {
     const now = this.#clock.wall();
-    this.#reports ??= new ChangeReports(this.database, this.#table, (prefix) => this.entries(prefix));
+    this.#changeReports ??= new ChangeReports(this.database, this.#table, (prefix) => this.entries(prefix));
     this.#storage.transactionSync(() => this.#table.expire(now));
-    return this.#reports.report(queries, now);
+    return this.#changeReports.report(queries, now);
   }
 
   /**
@@ -204,12 +204,12 @@ export class ObjectSql {
    * reads few rows.
    */
   *entries(prefix: string): Generator<KvEntry, void> {
-    let after = "";
+    let afterKey = "";
     for (let limit = 1;; limit = Math.min(4 * limit, SQLITE_PAGE_SIZE)) {
-      const { entries, more } = this.list({ prefix, after, limit });
+      const { entries, more } = this.list({ prefix, after: afterKey, limit });
       yield* entries;
       if (!more) return;
-      after = entries.at(-1)!.key;
+      afterKey = entries.at(-1)!.key;
     }
   }
 
@@ -222,9 +222,9 @@ export class ObjectSql {
     { withTtl = false }: { readonly withTtl?: boolean } = {},
   ): EntryPage {
     const now = this.#clock.wall();
-    const ttl = withTtl ? ", expires-? AS ttl" : "";
+    const ttlColumnSql = withTtl ? ", expires-? AS ttl" : "";
     const rows = this.#storage.sql.exec(
-      `SELECT key, value, revision${ttl} FROM kv WHERE key>=? AND key<? AND key<>? AND ${NOT_EXPIRED_SQL} ORDER BY key LIMIT ?`,
+      `SELECT key, value, revision${ttlColumnSql} FROM kv WHERE key>=? AND key<? AND key<>? AND ${NOT_EXPIRED_SQL} ORDER BY key LIMIT ?`,
       ...[
         ...withTtl ? [now] : [],
         byUtf8(after, prefix) > 0 ? after : prefix,
@@ -246,13 +246,13 @@ export class ObjectSql {
 
   /** Returns the changes after a revision. If there are none yet, waits a limited time for one (a long poll). */
   async changes({ prefix, since }: { prefix: string; since: number }): Promise<ChangesSinceRevision> {
-    const read = (): ChangesSinceRevision => {
+    const readChanges = (): ChangesSinceRevision => {
       const now = this.#clock.wall();
       this.#storage.transactionSync(() => this.#table.expire(now));
       return this.#table.changes((key) => key.startsWith(prefix), { since, now });
     };
-    const first = read();
-    if (first.changes?.length !== 0) return first;
+    const firstResult = readChanges();
+    if (firstResult.changes?.length !== 0) return firstResult;
     const { promise, resolve: wake } = Promise.withResolvers<void>();
     const waiter = { prefix, wake };
     const untilExpiry = Math.ceil(this.#table.nextExpiry() - this.#clock.wall());
@@ -261,7 +261,7 @@ export class ObjectSql {
     await promise;
     this.#longPolls.delete(waiter);
     timer.cancel();
-    return read();
+    return readChanges();
   }
 
   /** Returns a page of the rows that match a query. */

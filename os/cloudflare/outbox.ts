@@ -80,8 +80,13 @@ export class ObjectOutbox {
       if (until <= clock.wall()) this.#reservedUntil.delete(key);
     }
     const hasDelayedEvents = this.#sql.list({ prefix: OUTBOX_PREFIXES.due, limit: 1 }).entries.length > 0;
-    const next = hasDelayedEvents || this.#hasAbandonedEvents() ? await this.#publish(options) : Infinity;
-    return Math.min(next, this.#reservedUntil.size > 0 ? clock.wall() + PUBLISH_GRACE_PERIOD : Infinity);
+    const nextRelayAt = hasDelayedEvents || this.#hasAbandonedEvents()
+      ? await this.#publishDueEvents(options)
+      : Infinity;
+    return Math.min(
+      nextRelayAt,
+      this.#reservedUntil.size > 0 ? clock.wall() + PUBLISH_GRACE_PERIOD : Infinity,
+    );
   }
 
   #hasAbandonedEvents(): boolean {
@@ -91,7 +96,7 @@ export class ObjectOutbox {
     return false;
   }
 
-  async #publish({ kv, start, waitUntil }: AlarmRelayOptions): Promise<number> {
+  async #publishDueEvents({ kv, start, waitUntil }: AlarmRelayOptions): Promise<number> {
     const clock = this.#clock;
     const core = await start();
     const invocation = core.visit(waitUntil);
@@ -102,10 +107,10 @@ export class ObjectOutbox {
       const { lanes, next } = await outbox.look(context.brokerName());
       if (lanes.length === 0) return next;
       const { failingSince } = outbox;
-      const pause = failingSince === undefined
+      const retryDelay = failingSince === undefined
         ? PUBLISH_GRACE_PERIOD
         : retryDelayAfter(clock.wall() - failingSince);
-      return Math.min(next, clock.wall() + pause);
+      return Math.min(next, clock.wall() + retryDelay);
     });
   }
 }

@@ -69,13 +69,13 @@ export function encodeNewEvent(queuedEvent: QueuedEvent): Uint8Array {
  * @throws {MuonError} If a later version of muon has written the message.
  */
 export function tryDecodeQueuedEvent(body: unknown): QueuedEvent | undefined {
-  let decoded: QueuedEvent & { readonly muon?: number };
+  let decodedEvent: QueuedEvent & { readonly muon?: number };
   try {
-    decoded = Object(body instanceof ArrayBuffer || isBytes(body) ? decodeCbor(body) : undefined);
+    decodedEvent = Object(body instanceof ArrayBuffer || isBytes(body) ? decodeCbor(body) : undefined);
   } catch {
     return undefined;
   }
-  const { muon: formatVersion, ...queuedEvent } = decoded;
+  const { muon: formatVersion, ...queuedEvent } = decodedEvent;
   checkFormat("a message of the queue", formatVersion);
   return formatVersion === 1 && typeof queuedEvent.topic === "string" && isBytes(queuedEvent.message?.body)
     ? queuedEvent

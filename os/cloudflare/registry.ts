@@ -42,15 +42,15 @@ function hostOf(binding: string): string {
  * requests through the network.
  */
 export function fetchThroughBindings(environment: EdgeEnvironment): typeof fetch {
-  const workers = new Map(
+  const workersByHostname = new Map(
     Array.from(
       bindingsOf<Fetcher>(environment, SERVICE_BINDING_PREFIX, "fetch"),
       ([name, worker]) => [hostOf(name), worker],
     ),
   );
-  const send = (url: string, init?: RequestInit): Promise<Response> =>
-    workers.get(new URL(url).hostname)?.fetch(url, init) ?? fetch(url, init);
-  return send as typeof fetch;
+  const sendThroughBinding = (url: string, init?: RequestInit): Promise<Response> =>
+    workersByHostname.get(new URL(url).hostname)?.fetch(url, init) ?? fetch(url, init);
+  return sendThroughBinding as typeof fetch;
 }
 
 /**
@@ -73,8 +73,8 @@ export class BindingsBackend implements FollowedBackend {
       this.bindingsTo(service).map((binding) => this.#recordsOf(...binding)),
     );
     const records = results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
-    const failure = results.find((result) => result.status === "rejected");
-    if (failure !== undefined && records.length === 0) throw failure.reason;
+    const rejectedResult = results.find((result) => result.status === "rejected");
+    if (rejectedResult !== undefined && records.length === 0) throw rejectedResult.reason;
     return records;
   }
 
@@ -85,21 +85,21 @@ export class BindingsBackend implements FollowedBackend {
   }
 
   async #recordsOf(binding: string, worker: Fetcher): Promise<readonly ServiceRecord[]> {
-    const fail = (status: "unavailable" | "failed_precondition", problem: string): never => {
+    const throwProblem = (status: "unavailable" | "failed_precondition", problem: string): never => {
       throw new MuonError(status, `The Worker behind ${binding} ${problem}`, {
         id: "muon.registry",
         notProcessed: true,
       });
     };
     const response = await worker.fetch(`http://${hostOf(binding)}${SERVICE_RECORDS_PATH}`)
-      .catch((error) => fail("unavailable", `does not respond: ${messageOf(error)}`));
+      .catch((error) => throwProblem("unavailable", `does not respond: ${messageOf(error)}`));
     const body = await response.json().catch(() => {}) as Partial<WorkerRecords> | undefined;
-    if (response.status >= 500) fail("unavailable", `responds with status ${response.status}`);
-    const records = Array.isArray(body?.records) ? body.records as readonly ServiceRecord[] : fail(
+    if (response.status >= 500) throwProblem("unavailable", `responds with status ${response.status}`);
+    const records = Array.isArray(body?.records) ? body.records as readonly ServiceRecord[] : throwProblem(
       "failed_precondition",
       'lists no services: it must export internal, and the binding needs "entrypoint": "internal"',
     );
-    if (body!.namespace !== this.#namespace) fail("failed_precondition", "is in another namespace");
+    if (body!.namespace !== this.#namespace) throwProblem("failed_precondition", "is in another namespace");
     return records.filter(({ name }) => isBindingFor(binding, name))
       .map((record) => ({ ...record, nodes: record.nodes.map((node) => ({ ...node, id: binding })) }));
   }

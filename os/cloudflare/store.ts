@@ -68,12 +68,12 @@ export class ObjectStore implements Db {
     // Begin with a small page, because Cloudflare bills each row that is read, and many callers need only the first
     // entry.
     let pageSize = limit ?? 16;
-    for (let remaining = limit ?? Infinity; remaining > 0; pageSize *= 4) {
-      const page = { prefix, after, before, limit: Math.min(pageSize, remaining, 1_024) };
-      const { entries, more } = await this.#client("list", page, signal);
+    for (let remainingCount = limit ?? Infinity; remainingCount > 0; pageSize *= 4) {
+      const pageQuery = { prefix, after, before, limit: Math.min(pageSize, remainingCount, 1_024) };
+      const { entries, more } = await this.#client("list", pageQuery, signal);
       yield* entries;
       if (!more) return;
-      remaining -= entries.length;
+      remainingCount -= entries.length;
       after = entries.at(-1)!.key;
     }
   }
@@ -143,9 +143,9 @@ export class ObjectStore implements Db {
   }
 
   async *#pollChanges(prefix: string, { signal }: WatchSession): AsyncGenerator<KvChange, void> {
-    for (let since = -1;;) {
-      const { changes, revision } = await this.#client("changes", { prefix, since }, signal);
-      since = revision;
+    for (let sinceRevision = -1;;) {
+      const { changes, revision } = await this.#client("changes", { prefix, since: sinceRevision }, signal);
+      sinceRevision = revision;
       // If the changes are unknown, list all entries instead. The next request reports what changes during the listing.
       yield* changes ?? [{ type: "sync", entries: await Array.fromAsync(this.list(prefix, { signal })) }];
     }
@@ -160,8 +160,8 @@ function createStore(
   { address = "", namespace, system, log }: Pick<PluginContext, "address" | "namespace" | "system" | "log">,
 ): Db {
   const { binding, name } = parseObjectAddress(address, namespace);
-  const objects = durableObjectsOf(system.platform.bindings ?? {}, "The store", binding);
-  return new ObjectStore(durableObjectClient(objects, name, log), system.clock);
+  const objectNamespace = durableObjectsOf(system.platform.bindings ?? {}, "The store", binding);
+  return new ObjectStore(durableObjectClient(objectNamespace, name, log), system.clock);
 }
 
 /**
@@ -173,13 +173,13 @@ export function parseObjectAddress(
   address: string,
   namespace: string | undefined,
 ): { binding: string; name: string } {
-  const [, binding, object = "main"] = /^(\w*)(?:\/([\w.-]+))?$/.exec(address) ?? [];
+  const [, binding, objectName = "main"] = /^(\w*)(?:\/([\w.-]+))?$/.exec(address) ?? [];
   if (binding === undefined) {
     throw new TypeError(
       `The URL must be like cloudflare:BINDING/OBJECT: current value is cloudflare:${address}`,
     );
   }
-  return { binding: binding || OBJECTS_BINDING, name: nameIn(namespace, `store/${object}`) };
+  return { binding: binding || OBJECTS_BINDING, name: nameIn(namespace, `store/${objectName}`) };
 }
 
 /** The store plugins `cloudflare`, for `MUON_KV` and `MUON_DB`. */

@@ -73,11 +73,15 @@ export class ObjectDelayedEventStore implements ScheduleStore {
     { at, signal }: Parameters<ScheduleStore["add"]>[2],
   ): Promise<void> {
     const value = encodeNewEvent({ namespace: this.#namespace, topic, message });
-    await this.#replace(eventNameOf(topic, message.id), { time: paddedTimeOf(at), value }, signal);
+    await this.#replaceDelayedEvent(
+      eventNameOf(topic, message.id),
+      { time: paddedTimeOf(at), value },
+      signal,
+    );
   }
 
   cancel(topic: string, id: string): Promise<boolean> {
-    return this.#replace(eventNameOf(topic, id), undefined);
+    return this.#replaceDelayedEvent(eventNameOf(topic, id), undefined);
   }
 
   async findScheduled(
@@ -88,8 +92,8 @@ export class ObjectDelayedEventStore implements ScheduleStore {
     for await (const { key, value } of this.#openKv().list(DELAYED_EVENT_PREFIX)) {
       const queuedEvent = tryDecodeQueuedEvent(value);
       if (queuedEvent === undefined || !matchesScheduledQuery(queuedEvent, { topic, id })) continue;
-      const at = Number(key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS));
-      scheduledMessages.push({ topic: queuedEvent.topic, message: queuedEvent.message, at });
+      const dueAt = Number(key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS));
+      scheduledMessages.push({ topic: queuedEvent.topic, message: queuedEvent.message, at: dueAt });
       size += queuedEvent.message.body.length;
       if (scheduledMessages.length === limit || size >= bytes) break;
     }
@@ -120,20 +124,20 @@ export class ObjectDelayedEventStore implements ScheduleStore {
   }
 
   async list(): Promise<readonly ScheduledState[]> {
-    const topics = new Map<string, ScheduledState>();
+    const statesByTopic = new Map<string, ScheduledState>();
     for await (const { key, value } of this.#openKv().list(DUE_TIME_BY_ID_PREFIX)) {
       const topic = decodeURIComponent(key.split("/", 2)[1]!);
-      const { count = 0, next = Infinity } = topics.get(topic) ?? {};
-      topics.set(topic, { topic, count: count + 1, next: Math.min(next, Number(text(value))) });
+      const { count = 0, next = Infinity } = statesByTopic.get(topic) ?? {};
+      statesByTopic.set(topic, { topic, count: count + 1, next: Math.min(next, Number(text(value))) });
     }
-    return [...topics.values()];
+    return [...statesByTopic.values()];
   }
 
   /**
    * Replaces the delayed event with this name, or deletes it if `replacement` is `undefined`. Returns whether such an
    * event existed.
    */
-  async #replace(
+  async #replaceDelayedEvent(
     name: string,
     replacement: { readonly time: string; readonly value: Uint8Array } | undefined,
     signal?: AbortSignal,
@@ -171,12 +175,12 @@ export async function publishDueEvents(
     const [entry] = sql.list({ prefix: DELAYED_EVENT_PREFIX, limit: 1 }).entries;
     if (entry === undefined) return Infinity;
     const { key, value, revision } = entry;
-    const time = key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS);
-    if (Number(time) > now || count === MAX_EVENTS_PER_ALARM) return Number(time);
+    const dueTimeText = key.slice(DELAYED_EVENT_PREFIX.length, DELAYED_EVENT_PREFIX.length + TIME_DIGITS);
+    if (Number(dueTimeText) > now || count === MAX_EVENTS_PER_ALARM) return Number(dueTimeText);
     const dueTimeEntry = sql.get(
       DUE_TIME_BY_ID_PREFIX + key.slice(DELAYED_EVENT_PREFIX.length + TIME_DIGITS + 1),
     );
-    if (dueTimeEntry !== undefined && text(dueTimeEntry.value) === time) {
+    if (dueTimeEntry !== undefined && text(dueTimeEntry.value) === dueTimeText) {
       sql.commit([{ key: dueTimeEntry.key, value: null }]);
     }
     await send(value);

@@ -83,13 +83,13 @@ export class UnsentMessages {
 
   /** Sends a batch to each queue whose retry delay has passed. Returns when to call this method again. */
   async resend(queues: ReadonlyMap<string, QueueBinding>): Promise<number> {
-    let next = Infinity;
+    let nextAttemptAt = Infinity;
     for (let entry = this.#firstEntry(UNSENT_PREFIX); entry !== undefined;) {
       const binding = entry.key.split("/")[1]!;
-      next = Math.min(next, await this.#resendTo(binding, queues));
+      nextAttemptAt = Math.min(nextAttemptAt, await this.#resendTo(binding, queues));
       entry = this.#firstEntry(UNSENT_PREFIX, `${UNSENT_PREFIX}${binding}/${MAX_CODE_POINT}`);
     }
-    return next;
+    return nextAttemptAt;
   }
 
   async #resendTo(binding: string, queues: ReadonlyMap<string, QueueBinding>): Promise<number> {

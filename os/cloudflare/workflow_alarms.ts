@@ -20,7 +20,7 @@ type DueTimes = Map<string, number>;
  */
 export class WorkflowAlarms {
   readonly #sql: Pick<ObjectSql, "note" | "setNote" | "list">;
-  readonly #jobs: readonly string[];
+  readonly #jobNames: readonly string[];
   /**
    * The earliest due time that commits have added to each workflow since it was last woken. The woken object may have
    * scanned too early to see those commits.
@@ -30,7 +30,7 @@ export class WorkflowAlarms {
   /** @param jobs The jobs and workflows of the Worker that exports the object's class. */
   constructor(sql: Pick<ObjectSql, "note" | "setNote" | "list">, jobs: readonly string[]) {
     this.#sql = sql;
-    this.#jobs = jobs;
+    this.#jobNames = jobs;
   }
 
   /**
@@ -41,21 +41,21 @@ export class WorkflowAlarms {
    *   because it may contain runs of a workflow that was removed.
    */
   note(steps: readonly KvStep[], { isRestore = false }: { readonly isRestore?: boolean } = {}): number {
-    let earliest = Infinity;
+    let earliestDueAt = Infinity;
     for (const { key, value } of steps) {
       const job = value ? workflowOfDueKey(key) : undefined;
       if (job === undefined) continue;
-      if (!isRestore && !this.#jobs.includes(job)) {
+      if (!isRestore && !this.#jobNames.includes(job)) {
         const text =
           `The Worker of this store does not have the workflow ${job}. Add muon.flow=cloudflare: to MUON_KV`;
         throw new MuonError("failed_precondition", text, { id: "muon.cloudflare" });
       }
-      const time = timeOfDueKey(key);
-      earliest = Math.min(earliest, time);
-      this.#dueSinceWake.set(job, Math.min(time, this.#dueSinceWake.get(job) ?? Infinity));
-      if (time < (this.#readDueTimes().get(job) ?? Infinity)) this.#writeDueTime(job, time);
+      const dueAt = timeOfDueKey(key);
+      earliestDueAt = Math.min(earliestDueAt, dueAt);
+      this.#dueSinceWake.set(job, Math.min(dueAt, this.#dueSinceWake.get(job) ?? Infinity));
+      if (dueAt < (this.#readDueTimes().get(job) ?? Infinity)) this.#writeDueTime(job, dueAt);
     }
-    return earliest;
+    return earliestDueAt;
   }
 
   /** Wakes the workflows that have due runs. Returns the next time at which a workflow is due. */
@@ -65,7 +65,7 @@ export class WorkflowAlarms {
       this.#dueSinceWake.delete(job);
       // Forget the due time of a workflow that was removed. If a deployment brings the workflow back, its first request
       // wakes it.
-      const dueAt = this.#jobs.includes(job) ? this.#earliestDueTimeOf(job) : undefined;
+      const dueAt = this.#jobNames.includes(job) ? this.#earliestDueTimeOf(job) : undefined;
       // Wake the workflow only if a run is really due. Most recorded times are lease expiries of runs that have made
       // progress since.
       const isDue = dueAt !== undefined && dueAt <= now;
@@ -76,8 +76,8 @@ export class WorkflowAlarms {
   }
 
   #earliestDueTimeOf(job: string): number | undefined {
-    const [first] = this.#sql.list({ prefix: `${DUE_INDEX_PREFIX}${job}/`, limit: 1 }).entries;
-    return first && timeOfDueKey(first.key);
+    const [firstEntry] = this.#sql.list({ prefix: `${DUE_INDEX_PREFIX}${job}/`, limit: 1 }).entries;
+    return firstEntry && timeOfDueKey(firstEntry.key);
   }
 
   #readDueTimes(): DueTimes {

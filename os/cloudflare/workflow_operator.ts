@@ -86,11 +86,11 @@ async function performRequest(
   );
   if (search === "") {
     const pageSize = Math.min(PAGE_SIZE.most, Math.ceil(REQUEST_LIMITS.counted / workflows.length));
-    const searches = Math.ceil(REQUEST_LIMITS.searches / workflows.length);
+    const searchesPerWorkflow = Math.ceil(REQUEST_LIMITS.searches / workflows.length);
     return await Promise.all(workflows.map(async ({ ask: sendRequest, ...names }) => ({
       ...names,
       ...await sendRequest({ action: "summary", limit: Math.ceil(pageSize / 4) }),
-      ...await countFailures(sendRequest, { searches, pages: 1, pageSize }),
+      ...await countFailures(sendRequest, { searches: searchesPerWorkflow, pages: 1, pageSize }),
     })));
   }
   const target = workflows.find((candidate) =>
@@ -123,9 +123,9 @@ async function selectRuns(sendRequest: SendOperatorRequest, filter: OperatorRequ
   const runs: SelectedRun[] = [];
   let { after } = filter;
   for (
-    let requests = 0;
-    requests < (filter.limit === undefined ? REQUEST_LIMITS.selections : 1);
-    requests++
+    let requestCount = 0;
+    requestCount < (filter.limit === undefined ? REQUEST_LIMITS.selections : 1);
+    requestCount++
   ) {
     const page = await sendRequest({ ...filter, action: "select", after });
     runs.push(...page.runs);

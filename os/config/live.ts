@@ -36,7 +36,7 @@ export function versionNote(layer: string, version: number | ""): string {
   return `${layer} version ${version}`;
 }
 
-interface Options {
+interface LiveConfigOptions {
   readonly name: string;
   readonly schema: StandardSchemaV1;
   readonly secrets: readonly string[];
@@ -66,26 +66,30 @@ class SchemaTimeout extends Error {}
 /** Implements `Config`. */
 export class LiveConfig implements Disposable {
   readonly #context: ResourceContext;
-  readonly #options: Options;
+  readonly #options: LiveConfigOptions;
   readonly #sources: readonly Source[];
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #watchers = new Set<() => void>();
   #sourceStates: readonly SourceState[] = [];
-  #current: ResolvedSettings | undefined;
+  #currentSettings: ResolvedSettings | undefined;
   #settingsPromise: Promise<unknown> | undefined;
   /** The tail of the queue of changes, which are applied one after the other. */
-  #applying: Promise<void> = Promise.resolve();
+  #lastQueuedChange: Promise<void> = Promise.resolve();
   /** The error that has stopped changes from arriving, if any. */
-  #failure: MuonError | undefined;
+  #watchError: MuonError | undefined;
 
-  constructor(context: ResourceContext, options: Options) {
+  constructor(context: ResourceContext, options: LiveConfigOptions) {
     this.#context = context;
     this.#options = options;
-    const failed = (error: unknown): void => {
-      this.#failure = MuonError.from(error);
+    const onWatchFailure = (error: unknown): void => {
+      this.#watchError = MuonError.from(error);
       for (const wake of this.#watchers) wake();
     };
-    this.#sources = sourcesOf(context, { name: options.name, signal: this.#closing.signal, failed });
+    this.#sources = sourcesOf(context, {
+      name: options.name,
+      signal: this.#closeController.signal,
+      failed: onWatchFailure,
+    });
   }
 
   /** Resolves if the settings can be read, and fit the schema. */
@@ -95,7 +99,7 @@ export class LiveConfig implements Disposable {
   }
 
   get(): Promise<unknown> {
-    return this.#settingsPromise ??= this.#load().catch((cause) => {
+    return this.#settingsPromise ??= this.#loadSettings().catch((cause) => {
       this.#settingsPromise = undefined;
       throw isUnavailable(cause) || cause?.status === "unimplemented"
         ? cause
@@ -105,22 +109,22 @@ export class LiveConfig implements Disposable {
 
   async sources(): Promise<Readonly<Record<string, string>>> {
     await this.get();
-    return this.#current!.sources;
+    return this.#currentSettings!.sources;
   }
 
   async *watch({ signal, ...others }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<unknown, void> {
     warnOfNames(others, { names: ["signal"], of: "config.watch" });
-    let changed = Promise.withResolvers<void>();
-    const wake = () => changed.resolve();
+    let changeWaiter = Promise.withResolvers<void>();
+    const wake = () => changeWaiter.resolve();
     await this.get();
     this.#watchers.add(wake);
     signal?.addEventListener("abort", wake);
     try {
-      while (!signal?.aborted && !this.#closing.signal.aborted) {
-        if (this.#failure !== undefined) throw this.#failure;
-        changed = Promise.withResolvers();
-        yield this.#current!.value;
-        await changed.promise;
+      while (!signal?.aborted && !this.#closeController.signal.aborted) {
+        if (this.#watchError !== undefined) throw this.#watchError;
+        changeWaiter = Promise.withResolvers();
+        yield this.#currentSettings!.value;
+        await changeWaiter.promise;
       }
     } finally {
       this.#watchers.delete(wake);
@@ -138,7 +142,7 @@ export class LiveConfig implements Disposable {
   /** Returns the changes that were ignored, then each setting with its source, then the store. */
   async report(): Promise<ResourceFact[]> {
     await this.get();
-    const { value, sources } = this.#current!;
+    const { value, sources } = this.#currentSettings!;
     const settings = [...leaves(value)].map(([path, setting]) => ({
       name: path,
       value: formatSetting(path, setting, this.#options.secrets),
@@ -155,17 +159,17 @@ export class LiveConfig implements Disposable {
     return [...this.ignoredChanges, ...settings, store];
   }
 
-  async #load(): Promise<unknown> {
+  async #loadSettings(): Promise<unknown> {
     const layers = await Promise.all(this.#sources.map((source) => source.read()));
     const states: SourceState[] = this.#sources.map((source, index) => ({
       source,
       accepted: layers[index]!,
       latest: layers[index]!,
     }));
-    this.#setCurrent(await this.#resolve(layers).catch((error) => this.#fallBack(states, error)));
+    this.#setCurrent(await this.#resolveLayers(layers).catch((error) => this.#fallBack(states, error)));
     this.#sourceStates = states;
     for (const state of this.#sourceStates) state.source.watch(() => this.#reloadSource(state));
-    return this.#current!.value;
+    return this.#currentSettings!.value;
   }
 
   /**
@@ -174,40 +178,45 @@ export class LiveConfig implements Disposable {
    */
   async #fallBack(states: readonly SourceState[], error: unknown): Promise<ResolvedSettings> {
     if (error instanceof SchemaTimeout) throw error;
-    const histories = new Map<SourceState, readonly Layer[]>();
+    const historyBySource = new Map<SourceState, readonly Layer[]>();
     // Treat an unreadable history as empty, because the account may lack the right to read the audit log.
     for (const state of states.toReversed()) {
-      histories.set(state, await state.source.history?.().catch(() => []) ?? []);
+      historyBySource.set(state, await state.source.history?.().catch(() => []) ?? []);
     }
-    const statesWithHistory = [...histories.keys()].filter((state) => histories.get(state)!.length > 0);
+    const statesWithHistory = [...historyBySource.keys()].filter((state) =>
+      historyBySource.get(state)!.length > 0
+    );
     for (
-      const suspects of [
+      const suspectStates of [
         ...statesWithHistory.map((state) => [state]),
         ...statesWithHistory.length > 1 ? [statesWithHistory.toReversed()] : [],
       ]
     ) {
-      const salvaged = new Map<SourceState, Layer | undefined>(
-        suspects.map((state) => [state, { ...state.latest, values: {} }]),
+      const salvagedLayerBySource = new Map<SourceState, Layer | undefined>(
+        suspectStates.map((state) => [state, { ...state.latest, values: {} }]),
       );
-      const resolved = () => this.#resolve(states.map((state) => salvaged.get(state) ?? state.latest));
-      for (const state of suspects) {
-        const fits = (layer: Layer) => {
-          salvaged.set(state, layer);
-          return resolved().then(
+      const resolveWithSalvagedLayers = () =>
+        this.#resolveLayers(states.map((state) => salvagedLayerBySource.get(state) ?? state.latest));
+      for (const state of suspectStates) {
+        const fitsSchema = (layer: Layer) => {
+          salvagedLayerBySource.set(state, layer);
+          return resolveWithSalvagedLayers().then(
             () => true,
             (cause) => cause instanceof SchemaTimeout && Promise.reject(cause),
           );
         };
-        salvaged.set(state, await salvage(histories.get(state)!, fits));
+        salvagedLayerBySource.set(state, await salvage(historyBySource.get(state)!, fitsSchema));
       }
-      if ([...salvaged.values()].includes(undefined)) continue;
+      if ([...salvagedLayerBySource.values()].includes(undefined)) continue;
       for (
-        const state of suspects.filter((state) => !isEqual(salvaged.get(state)!.values, state.latest.values))
+        const state of suspectStates.filter((state) =>
+          !isEqual(salvagedLayerBySource.get(state)!.values, state.latest.values)
+        )
       ) {
-        state.accepted = salvaged.get(state)!;
+        state.accepted = salvagedLayerBySource.get(state)!;
         this.#logIgnored(state, state.refused = messageOf(error));
       }
-      return await resolved();
+      return await resolveWithSalvagedLayers();
     }
     throw error;
   }
@@ -217,28 +226,30 @@ export class LiveConfig implements Disposable {
       const version = state.source.stored?.().version;
       const layer = await state.source.read();
       state.unreadable = undefined;
-      await (this.#applying = this.#applying.then(() => this.#apply(state, layer)));
+      await (this.#lastQueuedChange = this.#lastQueuedChange.then(() => this.#applyLayer(state, layer)));
       state.version = version;
     } catch (error) {
       if (state.unreadable !== messageOf(error)) this.#logIgnored(state, state.unreadable = messageOf(error));
     }
   }
 
-  async #apply(state: SourceState, layer: Layer): Promise<void> {
-    const before = state.latest;
+  async #applyLayer(state: SourceState, layer: Layer): Promise<void> {
+    const previousLayer = state.latest;
     try {
-      if (isEqual(layer, before)) return;
+      if (isEqual(layer, previousLayer)) return;
       state.latest = layer;
       // First try the latest layers of all sources, because a change that was refused earlier may fit together with
       // this change. If that fails, try this source alone, so that the refused change does not block it.
-      await this.#accept(this.#sourceStates).catch((error) => {
+      await this.#acceptLatestLayers(this.#sourceStates).catch((error) => {
         if (this.#sourceStates.every((other) => other === state || other.refused === undefined)) throw error;
-        return this.#accept([state]);
+        return this.#acceptLatestLayers([state]);
       });
     } catch (error) {
       const wasRefused = state.refused !== undefined;
       state.refused = messageOf(error);
-      if (wasRefused && state.source.history !== undefined && await this.#acceptChange(state, before)) return;
+      if (
+        wasRefused && state.source.history !== undefined && await this.#acceptChange(state, previousLayer)
+      ) return;
       this.#logIgnored(state, state.refused);
     }
   }
@@ -251,7 +262,9 @@ export class LiveConfig implements Disposable {
     try {
       const layer = withChange(changed.accepted, before, changed.latest);
       this.#setCurrent(
-        await this.#resolve(this.#sourceStates.map((state) => state === changed ? layer : state.accepted)),
+        await this.#resolveLayers(
+          this.#sourceStates.map((state) => state === changed ? layer : state.accepted),
+        ),
       );
       changed.accepted = layer;
       return true;
@@ -261,16 +274,16 @@ export class LiveConfig implements Disposable {
   }
 
   /** Switches the given sources to their latest layers. Throws if the result does not fit the schema. */
-  async #accept(states: readonly SourceState[]): Promise<void> {
+  async #acceptLatestLayers(states: readonly SourceState[]): Promise<void> {
     this.#setCurrent(
-      await this.#resolve(
+      await this.#resolveLayers(
         this.#sourceStates.map((state) => states.includes(state) ? state.latest : state.accepted),
       ),
     );
     for (const state of states) Object.assign(state, { accepted: state.latest, refused: undefined });
   }
 
-  async #resolve(layers: readonly Layer[]): Promise<ResolvedSettings> {
+  async #resolveLayers(layers: readonly Layer[]): Promise<ResolvedSettings> {
     const { system: { clock }, variables } = this.#context;
     using deadline = deadlineIn(clock, SCHEMA_TIMEOUT);
     return await untilAborted(resolveSettings(layers, { ...this.#options, variables }), deadline.signal)
@@ -288,21 +301,22 @@ export class LiveConfig implements Disposable {
   #setCurrent(next: ResolvedSettings): void {
     const { log } = this.#context;
     const { name: config } = this.#options;
-    const old = this.#current;
-    const newUnknownSettings = next.unknown.filter((setting) => !old?.unknown.includes(setting));
+    const previousSettings = this.#currentSettings;
+    const newUnknownSettings = next.unknown.filter((setting) => !previousSettings?.unknown.includes(setting));
     if (newUnknownSettings.length > 0) {
       log.warn("the schema has no such settings", { config, settings: newUnknownSettings.join(", ") });
     }
-    const isSame = old !== undefined && (isEqual(old.input, next.input) || isEqual(old.value, next.value));
-    this.#current = isSame ? { ...next, value: old.value } : next;
+    const isSame = previousSettings !== undefined &&
+      (isEqual(previousSettings.input, next.input) || isEqual(previousSettings.value, next.value));
+    this.#currentSettings = isSame ? { ...next, value: previousSettings.value } : next;
     if (isSame) return;
     this.#settingsPromise = Promise.resolve(next.value);
-    if (old !== undefined) log.info("settings changed", { config });
+    if (previousSettings !== undefined) log.info("settings changed", { config });
     for (const wake of this.#watchers) wake();
   }
 
   #logIgnored({ source }: SourceState, error: string): void {
-    if (this.#closing.signal.aborted) return;
+    if (this.#closeController.signal.aborted) return;
     this.#context.log.error("a change of settings is ignored; the previous values stay in use", {
       config: this.#options.name,
       source: source.name,
@@ -311,7 +325,7 @@ export class LiveConfig implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#closing.abort();
+    this.#closeController.abort();
     for (const wake of this.#watchers) wake();
   }
 }

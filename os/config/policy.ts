@@ -20,7 +20,7 @@ export type CallPolicies = Readonly<Record<string, Partial<CallPolicy>>>;
 /** The delay before retrying to read settings that could not be loaded, in ms. */
 const RETRY_DELAY = 1_000;
 
-const SCHEMA: StandardSchemaV1<CallPolicies> = {
+const CALL_POLICIES_SCHEMA: StandardSchemaV1<CallPolicies> = {
   "~standard": {
     version: 1,
     vendor: "muon",
@@ -38,17 +38,20 @@ const SCHEMA: StandardSchemaV1<CallPolicies> = {
 };
 
 /** The config `muon.calls`, which {@link livePolicy} reads. */
-const settings: Resource<Config<CallPolicies>> = /* @__PURE__ */ config("muon.calls", SCHEMA);
+const callPoliciesConfig: Resource<Config<CallPolicies>> = /* @__PURE__ */ config(
+  "muon.calls",
+  CALL_POLICIES_SCHEMA,
+);
 
 /** Holds the current call policies in memory, because a call needs its policy synchronously. */
 class Policies implements Disposable {
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #config: Config<CallPolicies>;
   readonly #defaults: CallPolicy;
   #byName: ReadonlyMap<string, CallPolicy> = new Map();
 
   constructor(context: ResourceContext, defaults: CallPolicy) {
-    this.#config = context.use(settings);
+    this.#config = context.use(callPoliciesConfig);
     this.#defaults = defaults;
     void this.#watchSettings(context);
   }
@@ -72,7 +75,7 @@ class Policies implements Disposable {
   }
 
   async #watchSettings({ log, system: { clock } }: ResourceContext): Promise<void> {
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     for (let isFirstAttempt = true; !signal.aborted; isFirstAttempt = false) {
       try {
         for await (const policies of this.#config.watch({ signal })) this.#set(policies);
@@ -86,7 +89,7 @@ class Policies implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#closing.abort();
+    this.#closeController.abort();
   }
 }
 
@@ -103,16 +106,16 @@ class Policies implements Disposable {
  * ```
  */
 export function livePolicy(defaults: Partial<CallPolicy> = {}): PolicyProvider & Resource<unknown> {
-  const fallback = callPolicyOf(defaults);
+  const fallbackPolicy = callPolicyOf(defaults);
   const provider: PolicyProvider & Resource<Policies> & BuiltInResource = {
     name: "call policies",
     isBuiltIn: true,
-    open: (context) => new Policies(context, fallback),
+    open: (context) => new Policies(context, fallbackPolicy),
     ready: (policies) => policies.ready(),
     // Calls to muon's own services always use the defaults. The settings may arrive through muon.kv, and a wrong
     // timeout must not block its own correction.
     call: (service, endpoint, mesh) =>
-      mesh === undefined || isOsService(service) ? fallback : mesh.use(provider).of(service, endpoint),
+      mesh === undefined || isOsService(service) ? fallbackPolicy : mesh.use(provider).of(service, endpoint),
   };
   return provider;
 }

@@ -54,9 +54,9 @@ export async function resolveSettings(
   const variables = variablesOf(declaration, merge(namesIn(inputJsonSchema), mergeAll(layers)));
   const shape = Shape.of(inputJsonSchema);
   const isMessage = typeOf(schema) !== undefined;
-  const conversions = new Map<string, SettingConversion>();
+  const conversionsByPath = new Map<string, SettingConversion>();
   let lastValidation: { readonly input: Tree; readonly result: StandardResult<unknown> } | undefined;
-  const attempt = async (pathsAsText: readonly string[]) => {
+  const tryResolve = async (pathsAsText: readonly string[]) => {
     const rawLayers: Layer[] = [
       ...layers,
       ...variables.map(({ source, keys, text }) => {
@@ -70,7 +70,7 @@ export async function resolveSettings(
       values: convertSettings(layer.values, {
         texts: layer.texts,
         shape,
-        chosen: conversions,
+        chosen: conversionsByPath,
         isMessage,
       }) as Tree,
     }));
@@ -81,26 +81,26 @@ export async function resolveSettings(
     }
     return { all: convertedLayers, result: lastValidation.result };
   };
-  let { all: convertedLayers, result } = await attempt([]);
+  let { all: convertedLayers, result } = await tryResolve([]);
   const firstIssues = result.issues ?? [];
   for (const conversion of SETTING_CONVERSIONS) {
     if (result.issues === undefined) break;
-    for (const issue of result.issues) conversions.set(pathOf(issue), conversion);
-    ({ all: convertedLayers, result } = await attempt([]));
+    for (const issue of result.issues) conversionsByPath.set(pathOf(issue), conversion);
+    ({ all: convertedLayers, result } = await tryResolve([]));
   }
   // Retry with the refused variables as plain text: `SHOP_KEY={"a":1}` parses as a JSON object, but the schema may want
   // a string.
   if (result.issues !== undefined && variables.length > 0) {
     const paths = result.issues.map(pathOf);
-    for (const path of paths) conversions.delete(path);
-    const textAttempt = await attempt(paths);
+    for (const path of paths) conversionsByPath.delete(path);
+    const textAttempt = await tryResolve(paths);
     if (textAttempt.result.issues === undefined) ({ all: convertedLayers, result } = textAttempt);
   }
   const input = mergeAll(convertedLayers);
-  const origins = originsOf(convertedLayers, input);
+  const sourcesByPath = originsOf(convertedLayers, input);
   const sourceOf = (path: string) =>
-    origins.get(path) ??
-      [...origins].findLast(([other]) => isWithin(path, other) || isWithin(other, path))?.[1];
+    sourcesByPath.get(path) ??
+      [...sourcesByPath].findLast(([other]) => isWithin(path, other) || isWithin(other, path))?.[1];
   if (result.issues !== undefined) {
     const problems = result.issues.slice(0, 5).map((issue) => {
       const path = pathOf(issue);
@@ -110,17 +110,21 @@ export async function resolveSettings(
         : `${path}: ${withoutValue(message, leaves(input).get(path))} (${sourceOf(path) ?? "not set"})`;
     });
     // Suspect every source if an issue has no path, because it may come from any setting.
-    const suspects = result.issues.map(pathOf).flatMap((path) =>
-      path === "" ? [...origins.values()] : sourceOf(path) ?? []
+    const suspectSources = result.issues.map(pathOf).flatMap((path) =>
+      path === "" ? [...sourcesByPath.values()] : sourceOf(path) ?? []
     );
     const advice = layers.filter(({ source }) =>
-      suspects.some((suspect) => suspect === source || suspect.startsWith(`${source},`))
+      suspectSources.some((suspect) => suspect === source || suspect.startsWith(`${source},`))
     ).flatMap((
       layer,
     ) => layer.advice ?? []);
-    const missing = result.issues.slice(0, 5).map(pathOf).filter((path) => path !== "" && !sourceOf(path));
-    if (missing.length > 0) {
-      advice.push(`In the environment, set ${missing.map((path) => variableOf(name, path)).join(" and ")}`);
+    const missingPaths = result.issues.slice(0, 5).map(pathOf).filter((path) =>
+      path !== "" && !sourceOf(path)
+    );
+    if (missingPaths.length > 0) {
+      advice.push(
+        `In the environment, set ${missingPaths.map((path) => variableOf(name, path)).join(" and ")}`,
+      );
     }
     throw new Error(
       [`The config ${name} does not fit its schema: ${problems.join("; ")}`, ...advice].join(". "),
@@ -142,7 +146,7 @@ export async function resolveSettings(
     value: deepFreeze(result.value),
     input,
     sources: Object.freeze(Object.fromEntries(sources)),
-    unknown: [...origins].filter(([path]) =>
+    unknown: [...sourcesByPath].filter(([path]) =>
       !sources.has(path) && !overlapsAny(paths, path) && !overlapsAny(schemaPaths, path)
     )
       .map(([path, source]) => `${path} (${source})`),
@@ -155,10 +159,10 @@ function mergeAll(layers: readonly Layer[]): Tree {
 
 /** For each path of the merged tree, returns the name of the last layer that set it, with the author if known. */
 function originsOf(layers: readonly Layer[], merged: Tree): ReadonlyMap<string, string> {
-  const present = leaves(merged);
+  const presentSettings = leaves(merged);
   return new Map(
     layers.flatMap(({ source, values, authors = {} }) =>
-      [...leaves(values).keys()].filter((path) => present.has(path))
+      [...leaves(values).keys()].filter((path) => presentSettings.has(path))
         .map((path) =>
           [path, Object.hasOwn(authors, path) ? `${source}, by ${authors[path]}` : source] as const
         )
@@ -189,14 +193,14 @@ function variablesOf({ name, variables }: ConfigDeclaration, knownNames: Tree) {
   const prefix = variableOf(name, "");
   const environment = variables(prefix);
   const hasKubernetesVariables = /^(?:tcp|udp):\/\//.test(environment[`${prefix}PORT`] ?? "");
-  const normalize = (key: string) => key.replaceAll(/[._-]/g, "").toLowerCase();
+  const normalizeKey = (key: string) => key.replaceAll(/[._-]/g, "").toLowerCase();
   // Sort the variables, so that `SHOP_A__B` overrides `SHOP_A`.
   return Object.keys(environment).sort().filter((variable) =>
     !(hasKubernetesVariables && KUBERNETES_SERVICE_VARIABLE.test(variable.slice(prefix.length)))
   ).map((variable) => {
     let level = knownNames;
     const keys = variable.slice(prefix.length).split("__").map((part) => {
-      const key = Object.keys(level).find((key) => normalize(key) === normalize(part)) ??
+      const key = Object.keys(level).find((key) => normalizeKey(key) === normalizeKey(part)) ??
         part.toLowerCase().replaceAll(/_(.)/g, (_, letter: string) => letter.toUpperCase());
       level = Object(level[key]);
       return key;

@@ -33,12 +33,12 @@ export async function salvage(
 ): Promise<Layer | undefined> {
   let index = 0;
   while (index < history.length && !await fits(history[index]!)) index++;
-  let salvaged = history[index];
-  for (; salvaged !== undefined && index > 0; index--) {
-    const next = withChange(salvaged, history[index]!, history[index - 1]!);
-    if (await fits(next)) salvaged = next;
+  let salvagedLayer = history[index];
+  for (; salvagedLayer !== undefined && index > 0; index--) {
+    const candidateLayer = withChange(salvagedLayer, history[index]!, history[index - 1]!);
+    if (await fits(candidateLayer)) salvagedLayer = candidateLayer;
   }
-  return salvaged;
+  return salvagedLayer;
 }
 
 function applyDifference(base: Tree, before: Tree, after: Tree): Tree {
@@ -46,11 +46,18 @@ function applyDifference(base: Tree, before: Tree, after: Tree): Tree {
     new Map(Object.entries(tree))
   );
   for (const key of new Set([...beforeEntries!.keys(), ...afterEntries!.keys()])) {
-    const [baseValue, from, to] = [result!.get(key), beforeEntries!.get(key), afterEntries!.get(key)];
-    if (isEqual(from, to)) continue;
-    if (to === undefined) result!.delete(key);
-    else if (!isPlainObject(to) || !isPlainObject(from)) result!.set(key, to);
-    else result!.set(key, applyDifference(isPlainObject(baseValue) ? baseValue : {}, from, to));
+    const [baseValue, beforeValue, afterValue] = [
+      result!.get(key),
+      beforeEntries!.get(key),
+      afterEntries!.get(key),
+    ];
+    if (isEqual(beforeValue, afterValue)) continue;
+    if (afterValue === undefined) result!.delete(key);
+    else if (!isPlainObject(afterValue) || !isPlainObject(beforeValue)) result!.set(key, afterValue);
+    else {result!.set(
+        key,
+        applyDifference(isPlainObject(baseValue) ? baseValue : {}, beforeValue, afterValue),
+      );}
   }
   return Object.fromEntries(result!);
 }

@@ -58,7 +58,7 @@ const name: Field = {
   accepts: isLayerName,
 };
 const limit = optional(integer(1, 100));
-const change = {
+const changeFields = {
   name,
   author: optional(textUpTo(128)),
   comment: optional(textUpTo(1_000)),
@@ -72,10 +72,10 @@ export const configDefinition: ServiceDefinition<ConfigMethods> = defineService<
     uses: [configStore],
     endpoints: {
       read: { input: fields({ name }) },
-      create: { readOnly: false, input: fields({ ...change, values: OBJECT }) },
-      update: { readOnly: false, input: fields({ ...change, values: OBJECT }) },
-      delete: { readOnly: false, input: fields(change) },
-      rollback: { readOnly: false, input: fields({ ...change, to: integer(0) }) },
+      create: { readOnly: false, input: fields({ ...changeFields, values: OBJECT }) },
+      update: { readOnly: false, input: fields({ ...changeFields, values: OBJECT }) },
+      delete: { readOnly: false, input: fields(changeFields) },
+      rollback: { readOnly: false, input: fields({ ...changeFields, to: integer(0) }) },
       search: { input: fields({ prefix: optional(textUpTo(128)), after: optional(name), limit }) },
       auditLog: { input: fields({ name, before: optional(integer(1, 2 ** 48)), limit }) },
       watch: { kind: "server", input: fields({ name }) },

@@ -78,29 +78,31 @@ function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }
   const { system } = context;
   const url = file.kind === "url" ? secureUrl(file.path, "A URL in --config_file") : undefined;
   const path = url === undefined ? file.path : urlWithoutQuery(url);
-  const source = url === undefined ? `file ${path}` : path;
-  const read = url === undefined ? () => system.platform.files?.read(path) : downloader(url, context);
-  let cached: { readonly bytes: Uint8Array; readonly layer: Layer } | undefined;
+  const sourceName = url === undefined ? `file ${path}` : path;
+  const read = url === undefined ? () => system.platform.files?.read(path) : createDownloader(url, context);
+  let cachedFile: { readonly bytes: Uint8Array; readonly layer: Layer } | undefined;
   return {
-    name: source,
+    name: sourceName,
     async read() {
       const bytes = await read();
-      if (bytes === undefined && file.kind === "overlay") return { source, values: {} };
-      if (bytes === undefined) throw new Error(`Cannot read ${source}: there is none`);
-      if (cached?.bytes.length === bytes.length && hasAt(bytes, 0, cached.bytes, bytes.length)) {
-        return cached.layer;
+      if (bytes === undefined && file.kind === "overlay") return { source: sourceName, values: {} };
+      if (bytes === undefined) throw new Error(`Cannot read ${sourceName}: there is none`);
+      if (cachedFile?.bytes.length === bytes.length && hasAt(bytes, 0, cachedFile.bytes, bytes.length)) {
+        return cachedFile.layer;
       }
       // Ignore a file that has become empty: an editor empties a file before it writes it, and an empty file is valid
       // TOML and YAML.
-      if (cached !== undefined && bytes.length === 0) throw new Error(`Cannot read ${source}: it is empty`);
-      const { values: content, texts } = await parseConfig(bytes, { path, what: source });
+      if (cachedFile !== undefined && bytes.length === 0) {
+        throw new Error(`Cannot read ${sourceName}: it is empty`);
+      }
+      const { values: content, texts } = await parseConfig(bytes, { path, what: sourceName });
       const flag = url && Object.keys(content).find(isFlag);
       if (flag !== undefined) {
-        throw new Error(`${source} sets the flag "${flag}", which only a local file can`);
+        throw new Error(`${sourceName} sets the flag "${flag}", which only a local file can`);
       }
       const values = Object.hasOwn(content, name) && !isFlag(name) ? content[name] ?? {} : {};
-      if (!isPlainObject(values)) throw new Error(`"${name}" in ${source} must be an object of settings`);
-      return (cached = { bytes, layer: { source, values, texts: texts[name] } }).layer;
+      if (!isPlainObject(values)) throw new Error(`"${name}" in ${sourceName} must be an object of settings`);
+      return (cachedFile = { bytes, layer: { source: sourceName, values, texts: texts[name] } }).layer;
     },
     async watch(check) {
       const waitForNextPoll = () =>
@@ -117,11 +119,11 @@ function isFlag(name: string): boolean {
   return Object.hasOwn(FLAGS, name.replaceAll("-", "_"));
 }
 
-function downloader(url: URL, context: ResourceContext): () => Promise<Uint8Array> {
+function createDownloader(url: URL, context: ResourceContext): () => Promise<Uint8Array> {
   const fetch = fetcher(context.system);
-  const cached = isolateCacheSlot<Uint8Array>(context, `config ${url}`, POLL_INTERVALS.url);
+  const cacheSlot = isolateCacheSlot<Uint8Array>(context, `config ${url}`, POLL_INTERVALS.url);
   return () =>
-    cachedOrRead(cached, async () => {
+    cachedOrRead(cacheSlot, async () => {
       const { status, body } = await fetch(url);
       if (status !== 200) throw new Error(`Cannot read ${urlWithoutQuery(url)}: HTTP ${status}`);
       return utf8(body);
@@ -137,12 +139,12 @@ function storeSources(
   { name, signal, failed }: SourceOptions,
   environment: string,
 ): Source[] {
-  const checks: (() => unknown)[] = [];
+  const changeCallbacks: (() => unknown)[] = [];
   const mirror = new Mirror(context, {
     store: context.use(stores).of(CONFIG_BUCKET),
     prefix: `${CONFIG_BUCKET}/${name}`,
     parse: parseStoredConfig,
-    changed: () => checks.forEach((check) => check()),
+    changed: () => changeCallbacks.forEach((check) => check()),
     failed,
   });
   signal.addEventListener("abort", () => mirror[Symbol.dispose]());
@@ -156,12 +158,12 @@ function storeSources(
       name: source,
       async read() {
         await mirror.load();
-        const stored = mirror.entries.get(suffix);
-        return { source, values: stored?.values ?? {}, authors: stored?.authors, advice };
+        const storedEntry = mirror.entries.get(suffix);
+        return { source, values: storedEntry?.values ?? {}, authors: storedEntry?.authors, advice };
       },
       stored: () => ({ layer, version: mirror.entries.get(suffix)?.version ?? 0 }),
       watch(check) {
-        checks.push(check);
+        changeCallbacks.push(check);
         // Check once right away, because the store may have changed while the other sources were read.
         void check();
       },

@@ -127,9 +127,12 @@ export const configChanged: Topic<StandardSchemaV1<ConfigChange>> = {
 
 /** @throws {TypeError} If an entry of the store was not written by {@link ConfigStore}. */
 export function parseStoredConfig(value: unknown): StoredConfig {
-  const stored = Object(value) as StoredConfig;
-  if (Number.isSafeInteger(stored.version) && isPlainObject(stored.values) && isPlainObject(stored.authors)) {
-    return stored;
+  const storedConfig = Object(value) as StoredConfig;
+  if (
+    Number.isSafeInteger(storedConfig.version) && isPlainObject(storedConfig.values) &&
+    isPlainObject(storedConfig.authors)
+  ) {
+    return storedConfig;
   }
   throw new TypeError(
     "Stored settings must be { name, version, values, authors }: delete the key, and use muon config set",
@@ -177,7 +180,7 @@ class KvConfigStore implements ConfigStore {
 
   async create(name: string, input: Tree, options: ChangeOptions): Promise<StoredConfig> {
     const values = validatedCopyOf(input);
-    return await this.#change(name, options, (old) => {
+    return await this.#changeConfig(name, options, (old) => {
       if (isEqual(old, {})) return values;
       throw new MuonError("already_exists", `The config ${name} exists: update it instead`, {
         id: CONFIG_BUCKET,
@@ -187,11 +190,11 @@ class KvConfigStore implements ConfigStore {
 
   async update(name: string, input: Tree, options: ChangeOptions): Promise<StoredConfig> {
     const values = validatedCopyOf(input);
-    return await this.#change(name, options, (old) => merge(old, values, { patch: true }));
+    return await this.#changeConfig(name, options, (old) => merge(old, values, { patch: true }));
   }
 
   delete(name: string, options: ChangeOptions): Promise<StoredConfig> {
-    return this.#change(name, options, () => ({}));
+    return this.#changeConfig(name, options, () => ({}));
   }
 
   async rollback(name: string, to: number, options: ChangeOptions): Promise<StoredConfig> {
@@ -202,7 +205,7 @@ class KvConfigStore implements ConfigStore {
         id: CONFIG_BUCKET,
       });
     }
-    return await this.#change(
+    return await this.#changeConfig(
       name,
       { ...options, comment: options.comment ?? `rollback to version ${to}` },
       () => values,
@@ -220,11 +223,11 @@ class KvConfigStore implements ConfigStore {
     options: Parameters<ConfigStore["auditLog"]>[1] = {},
   ): Promise<AuditEntry[]> {
     warnOfNames(options, { names: ["before", "limit"], of: "configStore.auditLog" });
-    const { before, limit = DEFAULT_PAGE_SIZE } = options;
+    const { before: oldValuesByPath, limit = DEFAULT_PAGE_SIZE } = options;
     checkLayerName(name);
     return await this.#auditLog.list({
       prefix: `${name}/`,
-      after: before === undefined ? undefined : logKey(name, before),
+      after: oldValuesByPath === undefined ? undefined : logKey(name, oldValuesByPath),
       limit,
     });
   }
@@ -247,41 +250,45 @@ class KvConfigStore implements ConfigStore {
     }
   }
 
-  async #change(
+  async #changeConfig(
     name: string,
     options: ChangeOptions,
-    edit: (old: Tree) => Tree,
+    edit: (oldValues: Tree) => Tree,
   ): Promise<StoredConfig> {
     warnOfNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
     const { author, comment = "", version: expectedVersion } = options;
     checkLayerName(name);
     return await this.#store.keyMutexes.run(`${CONFIG_BUCKET}/${name}`, async () => {
       const entry = await this.#configs.get(name);
-      const old = parseStoredConfig(entry?.value ?? emptyConfig(name));
-      if (expectedVersion !== undefined && expectedVersion !== old.version) {
+      const oldConfig = parseStoredConfig(entry?.value ?? emptyConfig(name));
+      if (expectedVersion !== undefined && expectedVersion !== oldConfig.version) {
         throw new MuonError(
           "aborted",
-          `The config ${name} has version ${old.version}, not ${expectedVersion}`,
+          `The config ${name} has version ${oldConfig.version}, not ${expectedVersion}`,
           {
             id: CONFIG_BUCKET,
           },
         );
       }
-      const values = edit(old.values);
-      if (isEqual(values, old.values)) return old;
-      const [before, after] = [leaves(old.values), leaves(values)];
-      const paths = new Set(
-        [...after.keys(), ...before.keys()].filter((path) => !isEqual(before.get(path), after.get(path))),
+      const values = edit(oldConfig.values);
+      if (isEqual(values, oldConfig.values)) return oldConfig;
+      const [oldValuesByPath, newValuesByPath] = [leaves(oldConfig.values), leaves(values)];
+      const changedPaths = new Set(
+        [...newValuesByPath.keys(), ...oldValuesByPath.keys()].filter((path) =>
+          !isEqual(oldValuesByPath.get(path), newValuesByPath.get(path))
+        ),
       );
       const authors = Object.fromEntries(
-        [...after.keys()].map((path) => [path, paths.has(path) ? author : old.authors[path]!]),
+        [...newValuesByPath.keys()].map((
+          path,
+        ) => [path, changedPaths.has(path) ? author : oldConfig.authors[path]!]),
       );
-      const stored = { name, version: old.version + 1, values, authors };
+      const storedConfig = { name, version: oldConfig.version + 1, values, authors };
       const time = Math.round(this.#context.system.clock.wall());
-      const change = { name, version: stored.version, time, author, comment, paths: [...paths] };
+      const change = { name, version: storedConfig.version, time, author, comment, paths: [...changedPaths] };
       await validate(configChanged.schema, change, `change of ${name}`);
-      checkSize(stored);
-      return await this.#commit(stored, change, entry?.revision ?? 0) ? stored : CONFLICT;
+      checkSize(storedConfig);
+      return await this.#commitChange(storedConfig, change, entry?.revision ?? 0) ? storedConfig : CONFLICT;
     });
   }
 
@@ -289,10 +296,10 @@ class KvConfigStore implements ConfigStore {
    * Writes the settings, the audit log entry and the event in one commit. Returns `false` if another change was
    * committed first.
    */
-  async #commit(stored: StoredConfig, change: ConfigChange, revision: number): Promise<boolean> {
-    const { name, version, values } = stored;
+  async #commitChange(storedConfig: StoredConfig, change: ConfigChange, revision: number): Promise<boolean> {
+    const { name, version, values } = storedConfig;
     return await this.#store.commitWithEvent(event(configChanged, change, { key: name }), (publication) => [
-      this.#configs.step(name, stored, { revision }),
+      this.#configs.step(name, storedConfig, { revision }),
       this.#auditLog.step(logKey(name, version), { ...change, values }),
       publication,
       ...(version > CONFIG_LIMITS.changes

@@ -17,25 +17,25 @@ export type Tree = Readonly<Record<string, unknown>>;
  * @param options With `patch`, `null` removes a setting, as in JSON Merge Patch (RFC 7396).
  */
 export function merge(base: Tree, over: Tree, options: { readonly patch?: boolean } = {}): Tree {
-  const merged = new Map(Object.entries(base));
+  const mergedEntries = new Map(Object.entries(base));
   for (const [key, value] of Object.entries(over)) {
     if (key === "__proto__") throw new TypeError(`A setting cannot have the name "__proto__"`);
-    const old = merged.get(key);
-    if (value === null && options.patch) merged.delete(key);
+    const baseValue = mergedEntries.get(key);
+    if (value === null && options.patch) mergedEntries.delete(key);
     else if (isPlainObject(value)) {
-      const inner = merge(isPlainObject(old) ? old : {}, value, options);
+      const mergedSubtree = merge(isPlainObject(baseValue) ? baseValue : {}, value, options);
       // Remove an object whose last setting was removed, because the schema may require that setting wherever the
       // object exists.
-      if (options.patch && isEqual(inner, {}) && !isEqual(value, {})) merged.delete(key);
-      else merged.set(key, inner);
-    } else if (value !== undefined) merged.set(key, value);
+      if (options.patch && isEqual(mergedSubtree, {}) && !isEqual(value, {})) mergedEntries.delete(key);
+      else mergedEntries.set(key, mergedSubtree);
+    } else if (value !== undefined) mergedEntries.set(key, value);
   }
-  return Object.fromEntries(merged);
+  return Object.fromEntries(mergedEntries);
 }
 
 /** Returns a tree that has a single setting, at the path `keys`. */
 export function treeOf(keys: readonly string[], value: unknown): Tree {
-  return keys.reduceRight((inner, key) => ({ [key]: inner }), value) as Tree;
+  return keys.reduceRight((subtree, key) => ({ [key]: subtree }), value) as Tree;
 }
 
 /** Returns all settings by path, such as `discount.rate`. */

@@ -171,8 +171,10 @@ class Deleter {
       `delete ${bucket.name}`,
     );
     if (revision !== undefined) return void (this.#deletedCount += entries.length);
-    const half = Math.ceil(entries.length / 2);
-    for (const part of [entries.slice(0, half), entries.slice(half)]) await this.#deleteTogether(part);
+    const halfLength = Math.ceil(entries.length / 2);
+    for (const part of [entries.slice(0, halfLength), entries.slice(halfLength)]) {
+      await this.#deleteTogether(part);
+    }
   }
 
   /** Deletes each entry in its own commit. Waits for all deletions to finish before it returns or throws. */
@@ -186,11 +188,11 @@ class Deleter {
     const { store } = this.#bucket;
     await store.keyMutexes.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
-      return entry !== undefined && this.#matches(entry) ? await this.#tryDelete(entry) : undefined;
+      return entry !== undefined && this.#matchesFilter(entry) ? await this.#tryDelete(entry) : undefined;
     }, this.call?.signal);
   }
 
-  #matches(entry: KvEntry): boolean {
+  #matchesFilter(entry: KvEntry): boolean {
     return this.#filter === undefined || searchEntries([entry], { ...this.#filter, limit: 1 }).length === 1;
   }
 

@@ -20,7 +20,7 @@ export type FieldParsers = readonly (StandardSchemaV1 | typeof WHOLE_ROW)[];
  * The properties of zod's `def`, and of valibot's schemas and actions, through which the schema of a field can be
  * reached.
  */
-interface Definition {
+interface SchemaDefinition {
   readonly type?: string;
   readonly pipe?: readonly unknown[];
   readonly options?: readonly unknown[];
@@ -73,12 +73,13 @@ function pathsThrough(part: unknown, field: string, enclosing: readonly unknown[
     return MUON_VENDORS.includes(vendor) ? [[]] : [[WHOLE_ROW]];
   }
   const { type, pipe, options = [], innerType, wrapped, getter, left, right } = definition;
-  const pathsOf = (inner: unknown): FieldParsers[] => pathsThrough(inner, field, [...enclosing, part]);
+  const pathsOf = (innerSchema: unknown): FieldParsers[] =>
+    pathsThrough(innerSchema, field, [...enclosing, part]);
   if (pipe !== undefined) return combineSteps(pipe.map(pathsOf));
-  const inner = [innerType, wrapped, getter?.({}), definition.in, definition.out, left, right];
+  const innerSchemas = [innerType, wrapped, getter?.({}), definition.in, definition.out, left, right];
   return combineSteps([
     [directParser === undefined ? [] : [directParser]],
-    ...inner.filter((child) => child !== undefined).map(pathsOf),
+    ...innerSchemas.filter((child) => child !== undefined).map(pathsOf),
     ...type === "intersect" ? options.map(pathsOf) : [],
     ...type === "union" || type === "variant" ? [options.flatMap(pathsOf)] : [],
     [
@@ -93,17 +94,17 @@ function pathsThrough(part: unknown, field: string, enclosing: readonly unknown[
  * Returns the internal definition of a zod or valibot schema. Returns `undefined` for other libraries, and for zod
  * before version 4.
  */
-function definitionOf(part: unknown, vendor: string): Definition | undefined {
-  if (vendor === "valibot") return part as Definition;
+function definitionOf(part: unknown, vendor: string): SchemaDefinition | undefined {
+  if (vendor === "valibot") return part as SchemaDefinition;
   return vendor === "zod" ? Object(part).def : undefined;
 }
 
-function changesWholeRow({ type, transform, checks = [] }: Definition): boolean {
+function changesWholeRow({ type, transform, checks = [] }: SchemaDefinition): boolean {
   return type === "transform" || type === "raw_transform" || transform !== undefined ||
     checks.some(({ _zod }) => _zod?.def.check === "overwrite");
 }
 
-function keepsOtherFields({ type = "", catchall }: Definition): boolean {
+function keepsOtherFields({ type = "", catchall }: SchemaDefinition): boolean {
   return ["record", "loose_object", "object_with_rest"].includes(type) ||
     (catchall?.def.type ?? "never") !== "never";
 }

@@ -18,10 +18,10 @@ const SKIP_PAGE_SIZE = 256;
 
 /** Runs {@link Db.find} for a query whose lists of values may have any length. */
 export async function findInParts(db: Db, query: DbQuery, options: KvOptions): Promise<readonly KvEntry[]> {
-  const parts = splitLists(query.where);
+  const splitConditions = splitLists(query.where);
   // Do not split the query if only the store knows the order of its keys, because the pages could not be merged. With
   // Cassandra behind `muon:`, the parsed values therefore count towards the limit of 1,000 values.
-  if (parts.length === 1 || db.can.keyOrder === false) {
+  if (splitConditions.length === 1 || db.can.keyOrder === false) {
     return await db.find(query, options);
   }
   // Drop the `bytes` limit: with it, the page of one part might end before rows that belong in the merged page.
@@ -30,7 +30,7 @@ export async function findInParts(db: Db, query: DbQuery, options: KvOptions): P
   for (let { after } = query, rowsToSkip = offset;;) {
     const limit = rowsToSkip === 0 ? query.limit : Math.min(rowsToSkip, SKIP_PAGE_SIZE);
     const pages = await Promise.all(
-      parts.map((where) => db.find({ ...baseQuery, where, after, limit }, options)),
+      splitConditions.map((where) => db.find({ ...baseQuery, where, after, limit }, options)),
     );
     // Remove duplicates, because a row that changed between two requests may be in two pages.
     const entries = new Map(pages.flat().map((entry) => [entry.key, entry]));

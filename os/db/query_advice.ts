@@ -97,6 +97,6 @@ function equalFieldsOf(where: readonly DbCondition[]): string[] {
 }
 
 function indexAdvice(fields: readonly string[]): QueryAdvice {
-  const list = `"${fields.join('", "')}"`;
-  return { option: "index", value: fields.length === 1 ? list : `[${list}]` };
+  const quotedFields = `"${fields.join('", "')}"`;
+  return { option: "index", value: fields.length === 1 ? quotedFields : `[${quotedFields}]` };
 }

@@ -28,7 +28,7 @@ import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import { addIndex, addUnique, checkStoreSupportsQuery } from "../store/query_abilities.ts";
 import { type DbNode, RegisteredDbAddress } from "./registered_address.ts";
 
-interface Options extends Pick<RecordWatchOptions, "registry" | "clock" | "random" | "log"> {
+interface RegisteredDbOptions extends Pick<RecordWatchOptions, "registry" | "clock" | "random" | "log"> {
   readonly address: RegisteredDbAddress;
   readonly open: (url: string) => Promise<Db>;
 }
@@ -51,7 +51,7 @@ interface DbLocation {
 class RegisteredDb implements Db {
   /** Compound indexes are always accepted: they are converted to a format that the store at each location supports. */
   readonly [COMPOUND_INDEXES] = true;
-  readonly #options: Options;
+  readonly #options: RegisteredDbOptions;
   readonly #recordWatch: RecordWatch;
   readonly #watches: WatchRunner;
   /** The fields with an index, by table. */
@@ -63,7 +63,7 @@ class RegisteredDb implements Db {
   #latestDb!: Db;
   #lastWarnedRefusal = "";
 
-  constructor(options: Options) {
+  constructor(options: RegisteredDbOptions) {
     this.#options = options;
     this.#watches = new WatchRunner(options.clock, { keepsAlive: true });
     const { service } = options.address;
@@ -88,13 +88,13 @@ class RegisteredDb implements Db {
 
   get dump(): Db["dump"] {
     return this.#latestDb.dump &&
-      ((options): AsyncIterable<KvDumped> => this.#read((db) => db.dump!(options)));
+      ((options): AsyncIterable<KvDumped> => this.#readItems((db) => db.dump!(options)));
   }
 
   get migrate(): Db["migrate"] {
     return this.#latestDb.migrate &&
       ((options?: KvMigrateOptions): Promise<KvMigration> =>
-        this.#use((db) => db.migrate!(options), options));
+        this.#withDb((db) => db.migrate!(options), options));
   }
 
   /** Resolves when the database has been found and opened. */
@@ -102,15 +102,15 @@ class RegisteredDb implements Db {
     await this.#recordWatch.first.catch((cause) => {
       throw this.#unavailableError(`cannot be looked up: ${messageOf(cause)}`);
     });
-    await this.#use(() => Promise.resolve());
+    await this.#withDb(() => Promise.resolve());
   }
 
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return this.#use((db) => db.get(key, options), options);
+    return this.#withDb((db) => db.get(key, options), options);
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#use(async (db, location) => {
+    return this.#withDb(async (db, location) => {
       // Create any missing unique index before the write, because a new location may have the rows but not their unique
       // indexes.
       for (const [id, unique] of this.#uniqueFields) {
@@ -125,7 +125,7 @@ class RegisteredDb implements Db {
   }
 
   list(prefix: string, options?: KvListOptions): AsyncIterable<KvEntry> {
-    return this.#read((db) => db.list(prefix, options));
+    return this.#readItems((db) => db.list(prefix, options));
   }
 
   /**
@@ -133,20 +133,20 @@ class RegisteredDb implements Db {
    * begins by reporting all entries.
    */
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run(({ signal }) => this.#read((db) => db.watch(prefix, { signal })), options);
+    return this.#watches.run(({ signal }) => this.#readItems((db) => db.watch(prefix, { signal })), options);
   }
 
   find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    return this.#search(query, (db) => db.find(query, options), options);
+    return this.#runSearch(query, (db) => db.find(query, options), options);
   }
 
   count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    return this.#search(filter, (db) => db.count(filter, options), options);
+    return this.#runSearch(filter, (db) => db.count(filter, options), options);
   }
 
   addUnique(unique: DbField): Promise<void> {
     const id = `${unique.table}/${unique.field}`;
-    return this.#use(async (db, location) => {
+    return this.#withDb(async (db, location) => {
       await addUnique(db, unique);
       this.#uniqueFields.set(id, unique);
       location.unique.add(id);
@@ -154,22 +154,22 @@ class RegisteredDb implements Db {
   }
 
   listUnique(): Promise<readonly DbField[]> {
-    return this.#use(async (db) => await db.listUnique?.() ?? []);
+    return this.#withDb(async (db) => await db.listUnique?.() ?? []);
   }
 
   dropUnique(unique: DbField): Promise<boolean> {
     this.#uniqueFields.delete(`${unique.table}/${unique.field}`);
-    return this.#use(async (db) => await db.dropUnique?.(unique) ?? false);
+    return this.#withDb(async (db) => await db.dropUnique?.(unique) ?? false);
   }
 
   index(table: string, field: string): Promise<void> {
     this.#indexedFields.set(table, (this.#indexedFields.get(table) ?? new Set<string>()).add(field));
-    return this.#use((db, { indexes }) => {
-      const indexing = addIndex(db, { table, field });
-      indexes.set(`${table}/${field}`, indexing);
+    return this.#withDb((db, { indexes }) => {
+      const pendingIndex = addIndex(db, { table, field });
+      indexes.set(`${table}/${field}`, pendingIndex);
       // Forget the attempt if the store was unavailable, so that it is repeated. Any other error is final.
-      indexing.catch((error) => isUnavailable(error) && indexes.delete(`${table}/${field}`));
-      return indexing;
+      pendingIndex.catch((error) => isUnavailable(error) && indexes.delete(`${table}/${field}`));
+      return pendingIndex;
     });
   }
 
@@ -187,13 +187,13 @@ class RegisteredDb implements Db {
   #onRecordsChanged(records: readonly ServiceRecord[]): void {
     const { address, log } = this.#options;
     const { nodes, refusals } = address.nodesIn(records);
-    const [oldLocation, refusal] = [this.#location, refusals.join("; ")];
+    const [oldLocation, refusalReason] = [this.#location, refusals.join("; ")];
     const logFields = { database: address.service };
-    if (refusal !== "" && refusal !== this.#lastWarnedRefusal) {
-      log.warn("a node is not used", { ...logFields, reason: refusal });
+    if (refusalReason !== "" && refusalReason !== this.#lastWarnedRefusal) {
+      log.warn("a node is not used", { ...logFields, reason: refusalReason });
     }
-    this.#lastWarnedRefusal = refusal;
-    if (nodes.length === 0 && refusal === "") {
+    this.#lastWarnedRefusal = refusalReason;
+    if (nodes.length === 0 && refusalReason === "") {
       if (oldLocation !== undefined) {
         log.warn("the database is no longer registered, so its last nodes are used", logFields);
       }
@@ -207,7 +207,7 @@ class RegisteredDb implements Db {
     if (mayStay && oldLocation!.nodes.length > 0 && oldLocation!.nodes.every(isListed)) return;
     this.#location = {
       nodes,
-      ...(nodes.length === 0 && { refusal }),
+      ...(nodes.length === 0 && { refusal: refusalReason }),
       moved: new AbortController(),
       indexes: new Map(),
       unique: new Set(),
@@ -231,7 +231,7 @@ class RegisteredDb implements Db {
     return location;
   }
 
-  #open(location: DbLocation): Promise<Db> {
+  #openDbAt(location: DbLocation): Promise<Db> {
     const { address, open } = this.#options;
     const url = location.opening === undefined ? address.urlOf(location.nodes) : "";
     return location.opening ??= open(url).then(
@@ -243,21 +243,26 @@ class RegisteredDb implements Db {
     );
   }
 
-  async #use<T>(work: (db: Db, location: DbLocation) => Promise<T>, { signal }: KvOptions = {}): Promise<T> {
+  async #withDb<T>(
+    work: (db: Db, location: DbLocation) => Promise<T>,
+    { signal }: KvOptions = {},
+  ): Promise<T> {
     const location = this.#currentLocation();
     try {
-      const db = await untilAborted(this.#open(location), signal);
+      const db = await untilAborted(this.#openDbAt(location), signal);
       // Do the work only if the database has not moved meanwhile. Otherwise starting again is safe, because nothing has
       // been sent yet.
       if (location === this.#location) return await work(db, location);
     } catch (error) {
       throw location.moved.signal.reason ?? error;
     }
-    return await this.#use(work, { signal });
+    return await this.#withDb(work, { signal });
   }
 
-  async *#read<T>(items: (db: Db) => AsyncIterable<T>): AsyncGenerator<T, void> {
-    const [db, { moved: left }] = await this.#use((db, location) => Promise.resolve([db, location] as const));
+  async *#readItems<T>(items: (db: Db) => AsyncIterable<T>): AsyncGenerator<T, void> {
+    const [db, { moved: left }] = await this.#withDb((db, location) =>
+      Promise.resolve([db, location] as const)
+    );
     try {
       yield* items(db);
     } catch (error) {
@@ -266,16 +271,16 @@ class RegisteredDb implements Db {
   }
 
   /** Runs a search, after requesting from a new location the indexes that the table had at the old one. */
-  #search<T>(filter: DbFilter, work: (db: Db) => Promise<T>, options?: KvOptions): Promise<T> {
+  #runSearch<T>(filter: DbFilter, work: (db: Db) => Promise<T>, options?: KvOptions): Promise<T> {
     const { table } = filter;
-    return this.#use(async (db, { indexes }) => {
+    return this.#withDb(async (db, { indexes }) => {
       // Check the query again, because the new location may have a different driver than the one that it was checked
       // for.
       checkStoreSupportsQuery(db, filter);
       for (const field of this.#indexedFields.get(table) ?? []) {
-        const indexing = indexes.get(`${table}/${field}`) ?? this.index(table, field);
-        if (db.can.unindexed === false) await untilAborted(indexing, options?.signal);
-        else indexing.catch(() => {}); // The table's readiness check reports the error.
+        const pendingIndex = indexes.get(`${table}/${field}`) ?? this.index(table, field);
+        if (db.can.unindexed === false) await untilAborted(pendingIndex, options?.signal);
+        else pendingIndex.catch(() => {}); // The table's readiness check reports the error.
       }
       return await work(db);
     }, options);

@@ -15,9 +15,11 @@ const MAX_COUNTED_FIELDS = 1_000;
 /** Increments the count of each top-level field in which the new value changes or removes something of the stored value. */
 export function countReplacedFields(counts: Map<string, number>, stored: unknown, next: unknown): void {
   const hasFields = [stored, next].every((value) => isPlainObjectOrArray(value) && !Array.isArray(value));
-  const [before, after] = [stored, next].map((value) => hasFields ? Object(value) : { "(value)": value });
-  for (const field of Object.keys(before)) {
-    if (preservesField(before, after, field)) continue;
+  const [fieldsBefore, fieldsAfter] = [stored, next].map((value) =>
+    hasFields ? Object(value) : { "(value)": value }
+  );
+  for (const field of Object.keys(fieldsBefore)) {
+    if (preservesField(fieldsBefore, fieldsAfter, field)) continue;
     const name = counts.has(field) || counts.size < MAX_COUNTED_FIELDS ? field : "(others)";
     counts.set(name, (counts.get(name) ?? 0) + 1);
   }
@@ -26,8 +28,8 @@ export function countReplacedFields(counts: Map<string, number>, stored: unknown
 type Fields = Readonly<Record<string, unknown>>;
 
 function preservesField(before: Fields, after: Fields, field: string): boolean {
-  const [stored, next] = [before[field], Object.hasOwn(after, field) ? after[field] : undefined];
-  if (!isPlainObjectOrArray(stored) || !isPlainObjectOrArray(next)) return stored === next;
-  return Array.isArray(stored) === Array.isArray(next) &&
-    Object.keys(stored).every((name) => preservesField(stored, next, name));
+  const [storedValue, newValue] = [before[field], Object.hasOwn(after, field) ? after[field] : undefined];
+  if (!isPlainObjectOrArray(storedValue) || !isPlainObjectOrArray(newValue)) return storedValue === newValue;
+  return Array.isArray(storedValue) === Array.isArray(newValue) &&
+    Object.keys(storedValue).every((name) => preservesField(storedValue, newValue, name));
 }

@@ -89,9 +89,9 @@ export async function rewrite<Stored = Record<string, unknown>>(
 ): Promise<RewriteProgress> {
   // Throw for a misspelt `dryRun`, instead of the usual warning: by the time that a warning is read, the values have
   // been rewritten.
-  const misspelt = Object.entries(Object(options)).find(([name, value]) => /^dry/i.test(name) && value);
-  if (misspelt !== undefined && !options.dryRun) {
-    throw new TypeError(`rewrite has no option ${misspelt[0]}: write dryRun`);
+  const misspeltOption = Object.entries(Object(options)).find(([name, value]) => /^dry/i.test(name) && value);
+  if (misspeltOption !== undefined && !options.dryRun) {
+    throw new TypeError(`rewrite has no option ${misspeltOption[0]}: write dryRun`);
   }
   warnOfNames(options, { names: ["onProgress", "onInvalid", "dryRun"], of: "rewrite" });
   if (convert !== undefined && typeof convert !== "function") {
@@ -153,8 +153,8 @@ class Rewriter {
         store.log.warn("a value cannot be rewritten", { bucket: name, key, reason: error.detail }));
     const progress = { read: 0, written: 0, invalid: 0 };
     let firstError: MuonError | undefined;
-    for await (const batch of this.#batches()) {
-      for (const outcome of await Promise.allSettled(batch.map((entry) => this.#rewrite(kv, entry)))) {
+    for await (const batch of this.#readBatches()) {
+      for (const outcome of await Promise.allSettled(batch.map((entry) => this.#rewriteEntry(kv, entry)))) {
         if (outcome.status === "rejected") throw outcome.reason;
         if (outcome.value === "written") progress.written++;
         else if (outcome.value !== "skipped") {
@@ -162,14 +162,14 @@ class Rewriter {
           firstError ??= outcome.value.error;
           await reportInvalid(outcome.value);
         }
-        if (++progress.read % VALUES_PER_REPORT === 0) await onProgress(this.#report(progress));
+        if (++progress.read % VALUES_PER_REPORT === 0) await onProgress(this.#buildProgressReport(progress));
       }
     }
-    await onProgress(this.#report(progress));
+    await onProgress(this.#buildProgressReport(progress));
     if (progress.read === 0) {
       store.log.warn("rewrite has found no values: check the store and the namespace", logFields);
     }
-    if (firstError === undefined || onInvalid !== undefined) return this.#report(progress);
+    if (firstError === undefined || onInvalid !== undefined) return this.#buildProgressReport(progress);
     const message =
       `${progress.invalid} of ${progress.read} values of ${name} cannot be rewritten. The first: ${firstError.detail}`;
     throw new MuonError("failed_precondition", message, { id: "muon.kv" });
@@ -179,7 +179,7 @@ class Rewriter {
    * Builds a progress report. `replaced` is enumerable only in a dry run, because programs compare the report of a real
    * run with an object of just the three counts.
    */
-  #report(counts: RewriteProgress): RewriteProgress {
+  #buildProgressReport(counts: RewriteProgress): RewriteProgress {
     const value = Object.fromEntries(this.#replacedCounts);
     return Object.defineProperty({ ...counts }, "replaced", {
       value,
@@ -188,7 +188,7 @@ class Rewriter {
     });
   }
 
-  async *#batches(): AsyncGenerator<readonly KvEntry[], void> {
+  async *#readBatches(): AsyncGenerator<readonly KvEntry[], void> {
     const { name, store } = this.#options;
     const batch: KvEntry[] = [];
     let bytes = 0;
@@ -209,7 +209,7 @@ class Rewriter {
    */
   async #checkConvertOnAll(report: (checkedCount: number) => void): Promise<void> {
     let checkedCount = 0;
-    for await (const batch of this.#batches()) {
+    for await (const batch of this.#readBatches()) {
       for (const entry of batch) {
         try {
           const { json } = await this.#applyConvert(entry.key, parseEntryValue(entry.key, entry.value));
@@ -222,7 +222,7 @@ class Rewriter {
     }
   }
 
-  async #rewrite(kv: Kv, listed: KvEntry): Promise<"written" | "skipped" | InvalidEntry> {
+  async #rewriteEntry(kv: Kv, listed: KvEntry): Promise<"written" | "skipped" | InvalidEntry> {
     const outcome = await this.#tryRewrite(kv, listed);
     if (outcome !== CONFLICT) return outcome;
     const { store } = this.#options;
@@ -241,15 +241,15 @@ class Rewriter {
       // Skip `storedInput` in a dry run, because it may create an index.
       const row = value.isInput && !this.#isDryRun ? await this.#bucket.storedInput(key, value) : value;
       this.#bucket.checkValue(key, row.stored);
-      const stored = parseEntryValue(entry.key, entry.value);
-      if (isSameValue(row.stored, stored)) return "skipped";
+      const storedValue = parseEntryValue(entry.key, entry.value);
+      if (isSameValue(row.stored, storedValue)) return "skipped";
       const step = { key: entry.key, value: utf8(row.json), revision: entry.revision, keepTtl: true };
       checkStoreSupportsWrite(kv, { bucket, step, fences });
       isSent = true;
       if (!this.#isDryRun) {
         await this.#bucket.withPublicErrors(commitWrite({ bucket, step, fences }, this.call));
       }
-      countReplacedFields(this.#replacedCounts, stored, row.stored);
+      countReplacedFields(this.#replacedCounts, storedValue, row.stored);
       return "written";
     } catch (error) {
       if (isSent && isRevisionConflict(error)) return CONFLICT;
@@ -259,9 +259,9 @@ class Rewriter {
   }
 
   async #newValue({ key, value }: KvEntry): Promise<StoredValue> {
-    const stored = parseEntryValue(key, value);
+    const storedValue = parseEntryValue(key, value);
     if (this.#convert === undefined) return await upgradeStoredValue(this.#options.schema, text(value), key);
-    const result = await this.#applyConvertAndSchema(key, stored);
+    const result = await this.#applyConvertAndSchema(key, storedValue);
     if (await this.#leavesUnchanged(key, result.json)) return result;
     // Compare again with the schema applied, because `convert` may omit a field that the schema then adds back.
     const secondResult = await this.#applyConvertAndSchema(key, JSON.parse(result.json)).catch(

@@ -56,18 +56,20 @@ export async function withIndexableValues(
   const parsedRow: Fields = Object(row.read);
   const isDate = (field: string): boolean => parsedRow[field] instanceof Date && acceptsDate(schema, field);
   // Never store `$typeName`: earlier releases would then assume that a protobuf message has all its fields.
-  const defaults = Object.keys(parsedRow).filter((field) =>
+  const defaultedFields = Object.keys(parsedRow).filter((field) =>
     field !== "$typeName" && !(field in Object(row.stored)) && (fitsIndex(parsedRow[field]) || isDate(field))
   );
-  const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsParsed(row, field));
-  if (changed.length === 0) return row;
+  const changedFields = [...new Set([...defaultedFields, ...unique])].filter((field) =>
+    !isStoredAsParsed(row, field)
+  );
+  if (changedFields.length === 0) return row;
   const reparsedRow: Fields = Object(await tryParseWith(schema, JSON.parse(row.json)));
-  let best = row;
+  let bestRow = row;
   const trySetField = async (field: string, value: unknown): Promise<boolean> => {
-    const json = JSON.stringify({ ...best.stored as Fields, [field]: value });
+    const json = JSON.stringify({ ...bestRow.stored as Fields, [field]: value });
     // For a default date, first parse the row without converting date strings. The release 1fa12b9b converts them only
     // if the schema refuses the row, and must get the same result.
-    const withoutDateConversion = defaults.includes(field) && isDate(field)
+    const withoutDateConversion = defaultedFields.includes(field) && isDate(field)
       ? await tryParseWith(schema, JSON.parse(json), (_, row) => runSchema(schema, row.value))
       : undefined;
     const result = withoutDateConversion ?? await tryParseWith(schema, JSON.parse(json));
@@ -79,13 +81,14 @@ export async function withIndexableValues(
       comparisonTextOf(Object(result)[name]) === comparisonTextOf(parsedRow[name]) ||
       name !== field && comparisonTextOf(reparsedRow[name]) !== comparisonTextOf(parsedRow[name])
     );
-    if (isSame) best = { ...row, json, stored: JSON.parse(json) };
+    if (isSame) bestRow = { ...row, json, stored: JSON.parse(json) };
     return isSame;
   };
-  for (const field of changed) {
+  for (const field of changedFields) {
     const value = parsedRow[field];
     if (
-      (value === undefined || fitsIndex(value) || defaults.includes(field)) && await trySetField(field, value)
+      (value === undefined || fitsIndex(value) || defaultedFields.includes(field)) &&
+      await trySetField(field, value)
     ) {
       continue;
     }
@@ -95,7 +98,7 @@ export async function withIndexableValues(
     if (isProtobufMessage(parsedRow) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
     await trySetField(digestFieldOf(field), toHex(sha256(utf8(comparisonTextOf(value)))));
   }
-  return best;
+  return bestRow;
 }
 
 /** Reads the stored rows of a table. */
@@ -156,43 +159,43 @@ async function uniqueFieldVariantsOf(
   const [directParser, parserPaths] = [directParserOf(schema, field), fieldParsersOf(schema, field)];
   const variants = directParser === undefined
     ? []
-    : await Promise.all(values.map((given) => storedVariantOf(directParser, given)));
+    : await Promise.all(values.map((givenValue) => storedVariantOf(directParser, givenValue)));
   const parsers = parserPaths.flat();
   if (parsers.every((parser) => parser === directParser)) return variants;
   const knownValues = new Set([...values, ...variants]);
   const valuesByVariant = new Map<DbValue, DbValue[]>();
   const parsedVariants = new Map<DbValue, readonly DbValue[]>();
-  const sample = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
-  const [sampleValue, ...sampleValuesWithGiven] = sample === undefined
+  const sampleRow = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
+  const [sampleValue, ...sampleValuesWithGiven] = sampleRow === undefined
     ? []
-    : await parseFieldWithChanges(sample, {
+    : await parseFieldWithChanges(sampleRow, {
       schema,
       field,
       changes: values.map((value) => ({ [field]: value })),
     });
-  for (const [index, given] of values.entries()) {
-    const proposed = await variantsOf(given, parserPaths, storedVariantOf);
-    parsedVariants.set(given, [...proposed]);
-    if (sample !== undefined) {
+  for (const [index, givenValue] of values.entries()) {
+    const proposedVariants = await variantsOf(givenValue, parserPaths, storedVariantOf);
+    parsedVariants.set(givenValue, [...proposedVariants]);
+    if (sampleRow !== undefined) {
       const parsedValue = sampleValuesWithGiven[index];
-      proposed.push(
-        ...proposed.flatMap(spellingsOf),
+      proposedVariants.push(
+        ...proposedVariants.flatMap(spellingsOf),
         ...fitsIndex(parsedValue) && parsedValue !== null ? [parsedValue as DbValue] : [],
       );
     }
-    for (const variant of new Set(proposed)) {
+    for (const variant of new Set(proposedVariants)) {
       if (!knownValues.has(variant)) {
-        valuesByVariant.set(variant, [...valuesByVariant.get(variant) ?? [], given]);
+        valuesByVariant.set(variant, [...valuesByVariant.get(variant) ?? [], givenValue]);
       }
     }
   }
   for (const entry of await rows.having(field, [...valuesByVariant.keys()])) {
     const variant = fieldValueOf(entry, field);
-    for (const given of valuesByVariant.get(variant) ?? []) {
+    for (const givenValue of valuesByVariant.get(variant) ?? []) {
       const [parsedValue, withGiven] = await parseFieldWithChanges(entry, {
         schema,
         field,
-        changes: [{ [field]: given }],
+        changes: [{ [field]: givenValue }],
       });
       if (parsedValue === undefined || comparisonTextOf(withGiven) !== comparisonTextOf(parsedValue)) {
         continue;
@@ -200,10 +203,12 @@ async function uniqueFieldVariantsOf(
       // If the query's value has also changed the sample row to this variant, then the variant does not come from other
       // fields.
       const isConfirmedBySample = sampleValue !== undefined && sampleValue !== variant &&
-        sampleValuesWithGiven[values.indexOf(given)] === variant;
+        sampleValuesWithGiven[values.indexOf(givenValue)] === variant;
       // A variant from the field's own parsers must come from the value, because those parsers see no other field.
-      const isFromFieldParsers = parsedVariants.get(given)!.includes(variant);
-      if (isFromFieldParsers || isConfirmedBySample || await isDerivedFrom(given, { schema, field, entry })) {
+      const isFromFieldParsers = parsedVariants.get(givenValue)!.includes(variant);
+      if (
+        isFromFieldParsers || isConfirmedBySample || await isDerivedFrom(givenValue, { schema, field, entry })
+      ) {
         variants.push(variant);
       }
     }
@@ -243,9 +248,9 @@ async function isDerivedFrom(
   { entry, schema, field }: SchemaField & { readonly entry: Pick<KvEntry, "value"> },
 ): Promise<boolean> {
   const anyChangeMatters = async (changes: readonly Fields[]): Promise<boolean> => {
-    const [original, ...changed] = await parseFieldWithChanges(entry, { schema, field, changes });
-    return changed.some((other) =>
-      other !== undefined && comparisonTextOf(other) !== comparisonTextOf(original)
+    const [originalValue, ...changedValues] = await parseFieldWithChanges(entry, { schema, field, changes });
+    return changedValues.some((other) =>
+      other !== undefined && comparisonTextOf(other) !== comparisonTextOf(originalValue)
     );
   };
   if (!await anyChangeMatters(similarValuesOf(given).map((value) => ({ [field]: value })))) return false;

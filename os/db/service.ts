@@ -218,8 +218,15 @@ function queryOf({ table: _, ...query }: SearchRequest): AnyQuery {
 
 function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
   const name = checkedTableName(input);
-  const [store, locks] = [ctx.use(databases).of(name), ctx.use(stores).of(LOCKS_BUCKET)];
-  return new TableCore({ name, schema: ANY_OBJECT_SCHEMA, index: [], indexed: true, store, locks }, ctx);
+  const [store, locksStore] = [ctx.use(databases).of(name), ctx.use(stores).of(LOCKS_BUCKET)];
+  return new TableCore({
+    name,
+    schema: ANY_OBJECT_SCHEMA,
+    index: [],
+    indexed: true,
+    store,
+    locks: locksStore,
+  }, ctx);
 }
 
 class ServiceDb extends ServiceKv implements Db {
@@ -294,10 +301,10 @@ export default definePlugin({
   takesAddress: false,
   async create({ caller, system, limits, resources }) {
     const client = caller.client(dbDefinition, { credentials: caller.use(osCredentials) });
-    const can = await cachedOrRead(
+    const abilities = await cachedOrRead(
       isolateCacheSlot<Db["can"]>({ ...resources, system }, "abilities of muon.db", ABILITIES_CACHE_TTL),
       () => client.abilities().catch(rethrowAsStoreError),
     );
-    return new ServiceDb(client, { can, limits, clock: system.clock });
+    return new ServiceDb(client, { can: abilities, limits, clock: system.clock });
   },
 });

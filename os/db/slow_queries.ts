@@ -48,7 +48,7 @@ interface AccessPath extends Pick<DbQuery, "where" | "has" | "order"> {
 /** Detects the slow queries of one table, and warns of them. */
 export class SlowQueryDetector {
   readonly #store: Store;
-  readonly #declared: DeclaredIndexes;
+  readonly #declaredIndexes: DeclaredIndexes;
   /** The ids of the advice that has already been logged. */
   readonly #warnedAdvice = new Set<string>();
   /** The last search that was probed, by the id of its advice. */
@@ -56,7 +56,7 @@ export class SlowQueryDetector {
 
   constructor(store: Store, declared: DeclaredIndexes) {
     this.#store = store;
-    this.#declared = declared;
+    this.#declaredIndexes = declared;
   }
 
   /** Examines a completed query or count, and warns if it was slow. Any probe queries run in the background. */
@@ -67,12 +67,12 @@ export class SlowQueryDetector {
     const needsProbe = ALWAYS_PROBED_STORES.includes(name) ||
       SOMETIMES_PROBED_STORES.includes(name) && (query.order === undefined || query.has !== undefined);
     if (!isSlow && !(took >= PROBE_THRESHOLDS.slow && needsProbe)) return;
-    const { index, compound } = this.#declared;
+    const { index, compound } = this.#declaredIndexes;
     const advice = queryAdviceFor(query, { index, compound, indexesLists: name !== "mysql" });
     if (advice === undefined) return;
     const adviceId = `${query.table} ${advice.option} ${advice.value}`;
     if (this.#warnedAdvice.has(adviceId)) return;
-    if (isSlow) return this.#warn(adviceId, { query, advice });
+    if (isSlow) return this.#warnOfSlowQuery(adviceId, { query, advice });
     const [lastProbe, now] = [this.#lastProbes.get(adviceId), this.#store.system.clock.now()];
     // Also remember the probe in the isolate, because on the edge each request opens the table again.
     const isolateCache = this.#store.recent<number>(`probed query ${adviceId}`, PROBE_THRESHOLDS.pause);
@@ -83,12 +83,12 @@ export class SlowQueryDetector {
     this.#lastProbes.set(adviceId, { took, until: now + PROBE_THRESHOLDS.pause });
     isolateCache?.set(took);
     this.#store.use((db, options) => this.#probeReadsManyRows(db as Db, completed, options)).then(
-      (readsManyRows) => readsManyRows && this.#warn(adviceId, { query, advice }),
+      (readsManyRows) => readsManyRows && this.#warnOfSlowQuery(adviceId, { query, advice }),
       (error) => this.#store.log.debug("a slow query could not be examined", { table: query.table, error }),
     );
   }
 
-  #warn(
+  #warnOfSlowQuery(
     adviceId: string,
     { query, advice }: { readonly query: QueryOrCount; readonly advice: QueryAdvice },
   ): void {
@@ -131,7 +131,7 @@ export class SlowQueryDetector {
    */
   #accessPathsOf(query: QueryOrCount): AccessPath[] {
     const { where, has = [], order, limit } = query;
-    const { index, compound = [] } = this.#declared;
+    const { index, compound = [] } = this.#declaredIndexes;
     const isByKey = order === undefined && limit !== undefined;
     const isOnOrderField = ({ field }: DbCondition): boolean => field === order?.field;
     const ascendingBy = (field: string): DbQuery["order"] => ({ field, descending: false });

@@ -121,14 +121,25 @@ export function table<T extends object>(
     (item) => Array.isArray(item) || isFieldName(listFieldOf(item) ?? item),
   );
   checkFields(`unique of the table ${name}`, unique, isFieldName);
-  const indexed = [...new Set([...index.filter((item) => typeof item === "string"), ...unique])];
-  const compound = index.filter((item) => Array.isArray(item)).map((fields) => checkedCompound(name, fields));
+  const indexedFields = [...new Set([...index.filter((item) => typeof item === "string"), ...unique])];
+  const compoundIndexes = index.filter((item) => Array.isArray(item)).map((fields) =>
+    checkedCompound(name, fields)
+  );
   const resource: Resource<TableCore> & BuiltInResource = {
     name: `table ${name}`,
     isBuiltIn: true,
     open: (context) => {
-      const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS_BUCKET)];
-      return new TableCore({ name, schema, index: indexed, compound, unique, context, store, locks });
+      const [store, locksStore] = [context.use(databases).of(name), context.use(stores).of(LOCKS_BUCKET)];
+      return new TableCore({
+        name,
+        schema,
+        index: indexedFields,
+        compound: compoundIndexes,
+        unique,
+        context,
+        store,
+        locks: locksStore,
+      });
     },
     ready: (table) => table.ready(),
     bind: (table, call) => withTrackedCalls(table.within(call), call),
@@ -159,20 +170,20 @@ function checkedCompound(table: string, fields: unknown): readonly string[] {
 export class TableCore extends BucketCore {
   /** Reads the table's stored rows, a page at a time. */
   readonly pages: TablePages;
-  readonly #shared: SharedTableState;
+  readonly #sharedState: SharedTableState;
   readonly #call: StoreCall | undefined;
   readonly #indexes: TableIndexes;
 
   constructor(shared: SharedTableState, call?: StoreCall, draft?: Draft) {
     super(shared, call, draft);
     this.pages = new TablePages(shared, call);
-    this.#shared = shared;
+    this.#sharedState = shared;
     this.#call = call;
     this.#indexes = new TableIndexes(shared, this.pages, call);
   }
 
   override within(call: StoreCall | undefined, draft?: Draft): TableCore {
-    return new TableCore(this.#shared, call, draft);
+    return new TableCore(this.#sharedState, call, draft);
   }
 
   override ready(): Promise<void> {
@@ -197,9 +208,9 @@ export class TableCore extends BucketCore {
 
   /** Converts a write's errors about unique fields into errors that callers may see. */
   override withPublicErrors<T>(write: Promise<T>): Promise<T> {
-    if (!this.#shared.unique?.length) return write;
+    if (!this.#sharedState.unique?.length) return write;
     return write.catch((error) => {
-      const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
+      const field = this.#sharedState.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
       // Take the table's name from the error, because in a transaction the error may be about another table.
       if (field !== undefined) throw duplicateError({ table: error.details[0].value.table, field });
       throw this.#call === undefined ? error : this.#indexes.withoutKeys(error);
@@ -207,12 +218,14 @@ export class TableCore extends BucketCore {
   }
 
   override async storedInput(key: string, input: StoredValue): Promise<StoredValue> {
-    const { name, unique = [] } = this.#shared;
-    const row = await withIndexableValues(input, this.#shared);
+    const { name, unique = [] } = this.#sharedState;
+    const row = await withIndexableValues(input, this.#sharedState);
     for (const field of unique) {
-      const given = Object(input.stored)[field];
+      const givenValue = Object(input.stored)[field];
       const { [field]: stored, [digestFieldOf(field)]: digest } = Object(row.stored);
-      if (stored !== given && (stored ?? null) !== null) await this.#refuseIfTaken(key, { field, given });
+      if (stored !== givenValue && (stored ?? null) !== null) {
+        await this.#refuseIfTaken(key, { field, given: givenValue });
+      }
       if (isStoredAsParsed(row, field)) continue;
       const reason = `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`;
       if (digest === undefined) this.#indexes.warnOnce(UNPARSED_UNIQUE_WARNING, reason);
@@ -230,14 +243,14 @@ export class TableCore extends BucketCore {
     { field, given }: { readonly field: string; readonly given: unknown },
   ): Promise<void> {
     if (typeof given !== "number" && !(typeof given === "string" && isSearchableText(given))) return;
-    const { name: table } = this.#shared;
+    const { name: table } = this.#sharedState;
     const where = [{ field, in: [given] }];
     const [row] = await this.pages.use("find", (db, options) => db.find({ table, where, limit: 1 }, options));
     if (row !== undefined && row.key !== `${table}/${key}`) throw duplicateError({ table, field });
   }
 
   override report(): ResourceFact[] {
-    const { index, compound = [], unique = [] } = this.#shared;
+    const { index, compound = [], unique = [] } = this.#sharedState;
     const indexes = [...index, ...compound.map((fields) => `(${fields.join(", ")})`)];
     return [
       ...super.report(),
@@ -251,16 +264,18 @@ export class TableCore extends BucketCore {
    * PostgreSQL.
    */
   override checkValue(key: string, value: unknown): void {
-    const { name, index } = this.#shared;
+    const { name, index } = this.#sharedState;
     const invalidFieldError = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
-    JSON.stringify(value, (field, part) => {
-      if (isSearchableText(field) && (typeof part !== "string" || isSearchableText(part))) return part;
+    JSON.stringify(value, (field, fieldValue) => {
+      if (isSearchableText(field) && (typeof fieldValue !== "string" || isSearchableText(fieldValue))) {
+        return fieldValue;
+      }
       throw invalidFieldError(field, "has U+0000 or half a surrogate pair, which a table cannot store");
     });
     for (const field of index) {
-      const part: unknown = Object(value)[field];
-      if (typeof part === "string" && utf8(part).length > MAX_INDEXED_BYTES) {
+      const fieldValue: unknown = Object(value)[field];
+      if (typeof fieldValue === "string" && utf8(fieldValue).length > MAX_INDEXED_BYTES) {
         throw invalidFieldError(field, `has an index, so it may have at most ${MAX_INDEXED_BYTES} bytes`);
       }
     }
@@ -271,28 +286,30 @@ export class TableCore extends BucketCore {
     { onInvalid, ...unknownOptions }: ScanOptions = {},
   ): AsyncGenerator<Row<unknown>, void> {
     warnOfNames(unknownOptions, { names: ["onInvalid"], of: "table.find" });
-    const compiled = await this.compile(query);
-    let { limit } = compiled;
-    for await (const entries of this.pages.find(compiled, { rowsNeeded: () => limit, warnsIfSlow: true })) {
+    const compiledQuery = await this.compile(query);
+    let { limit } = compiledQuery;
+    for await (
+      const entries of this.pages.find(compiledQuery, { rowsNeeded: () => limit, warnsIfSlow: true })
+    ) {
       for (const entry of entries) {
-        const stored = tryParseEntryValue(entry);
-        const position = cursorPositionOf(entry, compiled, stored);
+        const storedValue = tryParseEntryValue(entry);
+        const position = cursorPositionOf(entry, compiledQuery, storedValue);
         // Await only a real promise: most schemas are synchronous, and each `await` costs as much as running a small
         // schema.
-        const decoding = onInvalid === undefined
-          ? this.decode(entry, stored)
-          : this.decodeOrSkip(entry, onInvalid, stored);
-        const row = isPromise(decoding) ? await decoding : decoding;
+        const decodeResult = onInvalid === undefined
+          ? this.decode(entry, storedValue)
+          : this.decodeOrSkip(entry, onInvalid, storedValue);
+        const row = isPromise(decodeResult) ? await decodeResult : decodeResult;
         if (row === undefined) continue;
         limit--;
         yield {
           key: row.key,
           value: row.value,
           revision: row.revision,
-          cursor: cursorOf(position, compiled),
+          cursor: cursorOf(position, compiledQuery),
         };
-        const pause = this.#shared.store.loop.next();
-        if (pause !== undefined) await pause;
+        const pendingPause = this.#sharedState.store.loop.next();
+        if (pendingPause !== undefined) await pendingPause;
       }
     }
   }
@@ -309,8 +326,8 @@ export class TableCore extends BucketCore {
    *   an error, and not just a warning.
    */
   async compile(query: AnyQuery, { deletes = false }: { readonly deletes?: boolean } = {}): Promise<DbQuery> {
-    const { name, schema, indexed } = this.#shared;
-    const dates = dateFieldsOf(schema, (error, field) => {
+    const { name, schema, indexed } = this.#sharedState;
+    const dateFields = dateFieldsOf(schema, (error, field) => {
       if (deletes) throw error;
       const reason = `Give from and to of ${field} a Date, or an ISO text such as 2030-02-01`;
       this.#indexes.warnOnce(
@@ -318,8 +335,8 @@ export class TableCore extends BucketCore {
         reason,
       );
     });
-    const compiled = compileQuery(name, query, dates);
+    const compiledQuery = compileQuery(name, query, dateFields);
     if (!indexed) await this.#indexes.indexBeforeFirstQuery();
-    return { ...compiled, where: await this.pages.withParsedValues(compiled.where) };
+    return { ...compiledQuery, where: await this.pages.withParsedValues(compiledQuery.where) };
   }
 }

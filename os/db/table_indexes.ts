@@ -54,12 +54,12 @@ export interface SharedTableState extends TableSearchState {
 
 /** The indexes of a table, as one call sees them. Their state is in {@link SharedTableState}. */
 export class TableIndexes {
-  readonly #shared: SharedTableState;
+  readonly #sharedState: SharedTableState;
   readonly #pages: TablePages;
   readonly #call: StoreCall | undefined;
 
-  constructor(shared: SharedTableState, pages: TablePages, call: StoreCall | undefined) {
-    this.#shared = shared;
+  constructor(sharedState: SharedTableState, pages: TablePages, call: StoreCall | undefined) {
+    this.#sharedState = sharedState;
     this.#pages = pages;
     this.#call = call;
   }
@@ -69,26 +69,26 @@ export class TableIndexes {
    * build continues in the background. Otherwise all nodes would wait for the same build, and none would accept calls.
    */
   async ready(): Promise<void> {
-    const shared = this.#shared;
-    const { store } = shared;
+    const sharedState = this.#sharedState;
+    const { store } = sharedState;
     if (store.defersChecks) return await store.ready().then(() => this.#checkUnique());
-    const can = await this.#probe();
-    if (!shared.wasReady) {
+    const abilities = await this.#probeTable();
+    if (!sharedState.wasReady) {
       await this.#createIndexes();
       await this.#checkUnique();
-      shared.wasReady = can.unindexed !== false;
+      sharedState.wasReady = abilities.unindexed !== false;
       return;
     }
     store.throwIfEmptied();
-    if (shared.rebuilding !== undefined) return;
-    shared.rebuilding = this.#rebuild().finally(() => shared.rebuilding = undefined);
-    await waitAtMost(store.system.clock, REBUILD_WAIT_TIMEOUT, shared.rebuilding);
+    if (sharedState.rebuilding !== undefined) return;
+    sharedState.rebuilding = this.#rebuildIndexes().finally(() => sharedState.rebuilding = undefined);
+    await waitAtMost(store.system.clock, REBUILD_WAIT_TIMEOUT, sharedState.rebuilding);
   }
 
   /** Checks that the table can be read, and returns the abilities of its store. */
-  #probe(): Promise<DbAbilities> {
+  #probeTable(): Promise<DbAbilities> {
     return this.#pages.use("index", async (db, options) => {
-      await db.find({ table: this.#shared.name, where: [], limit: 1 }, options);
+      await db.find({ table: this.#sharedState.name, where: [], limit: 1 }, options);
       return db.can;
     });
   }
@@ -102,26 +102,26 @@ export class TableIndexes {
     return this.#pages.use("index", (db, options) => (runningOptions = options, work(db))).catch((error) => {
       if (!runningOptions?.aborted) throw error;
       const message =
-        `An index of the table ${this.#shared.name} is not complete yet. The store is building it, ` +
+        `An index of the table ${this.#sharedState.name} is not complete yet. The store is building it, ` +
         "or the build waits for the end of an open transaction in the database";
       throw new MuonError("unavailable", message, { id: "muon.db" });
     });
   }
 
   /** Builds the missing indexes. Fails only if the table cannot accept writes until an operator has acted. */
-  async #rebuild(): Promise<void> {
+  async #rebuildIndexes(): Promise<void> {
     await this.#createIndexes().catch((error) => {
       if (!isUnavailable(error)) this.#warnOfMissingIndex(MuonError.from(error));
     });
     await this.#checkUnique().catch((error) => {
       if (isUnavailable(error)) return;
-      this.#shared.wasReady = false;
+      this.#sharedState.wasReady = false;
       throw error;
     });
   }
 
   async #checkUnique(): Promise<void> {
-    const { context } = this.#shared;
+    const { context } = this.#sharedState;
     if (this.#areUniqueFieldsConfirmed) return;
     await this.#buildIndex((db) => this.#makeUnique(db)).catch((error) => {
       // Show the keys of duplicates only in the start error of a process, which an operator reads. On the edge, the
@@ -143,19 +143,21 @@ export class TableIndexes {
    * already unique.
    */
   async makeDigestsUnique(field: string): Promise<void> {
-    const { name: table, store, context } = this.#shared;
+    const { name: table, store, context } = this.#sharedState;
     const { clock } = context!.system;
-    const checks = this.#shared.digestChecks ??= new Map();
-    if (clock.now() >= (checks.get(field)?.until ?? -Infinity)) {
+    const digestChecks = this.#sharedState.digestChecks ??= new Map();
+    if (clock.now() >= (digestChecks.get(field)?.until ?? -Infinity)) {
       // Pass no call, so that the end of this call does not cancel the work for other writes.
-      const adding = store.use((kv) => addUnique(asSearchableDb(kv), { table, field: digestFieldOf(field) }))
+      const pendingConstraint = store.use((kv) =>
+        addUnique(asSearchableDb(kv), { table, field: digestFieldOf(field) })
+      )
         .catch((error) => this.warnOnce(UNPARSED_UNIQUE_WARNING, MuonError.from(error).detail));
       const waitEnded = Promise.withResolvers<void>();
       const timer = clock.after(INDEX_WAIT_TIMEOUT, waitEnded.resolve);
-      void adding.finally(() => (timer.cancel(), waitEnded.resolve()));
-      checks.set(field, { until: clock.now() + INDEX_CHECK_INTERVAL, waited: waitEnded.promise });
+      void pendingConstraint.finally(() => (timer.cancel(), waitEnded.resolve()));
+      digestChecks.set(field, { until: clock.now() + INDEX_CHECK_INTERVAL, waited: waitEnded.promise });
     }
-    await checks.get(field)!.waited;
+    await digestChecks.get(field)!.waited;
   }
 
   /**
@@ -163,13 +165,13 @@ export class TableIndexes {
    * The callers of a handler or of `/readyz` must not learn the keys.
    */
   withoutKeys(error: MuonError): MuonError {
-    const { name, context } = this.#shared;
+    const { name, context } = this.#sharedState;
     const field = notUniqueField(error) ?? longTextsField(error);
     if (field === undefined) return error;
-    if (this.#shared.duplicates !== error.detail) {
+    if (this.#sharedState.duplicates !== error.detail) {
       context?.log.error("a table takes no writes", { table: name, reason: error.detail });
     }
-    this.#shared.duplicates = error.detail;
+    this.#sharedState.duplicates = error.detail;
     const problem = notUniqueField(error) === undefined ? "texts that are too long" : "duplicates";
     const message =
       `The table ${name} has ${problem} in its unique field ${field}. The service's log has their keys`;
@@ -178,48 +180,48 @@ export class TableIndexes {
 
   /** Whether the store has recently confirmed that it enforces all unique fields. */
   get #areUniqueFieldsConfirmed(): boolean {
-    const { unique, uniqueUntil = -Infinity, context } = this.#shared;
+    const { unique, uniqueUntil = -Infinity, context } = this.#sharedState;
     return !unique?.length || context!.system.clock.now() < uniqueUntil ||
       this.#isolateUniqueFlag?.get() !== undefined;
   }
 
   async #makeUnique(db: Db): Promise<void> {
-    const { name: table, unique = [], context } = this.#shared;
+    const { name: table, unique = [], context } = this.#sharedState;
     for (const field of unique) await addUnique(db, { table, field });
-    this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK_INTERVAL;
+    this.#sharedState.uniqueUntil = context!.system.clock.now() + INDEX_CHECK_INTERVAL;
     this.#isolateUniqueFlag?.set(true);
   }
 
   /** The isolate's cached flag that the fields are unique. On the edge, it saves later requests the check. */
   get #isolateUniqueFlag(): IsolateCacheSlot<true> | undefined {
-    const { name, unique, store } = this.#shared;
+    const { name, unique, store } = this.#sharedState;
     return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK_INTERVAL);
   }
 
   async #createIndexes(): Promise<void> {
-    const { name, context, trustedUntil = 0 } = this.#shared;
+    const { name, context, trustedUntil = 0 } = this.#sharedState;
     const clock = context?.system.clock;
     await this.#buildIndex(async (db) => {
       if (clock !== undefined && clock.now() < trustedUntil) return;
       for (const field of this.#storedIndexes) {
         await addIndex(db, { table: name, field }).catch((error) => this.#onIndexRefused(db, error));
       }
-      if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK_INTERVAL;
+      if (clock !== undefined) this.#sharedState.trustedUntil = clock.now() + INDEX_CHECK_INTERVAL;
     });
-    this.#shared.indexed = true;
+    this.#sharedState.indexed = true;
     this.#isolateIndexedFlag?.set(true);
-    this.#shared.store.throwIfEmptied();
+    this.#sharedState.store.throwIfEmptied();
   }
 
   /** The indexes that the store needs, in the format that `addIndex` takes. */
   get #storedIndexes(): string[] {
-    const { index, compound = [] } = this.#shared;
+    const { index, compound = [] } = this.#sharedState;
     return [...new Set([...index, ...compound.flatMap(storedIndexesOf).map((fields) => fields.join())])];
   }
 
   /** The isolate's cached flag that the indexes exist. On the edge, it saves later requests the check. */
   get #isolateIndexedFlag(): IsolateCacheSlot<true> | undefined {
-    const { name, store } = this.#shared;
+    const { name, store } = this.#sharedState;
     return store.recent(`indexes ${name} ${this.#storedIndexes.join(" ")}`, Infinity);
   }
 
@@ -234,34 +236,39 @@ export class TableIndexes {
   }
 
   #warnOfMissingIndex({ detail }: MuonError): void {
-    if (!this.#shared.store.closed) this.warnOnce("an index is missing, so queries read more rows", detail);
+    if (!this.#sharedState.store.closed) {
+      this.warnOnce("an index is missing, so queries read more rows", detail);
+    }
   }
 
   /** Logs a warning about the table, once for each reason. */
   warnOnce(message: string, reason: string): void {
-    const { name, context } = this.#shared;
-    if ((this.#shared.warned ??= new Set()).has(reason)) return;
-    this.#shared.warned.add(reason);
+    const { name, context } = this.#sharedState;
+    if ((this.#sharedState.warned ??= new Set()).has(reason)) return;
+    this.#sharedState.warned.add(reason);
     context?.log.warn(message, { table: name, reason });
   }
 
   /** Creates the indexes before the first query. If the store can search without indexes, waits only briefly for them. */
   async indexBeforeFirstQuery(): Promise<void> {
-    const shared = this.#shared;
-    if (shared.context === undefined || this.#isolateIndexedFlag?.get()) return;
-    const can = await shared.store.use((kv) => Promise.resolve(asSearchableDb(kv).can), this.#call);
-    if (can.unindexed === false) return await this.ready();
-    const { log, system: { clock } } = shared.context;
+    const sharedState = this.#sharedState;
+    if (sharedState.context === undefined || this.#isolateIndexedFlag?.get()) return;
+    const abilities = await sharedState.store.use(
+      (kv) => Promise.resolve(asSearchableDb(kv).can),
+      this.#call,
+    );
+    if (abilities.unindexed === false) return await this.ready();
+    const { log, system: { clock } } = sharedState.context;
     const waitEnded = Promise.withResolvers<void>();
     const timer = clock.after(INDEX_WAIT_TIMEOUT, () => {
-      shared.indexed = true;
+      sharedState.indexed = true;
       waitEnded.resolve();
     });
-    const creating = shared.store.isBilled
+    const pendingIndexCreation = sharedState.store.isBilled
       ? this.#createIndexes()
-      : this.#probe().then(() => this.#createIndexes());
-    void creating.catch((error) => {
-      log.debug("the indexes of a table are not ready", { table: shared.name, error });
+      : this.#probeTable().then(() => this.#createIndexes());
+    void pendingIndexCreation.catch((error) => {
+      log.debug("the indexes of a table are not ready", { table: sharedState.name, error });
     }).finally(waitEnded.resolve);
     await waitEnded.promise;
     timer.cancel();

@@ -50,11 +50,11 @@ export interface TablePageOptions {
 
 /** Runs the searches of one handler in a table, a page at a time. */
 export class TablePages {
-  readonly #shared: TableSearchState;
+  readonly #sharedState: TableSearchState;
   readonly #call: StoreCall | undefined;
 
-  constructor(shared: TableSearchState, call: StoreCall | undefined) {
-    this.#shared = shared;
+  constructor(sharedState: TableSearchState, call: StoreCall | undefined) {
+    this.#sharedState = sharedState;
     this.#call = call;
   }
 
@@ -64,23 +64,28 @@ export class TablePages {
     { rowsNeeded: wanted = () => Infinity, warnsIfSlow: warns = false }: TablePageOptions = {},
   ): AsyncGenerator<readonly KvEntry[], void> {
     for (let pageSize = TABLE_PAGE_SIZE; wanted() > 0; offset = 0) {
-      const page = { ...query, ...(offset ? { offset } : {}), after, limit: Math.min(wanted(), pageSize) };
+      const pageQuery = {
+        ...query,
+        ...(offset ? { offset } : {}),
+        after,
+        limit: Math.min(wanted(), pageSize),
+      };
       const entries = await this.use("find", async (db, options) => {
-        this.#checkQuery(db, page);
+        this.#checkQuery(db, pageQuery);
         const startedAt = this.#now();
-        const boundedPage = db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES };
+        const boundedPage = db.name === "muon" ? pageQuery : { ...pageQuery, bytes: PAGE_BYTES };
         const entries = await findInParts(db, boundedPage, options);
-        const took = this.#now() - startedAt;
+        const durationMs = this.#now() - startedAt;
         // Never grow the pages for the service `muon.db`: it allows no larger pages, and does not know the table's
         // declaration.
         if (db.name !== "muon") {
-          pageSize = Math.max(pageSize, grownPageSize(entries, { took, where: query.where }));
+          pageSize = Math.max(pageSize, grownPageSize(entries, { took: durationMs, where: query.where }));
         }
-        if (warns) this.#slowQueries?.note(db, { query: page, result: entries, took });
+        if (warns) this.#slowQueries?.note(db, { query: pageQuery, result: entries, took: durationMs });
         return entries;
       });
       yield entries;
-      if (entries.length < page.limit && valueBytesOf(entries) < PAGE_BYTES) return;
+      if (entries.length < pageQuery.limit && valueBytesOf(entries) < PAGE_BYTES) return;
       this.#call?.signal.throwIfAborted();
       if (wanted() > 0) after = cursorPositionOf(entries.at(-1)!, query);
     }
@@ -99,11 +104,11 @@ export class TablePages {
 
   /** Extends the values in equality conditions with the values that a write would store for them. */
   withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
-    const anyRow = { table: this.#shared.name, where: [], limit: 1 };
-    return withParsedValues(this.#shared, where, {
+    const anyRow = { table: this.#sharedState.name, where: [], limit: 1 };
+    return withParsedValues(this.#sharedState, where, {
       having: (field, values) => this.#rowsWith(field, values),
       sample: async () =>
-        this.#shared.sample ??= (await this.use("find", (db, options) => db.find(anyRow, options)))[0],
+        this.#sharedState.sample ??= (await this.use("find", (db, options) => db.find(anyRow, options)))[0],
     });
   }
 
@@ -113,36 +118,39 @@ export class TablePages {
    * other.
    */
   async fastestOrder({ where }: DbFilter): Promise<DbQuery["order"]> {
-    const { store, index, compound = [] } = this.#shared;
+    const { store, index, compound = [] } = this.#sharedState;
     const { can } = await store.use((kv) => Promise.resolve(asSearchableDb(kv)), this.#call);
-    const indexed = where.filter(({ field }) => index.includes(field));
-    const hasLookup = indexed.some((condition) => "in" in condition && !isMultiValueCondition(condition));
+    const indexedConditions = where.filter(({ field }) => index.includes(field));
+    const hasLookup = indexedConditions.some((condition) =>
+      "in" in condition && !isMultiValueCondition(condition)
+    );
     const [plan] = indexPlansFor(compound.flatMap(storedIndexesOf), { where });
-    const field = plan?.fields.at(-1) ?? (hasLookup ? undefined : indexed[0]?.field);
+    const field = plan?.fields.at(-1) ?? (hasLookup ? undefined : indexedConditions[0]?.field);
     return field === undefined || can.order === false ? undefined : { field, descending: false };
   }
 
   /** Runs an operation on the table's store. */
   use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {
-    const { name, store } = this.#shared;
+    const { name, store } = this.#sharedState;
     return store.use((kv, options) => work(asSearchableDb(kv), options), this.#call, `${operation} ${name}`);
   }
 
   #now(): number {
-    return this.#shared.context?.system.clock.now() ?? 0;
+    return this.#sharedState.context?.system.clock.now() ?? 0;
   }
 
   get #slowQueries(): SlowQueryDetector | undefined {
-    const shared = this.#shared;
-    return shared.context && (shared.slowQueries ??= new SlowQueryDetector(shared.store, shared));
+    const sharedState = this.#sharedState;
+    return sharedState.context &&
+      (sharedState.slowQueries ??= new SlowQueryDetector(sharedState.store, sharedState));
   }
 
   /** Returns the entries that have any of these stored values in a unique field. */
   async #rowsWith(field: string, values: readonly DbValue[]): Promise<KvEntry[]> {
     const entries: KvEntry[] = [];
-    for (let first = 0; first < values.length; first += TABLE_PAGE_SIZE) {
-      const where = [{ field, in: values.slice(first, first + TABLE_PAGE_SIZE) }];
-      const query = { table: this.#shared.name, where, limit: TABLE_PAGE_SIZE };
+    for (let batchStart = 0; batchStart < values.length; batchStart += TABLE_PAGE_SIZE) {
+      const where = [{ field, in: values.slice(batchStart, batchStart + TABLE_PAGE_SIZE) }];
+      const query = { table: this.#sharedState.name, where, limit: TABLE_PAGE_SIZE };
       entries.push(...await this.use("find", (db, options) => db.find(query, options)));
     }
     return entries;
@@ -153,7 +161,7 @@ export class TablePages {
    * index of another program. The service `muon.db` knows no declarations, so there every field counts as indexed.
    */
   #checkQuery(db: Db, query: DbFilter): void {
-    const { context, index, compound = [] } = this.#shared;
+    const { context, index, compound = [] } = this.#sharedState;
     checkStoreSupportsQuery(
       db,
       query,

@@ -35,10 +35,10 @@ export async function upgradeStoredValue(
   json: string,
   key: string,
 ): Promise<StoredValue> {
-  const forms = new StoredValueValidator(schema, `value of ${key}`);
+  const validator = new StoredValueValidator(schema, `value of ${key}`);
   // Parse the JSON again for each call, because a schema may modify its input.
   const parse = (text: string): unknown =>
-    typeOf(schema)?.restore?.(JSON.parse(text)) ?? forms.validate(decodedJson(text));
+    typeOf(schema)?.restore?.(JSON.parse(text)) ?? validator.validate(decodedJson(text));
   const parsedValue = await parse(json);
   const parsesToSameValue = async (text: string): Promise<boolean> => {
     try {
@@ -51,25 +51,25 @@ export async function upgradeStoredValue(
       return false;
     }
   };
-  let best: StoredValue = { json, stored: JSON.parse(json), read: parsedValue, isInput: true };
+  let bestValue: StoredValue = { json, stored: JSON.parse(json), read: parsedValue, isInput: true };
   const tryStoreParts = async (selects: PartFilter): Promise<void> => {
-    const changed = withParsedParts(best.stored, parsedValue, {
+    const changedValue = withParsedParts(bestValue.stored, parsedValue, {
       chooses: (part) => part.kind !== "lossy" && selects(part),
     });
-    if (changed === best.stored) return;
-    const text = JSON.stringify(changed);
-    if (await parsesToSameValue(text)) best = { ...best, json: text, stored: JSON.parse(text) };
+    if (changedValue === bestValue.stored) return;
+    const text = JSON.stringify(changedValue);
+    if (await parsesToSameValue(text)) bestValue = { ...bestValue, json: text, stored: JSON.parse(text) };
   };
   await tryStoreParts(() => true);
-  if (isSameValue(best.stored, parsedValue)) return { ...best, isInput: false };
+  if (isSameValue(bestValue.stored, parsedValue)) return { ...bestValue, isInput: false };
   // Try all added parts at once, because random defaults parse to the same result only if all of them are stored
   // together.
   await tryStoreParts(({ kind }) => kind === "added");
-  for (const path of changedPaths(best)) await tryStoreParts((part) => part.path === path);
-  const [path] = changedPaths(best);
+  for (const path of changedPaths(bestValue)) await tryStoreParts((part) => part.path === path);
+  const [path] = changedPaths(bestValue);
   if (
     path === undefined || !isStorable(parsedValue) || !await parsesToSameValue(JSON.stringify(parsedValue))
-  ) return best;
+  ) return bestValue;
   const message =
     `To store value${path} of ${key} could remove or misplace a field: pass rewrite a function that converts it`;
   throw new MuonError("invalid_argument", message, { id: "muon.kv" });

@@ -29,15 +29,15 @@ export class CronJobRunner {
   readonly name: string;
   /** When Deno must call {@link CronJobRunner.wake}. */
   readonly times: WakeTimes;
-  readonly #job: string;
+  readonly #jobName: string;
   readonly #everyScheduler: EveryScheduler | undefined;
-  #running: Promise<void> | undefined;
+  #currentRun: Promise<void> | undefined;
 
   constructor(service: string, job: JobDefinition, now: number) {
     const { scheduler } = job;
-    this.#job = `${service}/${storedNameOf(job)}`;
+    this.#jobName = `${service}/${storedNameOf(job)}`;
     this.#everyScheduler = "times" in scheduler ? scheduler as EveryScheduler : undefined;
-    this.name = denoCronNameOf(this.#job);
+    this.name = denoCronNameOf(this.#jobName);
     this.times = new WakeTimes(this.#everyScheduler?.times, now);
   }
 
@@ -49,7 +49,7 @@ export class CronJobRunner {
       const wakeTime = this.times.latest(core.parts.system.clock.wall() + MAX_CLOCK_SKEW);
       const invocation = core.visit(() => {});
       await invocation.keepOpenDuring(() =>
-        invocation.mesh.use(this.#everyScheduler!).since(this.#job, wakeTime - 1)
+        invocation.mesh.use(this.#everyScheduler!).since(this.#jobName, wakeTime - 1)
       );
     }
     await this.run(core);
@@ -57,13 +57,13 @@ export class CronJobRunner {
 
   /** Runs the job whenever it is due. Resolves when the job is not due again in the minute in which its last run ended. */
   run(core: Pick<EdgeCore, "parts" | "runJobs">): Promise<void> {
-    return this.#running ??= this.#run(core).finally(() => this.#running = undefined);
+    return this.#currentRun ??= this.#run(core).finally(() => this.#currentRun = undefined);
   }
 
   async #run(core: Pick<EdgeCore, "parts" | "runJobs">): Promise<void> {
     const { clock } = core.parts.system;
     for (;;) {
-      const nextDueAt = await core.runJobs(() => {}, this.#job);
+      const nextDueAt = await core.runJobs(() => {}, this.#jobName);
       const now = clock.wall();
       // If Deno does not call every minute, wait up to a full minute from now. Deno's next call may be a day away, and
       // a retry, or a job whose call came early, must not wait that long.

@@ -63,11 +63,16 @@ export class DueWorkMonitor {
     const storedWorkDeadline = clock.now() + STORED_WORK_TIMEOUT;
     this.#openCronCalls++;
     try {
-      for (let polls = 0, idlePolls = 0; health() === "ok"; await sleep(clock, POLL_INTERVAL), polls++) {
+      for (
+        let pollCount = 0, idlePolls = 0;
+        health() === "ok";
+        await sleep(clock, POLL_INTERVAL), pollCount++
+      ) {
         await mesh.waited(new AbortController().signal);
         // Query the database again only if an earlier poll has found work, because statements are billed. If the first
         // poll found nothing, no stored work was in transit.
-        const queriesDatabase = clock.now() < storedWorkDeadline && (polls === 0 || idlePolls < polls);
+        const queriesDatabase = clock.now() < storedWorkDeadline &&
+          (pollCount === 0 || idlePolls < pollCount);
         const isBusy = await this.#isWorking() || queriesDatabase && await this.#hasStoredWork();
         // Check the jobs again, because one may have begun while the database was being read.
         idlePolls = isBusy || this.#hasDueJob() ? 0 : idlePolls + 1;
@@ -88,8 +93,9 @@ export class DueWorkMonitor {
   }
 
   async #isWorking(): Promise<boolean> {
-    const runs = await Promise.all(this.#workflows.map(({ isWorking }) => isWorking()));
-    return runs.includes(true) || this.#dependencies.subscriptions.handling.size > 0 || this.#hasDueJob();
+    const workingFlags = await Promise.all(this.#workflows.map(({ isWorking }) => isWorking()));
+    return workingFlags.includes(true) || this.#dependencies.subscriptions.handling.size > 0 ||
+      this.#hasDueJob();
   }
 
   /**

@@ -49,7 +49,7 @@ export async function runInstance(
   const isHosted = isOnDenoDeploy(platform);
   if (isHosted) saveStatements(clock);
   let dueWork: DueWorkMonitor;
-  const prepare = async (): Promise<void> => {
+  const prepareService = async (): Promise<void> => {
     const dependencies = ServiceCore.partsOf(service);
     dueWork = new DueWorkMonitor(dependencies, { sleeps: isHosted });
     limitShutdownTime(dependencies);
@@ -60,7 +60,7 @@ export async function runInstance(
   const service = new ServiceCore(assembler, {
     ...withPlatformSettings(options, platform),
     uses: [...isHosted ? [platformCheck(lacksCron)] : [], ...options.uses ?? []],
-    beforeStart: [options.beforeStart ?? [], prepare].flat(),
+    beforeStart: [options.beforeStart ?? [], prepareService].flat(),
     afterStart: [options.afterStart ?? [], () => onStart(dueWork)].flat(),
   });
   ServiceCore.serveOnlySite(service, { routesByHost: isHosted });
@@ -70,14 +70,14 @@ export async function runInstance(
 }
 
 function withPlatformSettings(options: ServiceOptions, platform: Platform): ServiceOptions {
-  const database = platform.env("DATABASE_URL") || undefined;
+  const databaseUrl = platform.env("DATABASE_URL") || undefined;
   return {
     ...options,
     registry: "memory",
     transport: "memory",
     overrideFlags: ["registry", "transport", ...options.overrideFlags ?? []],
-    broker: options.broker ?? database ?? "sqlite",
-    settings: { ...database && { kv: database }, ...options.settings },
+    broker: options.broker ?? databaseUrl ?? "sqlite",
+    settings: { ...databaseUrl && { kv: databaseUrl }, ...options.settings },
     // Deno listens on the platform's address in addition to this address, or instead of it.
     publicAddress: options.publicAddress ?? `127.0.0.1:${platform.env("DENO_SERVE_ADDRESS") ? 0 : 8000}`,
     stopTimeout: options.stopTimeout ?? STOP_TIMEOUT,

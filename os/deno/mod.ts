@@ -93,12 +93,12 @@ export function deno(services: object | readonly object[], settings: EdgeSetting
   const chosenSystem = (typeof settings === "function" ? undefined : settings.system) ?? system();
   const { clock, platform } = chosenSystem;
   // Fall back to the real platform's features, because a system passed in the settings may lack those of Deno.
-  const features = { ...system().platform, ...platform };
-  const cron = features.cron as CronWithOptions | undefined;
+  const platformFeatures = { ...system().platform, ...platform };
+  const cron = platformFeatures.cron as CronWithOptions | undefined;
   const runners = [services].flat().map((service) => definitionOf(service as never))
     .flatMap(({ name, jobs = [] }) => jobs.map((job) => new CronJobRunner(name, job, clock.wall())));
   const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
-    if (features.openDenoKv === undefined || (runners.length > 0 && cron === undefined)) {
+    if (platformFeatures.openDenoKv === undefined || (runners.length > 0 && cron === undefined)) {
       throw new StartError(
         'These services need Deno KV and Deno.cron. Add to deno.json: "unstable": ["kv", "cron"]',
       );

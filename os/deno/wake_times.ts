@@ -87,9 +87,9 @@ function cronFieldValuesOf(field: string, highest: number): number[] {
  * zone is unknown.
  */
 function toUtcTimesOfDay(localTimes: readonly number[], timeZone: string, now: number): number[] | undefined {
-  let format: Intl.DateTimeFormat;
+  let timeFormat: Intl.DateTimeFormat;
   try {
-    format = new Intl.DateTimeFormat("en", {
+    timeFormat = new Intl.DateTimeFormat("en", {
       timeZone,
       hourCycle: "h23",
       hour: "2-digit",
@@ -100,20 +100,20 @@ function toUtcTimesOfDay(localTimes: readonly number[], timeZone: string, now: n
     return undefined;
   }
   const offsetAt = (time: number): number => {
-    const [hour, minute] = format.format(time).split(":").map(Number);
+    const [hour, minute] = timeFormat.format(time).split(":").map(Number);
     return withinDay((hour! * 60 + minute!) * MINUTE - time);
   };
-  const weeks = inclusiveRange(now - withinDay(now), now + 53 * WEEK, WEEK);
-  const times = [...new Set(weeks.map(offsetAt))].flatMap((offset) =>
+  const weeklyTimestamps = inclusiveRange(now - withinDay(now), now + 53 * WEEK, WEEK);
+  const times = [...new Set(weeklyTimestamps.map(offsetAt))].flatMap((offset) =>
     localTimes.map((time) => time - offset)
   );
-  for (const week of weeks) {
-    const offsetBefore = offsetAt(week);
-    const skippedDuration = withinDay(offsetAt(week + WEEK) - offsetBefore);
+  for (const weeklyTimestamp of weeklyTimestamps) {
+    const offsetBefore = offsetAt(weeklyTimestamp);
+    const skippedDuration = withinDay(offsetAt(weeklyTimestamp + WEEK) - offsetBefore);
     if (skippedDuration === 0 || skippedDuration > DAY / 2) continue;
     // The clocks go forward in this week. A local time that the change skips is due at the moment of the change, so
     // find that moment.
-    let changeAt = week;
+    let changeAt = weeklyTimestamp;
     for (const step of [DAY, 60 * MINUTE, MINUTE]) {
       while (offsetAt(changeAt + step - MINUTE) === offsetBefore) changeAt += step;
     }

@@ -64,11 +64,11 @@ export function serveDiscoveryReader(service: Service, source: Registry): Servic
         `This ${DISCOVERY_SERVICE} is read-only: name the writer in --registry_address, and this one in --discovery_readers`,
       ),
     );
-  const reads = readMethods((context) => context.use(registryCopy));
+  const readOnlyMethods = readMethods((context) => context.use(registryCopy));
   const methods: DiscoveryMethods = {
-    ...reads,
+    ...readOnlyMethods,
     async snapshot(input, ctx) {
-      const snapshot = await reads.snapshot(input, ctx);
+      const snapshot = await readOnlyMethods.snapshot(input, ctx);
       const { away: unreachableFor } = ctx.use(registryCopy);
       return unreachableFor === 0 ? snapshot : { ...snapshot, away: Math.ceil(unreachableFor) };
     },

@@ -167,12 +167,12 @@ function checkSameNamespace(
   callerNamespace: string | undefined,
 ): void {
   if (callerNamespace === ownNamespace) return;
-  const [service, caller] = [ownNamespace, callerNamespace].map((name) =>
+  const [ownNamespaceText, callerNamespaceText] = [ownNamespace, callerNamespace].map((name) =>
     name ? `the namespace "${name}"` : "no namespace"
   );
   throw ownError(
     "invalid_argument",
-    `${DISCOVERY_SERVICE} has ${service}, and the caller ${caller}: start both with the same --namespace`,
+    `${DISCOVERY_SERVICE} has ${ownNamespaceText}, and the caller ${callerNamespaceText}: start both with the same --namespace`,
   );
 }
 

@@ -40,7 +40,7 @@ interface CacheEntry {
 export class Snapshots {
   readonly #registry: Registry;
   readonly #system: System;
-  readonly #instance: string;
+  readonly #instanceId: string;
   /** The cache by service name. The key `undefined` stands for all services. */
   readonly #cache = new Map<string | undefined, CacheEntry>();
   #version = 0;
@@ -48,18 +48,18 @@ export class Snapshots {
   constructor(registry: Registry, system: System) {
     this.#registry = registry;
     this.#system = system;
-    this.#instance = uuid(system.entropy);
+    this.#instanceId = uuid(system.entropy);
   }
 
   async get({ services, tag: clientTag }: SnapshotRequest): Promise<Snapshot> {
     const contents = await Promise.all(
       Array.from(new Set<string | undefined>(services ?? [undefined]), (name) => this.#cachedRecords(name)),
     );
-    const instance = this.#instance;
-    const tag = [instance, ...contents.map(({ version }) => version)].join(".");
+    const instanceId = this.#instanceId;
+    const tag = [instanceId, ...contents.map(({ version }) => version)].join(".");
     return tag === clientTag
-      ? { instance, tag }
-      : { instance, tag, records: contents.flatMap(({ records }) => records) };
+      ? { instance: instanceId, tag }
+      : { instance: instanceId, tag, records: contents.flatMap(({ records }) => records) };
   }
 
   /** Invalidates the cached reads that include a service. Call it after a write, so that the next poll sees the change. */
@@ -76,17 +76,17 @@ export class Snapshots {
     const entry = this.#cache.get(name) ?? {};
     this.#cache.set(name, entry);
     if (entry.read !== undefined && clock.now() < entry.read.expires) return entry.read.result;
-    const result: Promise<VersionedRecords> = this.#read(name).then((records) => {
+    const result: Promise<VersionedRecords> = this.#readRecords(name).then((records) => {
       const json = JSON.stringify(records);
       return json === entry.content?.json
         ? entry.content
         : entry.content = { records, json, version: ++this.#version };
-    }).finally(() => void (read.expires = clock.now() + CACHE_TTL));
-    const read = entry.read = { result, expires: Infinity };
+    }).finally(() => void (latestRead.expires = clock.now() + CACHE_TTL));
+    const latestRead = entry.read = { result, expires: Infinity };
     return result;
   }
 
-  async #read(name: string | undefined): Promise<readonly ServiceRecord[]> {
+  async #readRecords(name: string | undefined): Promise<readonly ServiceRecord[]> {
     using deadline = deadlineIn(this.#system.clock, READ_TIMEOUT);
     const { signal } = deadline;
     const registry = this.#registry;

@@ -42,13 +42,13 @@ const topic = textFor((name) => {
   checkTopicName(name);
   if (isPattern(name)) throw new TypeError("a pattern");
 }, "the name of one topic");
-const time = optional(numberIn(0));
-const position = matching(/^\P{Cc}{1,65536}$/u, "the position of an event");
-const filter = {
+const timeSchema = optional(numberIn(0));
+const positionSchema = matching(/^\P{Cc}{1,65536}$/u, "the position of an event");
+const filterFields = {
   topic: optional(topic),
   topics: optional(listOf(topic, 32)),
-  after: optional(position),
-  since: time,
+  after: optional(positionSchema),
+  since: timeSchema,
   root: optional(TRACE_ID),
 };
 
@@ -61,15 +61,15 @@ export const NEW_EVENT: StandardSchemaV1<NewEvent> = fields<NewEvent>({
   metadata: optional(STRING_MAP),
 });
 /** Schema of an {@link EventKey}. */
-export const EVENT_KEY: StandardSchemaV1<EventKey> = fields<EventKey>({ topic, id: TEXT, since: time });
+export const EVENT_KEY: StandardSchemaV1<EventKey> = fields<EventKey>({ topic, id: TEXT, since: timeSchema });
 /** Schema of an {@link EventFilter} or {@link EventSetFilter}. */
 export const EVENT_FILTER: StandardSchemaV1<EventFilter | EventSetFilter> = fields<
   EventFilter & EventSetFilter
->(filter);
+>(filterFields);
 /** Schema of an {@link EventQuery} or {@link EventSetQuery}. */
 export const EVENT_QUERY: StandardSchemaV1<EventQuery | EventSetQuery> = fields<EventQuery & EventSetQuery>({
-  ...filter,
-  until: time,
+  ...filterFields,
+  until: timeSchema,
   limit: optional(numberIn(1)),
 });
 
@@ -96,8 +96,8 @@ export class BrokerHistory implements EventHistory {
   ): Promise<EventRecord | undefined> {
     warnOfNames(options, { names: ["signal"], of: "eventHistory.read" });
     const { signal } = options;
-    const { id, ...filter } = checked(EVENT_KEY, key, "key");
-    for await (const record of this.#scan(filter, { follow: false, signal })) {
+    const { id, ...filterFields } = checked(EVENT_KEY, key, "key");
+    for await (const record of this.#scanEvents(filterFields, { follow: false, signal })) {
       if (record.id === id || record.uniqueId === id) return record;
     }
     signal?.throwIfAborted();
@@ -109,27 +109,27 @@ export class BrokerHistory implements EventHistory {
     { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
     warnOfNames(others, { names: ["signal"], of: "eventHistory.search" });
-    const { limit = Infinity, ...filter } = checked(EVENT_QUERY, query, "query");
+    const { limit = Infinity, ...filterFields } = checked(EVENT_QUERY, query, "query");
     let count = 0;
-    for await (const record of this.#find(filter, { follow: false, signal })) {
+    for await (const record of this.#findEvents(filterFields, { follow: false, signal })) {
       yield record;
       if (++count >= limit) return;
     }
   }
 
   async *stream(
-    filter: EventFilter | EventSetFilter,
+    filterFields: EventFilter | EventSetFilter,
     { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
     warnOfNames(others, { names: ["signal"], of: "eventHistory.stream" });
-    yield* this.#find(checked(EVENT_FILTER, filter, "filter"), { follow: true, signal });
+    yield* this.#findEvents(checked(EVENT_FILTER, filterFields, "filter"), { follow: true, signal });
   }
 
-  #find(
+  #findEvents(
     query: EventQuery | EventSetQuery,
     options: { readonly follow: boolean; readonly signal: AbortSignal | undefined },
   ): AsyncIterable<EventRecord> {
-    if ("topic" in query && !("topics" in query)) return this.#scan(query, options);
+    if ("topic" in query && !("topics" in query)) return this.#scanEvents(query, options);
     if ("topic" in query || !query.topics?.length) {
       throw new MuonError("invalid_argument", "Set either topic, or topics with at least one name", {
         id: "muon.event",
@@ -138,25 +138,29 @@ export class BrokerHistory implements EventHistory {
     return readTopicSet(query, {
       ...options,
       now: this.#clock.wall(),
-      read: (topicQuery, readOptions) => this.#scan(topicQuery, readOptions),
+      read: (topicQuery, readOptions) => this.#scanEvents(topicQuery, readOptions),
     });
   }
 
-  async *#scan(
+  async *#scanEvents(
     query: EventQuery,
     options: { readonly follow: boolean; readonly signal: AbortSignal | undefined },
   ): AsyncGenerator<EventRecord, void> {
     const { topic, since = 0, until = Infinity, root: wantedRoot } = query;
-    const from = startOf(query, options.follow);
+    const startPosition = startOf(query, options.follow);
     try {
       for await (
-        const { key, metadata, ...stored } of this.#caller.read(topic, { from, until, ...options })
+        const { key, metadata, ...stored } of this.#caller.read(topic, {
+          from: startPosition,
+          until,
+          ...options,
+        })
       ) {
-        const root = traceIdOf(metadata.get(TRACEPARENT));
-        if (stored.time < since || (wantedRoot !== undefined && root !== wantedRoot)) continue;
+        const traceId = traceIdOf(metadata.get(TRACEPARENT));
+        if (stored.time < since || (wantedRoot !== undefined && traceId !== wantedRoot)) continue;
         yield {
           ...stored,
-          ...(root === undefined ? {} : { root }),
+          ...(traceId === undefined ? {} : { root: traceId }),
           ...(key === undefined ? {} : { key }),
           // Remove credentials, because some may have been stored: by publishers that keep credentials, or by other
           // programs.

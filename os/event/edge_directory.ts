@@ -37,7 +37,7 @@ export interface EdgeEntry {
   readonly lastListedAt: number;
 }
 
-interface Entry extends EdgeEntry {
+interface DirectoryEntry extends EdgeEntry {
   announcement: Announcement;
   signed: SignedAnnouncement;
   lastListedAt: number;
@@ -50,7 +50,7 @@ interface Entry extends EdgeEntry {
 export class EdgeDirectory {
   readonly #context: ResourceContext;
   readonly #key: EdgeKey;
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, DirectoryEntry>();
   /**
    * The announcements in the registry, by service. Each promise resolves to the verified announcement, or to
    * `undefined` if it is not valid.
@@ -73,7 +73,7 @@ export class EdgeDirectory {
    */
   changed(service: string, records: readonly ServiceRecord[]): boolean {
     const verifications = announcementsOf(records).map(async (signed) => {
-      const announcement = await this.#verify(signed);
+      const announcement = await this.#verifyAnnouncement(signed);
       if (announcement?.service === service) return { announcement, signed };
       this.#context.log.error(
         "a record on the edge gets no events: it is not signed with this MUON_EDGE_SECRET",
@@ -101,19 +101,19 @@ export class EdgeDirectory {
         this.#add(result.announcement, result.signed).lastListedAt = now;
       }
     }
-    const missing: Announcement[] = [];
+    const missingAnnouncements: Announcement[] = [];
     for (const [name, entry] of this.#entries) {
       const { announcement, wake = { at: now, pause: REREGISTER_BACKOFF.first } } = entry;
       if (clock.wall() > announcement.until + RETENTION_AFTER_EXPIRY) this.#entries.delete(name);
       else if (entry.lastListedAt === now || announcement.subscriptions.length === 0) entry.wake = undefined;
       else if (now >= wake.at) {
         entry.wake = { at: now + wake.pause, pause: Math.min(2 * wake.pause, REREGISTER_BACKOFF.longest) };
-        missing.push(announcement);
+        missingAnnouncements.push(announcement);
       }
     }
     return {
       entries: [...this.#entries.values()].sort((a, b) => b.announcement.time - a.announcement.time),
-      missing,
+      missing: missingAnnouncements,
     };
   }
 
@@ -126,7 +126,7 @@ export class EdgeDirectory {
     try {
       const bucket = use(savedAnnouncements);
       for await (const { value: { metadata } } of this.#isStoreLoaded ? [] : bucket.list()) {
-        const announcement = await this.#verify(metadata);
+        const announcement = await this.#verifyAnnouncement(metadata);
         if (announcement !== undefined) this.#add(announcement, metadata).stored = announcement;
       }
       this.#isStoreLoaded = true;
@@ -149,7 +149,7 @@ export class EdgeDirectory {
     }
   }
 
-  #add(announcement: Announcement, signed: SignedAnnouncement): Entry {
+  #add(announcement: Announcement, signed: SignedAnnouncement): DirectoryEntry {
     const name = `${announcement.service}/${announcement.address}`;
     const entry = this.#entries.get(name) ?? { announcement, signed, lastListedAt: -Infinity };
     if (announcement.time >= entry.announcement.time) Object.assign(entry, { announcement, signed });
@@ -157,7 +157,7 @@ export class EdgeDirectory {
     return entry;
   }
 
-  async #verify(signed: SignedAnnouncement): Promise<Announcement | undefined> {
+  async #verifyAnnouncement(signed: SignedAnnouncement): Promise<Announcement | undefined> {
     const announcement = await verifiedAnnouncement(signed, this.#key);
     return announcement?.namespace === (this.#context.namespace ?? "") ? announcement : undefined;
   }

@@ -78,7 +78,7 @@ export const edgePushes: Resource<EdgePusher> = {
     const secret = setting(`--${EDGE_SECRET}`, "");
     if (secret !== "") return new Pusher(context, new EdgeKey(secret, clock));
     const reportedServices = new Set<string>();
-    const watch = new RecordWatch({
+    const recordWatch = new RecordWatch({
       registry,
       clock,
       random,
@@ -96,7 +96,7 @@ export const edgePushes: Resource<EdgePusher> = {
     });
     return {
       joined: () => Promise.resolve("muon os has no MUON_EDGE_SECRET"),
-      [Symbol.asyncDispose]: () => watch[Symbol.asyncDispose](),
+      [Symbol.asyncDispose]: () => recordWatch[Symbol.asyncDispose](),
     };
   },
 };
@@ -106,9 +106,9 @@ class Pusher implements EdgePusher {
   readonly #broker: Broker;
   readonly #directory: EdgeDirectory;
   readonly #siteContext: EdgeSiteDependencies;
-  readonly #watch: RecordWatch;
-  readonly #closing = new AbortController();
-  readonly #running: Promise<void>;
+  readonly #recordWatch: RecordWatch;
+  readonly #closeController = new AbortController();
+  readonly #runningLoop: Promise<void>;
   readonly #activeSubscriptions = new Map<string, ActiveSubscription>();
   readonly #pendingUnsubscribes = new Set<Promise<void>>();
   /** For each subscription that could not be made, the last error that was logged. */
@@ -122,15 +122,21 @@ class Pusher implements EdgePusher {
     const { broker, tls } = meshInternalsOf(context);
     const directory = this.#directory = new EdgeDirectory(context, key);
     this.#broker = broker!;
-    this.#siteContext = { fetch: fetchOf(platform, tls), key, clock, log, signal: this.#closing.signal };
-    this.#watch = new RecordWatch({
+    this.#siteContext = {
+      fetch: fetchOf(platform, tls),
+      key,
+      clock,
+      log,
+      signal: this.#closeController.signal,
+    };
+    this.#recordWatch = new RecordWatch({
       registry,
       clock,
       random,
       log,
       changed: (service, records) => void (directory.changed(service, records) && this.#wakeUp.abort()),
     });
-    this.#running = this.#run();
+    this.#runningLoop = this.#run();
   }
 
   async joined(
@@ -141,51 +147,54 @@ class Pusher implements EdgePusher {
     const { clock } = this.#context.system;
     const names = subscriptions.map((subscription) => `${service} ${subscription}`);
     for (const deadline = clock.now() + JOIN_WAIT.within;; await sleep(clock, JOIN_WAIT.every, { signal })) {
-      const missing = names.find((name) => !this.#activeSubscriptions.has(name));
-      if (missing === undefined) return undefined;
+      const missingName = names.find((name) => !this.#activeSubscriptions.has(name));
+      if (missingName === undefined) return undefined;
       if (clock.now() < deadline) continue;
-      return this.#subscribeErrors.get(missing) ??
+      return this.#subscribeErrors.get(missingName) ??
         "muon os has no record of it that is signed with its own MUON_EDGE_SECRET";
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closing.abort();
+    this.#closeController.abort();
     this.#wakeUp.abort();
-    await this.#watch[Symbol.asyncDispose]();
-    await this.#running;
+    await this.#recordWatch[Symbol.asyncDispose]();
+    await this.#runningLoop;
     for (const joined of this.#activeSubscriptions.values()) this.#unsubscribe(joined);
     await Promise.all(this.#pendingUnsubscribes);
   }
 
   async #run(): Promise<void> {
     const { log, system: { clock } } = this.#context;
-    while (!this.#closing.signal.aborted) {
+    while (!this.#closeController.signal.aborted) {
       const { signal } = this.#wakeUp = new AbortController();
-      await this.#reconcile().catch((error) =>
+      await this.#reconcileSubscriptions().catch((error) =>
         log.error("cannot follow the subscriptions of the edge", { error })
       );
       // Do not await the store, because a slow store must not delay events.
-      if (!this.#closing.signal.aborted) {
+      if (!this.#closeController.signal.aborted) {
         this.#storeSync ??= this.#directory.syncWithStore().finally(() => this.#storeSync = undefined);
       }
       await sleep(clock, RECONCILE_INTERVAL, { signal, background: true }).catch(() => {});
     }
   }
 
-  async #reconcile(): Promise<void> {
+  async #reconcileSubscriptions(): Promise<void> {
     // Wait until the port is open if the broker delivers events to that port. The port opens only after the resources.
     if (this.#broker.protocol !== undefined && this.#context.address() === undefined) return;
-    const { entries, missing } = await this.#directory.poll();
+    const { entries, missing: missingAnnouncements } = await this.#directory.poll();
     const now = this.#context.system.clock.now();
-    const [before, sites] = [this.#sites, this.#sites = new Map<string, EdgeSite>()];
+    const [previousSites, sites] = [this.#sites, this.#sites = new Map<string, EdgeSite>()];
     const siteOf = (announcement: Announcement): EdgeSite => {
       const name = `${announcement.secure} ${announcement.address}`;
-      sites.set(name, sites.get(name) ?? before.get(name) ?? new EdgeSite(announcement, this.#siteContext));
+      sites.set(
+        name,
+        sites.get(name) ?? previousSites.get(name) ?? new EdgeSite(announcement, this.#siteContext),
+      );
       return sites.get(name)!;
     };
-    const desired = new Map<string, DesiredSubscription>();
-    const announced = new Set<string>();
+    const desiredSubscriptions = new Map<string, DesiredSubscription>();
+    const announcedNames = new Set<string>();
     for (const { announcement, lastListedAt: listed } of entries) {
       const { service, subscriptions } = announcement;
       const site = siteOf(announcement);
@@ -196,43 +205,47 @@ class Pusher implements EdgePusher {
         : listed > -Infinity;
       for (const subscription of subscriptions) {
         const name = `${service} ${subscriptionName(subscription)}`;
-        announced.add(name);
+        announcedNames.add(name);
         if (!staysSubscribed) continue;
-        if (!desired.has(name)) desired.set(name, { service, announced: subscription, sites: [] });
-        desired.get(name)!.sites.push(site);
+        if (!desiredSubscriptions.has(name)) {
+          desiredSubscriptions.set(name, { service, announced: subscription, sites: [] });
+        }
+        desiredSubscriptions.get(name)!.sites.push(site);
       }
     }
-    for (const site of new Set(missing.map(siteOf))) void site.wake();
+    for (const site of new Set(missingAnnouncements.map(siteOf))) void site.wake();
     for (const [name, joined] of this.#activeSubscriptions) {
-      if (desired.has(name)) continue;
+      if (desiredSubscriptions.has(name)) continue;
       this.#activeSubscriptions.delete(name);
-      this.#unsubscribe(joined, { forGood: !announced.has(name) });
+      this.#unsubscribe(joined, { forGood: !announcedNames.has(name) });
     }
-    await Promise.all(Array.from(desired, ([name, subscription]) => this.#subscribe(name, subscription)));
+    await Promise.all(
+      Array.from(desiredSubscriptions, ([name, subscription]) => this.#subscribe(name, subscription)),
+    );
   }
 
   async #subscribe(name: string, desired: DesiredSubscription): Promise<void> {
     const { service, announced: { topic } } = desired;
     const options = optionsOf(desired);
-    const old = this.#activeSubscriptions.get(name);
-    if (old !== undefined) old.wanted = desired;
-    if (old?.options === JSON.stringify(options)) return;
+    const oldSubscription = this.#activeSubscriptions.get(name);
+    if (oldSubscription !== undefined) oldSubscription.wanted = desired;
+    if (oldSubscription?.options === JSON.stringify(options)) return;
     try {
-      const current = (): DesiredSubscription =>
+      const getDesiredSubscription = (): DesiredSubscription =>
         (this.#activeSubscriptions.get(name) ?? { wanted: { ...desired, sites: [] } }).wanted;
       const subscription = await this.#broker.subscribe(
         topic,
-        (delivery) => this.#deliver(delivery, current),
+        (delivery) => this.#deliverEvent(delivery, getDesiredSubscription),
         options,
       );
-      const joined = { wanted: desired, options: JSON.stringify(options), subscription };
-      this.#activeSubscriptions.set(name, joined);
+      const activeSubscription = { wanted: desired, options: JSON.stringify(options), subscription };
+      this.#activeSubscriptions.set(name, activeSubscription);
       this.#subscribeErrors.delete(name);
       // Forget a subscription that has closed, so that the next reconciliation subscribes again.
       const onClosed = (): unknown =>
-        this.#activeSubscriptions.get(name) === joined && this.#activeSubscriptions.delete(name);
+        this.#activeSubscriptions.get(name) === activeSubscription && this.#activeSubscriptions.delete(name);
       Promise.resolve(subscription.closed).then(onClosed, onClosed);
-      if (old !== undefined) this.#unsubscribe(old);
+      if (oldSubscription !== undefined) this.#unsubscribe(oldSubscription);
     } catch (error) {
       if (this.#subscribeErrors.get(name) === messageOf(error)) return;
       this.#subscribeErrors.set(name, messageOf(error));
@@ -244,7 +257,7 @@ class Pusher implements EdgePusher {
   #unsubscribe({ subscription, wanted: desired }: ActiveSubscription, { forGood = false } = {}): void {
     const { log, system: { clock } } = this.#context;
     const { topic, options: { queue } } = desired.announced;
-    const unsubscribing = (async () => {
+    const pendingUnsubscribe = (async () => {
       using deadline = deadlineIn(clock, DRAIN_TIMEOUT);
       await subscription.drain(deadline.signal);
       await subscription[Symbol.asyncDispose]();
@@ -259,29 +272,29 @@ class Pusher implements EdgePusher {
       // Deleting fails while another node of `muon os` still consumes the queue. It succeeds for the last node.
       await this.#broker.deleteQueue?.(topic, queueName);
     })().catch((error) => log.debug("a queue of the edge was not left in order", { topic, error }))
-      .finally(() => this.#pendingUnsubscribes.delete(unsubscribing));
-    this.#pendingUnsubscribes.add(unsubscribing);
+      .finally(() => this.#pendingUnsubscribes.delete(pendingUnsubscribe));
+    this.#pendingUnsubscribes.add(pendingUnsubscribe);
   }
 
   /**
    * Pushes an event to its service. While no address accepts the event, waits and retries instead of failing, because
    * the broker would count each failure as an attempt.
    */
-  async #deliver(
+  async #deliverEvent(
     { topic, attempt, message, signal }: Delivery,
-    current: () => DesiredSubscription,
+    getDesiredSubscription: () => DesiredSubscription,
   ): Promise<DeliveryResult> {
     const { id, key, header, body } = message;
-    const encoded = { id, key, header, body: toBase64(body) };
+    const encodedMessage = { id, key, header, body: toBase64(body) };
     for (let delay = PUSH_BACKOFF.first;; delay = Math.min(2 * delay, PUSH_BACKOFF.longest)) {
-      const { service, announced, sites } = current();
+      const { service, announced, sites } = getDesiredSubscription();
       const event = {
         service,
         subscription: subscriptionName(announced),
         topic,
         attempt,
         canPostpone: brokerOf(this.#broker, topic).can.postpone,
-        message: encoded,
+        message: encodedMessage,
       };
       for (const site of sites) {
         const response = await site.push(event, {

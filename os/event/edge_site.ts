@@ -53,7 +53,7 @@ export class EdgeSite {
   readonly #address: string;
   readonly #url: string;
   /** Set while the address counts as down: the current backoff, and when it ends. */
-  #down: { readonly pause: number; readonly until: number } | undefined;
+  #downState: { readonly pause: number; readonly until: number } | undefined;
   #pendingProbe: Promise<boolean> | undefined;
 
   constructor({ address, secure }: Pick<Announcement, "address" | "secure">, context: EdgeSiteDependencies) {
@@ -72,10 +72,10 @@ export class EdgeSite {
     event: PushedEvent,
     options: SendOptions & { readonly sending: () => void },
   ): Promise<PushResponse | undefined> {
-    if (this.#down !== undefined && !await this.#isUp()) return undefined;
+    if (this.#downState !== undefined && !await this.#isUp()) return undefined;
     options.sending();
     try {
-      return await this.#send({ event }, options);
+      return await this.#sendRequest({ event }, options);
     } catch (error) {
       options.signal.throwIfAborted();
       if (neverConnected(error)) return void this.#markDown(error);
@@ -89,39 +89,41 @@ export class EdgeSite {
   }
 
   #isUp(): boolean | Promise<boolean> {
-    if (this.#down !== undefined && this.#context.clock.now() < this.#down.until) return false;
+    if (this.#downState !== undefined && this.#context.clock.now() < this.#downState.until) return false;
     return this.#pendingProbe ??= this.#probe({}).finally(() => this.#pendingProbe = undefined);
   }
 
   async #probe(request: PushRequest): Promise<boolean> {
     const { log, signal } = this.#context;
     try {
-      await this.#send(request, { timeout: 0, signal });
+      await this.#sendRequest(request, { timeout: 0, signal });
     } catch (error) {
       if (!signal.aborted) this.#markDown(error);
       return false;
     }
-    if (this.#down !== undefined) {
+    if (this.#downState !== undefined) {
       log.info("a service on the edge takes events again", { address: this.#address });
     }
-    this.#down = undefined;
+    this.#downState = undefined;
     return true;
   }
 
   #markDown(error: unknown): void {
     const { clock, log } = this.#context;
-    const [down, now] = [this.#down, clock.now()];
-    if (down === undefined) {
+    const [downState, now] = [this.#downState, clock.now()];
+    if (downState === undefined) {
       log.warn("a service on the edge takes no events; they wait for it", {
         address: this.#address,
         reason: messageOf(error),
       });
-    } else if (now < down.until) return;
-    const pause = down === undefined ? DOWN_BACKOFF.first : Math.min(2 * down.pause, DOWN_BACKOFF.longest);
-    this.#down = { pause, until: now + pause };
+    } else if (now < downState.until) return;
+    const backoffDelay = downState === undefined
+      ? DOWN_BACKOFF.first
+      : Math.min(2 * downState.pause, DOWN_BACKOFF.longest);
+    this.#downState = { pause: backoffDelay, until: now + backoffDelay };
   }
 
-  async #send(request: PushRequest, { timeout, signal }: SendOptions): Promise<PushResponse> {
+  async #sendRequest(request: PushRequest, { timeout, signal }: SendOptions): Promise<PushResponse> {
     const { fetch, key, clock } = this.#context;
     const totalTimeout = Math.min(timeout + TIMEOUT_MARGIN, MAX_DELAY);
     using deadline = abortAfter(clock, totalTimeout, `the edge has not responded within ${totalTimeout} ms`);

@@ -61,15 +61,18 @@ type Instance = Omit<ServiceChange, "action" | "time">;
 export const serviceChanges: Resource<AsyncDisposable> = {
   name: "starts and stops",
   open(context) {
-    const [closing, closed] = [new AbortController(), new AbortController()];
-    const publishing = publishChanges(context, { closing: closing.signal, signal: closed.signal }).catch((
+    const [closingController, closedController] = [new AbortController(), new AbortController()];
+    const publishLoop = publishChanges(context, {
+      closing: closingController.signal,
+      signal: closedController.signal,
+    }).catch((
       error,
     ) => context.log.error("background work has ended", { resource: serviceChanges.name, error }));
     return {
       async [Symbol.asyncDispose]() {
-        closing.abort();
-        const timer = context.system.clock.after(FLUSH_TIMEOUT, () => closed.abort());
-        await untilAborted(publishing, closed.signal).catch(() => {});
+        closingController.abort();
+        const timer = context.system.clock.after(FLUSH_TIMEOUT, () => closedController.abort());
+        await untilAborted(publishLoop, closedController.signal).catch(() => {});
         timer.cancel();
       },
     };
@@ -123,31 +126,31 @@ function watchNodes(
   changed: (change: ServiceChange) => void,
 ): { readonly watch: RecordWatch; finish(signal: AbortSignal): Promise<void> } {
   const instancesByService = new Map<string, ReadonlyMap<string, Instance>>();
-  const compare = (name: string, records: readonly ServiceRecord[]): void => {
+  const compareInstances = (name: string, records: readonly ServiceRecord[]): void => {
     if (name === BROKER_SERVICE) return;
-    const [before, after] = [
+    const [oldInstances, newInstances] = [
       instancesByService.get(name) ?? new Map<string, Instance>(),
       instancesOf(records),
     ];
-    if (after.size === 0) instancesByService.delete(name);
-    else instancesByService.set(name, after);
+    if (newInstances.size === 0) instancesByService.delete(name);
+    else instancesByService.set(name, newInstances);
     if (!watch.known) return;
     const time = Math.round(clock.wall());
-    for (const [key, instance] of before) {
-      if (!after.has(key)) changed({ action: "service.stopped", ...instance, time });
+    for (const [key, instance] of oldInstances) {
+      if (!newInstances.has(key)) changed({ action: "service.stopped", ...instance, time });
     }
-    for (const [key, instance] of after) {
-      if (!before.has(key)) changed({ action: "service.started", ...instance, time });
+    for (const [key, instance] of newInstances) {
+      if (!oldInstances.has(key)) changed({ action: "service.started", ...instance, time });
     }
   };
-  const watch: RecordWatch = new RecordWatch({ registry, clock, random, log, changed: compare });
+  const watch: RecordWatch = new RecordWatch({ registry, clock, random, log, changed: compareInstances });
   return {
     watch,
     async finish(signal) {
       await watch[Symbol.asyncDispose]();
       await Promise.allSettled(
         [...instancesByService.keys()].map(async (name) =>
-          compare(name, await registry.getService(name, { signal }))
+          compareInstances(name, await registry.getService(name, { signal }))
         ),
       );
     },

@@ -47,10 +47,10 @@ export async function* readTopicSet(
 ): AsyncGenerator<EventRecord, void> {
   const topics = [...new Set(topicList)];
   const onlyNew = follow && after === undefined && query.since === undefined;
-  const resumed = after === undefined ? undefined : parseCursor(after);
+  const resumedCursor = after === undefined ? undefined : parseCursor(after);
   const cursor: Cursor = {
-    since: onlyNew ? Math.floor(now) : Math.max(resumed?.since ?? 0, query.since ?? 0),
-    after: resumed?.after ?? new Map(),
+    since: onlyNew ? Math.floor(now) : Math.max(resumedCursor?.since ?? 0, query.since ?? 0),
+    after: resumedCursor?.after ?? new Map(),
   };
   const abortController = new AbortController();
   const signal = callerSignal === undefined
@@ -82,8 +82,8 @@ export async function* readTopicSet(
 }
 
 async function readNextEvent(source: TopicSource): Promise<NextEvent | undefined> {
-  const next = await source.records.next();
-  return next.done ? undefined : { ...source, record: next.value };
+  const iteratorResult = await source.records.next();
+  return iteratorResult.done ? undefined : { ...source, record: iteratorResult.value };
 }
 
 async function* mergeByTime(sources: readonly TopicSource[]): AsyncGenerator<NextEvent, void> {
@@ -91,10 +91,10 @@ async function* mergeByTime(sources: readonly TopicSource[]): AsyncGenerator<Nex
   for (;;) {
     const times = nextEvents.map((nextEvent) => nextEvent?.record.time ?? Infinity);
     const index = times.indexOf(Math.min(...times));
-    const oldest = nextEvents[index];
-    if (oldest === undefined) return;
-    yield oldest;
-    nextEvents[index] = await readNextEvent(oldest);
+    const oldestEvent = nextEvents[index];
+    if (oldestEvent === undefined) return;
+    yield oldestEvent;
+    nextEvents[index] = await readNextEvent(oldestEvent);
   }
 }
 
@@ -103,16 +103,16 @@ async function* mergeByTime(sources: readonly TopicSource[]): AsyncGenerator<Nex
  * `Promise.race`, which would leak memory for each event while one topic is idle.
  */
 async function* mergeByArrival(sources: readonly TopicSource[]): AsyncGenerator<NextEvent, void> {
-  const arrived = new PushIterator<NextEvent>({ limit: sources.length });
-  const pull = (source: TopicSource) =>
+  const arrivedEvents = new PushIterator<NextEvent>({ limit: sources.length });
+  const pullNextEvent = (source: TopicSource) =>
     void readNextEvent(source).then(
-      (nextEvent) => nextEvent === undefined ? arrived.end() : arrived.push(nextEvent),
-      (error) => arrived.end(error),
+      (nextEvent) => nextEvent === undefined ? arrivedEvents.end() : arrivedEvents.push(nextEvent),
+      (error) => arrivedEvents.end(error),
     );
-  sources.forEach(pull);
-  for await (const nextEvent of arrived) {
+  sources.forEach(pullNextEvent);
+  for await (const nextEvent of arrivedEvents) {
     yield nextEvent;
-    pull(nextEvent);
+    pullNextEvent(nextEvent);
   }
 }
 

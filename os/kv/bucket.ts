@@ -127,17 +127,17 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async get(key: string): Promise<unknown> {
-    const storedEntry = await this.#read(key);
+    const storedEntry = await this.#readEntry(key);
     const entry = storedEntry && this.decode(storedEntry);
     return (isPromise(entry) ? await entry : entry)?.value;
   }
 
   async entry(key: string): Promise<Entry<unknown> | undefined> {
-    const storedEntry = await this.#read(key);
+    const storedEntry = await this.#readEntry(key);
     return storedEntry && this.decode(storedEntry);
   }
 
-  #read(key: string): Promise<KvEntry | undefined> {
+  #readEntry(key: string): Promise<KvEntry | undefined> {
     const storeKey = this.#storeKeyOf(key);
     if (this.#draft !== undefined) return this.#draft.read(storeKey);
     // Pass no signal, because creating one is expensive, and a read that continues after the timeout does no harm.
@@ -150,7 +150,7 @@ export class BucketCore implements Bucket<unknown> {
 
   set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
     warnOfNames(options, { names: ["ttl", "keepTtl", "revision", "lease", "publish"], of: "bucket.set" });
-    return this.#write(options, (write) => this.#set({ key, value, isUpdate: false }, write));
+    return this.#startWrite(options, (write) => this.#set({ key, value, isUpdate: false }, write));
   }
 
   async update(
@@ -159,14 +159,17 @@ export class BucketCore implements Bucket<unknown> {
     options: Omit<WriteOptions, "revision"> = {},
   ): Promise<unknown> {
     warnOfNames(options, { names: ["ttl", "keepTtl", "lease", "publish"], of: "bucket.update" });
-    return await this.#write(options, (write) => this.#update(key, change, { taken: write, given: options }));
+    return await this.#startWrite(
+      options,
+      (write) => this.#updateValue(key, change, { taken: write, given: options }),
+    );
   }
 
   /**
    * Starts a write. Its options and its event are captured before the first `await`, because the caller may change them
    * afterwards.
    */
-  #write<T>(options: WriteOptions, start: (write: CapturedWriteOptions) => Promise<T>): Promise<T> {
+  #startWrite<T>(options: WriteOptions, start: (write: CapturedWriteOptions) => Promise<T>): Promise<T> {
     const transaction = this.#draft === undefined ? openTransaction() : undefined;
     if (transaction !== undefined) {
       const { name, store } = this.#options;
@@ -179,22 +182,24 @@ export class BucketCore implements Bucket<unknown> {
     try {
       if (options.publish === undefined) return start(takeOptions(options) as CapturedWriteOptions);
       const { ttl, keepTtl, revision, lease } = options;
-      const publish = this.#options.store.take(options.publish, this.#call as Parent | undefined);
-      const writing = start({ ttl, keepTtl, revision, lease, publish } as CapturedWriteOptions);
-      publish.passed.keep();
-      return writing;
+      const capturedEvent = this.#options.store.take(options.publish, this.#call as Parent | undefined);
+      const pendingWrite = start(
+        { ttl, keepTtl, revision, lease, publish: capturedEvent } as CapturedWriteOptions,
+      );
+      capturedEvent.passed.keep();
+      return pendingWrite;
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  async #update(
+  async #updateValue(
     key: string,
     change: (value: never) => unknown,
     { taken, given }: { readonly taken: CapturedWriteOptions; readonly given: WriteOptions },
   ): Promise<unknown> {
-    const preparing = this.prepareWrite();
-    if (preparing !== undefined) await preparing;
+    const pendingPreparation = this.prepareWrite();
+    if (pendingPreparation !== undefined) await pendingPreparation;
     const event = taken.publish?.passed;
     return await (this.#draft ?? this.#options.store.keyMutexes).run(
       this.#storeKeyOf(key),
@@ -204,9 +209,9 @@ export class BucketCore implements Bucket<unknown> {
         // read.
         event?.lend();
         const { ttl, keepTtl } = given;
-        const changing = change(oldEntry?.value as never);
-        if (isPromise(changing)) onWaiting();
-        const value = isPromise(changing) ? await changing : changing;
+        const changeResult = change(oldEntry?.value as never);
+        if (isPromise(changeResult)) onWaiting();
+        const value = isPromise(changeResult) ? await changeResult : changeResult;
         event?.takeBack();
         if (given.ttl !== ttl || given.keepTtl !== keepTtl) {
           taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as CapturedWriteOptions;
@@ -214,9 +219,9 @@ export class BucketCore implements Bucket<unknown> {
         const revision = oldEntry?.revision ?? 0;
         try {
           if (value !== undefined) {
-            const writing = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
+            const pendingWrite = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
             event?.keep();
-            return (await writing).value;
+            return (await pendingWrite).value;
           }
           if (oldEntry !== undefined) await this.#delete(key, { ...taken, revision });
           return undefined;
@@ -258,27 +263,31 @@ export class BucketCore implements Bucket<unknown> {
     options: CapturedWriteOptions,
   ): Promise<Entry<unknown>> {
     const storeKey = this.#storeKeyOf(key);
-    let json: string, checked: StoredValue, row: StoredValue;
+    let json: string, checkedValue: StoredValue, row: StoredValue;
     try {
-      const writing = toStoredJson(this.#options.schema, value, storeKey);
-      const dates = isPromise(writing) || writing?.includes("null") ? invalidDatePathsOf(value) : [];
-      json = isPromise(writing) ? await writing : writing;
+      const serializationResult = toStoredJson(this.#options.schema, value, storeKey);
+      const invalidDatePaths = isPromise(serializationResult) || serializationResult?.includes("null")
+        ? invalidDatePathsOf(value)
+        : [];
+      json = isPromise(serializationResult) ? await serializationResult : serializationResult;
       if (json === undefined) {
         throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
       }
-      const preparing = isUpdate ? undefined : this.prepareWrite();
-      if (preparing !== undefined) await preparing;
-      const checking = toStoredValue(
+      const pendingPreparation = isUpdate ? undefined : this.prepareWrite();
+      if (pendingPreparation !== undefined) await pendingPreparation;
+      const checkResult = toStoredValue(
         this.#options.schema,
         json,
         isUpdate
           ? `result of the update of ${storeKey}, as an input,`
-          : `value of ${storeKey}, as it is stored,${isPromise(writing) ? bytesErrorHintOf(value) : ""}`,
+          : `value of ${storeKey}, as it is stored,${
+            isPromise(serializationResult) ? bytesErrorHintOf(value) : ""
+          }`,
       );
-      checked = isPromise(checking) ? await checking : checking;
-      checkInvalidDates(dates, checked.read, storeKey);
-      if (isUpdate) checkReadsBack(json, checked, storeKey);
-      row = checked.isInput ? await this.storedInput(key, checked) : checked;
+      checkedValue = isPromise(checkResult) ? await checkResult : checkResult;
+      checkInvalidDates(invalidDatePaths, checkedValue.read, storeKey);
+      if (isUpdate) checkReadsBack(json, checkedValue, storeKey);
+      row = checkedValue.isInput ? await this.storedInput(key, checkedValue) : checkedValue;
       this.checkValue(key, row.stored);
     } catch (error) {
       if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
@@ -300,18 +309,18 @@ export class BucketCore implements Bucket<unknown> {
       ...(keepTtl ? { keepTtl } : {}),
       ...(revision === undefined ? {} : { revision }),
     };
-    const written = checked.json === json ? value : checked.read;
-    return { key, value: written, revision: await this.#commit(step, options) };
+    const writtenValue = checkedValue.json === json ? value : checkedValue.read;
+    return { key, value: writtenValue, revision: await this.#commitStep(step, options) };
   }
 
   async delete(key: string, options: Omit<WriteOptions, "ttl"> = {}): Promise<void> {
     warnOfNames(options, { names: ["revision", "keepTtl", "lease", "publish"], of: "bucket.delete" });
-    await this.#write(options, (write) => this.#delete(key, write));
+    await this.#startWrite(options, (write) => this.#delete(key, write));
   }
 
   #delete(key: string, options: CapturedWriteOptions): Promise<number> {
     const { revision } = options;
-    return this.#commit(
+    return this.#commitStep(
       { key: this.#storeKeyOf(key), value: null, ...(revision === undefined ? {} : { revision }) },
       options,
     );
@@ -334,8 +343,8 @@ export class BucketCore implements Bucket<unknown> {
     const { name, store } = this.#options;
     const options = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
     for await (const entry of store.list(this.#storePrefixOf(prefix), options)) {
-      const decoded = await this.decodeOrSkip(entry, onInvalid);
-      if (decoded !== undefined) yield decoded;
+      const decodedEntry = await this.decodeOrSkip(entry, onInvalid);
+      if (decodedEntry !== undefined) yield decodedEntry;
     }
   }
 
@@ -356,8 +365,8 @@ export class BucketCore implements Bucket<unknown> {
       const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
       const signal = signals.length === 0 ? undefined : AbortSignal.any(signals);
       for await (const change of kv.watch(prefix, { signal, exact: exactKey !== undefined })) {
-        const decoded = await this.#decodeChange(change, isWatched, onInvalid);
-        if (decoded !== undefined) yield decoded;
+        const decodedChange = await this.#decodeChange(change, isWatched, onInvalid);
+        if (decodedChange !== undefined) yield decodedChange;
       }
     } catch (error) {
       // Ignore the error if the store was closed while the watch was starting. Closing ends a running watch without an
@@ -374,8 +383,8 @@ export class BucketCore implements Bucket<unknown> {
     const { name, store } = this.#options;
     if (change.type === "sync") {
       const entries: Entry<unknown>[] = [];
-      for (const stored of change.entries.filter(({ key }) => isWatched(key))) {
-        const entry = await this.decodeOrSkip(stored, onInvalid);
+      for (const storedEntry of change.entries.filter(({ key }) => isWatched(key))) {
+        const entry = await this.decodeOrSkip(storedEntry, onInvalid);
         if (entry !== undefined) entries.push(entry);
         await store.loop.next();
       }
@@ -423,24 +432,24 @@ export class BucketCore implements Bucket<unknown> {
     const { name, schema } = this.#options;
     // Restore a protobuf message without validating it, because earlier releases stored messages without checking their
     // fields.
-    const parsed = typeOf(schema)?.restore?.(stored) ??
+    const parsedValue = typeOf(schema)?.restore?.(stored) ??
       valueOfResult(
         parseStored(schema, { value: stored, again: () => parseEntryValue(key, value) }),
         `value of ${key}`,
         "internal",
       );
     const entry = (value: unknown) => ({ key: key.slice(name.length + 1), value, revision });
-    return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
+    return isPromise(parsedValue) ? parsedValue.then(entry) : entry(parsedValue);
   }
 
-  #commit(step: KvStep, options: CapturedWriteOptions): Promise<number> {
+  #commitStep(step: KvStep, options: CapturedWriteOptions): Promise<number> {
     const { publish } = options;
-    if (publish === undefined) return this.#send(step, options);
-    const checking = checkEvent(publish);
-    return checking?.then(() => this.#send(step, options)) ?? this.#send(step, options);
+    if (publish === undefined) return this.#sendStep(step, options);
+    const checkResult = checkEvent(publish);
+    return checkResult?.then(() => this.#sendStep(step, options)) ?? this.#sendStep(step, options);
   }
 
-  #send(step: KvStep, { lease, publish }: CapturedWriteOptions): Promise<number> {
+  #sendStep(step: KvStep, { lease, publish }: CapturedWriteOptions): Promise<number> {
     if (step.revision !== undefined && !(Number.isSafeInteger(step.revision) && step.revision >= 0)) {
       throw new TypeError(
         `revision must be that of an entry, or 0: current value is ${textOf(step.revision)}`,

@@ -56,10 +56,10 @@ export class JsonDocuments<T> {
   } = {}): Promise<T[]> {
     return this.#store.use(async (kv, { signal }) => {
       const values: T[] = [];
-      const from = after === undefined ? {} : { after: this.#prefix + after };
-      for await (const { value } of kv.list(this.#prefix + prefix, { ...from, signal })) {
-        const parsed: T = JSON.parse(text(value));
-        if (keep(parsed) && values.push(parsed) >= limit) break;
+      const rangeStart = after === undefined ? {} : { after: this.#prefix + after };
+      for await (const { value } of kv.list(this.#prefix + prefix, { ...rangeStart, signal })) {
+        const parsedDocument: T = JSON.parse(text(value));
+        if (keep(parsedDocument) && values.push(parsedDocument) >= limit) break;
       }
       return values;
     });

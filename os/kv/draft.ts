@@ -30,8 +30,8 @@ export class Draft {
   readonly call: StoreCall | undefined;
   /** Whether the commit has been sent. If an error occurs after that, the commit's outcome may be unknown. */
   isSent = false;
-  readonly #buckets = new Set<string>();
-  readonly #reads = new Map<string, Promise<KvEntry | undefined>>();
+  readonly #bucketNames = new Set<string>();
+  readonly #readsByKey = new Map<string, Promise<KvEntry | undefined>>();
   /** The revision that each finished read has found, by key. A missing entry has revision 0. */
   readonly #readRevisions = new Map<string, number>();
   readonly #writes: BucketWrite[] = [];
@@ -54,9 +54,9 @@ export class Draft {
     // Accept two `muon:` stores, which are one service for buckets and another for tables. `#checkSupported` later
     // refuses several buckets there with a clearer error.
     if (store === this.store || [store, this.store].every(({ url }) => /^muon(:|$)/.test(url))) {
-      return void this.#buckets.add(name);
+      return void this.#bucketNames.add(name);
     }
-    const [firstBucket] = this.#buckets;
+    const [firstBucket] = this.#bucketNames;
     throw new MuonError(
       "failed_precondition",
       `A transaction needs one store, but ${firstBucket} is in ${this.store.url} and ${name} in another, ${store.url}. ` +
@@ -75,17 +75,17 @@ export class Draft {
           : { key, value: ownWrite.step.value!, revision: ownWrite.revision },
       );
     }
-    if (!this.#reads.has(key)) {
-      const count = this.#reads.size + 1;
-      const load = async (kv: Kv, { progressed }: KvOptions): Promise<KvEntry | undefined> => {
-        this.#checkSupported(kv, count);
+    if (!this.#readsByKey.has(key)) {
+      const readCount = this.#readsByKey.size + 1;
+      const loadEntry = async (kv: Kv, { progressed }: KvOptions): Promise<KvEntry | undefined> => {
+        this.#checkSupported(kv, readCount);
         const entry = await kv.get(key, { progressed });
         this.#readRevisions.set(key, entry?.revision ?? 0);
         return entry;
       };
-      this.#reads.set(key, this.store.use(load, this.call, `get ${bucketOf(key)}`));
+      this.#readsByKey.set(key, this.store.use(loadEntry, this.call, `get ${bucketOf(key)}`));
     }
-    return this.#reads.get(key)!;
+    return this.#readsByKey.get(key)!;
   }
 
   /** Records a write for the commit. */
@@ -93,12 +93,12 @@ export class Draft {
     const { step, step: { key } } = write;
     write.publish?.passed.keep();
     if (step.revision !== undefined && !this.#readRevisions.has(key)) await this.read(key);
-    const earlier = this.#writtenByKey.get(key);
-    const current = earlier?.revision ?? this.#readRevisions.get(key);
-    if (step.revision !== undefined && step.revision !== current) throw revisionConflictError(step);
+    const earlierWrite = this.#writtenByKey.get(key);
+    const currentRevision = earlierWrite?.revision ?? this.#readRevisions.get(key);
+    if (step.revision !== undefined && step.revision !== currentRevision) throw revisionConflictError(step);
     this.#writes.push(write);
     const revision = step.value === null ? 0 : Number.MAX_SAFE_INTEGER - this.#writes.length;
-    this.#writtenByKey.set(key, { step: combineWrites(earlier?.step, step), revision });
+    this.#writtenByKey.set(key, { step: combineWrites(earlierWrite?.step, step), revision });
     return revision;
   }
 
@@ -117,7 +117,7 @@ export class Draft {
   /** Commits all writes. Returns `false` if an entry has changed since it was read. */
   commit(): Promise<boolean> {
     if (this.#writes.length === 0) return this.isConsistent();
-    return this.#use(async (kv, options) => {
+    return this.#withStore(async (kv, options) => {
       const { store } = this;
       const writesByFence = new Map<string, BucketWrite>();
       const eventSteps: KvStep[] = [];
@@ -132,7 +132,7 @@ export class Draft {
         }
       }
       const events = orderStepsForCommit(eventSteps);
-      const steps = this.#steps().concat(events);
+      const steps = this.#buildSteps().concat(events);
       for (const { fences } of writesByFence.values()) steps.push(fenceConditionOf(fences[0]!));
       this.#checkSupported(kv, steps.length);
       this.isSent = true;
@@ -154,7 +154,7 @@ export class Draft {
     if (this.#readRevisions.size < 2) return true;
     const conditions = Array.from(this.#readRevisions, ([key, revision]) => ({ key, revision }));
     this.isSent = true;
-    return await this.#use((kv, options) => kv.commit(conditions, options)) !== undefined;
+    return await this.#withStore((kv, options) => kv.commit(conditions, options)) !== undefined;
   }
 
   /** Whether the draft has read and written a key whose mutex another operation of this process holds or waits for. */
@@ -169,29 +169,33 @@ export class Draft {
   async contendedKeys(): Promise<string[]> {
     const keys = [...this.#readRevisions.keys()];
     if (!this.isSent) return keys.filter((key) => this.store.keyMutexes.isLocked(key));
-    const entries = await this.#use((kv, options) => Promise.all(keys.map((key) => kv.get(key, options))));
+    const entries = await this.#withStore((kv, options) =>
+      Promise.all(keys.map((key) => kv.get(key, options)))
+    );
     return keys.filter((key, index) => (entries[index]?.revision ?? 0) !== this.#readRevisions.get(key));
   }
 
   /** Returns one step for each key. Deletes come first, because they free unique values for the other steps. */
-  #steps(): KvStep[] {
-    const [deletes, others]: [KvStep[], KvStep[]] = [[], []];
+  #buildSteps(): KvStep[] {
+    const [deleteSteps, otherSteps]: [KvStep[], KvStep[]] = [[], []];
     for (const { step } of this.#writtenByKey.values()) {
-      (step.value === null ? deletes : others).push(withCondition(step, this.#readRevisions.get(step.key)));
+      (step.value === null ? deleteSteps : otherSteps).push(
+        withCondition(step, this.#readRevisions.get(step.key)),
+      );
     }
     for (const [key, revision] of this.#readRevisions) {
-      if (!this.#writtenByKey.has(key)) others.push({ key, revision });
+      if (!this.#writtenByKey.has(key)) otherSteps.push({ key, revision });
     }
-    return deletes.concat(others);
+    return deleteSteps.concat(otherSteps);
   }
 
   #checkSupported({ name, can }: Kv, steps: number): void {
     const { url } = this.store;
     if (can.steps === 1 || storeWeaknessOf(can) !== undefined) throw missingAbilityError(url, "steps");
-    if (name === "muon" && this.#buckets.size > 1) {
+    if (name === "muon" && this.#bucketNames.size > 1) {
       const message =
         `In the store ${url}, each bucket may be in another database, so a transaction cannot have ` +
-        `${[...this.#buckets].join(" and ")}. Use one bucket, or choose the database itself with --kv`;
+        `${[...this.#bucketNames].join(" and ")}. Use one bucket, or choose the database itself with --kv`;
       throw new MuonError("unimplemented", message, { id: "muon.kv" });
     }
     if (steps <= can.steps) return;
@@ -200,15 +204,15 @@ export class Draft {
     throw new MuonError("resource_exhausted", message, { id: "muon.kv" });
   }
 
-  #use<T>(work: (kv: Kv, options: KvOptions) => Promise<T>): Promise<T> {
-    return this.store.use(work, this.call, `transaction ${[...this.#buckets].join()}`);
+  #withStore<T>(work: (kv: Kv, options: KvOptions) => Promise<T>): Promise<T> {
+    return this.store.use(work, this.call, `transaction ${[...this.#bucketNames].join()}`);
   }
 }
 
 /** Returns one step that has the effect of two consecutive writes to a key. */
-function combineWrites(earlier: KvStep | undefined, step: KvStep): KvStep {
-  if (earlier === undefined || !step.keepTtl) return step;
-  return earlier.value === null ? { ...step, keepTtl: false } : { ...earlier, value: step.value! };
+function combineWrites(earlierWrite: KvStep | undefined, step: KvStep): KvStep {
+  if (earlierWrite === undefined || !step.keepTtl) return step;
+  return earlierWrite.value === null ? { ...step, keepTtl: false } : { ...earlierWrite, value: step.value! };
 }
 
 /** Replaces a step's revision condition, which may be synthetic, with the revision that was read from the store. */

@@ -48,8 +48,8 @@ export interface IsolateCopiesOptions {
 /** The cached copies of one store's entries that one request uses. */
 export class IsolateCopies {
   readonly #options: IsolateCopiesOptions;
-  readonly #appliers = new Map<IsolateCopy, (change: KvChange) => void>();
-  #reading: Promise<void> | undefined;
+  readonly #changeAppliersByCopy = new Map<IsolateCopy, (change: KvChange) => void>();
+  #pendingRead: Promise<void> | undefined;
 
   constructor(options: IsolateCopiesOptions) {
     this.#options = options;
@@ -68,7 +68,7 @@ export class IsolateCopies {
       copy = { prefix, entries: new Map(), revision: NO_REVISION, version: 0, freshUntil: -Infinity };
       memory.set(key, copy);
     }
-    this.#appliers.set(copy, apply);
+    this.#changeAppliersByCopy.set(copy, apply);
     return copy;
   }
 
@@ -80,35 +80,36 @@ export class IsolateCopies {
   /** Refreshes a copy if necessary, and resolves when it is fresh. */
   async refresh(copy: IsolateCopy): Promise<void> {
     const { clock, use } = this.#options;
-    const { reading } = copy;
+    const { reading: currentRead } = copy;
     // Wait for another request's read, but share only its success: it may fail because of a limit that applies only to
     // that request.
     if (
-      this.#reading === undefined && reading !== undefined && clock.now() - reading.began < ISOLATE_CACHE_TTL
+      this.#pendingRead === undefined && currentRead !== undefined &&
+      clock.now() - currentRead.began < ISOLATE_CACHE_TTL
     ) {
-      await use(() => reading.ended);
+      await use(() => currentRead.ended);
     }
     // Loop, because this request's running read may have begun before the copy was added.
-    while (this.timeLeft(copy) === 0) await (this.#reading ??= this.#startRead());
+    while (this.timeLeft(copy) === 0) await (this.#pendingRead ??= this.#startRead());
   }
 
   #startRead(): Promise<void> {
     const { isolate, clock } = this.#options;
-    const copies = [...this.#appliers.keys()];
-    const result = this.#read(copies).finally(() => {
-      this.#reading = undefined;
-      for (const copy of copies) if (copy.reading === reading) copy.reading = undefined;
+    const copies = [...this.#changeAppliersByCopy.keys()];
+    const result = this.#refreshCopies(copies).finally(() => {
+      this.#pendingRead = undefined;
+      for (const copy of copies) if (copy.reading === currentRead) copy.reading = undefined;
     });
-    const reading: NonNullable<IsolateCopy["reading"]> = {
+    const currentRead: NonNullable<IsolateCopy["reading"]> = {
       began: clock.now(),
       ended: result.catch(() => {}),
     };
-    for (const copy of copies) copy.reading = reading;
-    isolate.waitUntil(reading.ended);
+    for (const copy of copies) copy.reading = currentRead;
+    isolate.waitUntil(currentRead.ended);
     return result;
   }
 
-  async #read(copies: readonly IsolateCopy[]): Promise<void> {
+  async #refreshCopies(copies: readonly IsolateCopy[]): Promise<void> {
     const { clock, use } = this.#options;
     const queries = copies.map(({ prefix, revision }) => ({ prefix, since: revision }));
     const versions = copies.map(({ version }) => version);
@@ -116,7 +117,7 @@ export class IsolateCopies {
     for (const [index, copy] of copies.entries()) {
       // Skip a copy that another request's read has changed meanwhile, because that read may be the newer one.
       if (copy.version !== versions[index]) continue;
-      for (const change of changes[index]!) this.#appliers.get(copy)!(change);
+      for (const change of changes[index]!) this.#changeAppliersByCopy.get(copy)!(change);
       copy.version += changes[index]!.length;
       copy.revision = revision;
       copy.freshUntil = clock.now() + ISOLATE_CACHE_TTL;

@@ -61,7 +61,7 @@ export class KeyMutexes {
    * with its reason.
    */
   run<T>(key: string, attempt: UpdateAttempt<T>, signal?: AbortSignal): Promise<T> {
-    return this.#repeat(key, attempt, { signal, conflicts: 0 });
+    return this.#repeatAttempt(key, attempt, { signal, conflicts: 0 });
   }
 
   /**
@@ -79,13 +79,13 @@ export class KeyMutexes {
       // This `await` also prevents a stack overflow when there are thousands of keys.
       await waiting();
       if (index === otherKeys.length) return await attempt();
-      return (await this.#repeat<{ readonly result: T | typeof CONFLICT }>(
+      return (await this.#repeatAttempt<{ readonly result: T | typeof CONFLICT }>(
         otherKeys[index]!,
         async (waiting) => ({ result: await acquiringFrom(index + 1)(waiting) }),
         repeatOptions,
       )).result;
     };
-    return this.#repeat(firstKey, acquiringFrom(0), repeatOptions);
+    return this.#repeatAttempt(firstKey, acquiringFrom(0), repeatOptions);
   }
 
   /** Whether an attempt holds or waits for the mutex of a key. */
@@ -93,7 +93,7 @@ export class KeyMutexes {
     return this.#lastRelease.has(key);
   }
 
-  async #repeat<T>(
+  async #repeatAttempt<T>(
     key: string,
     attempt: UpdateAttempt<T>,
     { signal, conflicts }: { readonly signal: AbortSignal | undefined; readonly conflicts: number },
@@ -101,8 +101,8 @@ export class KeyMutexes {
     const { clock, random } = this.#system;
     for (;; conflicts++) {
       const previousRelease = this.#lastRelease.get(key);
-      const released = Promise.withResolvers<boolean>();
-      const ownRelease = (async () => await previousRelease === true || await released.promise)();
+      const releaseSignal = Promise.withResolvers<boolean>();
+      const ownRelease = (async () => await previousRelease === true || await releaseSignal.promise)();
       this.#lastRelease.set(key, ownRelease);
       void ownRelease.then(() => this.#lastRelease.get(key) === ownRelease && this.#lastRelease.delete(key));
       let isolateLock: object | undefined;
@@ -110,7 +110,7 @@ export class KeyMutexes {
         if (isolateLock !== undefined && this.#isolateLocks!.get(key) === isolateLock) {
           this.#isolateLocks!.delete(key);
         }
-        released.resolve(false);
+        releaseSignal.resolve(false);
       };
       let timer: Timer | undefined;
       try {
@@ -124,7 +124,7 @@ export class KeyMutexes {
         );
         if (result !== CONFLICT) return result;
       } catch (error) {
-        released.resolve(isUnavailable(error));
+        releaseSignal.resolve(isUnavailable(error));
         throw error;
       } finally {
         timer?.cancel();
@@ -139,8 +139,8 @@ export class KeyMutexes {
    */
   async #lockInIsolate(key: string, signal: AbortSignal | undefined): Promise<object> {
     const { clock, random } = this.#system;
-    for (let polls = 1; (this.#isolateLocks!.get(key)?.until ?? 0) > clock.now(); polls++) {
-      await sleep(clock, random.next() * Math.min(2 ** polls, BACKOFF.longest), { signal });
+    for (let pollCount = 1; (this.#isolateLocks!.get(key)?.until ?? 0) > clock.now(); pollCount++) {
+      await sleep(clock, random.next() * Math.min(2 ** pollCount, BACKOFF.longest), { signal });
     }
     const isolateLock = { until: clock.now() + MAX_HOLD_TIME };
     this.#isolateLocks!.set(key, isolateLock);

@@ -51,12 +51,14 @@ export function toStoredJson(
     if (json === undefined) return json;
     // Convert a message that was given in protobuf's JSON format to the shape of its generated type, so that queries
     // find it.
-    const given = JSON.parse(json);
-    const converted = convert(given);
-    return converted === given ? json : losslessJsonOf(converted);
+    const givenValue = JSON.parse(json);
+    const convertedValue = convert(givenValue);
+    return convertedValue === givenValue ? json : losslessJsonOf(convertedValue);
   }
-  const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : pathsTo(isUnsupportedByJson, value);
-  return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, { paths, key });
+  const unsupportedPaths = isJsonValue(value, LIMITS.maxDepth) ? [] : pathsTo(isUnsupportedByJson, value);
+  return unsupportedPaths.length === 0
+    ? JSON.stringify(value)
+    : jsonWithMessages(schema, value, { paths: unsupportedPaths, key });
 }
 
 /**
@@ -94,22 +96,25 @@ async function jsonWithMessages(
   const lostNumbers = nonFiniteNumbers.filter(({ path, part }) =>
     !Object.is(partAt(parsedValue, path), part)
   );
-  const again = (): unknown => lostNumbers.reduce(withPart, JSON.parse(json));
+  const parseAgain = (): unknown => lostNumbers.reduce(withPart, JSON.parse(json));
   if (lostNumbers.length > 0) {
-    await new StoredValueValidator(schema, `value of ${key}`).validate({ value: again(), again });
+    await new StoredValueValidator(schema, `value of ${key}`).validate({
+      value: parseAgain(),
+      again: parseAgain,
+    });
   }
   return json;
 }
 
 function partAt(value: unknown, path: Path): unknown {
-  return path.reduce((outer, name) => Object(outer)[name], value);
+  return path.reduce((parentObject, name) => Object(parentObject)[name], value);
 }
 
 /** Puts an original part back into a value that has been through JSON. */
 function withPart(value: unknown, { path, part }: { readonly path: Path; readonly part: unknown }): unknown {
   if (path.length === 0) return part;
-  const outer = Object(partAt(value, path.slice(0, -1)));
-  if (Object.hasOwn(outer, path.at(-1)!)) outer[path.at(-1)!] = part;
+  const parentObject = Object(partAt(value, path.slice(0, -1)));
+  if (Object.hasOwn(parentObject, path.at(-1)!)) parentObject[path.at(-1)!] = part;
   return value;
 }
 
@@ -119,8 +124,8 @@ export function losslessJsonOf(value: unknown): string {
   if (isJsonValue(value, LIMITS.maxDepth)) return JSON.stringify(value);
   return JSON.stringify(value, function (this: Fields, key: string, part: unknown): unknown {
     // Read the original value from its holder, because `toJSON` of a `Buffer` has already been applied to `part`.
-    const original = this[key];
-    if (isBytes(original)) return toBase64(original);
+    const originalValue = this[key];
+    if (isBytes(originalValue)) return toBase64(originalValue);
     if (typeof part === "bigint") return Number.isSafeInteger(Number(part)) ? Number(part) : String(part);
     return typeof part === "number" && !Number.isFinite(part) ? String(part) : part;
   });

@@ -46,7 +46,7 @@ export class Mirror<T> implements Disposable {
    */
   readonly #copy: IsolateCopy<T> | undefined;
   /** Settles when the watch has delivered all entries, or has failed before that. */
-  #loading: Promise<void> | undefined;
+  #initialLoad: Promise<void> | undefined;
   #isLoaded = false;
   #pollTimer: Timer | undefined;
 
@@ -78,9 +78,9 @@ export class Mirror<T> implements Disposable {
   async load(): Promise<void> {
     if (this.#isLoaded) return;
     if (this.#copy !== undefined) return await this.#loadCopy(this.#copy, this.#options.store.copies!);
-    if (this.#loading === undefined) void this.#watch();
+    if (this.#initialLoad === undefined) void this.#watchEntries();
     if (this.#isLoaded) return;
-    await this.#options.store.use(() => this.#loading!);
+    await this.#options.store.use(() => this.#initialLoad!);
   }
 
   /** Applies an entry that this process has just written, without waiting for the store to report it. */
@@ -135,12 +135,12 @@ export class Mirror<T> implements Disposable {
     });
   }
 
-  async #watch(): Promise<void> {
+  async #watchEntries(): Promise<void> {
     const { store, prefix } = this.#options;
     const { log, system: { clock } } = this.#context;
     const { signal } = this.#closing;
-    const recent = store.recent<Extract<KvChange, { type: "sync" }>>(`mirror ${prefix}`);
-    const cachedSync = recent?.get();
+    const recentSyncSlot = store.recent<Extract<KvChange, { type: "sync" }>>(`mirror ${prefix}`);
+    const cachedSync = recentSyncSlot?.get();
     if (cachedSync !== undefined) {
       // Use the isolate's recent entries, and start the watch only when they expire. Most requests end before then.
       this.#applyAndNotify(cachedSync.value);
@@ -148,10 +148,10 @@ export class Mirror<T> implements Disposable {
     }
     for (let isWatching = false; !signal.aborted;) {
       const { promise, resolve, reject } = Promise.withResolvers<void>();
-      (this.#loading = promise).catch(() => {});
+      (this.#initialLoad = promise).catch(() => {});
       try {
         for await (const change of (await store.open()).watch(prefix, { signal })) {
-          if (change.type === "sync") recent?.set(change);
+          if (change.type === "sync") recentSyncSlot?.set(change);
           this.#applyAndNotify(change);
           isWatching = true;
           resolve();
@@ -159,7 +159,7 @@ export class Mirror<T> implements Disposable {
       } catch (error) {
         reject(error);
         if (isNewerFormat(error)) {
-          (this.#loading = Promise.reject(error)).catch(() => {});
+          (this.#initialLoad = Promise.reject(error)).catch(() => {});
           if (this.#isLoaded) log.error("cannot watch the store any more", { error });
           this.#isLoaded = false;
         } else if (isWatching && !signal.aborted) {

@@ -58,11 +58,11 @@ export const kvDefinition: ServiceDefinition<KvMethods> = {
 export const kvService: KvMethods = {
   ...createStoreMethods(stores),
   put: (input, ctx) =>
-    input?.value == null ? Promise.reject(invalidInputError("value is missing")) : write(input, ctx),
-  del: (input, ctx) => write({ ...input, value: null }, ctx),
+    input?.value == null ? Promise.reject(invalidInputError("value is missing")) : commitStep(input, ctx),
+  del: (input, ctx) => commitStep({ ...input, value: null }, ctx),
 };
 
-async function write(step: KvStep, ctx: Context): Promise<void> {
+async function commitStep(step: KvStep, ctx: Context): Promise<void> {
   if ((await kvService.commit({ steps: [step] }, ctx)).revision !== undefined) return;
   throw ownError(
     "aborted",
@@ -78,10 +78,10 @@ export default definePlugin({
   takesAddress: false,
   async create({ caller, system, limits, resources }) {
     const client = caller.client(kvDefinition, { credentials: caller.use(osCredentials) });
-    const can = await cachedOrRead(
+    const abilities = await cachedOrRead(
       isolateCacheSlot<KvAbilities>({ ...resources, system }, "abilities of muon.kv", ABILITIES_CACHE_TTL),
       () => client.abilities().catch(rethrowAsStoreError),
     );
-    return new ServiceKv(client, { can, limits, clock: system.clock });
+    return new ServiceKv(client, { can: abilities, limits, clock: system.clock });
   },
 });

@@ -115,13 +115,20 @@ export function createStoreMethods<T extends { of(bucket: string): Store }>(
     },
     async *list(input, ctx) {
       const prefix = checkedKeyText("prefix", input?.prefix);
-      const after = input.after === undefined ? undefined : checkedKeyText("after", input.after);
-      const before = input.before === undefined ? undefined : checkedKeyText("before", input.before);
+      const afterKey = input.after === undefined ? undefined : checkedKeyText("after", input.after);
+      const beforeKey = input.before === undefined ? undefined : checkedKeyText("before", input.before);
       const { limit } = input;
       if (limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 1)) {
         throw invalidInputError("limit must be a whole number from 1");
       }
-      for await (const entry of storeOf(ctx, prefix).list(prefix, { after, before, limit, call: ctx })) {
+      for await (
+        const entry of storeOf(ctx, prefix).list(prefix, {
+          after: afterKey,
+          before: beforeKey,
+          limit,
+          call: ctx,
+        })
+      ) {
         if (mayRead(ctx, entry.key)) yield entry;
       }
     },
@@ -130,11 +137,11 @@ export function createStoreMethods<T extends { of(bucket: string): Store }>(
       // End the watch when the service stops, or the shutdown would wait for it.
       const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
       for await (const change of (await storeOf(ctx, prefix).open()).watch(prefix, { signal })) {
-        const readable = readableChange(ctx, change);
-        if (readable?.type === "sync") {
-          for (const entry of readable.entries) yield { type: "part", entry };
+        const visibleChange = readableChange(ctx, change);
+        if (visibleChange?.type === "sync") {
+          for (const entry of visibleChange.entries) yield { type: "part", entry };
           yield { type: "sync", entries: [] };
-        } else if (readable !== undefined) yield readable;
+        } else if (visibleChange !== undefined) yield visibleChange;
       }
     },
   };

@@ -40,14 +40,16 @@ export function toStoredValue(
   json: string,
   valueLabel: string,
 ): StoredValue | Promise<StoredValue> {
-  const [given, validator] = [decodedJson(json), new StoredValueValidator(schema, valueLabel)];
-  const stored = given.value;
-  const choose = (read: unknown): StoredValue | Promise<StoredValue> =>
+  const [givenJson, validator] = [decodedJson(json), new StoredValueValidator(schema, valueLabel)];
+  const stored = givenJson.value;
+  const chooseStoredValue = (read: unknown): StoredValue | Promise<StoredValue> =>
     isSameValue(stored, read)
       ? { json, stored, read }
       : storedValueAfterChange(validator, { json, stored, read });
-  const checking = validator.validate(given);
-  return isPromise(checking) ? checking.then(choose) : choose(checking);
+  const validationResult = validator.validate(givenJson);
+  return isPromise(validationResult)
+    ? validationResult.then(chooseStoredValue)
+    : chooseStoredValue(validationResult);
 }
 
 /** Returns what to store for a value that the schema has changed. */
@@ -61,8 +63,8 @@ async function storedValueAfterChange(
       const result = JSON.stringify(withMessagesAsJson(candidate));
       // Compare with freshly parsed JSON, because the schema may have modified `stored`.
       const needsNoValidation = candidate === read && differsOnlyInDates(JSON.parse(json), read);
-      const reparsed = needsNoValidation ? read : await validator.validate(decodedJson(result));
-      if (isSameValue(read, reparsed)) {
+      const reparsedValue = needsNoValidation ? read : await validator.validate(decodedJson(result));
+      if (isSameValue(read, reparsedValue)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }
     } catch {
@@ -79,9 +81,9 @@ async function storedValueAfterChange(
 function differsOnlyInDates(stored: unknown, read: unknown): boolean {
   if (read instanceof Date) return read.toJSON() === stored;
   if (!isPlainObjectOrArray(stored) || !isPlainObjectOrArray(read)) return stored === read;
-  const names = Object.keys(stored);
-  return Array.isArray(stored) === Array.isArray(read) && names.length === Object.keys(read).length &&
-    names.every((name) => differsOnlyInDates(stored[name], read[name]));
+  const fieldNames = Object.keys(stored);
+  return Array.isArray(stored) === Array.isArray(read) && fieldNames.length === Object.keys(read).length &&
+    fieldNames.every((name) => differsOnlyInDates(stored[name], read[name]));
 }
 
 /**
@@ -185,9 +187,9 @@ export function isSameValue(
   if (!isPlainObjectOrArray(a) || !isPlainObjectOrArray(b) || Array.isArray(a) !== Array.isArray(b)) {
     return false;
   }
-  const names = Object.keys(a);
-  return names.length === Object.keys(b).length &&
-    names.every((name) => isSameValue(a[name], b[name], compareInstances));
+  const fieldNames = Object.keys(a);
+  return fieldNames.length === Object.keys(b).length &&
+    fieldNames.every((name) => isSameValue(a[name], b[name], compareInstances));
 }
 
 /** Whether a value is a plain object or an array. */

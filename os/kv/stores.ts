@@ -73,7 +73,7 @@ class TimedOperation extends WheelTimer implements KvOptions {
   #controller: AbortController | undefined;
   readonly #timeoutState: TimeoutState;
   readonly #startedAt: number;
-  readonly #remaining: number;
+  readonly #remainingTime: number;
   readonly #onTimeout: (error: MuonError) => void;
   #progressedAt = -Infinity;
   /** The name of the operation, as passed to {@link Store.use}. */
@@ -88,7 +88,7 @@ class TimedOperation extends WheelTimer implements KvOptions {
     super();
     this.#timeoutState = timeoutState;
     this.#startedAt = time.now;
-    this.#remaining = time.remaining;
+    this.#remainingTime = time.remaining;
     this.#onTimeout = onTimeout;
   }
 
@@ -124,7 +124,10 @@ class TimedOperation extends WheelTimer implements KvOptions {
       isQueued ? served.ended : -Infinity,
       loads?.lastActive ?? -Infinity,
     );
-    const extendedDeadline = Math.min(lastActivityAt + OPERATION_TIMEOUT, this.#startedAt + this.#remaining);
+    const extendedDeadline = Math.min(
+      lastActivityAt + OPERATION_TIMEOUT,
+      this.#startedAt + this.#remainingTime,
+    );
     if (extendedDeadline > this.at) return wheel.set(this, extendedDeadline);
     const writeHint = READ_OPERATION_NAMES.test(this.name ?? "")
       ? ""
@@ -158,10 +161,10 @@ export class Store {
    * starts it.
    */
   readonly #runInOwnContext: RunInContext;
-  #opening: Promise<Kv> | undefined;
+  #kvPromise: Promise<Kv> | undefined;
   #kv: Kv | undefined;
   #originCheck: StoreOriginCheck | undefined;
-  #copies: IsolateCopies | undefined;
+  #isolateCopies: IsolateCopies | undefined;
   readonly #outbox: StoreOutbox;
 
   constructor(context: ResourceContext, url: string, kind: StoreKind = KV_STORE_KIND) {
@@ -184,8 +187,8 @@ export class Store {
 
   /** Opens the store if necessary, and returns its driver. */
   open(): Promise<Kv> {
-    return this.#opening ??= this.#runInOwnContext(() => this.#open()).catch((error) => {
-      this.#opening = undefined;
+    return this.#kvPromise ??= this.#runInOwnContext(() => this.#openKv()).catch((error) => {
+      this.#kvPromise = undefined;
       throw error;
     });
   }
@@ -201,7 +204,7 @@ export class Store {
   /** The isolate's cache for the entries of mirrors. It exists only if each call to the store is billed. */
   get copies(): IsolateCopies | undefined {
     if (!this.isBilled) return undefined;
-    return this.#copies ??= new IsolateCopies({
+    return this.#isolateCopies ??= new IsolateCopies({
       isolate: this.#context.isolate!,
       clock: this.#context.system.clock,
       name: `${this.#kind.kind} ${this.#urlWithPassword}`,
@@ -280,7 +283,7 @@ export class Store {
     return this.use(() => this.#outbox.cancel(name), call);
   }
 
-  async #open(): Promise<Kv> {
+  async #openKv(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
     const { unsharedFiles } = meshInternalsOf(this.#context);
     using _loads = this.#timeoutState.loads = new PackageLoads(this.#context.system.clock);
@@ -288,7 +291,7 @@ export class Store {
       this.#context.use(localStore);
       unsharedFiles?.use("store");
     }
-    const opened = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#urlWithPassword }).catch(
+    const openedKv = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#urlWithPassword }).catch(
       (error) => {
         // Rethrow the underlying `unavailable` error: a server that is down is not a wrong setting, so it must not abort
         // the start.
@@ -297,8 +300,8 @@ export class Store {
     );
     const { clock } = this.#context.system;
     // Check for lost entries only in a long-lived process. On the edge, a store is open for only one request.
-    if (READ_ORIGIN in opened && this.#context.isolate === undefined) {
-      this.#originCheck = new StoreOriginCheck(opened as Kv & WithOrigin, {
+    if (READ_ORIGIN in openedKv && this.#context.isolate === undefined) {
+      this.#originCheck = new StoreOriginCheck(openedKv as Kv & WithOrigin, {
         url: this.url,
         clock,
         log: this.#context.log,
@@ -306,17 +309,17 @@ export class Store {
       });
     }
     // Check formats only in a durable store, because only durable entries outlast the version of muon that wrote them.
-    const checked = opened.can.durable
-      ? withFormatChecks(opened, {
+    const formatCheckedKv = openedKv.can.durable
+      ? withFormatChecks(openedKv, {
         url: this.url,
         clock,
         closing: this.#closing,
         recent: this.recent.bind(this),
         isBilled: this.isBilled,
       })
-      : opened;
-    const kv = withAbilityChecks(checked);
-    for (const layer of [opened, checked, kv]) unsharedFiles?.attachTo(layer);
+      : openedKv;
+    const kv = withAbilityChecks(formatCheckedKv);
+    for (const layer of [openedKv, formatCheckedKv, kv]) unsharedFiles?.attachTo(layer);
     this.#outbox.opened(kv);
     return this.#kv = kv;
   }
@@ -377,17 +380,17 @@ export class Store {
     { after, before, limit, call }: KvRange & { readonly call?: StoreCall | undefined } = {},
   ): AsyncGenerator<KvEntry, void> {
     let entries: AsyncIterator<KvEntry> | undefined;
-    let current: KvOptions | undefined;
-    const progressed = (): void => current?.progressed?.();
-    const next = (kv: Kv, operation: KvOptions) => {
-      current = operation;
-      entries ??= kv.list(prefix, { after, before, limit, signal: call?.signal, progressed })
+    let currentOptions: KvOptions | undefined;
+    const reportProgress = (): void => currentOptions?.progressed?.();
+    const readNextEntry = (kv: Kv, operation: KvOptions) => {
+      currentOptions = operation;
+      entries ??= kv.list(prefix, { after, before, limit, signal: call?.signal, progressed: reportProgress })
         [Symbol.asyncIterator]();
       return entries.next();
     };
     try {
-      let result = await this.use(next, call, `list ${bucketOf(prefix)}`);
-      for (; !result.done; result = await this.use(next, call)) {
+      let result = await this.use(readNextEntry, call, `list ${bucketOf(prefix)}`);
+      for (; !result.done; result = await this.use(readNextEntry, call)) {
         yield result.value;
         await this.loop.next();
       }
@@ -403,10 +406,10 @@ export class Store {
       if (this.defersChecks) return;
       // Call `ready` only on a store that evicts entries, because a program's own store may have an unrelated member of
       // that name.
-      const responding = kv.can.evicts && kv.ready !== undefined
+      const pendingProbe = kv.can.evicts && kv.ready !== undefined
         ? kv.ready()
         : kv.get("muon.ready", { signal: options.signal, poll: true });
-      await Promise.all([responding, this.#originCheck?.refresh()]);
+      await Promise.all([pendingProbe, this.#originCheck?.refresh()]);
     });
     this.throwIfEmptied();
   }
@@ -426,7 +429,7 @@ export class Store {
     try {
       await this.#outbox[Symbol.asyncDispose]();
     } finally {
-      const kv = await this.#opening?.catch((): undefined => undefined);
+      const kv = await this.#kvPromise?.catch((): undefined => undefined);
       await kv?.[Symbol.asyncDispose]();
     }
   }

@@ -92,28 +92,30 @@ export function transaction<R>(
 }
 
 async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: TransactionWork<R>): Promise<R> {
-  const shared = { caller, outer: openTransaction() };
-  const firstAttempt = new TransactionAttempt(shared);
+  const sharedByAttempts = { caller, outer: openTransaction() };
+  const firstAttempt = new TransactionAttempt(sharedByAttempts);
   const result = await firstAttempt.run(work, { hasTurn: false });
   if (result !== CONFLICT) return result;
   const { store, call } = firstAttempt.draft!;
-  const contended = new Set(await firstAttempt.draft!.contendedKeys());
-  for (let conflicts = 1;;) {
-    const outcome = await store.keyMutexes.retry([...contended], async () => {
+  const contendedKeys = new Set(await firstAttempt.draft!.contendedKeys());
+  for (let conflictCount = 1;;) {
+    const outcome = await store.keyMutexes.retry([...contendedKeys], async () => {
       await store.loop.next();
       call?.signal.throwIfAborted();
-      const attempt = new TransactionAttempt(shared);
+      const attempt = new TransactionAttempt(sharedByAttempts);
       const result = await attempt.run(work, { hasTurn: true });
       if (result !== CONFLICT) return { result };
-      const previousCount = contended.size;
-      for (const key of await attempt.draft!.contendedKeys()) contended.add(key);
-      if (++conflicts >= CONFLICT_WARNING.conflicts) warnOfConflicts(store, contended, conflicts);
+      const previousCount = contendedKeys.size;
+      for (const key of await attempt.draft!.contendedKeys()) contendedKeys.add(key);
+      if (++conflictCount >= CONFLICT_WARNING.conflicts) warnOfConflicts(store, contendedKeys, conflictCount);
       // If another key has become contended, leave this retry loop, and start a new one that also holds that key's
       // mutex.
-      return contended.size === previousCount ? CONFLICT : undefined;
+      return contendedKeys.size === previousCount ? CONFLICT : undefined;
     }, call?.signal).catch((error) => {
       // Also warn at the deadline, because a slow function may not reach the number of conflicts before then.
-      if (call?.signal.aborted || call?.remaining() === 0) warnOfConflicts(store, contended, conflicts);
+      if (call?.signal.aborted || call?.remaining() === 0) {
+        warnOfConflicts(store, contendedKeys, conflictCount);
+      }
       throw error;
     });
     if (outcome !== undefined) return outcome.result;
@@ -144,7 +146,7 @@ class TransactionAttempt implements OpenTransaction {
   /** What the function has read and written; `undefined` until it uses a bucket. */
   draft: Draft | undefined;
   hasEnded = false;
-  readonly #shared: SharedByAttempts;
+  readonly #sharedByAttempts: SharedByAttempts;
   readonly #buckets = new Map<unknown, BucketCore>();
   /**
    * The errors of operations that failed while the function ran. Their unhandled rejections are ignored, and each error
@@ -155,8 +157,8 @@ class TransactionAttempt implements OpenTransaction {
   #failure: { readonly error: unknown } | undefined;
   #hasFailed = false;
 
-  constructor(shared: SharedByAttempts) {
-    this.#shared = shared;
+  constructor(sharedByAttempts: SharedByAttempts) {
+    this.#sharedByAttempts = sharedByAttempts;
   }
 
   async run<R>(
@@ -164,7 +166,7 @@ class TransactionAttempt implements OpenTransaction {
     { hasTurn }: { readonly hasTurn: boolean },
   ): Promise<R | typeof CONFLICT> {
     try {
-      const tx: Transaction = { use: (resource) => this.#use(resource) as never };
+      const tx: Transaction = { use: (resource) => this.#useBucket(resource) as never };
       attemptsByTx.set(tx, this);
       const result = await withinTransaction(this, () => work(tx));
       this.hasEnded = true;
@@ -182,9 +184,9 @@ class TransactionAttempt implements OpenTransaction {
       // Treat it as a conflict if other operations wait for one of the keys. Otherwise new transactions would keep
       // overtaking those that have had a conflict.
       if (!hasTurn && this.draft.wouldOvertakeWaiters()) return CONFLICT;
-      let committing = this.draft.commit();
-      for (const bucket of this.#buckets.values()) committing = bucket.withPublicErrors(committing);
-      return await committing ? result : CONFLICT;
+      let pendingCommit = this.draft.commit();
+      for (const bucket of this.#buckets.values()) pendingCommit = bucket.withPublicErrors(pendingCommit);
+      return await pendingCommit ? result : CONFLICT;
     } catch (error) {
       this.hasEnded = this.#hasFailed = true;
       for (const [ignored, stopIgnoring] of this.#ignoredErrors) {
@@ -196,18 +198,21 @@ class TransactionAttempt implements OpenTransaction {
     }
   }
 
-  #use(resource: Resource<unknown>): TransactionBucket<unknown> {
+  #useBucket(resource: Resource<unknown>): TransactionBucket<unknown> {
     return {
-      get: (key) => this.#perform(resource, (bucket) => bucket.get(key)),
+      get: (key) => this.#performOperation(resource, (bucket) => bucket.get(key)),
       set: (key, value, options) =>
-        this.#perform(resource, async (bucket) => void await bucket.set(key, value, options)),
+        this.#performOperation(resource, async (bucket) => void await bucket.set(key, value, options)),
       update: (key, change, options) =>
-        this.#perform(resource, (bucket) => bucket.update(key, change, options)),
-      delete: (key, options) => this.#perform(resource, (bucket) => bucket.delete(key, options)),
+        this.#performOperation(resource, (bucket) => bucket.update(key, change, options)),
+      delete: (key, options) => this.#performOperation(resource, (bucket) => bucket.delete(key, options)),
     };
   }
 
-  #perform<T>(resource: Resource<unknown>, operation: (bucket: BucketCore) => Promise<T>): Promise<T> {
+  #performOperation<T>(
+    resource: Resource<unknown>,
+    operation: (bucket: BucketCore) => Promise<T>,
+  ): Promise<T> {
     return this.track(() => operation(this.#buckets.get(resource) ?? this.#joinBucket(resource)));
   }
 
@@ -218,9 +223,9 @@ class TransactionAttempt implements OpenTransaction {
   track<T>(part: () => T | Promise<T>): Promise<T> {
     if (this.hasEnded) {
       const error = notAwaitedError("This operation has no effect");
-      const refusal = Promise.reject(error);
-      if (this.#hasFailed) refusal.catch(() => ignoreAfterFailure(error));
-      return refusal;
+      const rejectedPromise = Promise.reject(error);
+      if (this.#hasFailed) rejectedPromise.catch(() => ignoreAfterFailure(error));
+      return rejectedPromise;
     }
     const result = (async () => await part())();
     this.#runningCount++;
@@ -241,14 +246,18 @@ class TransactionAttempt implements OpenTransaction {
 
   #joinBucket(resource: Resource<unknown>): BucketCore {
     const plainBucket = bucketCoreOf(
-      this.#shared.caller.use(resource),
+      this.#sharedByAttempts.caller.use(resource),
       "transaction(ctx, (tx) => tx.use(bucket)…)",
     );
     const { options, call } = plainBucket.binding();
-    const { outer } = this.#shared;
+    const { outer } = this.#sharedByAttempts;
     if (outer !== undefined && this.draft === undefined) {
-      const cure = "Join the outer transaction with transaction(tx, …)";
-      warnOfEscape(outer, { effect: "a further transaction", cure, context: call }, options.store.log);
+      const advice = "Join the outer transaction with transaction(tx, …)";
+      warnOfEscape(
+        outer,
+        { effect: "a further transaction", cure: advice, context: call },
+        options.store.log,
+      );
     }
     (this.draft ??= new Draft(options.store, call)).add(options);
     const bucket = plainBucket.within(call, this.draft);

@@ -59,16 +59,17 @@ function rejoinUrlPieces(pieces: readonly string[]): string[] {
   const parts: string[] = [];
   for (const [index, piece] of pieces.entries()) {
     const [, address] = /:\/\/(.*)$/s.exec(parts.at(-1) ?? "") ?? [];
-    const rest = pieces.slice(index).join().trim();
+    const remainingText = pieces.slice(index).join().trim();
     const beginsUrl = /^([\w.-]+=)?[\w+-]+:/.test(piece.trim()) ||
       Object.hasOwn(KV_STORE_KIND.builtIn ?? {}, piece.trim());
     const continuesUrl = address !== undefined && !beginsUrl && (
-      /^[^/?@]*:[^/?@]*$/.test(address) && /^[^/?]*[^/?=]@/.test(rest) ||
-      !/[/?]/.test(address) && /^\w[\w.-]*(,\w[\w.-]*(:\d+)?)*[/?]/.test(rest) ||
+      /^[^/?@]*:[^/?@]*$/.test(address) && /^[^/?]*[^/?=]@/.test(remainingText) ||
+      !/[/?]/.test(address) && /^\w[\w.-]*(,\w[\w.-]*(:\d+)?)*[/?]/.test(remainingText) ||
       address.includes("?") && /^[^\s=/@.][^=/]*(&|$)/.test(piece)
     );
     // The comma is in a password if the address so far has no "@", and what follows its colon is not a port.
-    const isInPassword = /^[^/?@:,[]*:(?!\d+(,|$))[^/?@]*$/.test(address ?? "") && /^[^/?]*@/.test(rest);
+    const isInPassword = /^[^/?@:,[]*:(?!\d+(,|$))[^/?@]*$/.test(address ?? "") &&
+      /^[^/?]*@/.test(remainingText);
     parts.push(continuesUrl || isInPassword ? `${parts.pop()},${piece}` : piece);
   }
   return parts;

@@ -176,8 +176,8 @@ export function releaseLease(
   delete limiter.leases[id];
   const averageDuration = limiter.duration ?? ms;
   // Cap the sample, so that one hanging handler cannot spread a whole backlog over hours.
-  const sample = Math.min(ms, DURATION_SAMPLE.most * Math.max(averageDuration, MIN_LEASE_WAIT));
-  limiter.duration = averageDuration + DURATION_SAMPLE.weight * (sample - averageDuration);
+  const durationSample = Math.min(ms, DURATION_SAMPLE.most * Math.max(averageDuration, MIN_LEASE_WAIT));
+  limiter.duration = averageDuration + DURATION_SAMPLE.weight * (durationSample - averageDuration);
 }
 
 /**

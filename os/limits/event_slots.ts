@@ -55,27 +55,27 @@ export async function tryAdmitEvent(
   const { gates: limiterStore, name, id, limits, rechecks } = limitedCall;
   const bookingName = limits.pace && bookingNameOf(limitedCall);
   const horizon = rechecks.horizon(limiterStore.system.clock);
-  const booked = bookingName === undefined
+  const bookedSlotAt = bookingName === undefined
     ? BOOKING_WITHOUT_EVENT_ID
     : await limiterStore.booked(bookingName);
-  const { until: dueAt, wait } = await limiterStore.change(name, (limiter, now, bookings) => {
-    const dueAt = tryAdmit(limiter, { id, waits: true, booked, horizon, isDryRun: onlyAsks }, {
+  const { until: dueAt, wait: waitRecord } = await limiterStore.change(name, (limiter, now, bookings) => {
+    const dueAt = tryAdmit(limiter, { id, waits: true, booked: bookedSlotAt, horizon, isDryRun: onlyAsks }, {
       ...limits,
       now,
     })?.until;
     // Keep the booking due if the event waits only for a lease, or has passed a dry run and goes on to the
     // interceptors.
     const isDue = dueAt === Infinity || (onlyAsks && dueAt === undefined);
-    const slotToBook = isDue ? Math.min(booked ?? now, now) : dueAt;
-    if (bookingName !== undefined && slotToBook !== booked) bookings.set(bookingName, slotToBook);
+    const slotToBook = isDue ? Math.min(bookedSlotAt ?? now, now) : dueAt;
+    if (bookingName !== undefined && slotToBook !== bookedSlotAt) bookings.set(bookingName, slotToBook);
     const recordIfAdmitted = onlyAsks ? entry.stored : undefined;
-    const wait = dueAt === undefined
+    const waitRecord = dueAt === undefined
       ? recordIfAdmitted
       : waitRecordFor(limitedCall, entry, { until: dueAt, horizon });
-    if (entry.name !== undefined && wait !== entry.stored) bookings.set(entry.name, wait);
-    return { until: dueAt, wait };
+    if (entry.name !== undefined && waitRecord !== entry.stored) bookings.set(entry.name, waitRecord);
+    return { until: dueAt, wait: waitRecord };
   });
-  entry.stored = wait;
+  entry.stored = waitRecord;
   return dueAt;
 }
 

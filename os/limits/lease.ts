@@ -72,14 +72,17 @@ class Lease {
     const { gates: limiterStore, name, id } = this.#address;
     const { clock } = limiterStore.system;
     const context = this.#call.context!;
-    const ms = clock.now() - this.#startedAt;
+    const durationMs = clock.now() - this.#startedAt;
     this.#renewalTimer.cancel();
-    const released = limiterStore.change(name, (limiter, now) => releaseLease(limiter, id, { ms, now }))
+    const whenReleased = limiterStore.change(
+      name,
+      (limiter, now) => releaseLease(limiter, id, { ms: durationMs, now }),
+    )
       .catch((
         error,
       ) => limiterStore.recordFailure(error));
-    context.waitUntil(released);
-    await waitAtMost(clock, Math.min(RELEASE_TIMEOUT, context.remaining() / 2), released);
+    context.waitUntil(whenReleased);
+    await waitAtMost(clock, Math.min(RELEASE_TIMEOUT, context.remaining() / 2), whenReleased);
   }
 
   #scheduleRenewal(): Timer {
@@ -89,11 +92,11 @@ class Lease {
       // for ever.
       if (this.#call.signal.aborted) return;
       this.#renewalTimer = this.#scheduleRenewal();
-      this.#renew().catch((error) => limiterStore.recordFailure(error));
+      this.#renewLease().catch((error) => limiterStore.recordFailure(error));
     });
   }
 
-  async #renew(): Promise<void> {
+  async #renewLease(): Promise<void> {
     const { gates: limiterStore, name, id } = this.#address;
     const isHeld = await limiterStore.change(name, (limiter, now) => {
       if (id in limiter.leases) limiter.leases[id] = now + HANDLER_LEASE_DURATION;

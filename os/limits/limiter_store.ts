@@ -22,7 +22,7 @@ import { CONFLICT } from "../kv/key_mutexes.ts";
 import { type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { limiterIdleTimeOf, type LimiterState, newLimiterState } from "./admission.ts";
 
-const BUCKET = "muon.limits";
+const LIMITS_BUCKET = "muon.limits";
 /**
  * How long a limiter state (`gate`) and a booking stay in the store after they are no longer needed, in ms. The margin
  * allows for late events, and for clocks that differ between nodes.
@@ -70,7 +70,7 @@ export class LimiterStore {
   #failingSince: number | undefined;
 
   constructor({ use, system, log }: ResourceContext) {
-    this.store = use(stores).of(BUCKET);
+    this.store = use(stores).of(LIMITS_BUCKET);
     this.system = system;
     this.#log = log;
   }
@@ -121,7 +121,7 @@ export class LimiterStore {
         { key: storeKeyOf(name), value: utf8(jsonAfter), revision: entry?.revision ?? 0, ttl },
         ...Array.from(bookings, ([booking, entry]) => this.#bookingStep(booking, entry)),
       ];
-      return await this.#commit(steps) ? outcomes : CONFLICT;
+      return await this.#commitSteps(steps) ? outcomes : CONFLICT;
     });
     const batch = { changes, results };
     this.#openBatches.set(name, batch);
@@ -133,7 +133,11 @@ export class LimiterStore {
   }
 
   #get(name: string): Promise<KvEntry | undefined> {
-    return this.store.use((kv, options) => kv.get(storeKeyOf(name), options), undefined, `get ${BUCKET}`);
+    return this.store.use(
+      (kv, options) => kv.get(storeKeyOf(name), options),
+      undefined,
+      `get ${LIMITS_BUCKET}`,
+    );
   }
 
   #bookingStep(name: string, entry: number | EventWaitRecord | undefined): KvStep {
@@ -149,7 +153,7 @@ export class LimiterStore {
    * Commits the steps, and returns `false` after a conflict. Bookings that do not fit into the commit of their limiter
    * state follow in further commits. Losing a booking is harmless: its event books again.
    */
-  async #commit(steps: KvStep[]): Promise<boolean> {
+  async #commitSteps(steps: KvStep[]): Promise<boolean> {
     while (steps.length > 0) {
       const revision = await this.store.use((kv, options) =>
         kv.commit(steps.splice(0, kv.can.steps), options)
@@ -170,7 +174,7 @@ export class LimiterStore {
 }
 
 function storeKeyOf(name: string): string {
-  return `${BUCKET}/${name}`;
+  return `${LIMITS_BUCKET}/${name}`;
 }
 
 /** The resource that provides the {@link LimiterStore} of a process. */
@@ -178,6 +182,6 @@ export const limiterStoreResource: Resource<LimiterStore> & BuiltInResource = {
   name: "shared limits",
   isBuiltIn: true,
   open: (context) => new LimiterStore(context),
-  ready: ({ store }) => store.ready(BUCKET),
+  ready: ({ store }) => store.ready(LIMITS_BUCKET),
   report: ({ store }) => [{ name: "store", value: store.url }],
 };

@@ -23,7 +23,7 @@ const TIME_UNITS = [
  */
 export function rateText({ rate, burst }: RateAndBurst): string {
   if (rate >= 1) return `${requestCountText(rate)} a second`;
-  const requestsPer = ({ seconds }: { readonly seconds: number }): number => rounded(rate * seconds);
+  const requestsPer = ({ seconds }: { readonly seconds: number }): number => roundToSixDigits(rate * seconds);
   // Prefer the unit in which the count equals the burst. A quota of 24 a day has a burst of 24, and must not be shown
   // as one an hour.
   const unit = TIME_UNITS.find((candidate) => requestsPer(candidate) === burst) ??
@@ -31,13 +31,13 @@ export function rateText({ rate, burst }: RateAndBurst): string {
   if (unit !== undefined) return `${requestCountText(requestsPer(unit))} ${unit.one}`;
   const period = burst / rate;
   const { seconds, many } = TIME_UNITS.findLast((candidate) => candidate.seconds <= period) ?? TIME_UNITS[0];
-  return `${requestCountText(burst)} in ${rounded(period / seconds)} ${many}`;
+  return `${requestCountText(burst)} in ${roundToSixDigits(period / seconds)} ${many}`;
 }
 
 function requestCountText(count: number): string {
-  return count === 1 ? "1 request" : `${rounded(count)} requests`;
+  return count === 1 ? "1 request" : `${roundToSixDigits(count)} requests`;
 }
 
-function rounded(value: number): number {
+function roundToSixDigits(value: number): number {
   return Number(value.toPrecision(6));
 }

@@ -53,11 +53,15 @@ const dueTimesOfPostponements = new WeakMap<object, number>();
 export function sharedLimit({ by, name, ...limits }: SharedLimitOptions): Interceptor {
   /** The limit's position among the interceptors, by service name. */
   const positionsByService = new Map<string, string>();
-  const rechecks = new RecheckScheduler(limits.pace);
+  const recheckScheduler = new RecheckScheduler(limits.pace);
   const limitInService = (service: string): LimitInService => {
     // Include the position in the id, because two limits may have the same name. A limit that another interceptor wraps
     // has no known position, so its rate and concurrency identify it.
-    return { limit: hashedNameOf(name, positionsByService.get(service) ?? limits), limits, rechecks };
+    return {
+      limit: hashedNameOf(name, positionsByService.get(service) ?? limits),
+      limits,
+      rechecks: recheckScheduler,
+    };
   };
   const interceptor: Interceptor = (next) => async (call) => {
     const key = await limitKeyOf(call, by);
@@ -95,11 +99,11 @@ async function handleCall(
 ): Promise<unknown> {
   const { gates: limiterStore, name, id, limits } = limitedCall;
   const { pace, concurrency } = limits;
-  const admission = limiterStore.change(
+  const pendingAdmission = limiterStore.change(
     name,
     (limiter, now) => tryAdmit(limiter, { id, waits: false }, { ...limits, now }),
   );
-  const refusal = await admission.catch((cause) => {
+  const refusal = await pendingAdmission.catch((cause) => {
     limiterStore.recordFailure(cause);
     const detail = "The limit of this call cannot be checked, because its store fails";
     throw new MuonError("unavailable", detail, { id: LIMIT_ERROR_ID, notProcessed: true, cause });
@@ -114,16 +118,16 @@ async function handleCall(
 }
 
 async function handleEvent(limitedCall: LimitedCall, next: Handler): Promise<unknown> {
-  const { call, gates: limiterStore, name, limit, limits, rechecks } = limitedCall;
+  const { call, gates: limiterStore, name, limit, limits, rechecks: recheckScheduler } = limitedCall;
   const { clock } = limiterStore.system;
   // Register the limit with its subscription here too, because startup does not see a limit that another interceptor
   // wraps.
   const { subscription } = call.context as ServerCall;
   const entry = subscription === undefined
     ? { name: undefined, stored: undefined }
-    : SubscriptionLimits.join(subscription, { limit, limits, rechecks }).entryOf(call);
+    : SubscriptionLimits.join(subscription, { limit, limits, rechecks: recheckScheduler }).entryOf(call);
   const [dueAt, redeliverAt] = await tryAdmitEvent(limitedCall, { entry }).then(
-    (dueAt) => [dueAt, dueAt && rechecks.returnOf(dueAt, clock)],
+    (dueAt) => [dueAt, dueAt && recheckScheduler.returnOf(dueAt, clock)],
     (error) => {
       limiterStore.recordFailure(error);
       const delay = Math.min(

@@ -23,8 +23,10 @@ export class SubscriptionLimits {
    * before the interceptors.
    */
   static join(subscription: SubscriptionDefinition, serviceLimit: LimitInService): SubscriptionLimits {
-    const existing = BEFORE_INTERCEPTORS.get(subscription);
-    const limits = existing instanceof SubscriptionLimits ? existing : new SubscriptionLimits();
+    const existingInterceptor = BEFORE_INTERCEPTORS.get(subscription);
+    const limits = existingInterceptor instanceof SubscriptionLimits
+      ? existingInterceptor
+      : new SubscriptionLimits();
     BEFORE_INTERCEPTORS.set(subscription, limits);
     limits.#limits.set(serviceLimit.limit, serviceLimit);
     return limits;

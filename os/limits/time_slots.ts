@@ -33,11 +33,11 @@ export interface TimeSlot {
  */
 export function nextTimeSlot(restedAt: number, { rate, burst }: RateAndBurst, now: number): TimeSlot {
   const interval = 1_000 / rate;
-  const from = Math.max(restedAt, now);
+  const countFrom = Math.max(restedAt, now);
   // Round the time, because large timestamps are imprecise in their fractions, and that error must not delay the last
   // slot of a burst.
-  const at = Math.max(now, Math.round(from - (burst - 1) * interval));
-  return { at, restedAt: from + interval };
+  const slotAt = Math.max(now, Math.round(countFrom - (burst - 1) * interval));
+  return { at: slotAt, restedAt: countFrom + interval };
 }
 
 /** The stored record of how many time slots of a rate limit have been used. */
@@ -97,9 +97,9 @@ export function takeTimeSlot(usage: TimeSlotUsage, restedAt: number, { pace, now
 
 /** Undoes {@link takeTimeSlot}, so that the time slot is free again. */
 export function returnTimeSlot(usage: TimeSlotUsage, { rate }: RateAndBurst): void {
-  const raised = usage.raised?.beside === usage.restedAt ? usage.raised : undefined;
+  const raisedUsage = usage.raised?.beside === usage.restedAt ? usage.raised : undefined;
   usage.restedAt -= 1_000 / rate;
-  usage.raised = raised && { restedAt: raised.restedAt - 1_000 / rate, beside: usage.restedAt };
+  usage.raised = raisedUsage && { restedAt: raisedUsage.restedAt - 1_000 / rate, beside: usage.restedAt };
 }
 
 function isFromLowerRate({ restedAt }: TimeSlotUsage, { pace, now }: RateAndTime): boolean {

@@ -56,16 +56,22 @@ export class NodeLogs implements Logs {
     warnOfNames(others, { names: ["signal"], of: "logs.read" });
     const query = checked(LOG_QUERY, input, "query");
     const { service, trace } = query;
-    const records = () => recordsOf(this.#context.registry, { service, signal });
+    const findRecords = () => recordsOf(this.#context.registry, { service, signal });
     if (query.follow) {
-      for await (const { lines, unread } of followLines(this.#context, { records, trace, signal })) {
-        yield* batchesOf(lines.filter(({ line }) => matchesLogQuery(line, query)), unread);
+      for await (
+        const { lines, unread: readFailures } of followLines(this.#context, {
+          records: findRecords,
+          trace,
+          signal,
+        })
+      ) {
+        yield* batchesOf(lines.filter(({ line }) => matchesLogQuery(line, query)), readFailures);
       }
       return;
     }
     const recordings: Recording[] = [];
     try {
-      const unread = await readRecordings(this.#context, await records(), {
+      const readFailures = await readRecordings(this.#context, await findRecords(), {
         request: { what: ["lines"], trace },
         signal,
         take: (recording) =>
@@ -74,7 +80,7 @@ export class NodeLogs implements Logs {
             lines: recording.lines.filter((line) => matchesLogQuery(line, query)),
           }),
       });
-      yield* batchesOf(linesOf(recordings), unread);
+      yield* batchesOf(linesOf(recordings), readFailures);
     } catch (error) {
       if (signal?.aborted !== true) throw error;
     }
@@ -83,7 +89,7 @@ export class NodeLogs implements Logs {
 
 function* batchesOf(
   lines: readonly NodeLine[],
-  unread: readonly NodeReadFailure[],
+  readFailures: readonly NodeReadFailure[],
 ): Generator<LogBatch, void> {
   for (let offset = 0; offset === 0 || offset < lines.length; offset += BATCH_SIZE) {
     yield {
@@ -91,7 +97,7 @@ function* batchesOf(
         ...nodeLine.line,
         recordedBy: nodeNameOf(nodeLine),
       })),
-      unread: offset === 0 ? unreadNodes(unread) : [],
+      unread: offset === 0 ? unreadNodes(readFailures) : [],
     };
   }
 }

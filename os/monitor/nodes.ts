@@ -48,13 +48,13 @@ interface TrackedNode {
 /** Implements {@link Monitor}. Monitoring starts with the first use. */
 export class NodeMonitor implements Monitor, AsyncDisposable {
   readonly #context: ResourceContext;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   /** The tracked nodes by service, and then by version and node id. */
   readonly #services = new Map<string, Map<string, TrackedNode>>();
   readonly #watchers = new Set<(change: NodeChange) => void>();
   readonly #queuedChecks: (() => void)[] = [];
   #runningChecks = 0;
-  #watch: RecordWatch | undefined;
+  #recordWatch: RecordWatch | undefined;
 
   constructor(context: ResourceContext) {
     this.#context = context;
@@ -77,7 +77,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
         // Wait for a running check and then start a new one, because the running check may predate a change that the
         // caller has made.
         await tracked.checking;
-        await this.#check(tracked);
+        await this.#checkTrackedNode(tracked);
       }),
     );
     return this.#healthOf(service);
@@ -86,7 +86,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   async stats(service: string): Promise<readonly NodeStats[]> {
     return await queryEachNode(
       await this.places(service),
-      (registeredNode) => statsOf(this.#context.caller, registeredNode, this.#closing.signal),
+      (registeredNode) => statsOf(this.#context.caller, registeredNode, this.#closeController.signal),
     );
   }
 
@@ -103,7 +103,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
     await this.#startWatching();
     const changes = new PushIterator<NodeChange>({
       limit: 100_000,
-      signal: AbortSignal.any([this.#closing.signal, ...(signal === undefined ? [] : [signal])]),
+      signal: AbortSignal.any([this.#closeController.signal, ...(signal === undefined ? [] : [signal])]),
     });
     const watcher = (change: NodeChange) =>
       (service ?? change.service) === change.service && changes.push(change);
@@ -128,29 +128,29 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closing.abort(
+    this.#closeController.abort(
       new MuonError("failed_precondition", "The monitor is closed", { id: "muon.monitor" }),
     );
     for (const nodes of this.#services.values()) for (const { timer } of nodes.values()) timer?.cancel();
-    await this.#watch?.[Symbol.asyncDispose]();
+    await this.#recordWatch?.[Symbol.asyncDispose]();
   }
 
   /** Starts watching the registry if needed, and waits for its first response. If that fails, the next use tries again. */
   async #startWatching(): Promise<void> {
-    this.#closing.signal.throwIfAborted();
+    this.#closeController.signal.throwIfAborted();
     const { registry, log, system: { clock, random } } = this.#context;
-    if (this.#watch === undefined) {
-      this.#watch = new RecordWatch({
+    if (this.#recordWatch === undefined) {
+      this.#recordWatch = new RecordWatch({
         registry,
         clock,
         random,
         log,
         changed: (name, records) => this.#onRecordsChanged(name, records.filter(hasProtocol)),
       });
-      this.#watch.first.catch(() => this.#watch = undefined);
+      this.#recordWatch.first.catch(() => this.#recordWatch = undefined);
     }
     using deadline = deadlineIn(clock, FIRST_RESULT_TIMEOUT);
-    await until(deadline.signal, this.#watch.first).catch((cause) => {
+    await until(deadline.signal, this.#recordWatch.first).catch((cause) => {
       const reason = deadline.signal.aborted ? "it does not respond" : messageOf(cause);
       throw new MuonError("unavailable", `The monitor cannot read the ${registry.name} registry: ${reason}`, {
         id: "muon.monitor",
@@ -206,15 +206,15 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
       });
     }
     for (const [key, registeredNode] of registeredNodes) {
-      const old = nodes.get(key);
+      const oldTrackedNode = nodes.get(key);
       const { record: { version }, node: { address } } = registeredNode;
-      if (old?.health.address === address && old.health.state !== "gone") {
-        old.place = registeredNode;
+      if (oldTrackedNode?.health.address === address && oldTrackedNode.health.state !== "gone") {
+        oldTrackedNode.place = registeredNode;
         continue;
       }
-      if (old !== undefined) {
-        old.timer?.cancel();
-        this.#updateHealth(old, { state: "gone", failing: {} });
+      if (oldTrackedNode !== undefined) {
+        oldTrackedNode.timer?.cancel();
+        this.#updateHealth(oldTrackedNode, { state: "gone", failing: {} });
       }
       const health: NodeHealth = {
         ...nodeNameOf(registeredNode),
@@ -225,15 +225,15 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
         failing: {},
       };
       nodes.set(key, { place: registeredNode, health });
-      void this.#check(nodes.get(key)!);
+      void this.#checkTrackedNode(nodes.get(key)!);
     }
     if (nodes.size > 0) this.#services.set(service, nodes);
   }
 
   /** Checks a node now, unless a check is already running, and schedules the next check. Never rejects. */
-  #check(tracked: TrackedNode): Promise<void> {
+  #checkTrackedNode(tracked: TrackedNode): Promise<void> {
     const { caller, system: { clock, random } } = this.#context;
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     return tracked.checking ??= this.#withConcurrencyLimit(() => checkNode(caller, tracked.place, signal))
       .then((finding) => {
         tracked.checking = undefined;
@@ -243,7 +243,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
           ? STARTING_CHECK_INTERVAL
           : CHECK_INTERVAL * (1 - random.next() / 5);
         tracked.timer?.cancel();
-        tracked.timer = clock.after(delay, () => void this.#check(tracked));
+        tracked.timer = clock.after(delay, () => void this.#checkTrackedNode(tracked));
       });
   }
 

@@ -41,10 +41,14 @@ export async function checkNode(
         endpoint,
         signal,
       });
-      const failing = Object.entries(isObject(checks) ? checks : status === "ok" ? {} : { service: status });
+      const failingChecks = Object.entries(
+        isObject(checks) ? checks : status === "ok" ? {} : { service: status },
+      );
       return {
-        state: failing.length === 0 ? "up" : "not ready",
-        failing: Object.fromEntries(failing.slice(0, REPORT_LIMITS.checks).map((pair) => pair.map(truncate))),
+        state: failingChecks.length === 0 ? "up" : "not ready",
+        failing: Object.fromEntries(
+          failingChecks.slice(0, REPORT_LIMITS.checks).map((pair) => pair.map(toTruncatedText)),
+        ),
       };
     } catch (thrown) {
       const error = MuonError.from(thrown);
@@ -54,11 +58,14 @@ export async function checkNode(
       // up.
       const isEdgeRefusal = isOnEdge(registeredNode.node) && error.status === "permission_denied";
       if (hasResponded && (isEdgeRefusal || lacksEndpoint(error))) return { state: "up", failing: {} };
-      return { state: hasResponded ? "not ready" : "silent", failing: { response: truncate(error.detail) } };
+      return {
+        state: hasResponded ? "not ready" : "silent",
+        failing: { response: toTruncatedText(error.detail) },
+      };
     }
   };
-  const first = await checkOnce();
-  return first.state === "silent" ? await checkOnce() : first;
+  const firstFinding = await checkOnce();
+  return firstFinding.state === "silent" ? await checkOnce() : firstFinding;
 }
 
 /** Reads the counters of a node. Never rejects. */
@@ -70,19 +77,19 @@ export async function statsOf(
   try {
     const response = await callDebugEndpoint(caller, registeredNode, { endpoint: "Debug.Stats", signal });
     // Convert each counter, because Go Micro sends numbers as strings, and leaves out those that are 0.
-    const count = (name: string) => Number.isFinite(Number(response[name])) ? Number(response[name]) : 0;
+    const countOf = (name: string) => Number.isFinite(Number(response[name])) ? Number(response[name]) : 0;
     const stats = {
-      uptime: count("uptime"),
-      requests: count("requests"),
-      errors: count("errors"),
-      inflight: count("inflight"),
+      uptime: countOf("uptime"),
+      requests: countOf("requests"),
+      errors: countOf("errors"),
+      inflight: countOf("inflight"),
     };
     return {
       ...nodeNameOf(registeredNode),
-      stats: response.cpu === undefined ? stats : { ...stats, cpu: count("cpu") },
+      stats: response.cpu === undefined ? stats : { ...stats, cpu: countOf("cpu") },
     };
   } catch (error) {
-    return { ...nodeNameOf(registeredNode), error: truncate(MuonError.from(error).detail) };
+    return { ...nodeNameOf(registeredNode), error: toTruncatedText(MuonError.from(error).detail) };
   }
 }
 
@@ -99,6 +106,6 @@ async function callDebugEndpoint(
   return isObject(response) ? response : {};
 }
 
-function truncate(value: unknown): string {
+function toTruncatedText(value: unknown): string {
   return textOf(value).slice(0, REPORT_LIMITS.characters);
 }

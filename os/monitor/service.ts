@@ -134,10 +134,10 @@ export const monitorRoutes: Routes = (app) =>
  * count each call twice.
  */
 function targetsOf(registeredNodes: readonly RegisteredNode[]): readonly ScrapeTarget[] {
-  const scraped = registeredNodes.filter(({ node }) =>
+  const nodesToScrape = registeredNodes.filter(({ node }) =>
     node.metadata.server === "muon" && isHostPort(node.address)
   );
-  return Array.from(Map.groupBy(scraped, ({ node }) => node.address), ([address, nodesAtAddress]) => ({
+  return Array.from(Map.groupBy(nodesToScrape, ({ node }) => node.address), ([address, nodesAtAddress]) => ({
     targets: [address],
     labels: {
       __scheme__: nodesAtAddress[0]!.node.metadata.secure === "true" ? "https" : "http",

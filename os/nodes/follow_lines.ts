@@ -90,11 +90,11 @@ interface StreamState {
 /** Holds one log stream to each process, and buffers their lines. */
 class LogStreams {
   readonly #access: NodeAccess;
-  readonly #trace: string | undefined;
+  readonly #traceId: string | undefined;
   readonly #signal: AbortSignal;
-  readonly #processes = new Map<string, StreamState>();
+  readonly #streamStatesByProcess = new Map<string, StreamState>();
   readonly #recordings: Recording[] = [];
-  readonly #unread: NodeReadFailure[] = [];
+  readonly #readFailures: NodeReadFailure[] = [];
   #bufferedLines = 0;
   #nextTake = Promise.withResolvers<void>();
 
@@ -103,7 +103,7 @@ class LogStreams {
     options: { readonly trace: string | undefined; readonly signal: AbortSignal },
   ) {
     this.#access = access;
-    this.#trace = options.trace;
+    this.#traceId = options.trace;
     this.#signal = options.signal;
   }
 
@@ -112,15 +112,15 @@ class LogStreams {
     const nodesByProcess = new Map(
       processesOf(records).map((registeredNode) => [processKey(registeredNode), registeredNode]),
     );
-    for (const [key, { state }] of this.#processes) {
-      if (state !== "open" && !nodesByProcess.has(key)) this.#processes.delete(key);
+    for (const [key, { state }] of this.#streamStatesByProcess) {
+      if (state !== "open" && !nodesByProcess.has(key)) this.#streamStatesByProcess.delete(key);
     }
     await Promise.all(Array.from(nodesByProcess, ([key, registeredNode]) => {
-      const streamState = this.#processes.get(key) ??
+      const streamState = this.#streamStatesByProcess.get(key) ??
         { state: "closed", failed: false, last: { time: "", count: 0 } };
-      this.#processes.set(key, streamState);
+      this.#streamStatesByProcess.set(key, streamState);
       return streamState.state === "closed" &&
-        new Promise<void>((onStarted) => this.#read(registeredNode, streamState, onStarted));
+        new Promise<void>((onStarted) => this.#readLogStream(registeredNode, streamState, onStarted));
     }));
   }
 
@@ -128,16 +128,16 @@ class LogStreams {
     this.#bufferedLines = 0;
     this.#nextTake.resolve();
     this.#nextTake = Promise.withResolvers();
-    return { lines: linesOf(this.#recordings.splice(0)), unread: this.#unread.splice(0) };
+    return { lines: linesOf(this.#recordings.splice(0)), unread: this.#readFailures.splice(0) };
   }
 
-  async #read(
+  async #readLogStream(
     registeredNode: RegisteredNode,
     streamState: StreamState,
     onStarted: () => void,
   ): Promise<void> {
     const signal = this.#signal;
-    const request = { what: ["lines"], follow: true, trace: this.#trace } as const;
+    const request = { what: ["lines"], follow: true, trace: this.#traceId } as const;
     const isNew = createNewLineFilter(streamState);
     streamState.state = "open";
     try {
@@ -152,7 +152,7 @@ class LogStreams {
       streamState.state = "closed";
     } catch (thrown) {
       const error = MuonError.from(thrown);
-      if (!streamState.failed && !signal.aborted) this.#unread.push({ ...registeredNode, error });
+      if (!streamState.failed && !signal.aborted) this.#readFailures.push({ ...registeredNode, error });
       streamState.failed = true;
       streamState.state = lacksEndpoint(error) ? "unsupported" : "closed";
     }

@@ -85,7 +85,7 @@ export async function readRecordings(
 ): Promise<readonly NodeReadFailure[]> {
   const { system: { clock }, timeout = NODE_TIMEOUT } = access;
   const endlessResponseError = () => new MuonError("deadline_exceeded", "its response does not end");
-  const unread = await queryEachNode(processesOf(records), async (registeredNode) => {
+  const readFailures = await queryEachNode(processesOf(records), async (registeredNode) => {
     const timeoutController = new AbortController();
     const timer = clock.after(3 * timeout, () => timeoutController.abort(endlessResponseError()));
     const options = {
@@ -95,9 +95,9 @@ export async function readRecordings(
         : AbortSignal.any([signal, timeoutController.signal]),
     };
     try {
-      let items = 0;
+      let itemCount = 0;
       for await (const recording of recordingOf(access, registeredNode, options)) {
-        if (++items > MAX_RESPONSE_ITEMS) throw endlessResponseError();
+        if (++itemCount > MAX_RESPONSE_ITEMS) throw endlessResponseError();
         take(recording);
       }
       return [];
@@ -108,12 +108,12 @@ export async function readRecordings(
       timer.cancel();
     }
   });
-  return unread.flat();
+  return readFailures.flat();
 }
 
 /** Converts unread nodes into their format for a response. Leaves out nodes that record nothing, such as Go Micro's. */
-export function unreadNodes(unread: readonly NodeReadFailure[]): readonly UnreadNode[] {
-  return unread.filter(({ error }) => !lacksEndpoint(error)).map((unreadNode) => ({
+export function unreadNodes(readFailures: readonly NodeReadFailure[]): readonly UnreadNode[] {
+  return readFailures.filter(({ error }) => !lacksEndpoint(error)).map((unreadNode) => ({
     ...nodeNameOf(unreadNode),
     error: unreadNode.error.detail,
   }));

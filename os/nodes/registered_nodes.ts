@@ -99,8 +99,8 @@ export function processesOf(records: readonly ServiceRecord[]): readonly Registe
 
 /** Returns the options of a call that only this node may serve. */
 export function pinToNodeOptions(node: Node): Pick<CallOptions, "filters" | "retries" | "ejection"> {
-  const keep = (candidate: { readonly node: Node }) => candidate.node.id === node.id;
-  return { filters: [{ name: `node=${node.id}`, keep }], retries: 0, ejection: false };
+  const isPinnedNode = (candidate: { readonly node: Node }) => candidate.node.id === node.id;
+  return { filters: [{ name: `node=${node.id}`, keep: isPinnedNode }], retries: 0, ejection: false };
 }
 
 /** Like {@link pinToNodeOptions}, but if the node speaks muon.v1, the call goes straight to its address without a registry lookup. */
@@ -134,9 +134,9 @@ export async function queryEachNode<T>(
   query: (registeredNode: RegisteredNode) => Promise<T>,
 ): Promise<T[]> {
   const results: T[] = [];
-  const remaining = registeredNodes.entries();
+  const remainingNodes = registeredNodes.entries();
   const runWorker = async () => {
-    for (const [index, registeredNode] of remaining) results[index] = await query(registeredNode);
+    for (const [index, registeredNode] of remainingNodes) results[index] = await query(registeredNode);
   };
   await Promise.all(registeredNodes.slice(0, MAX_CONCURRENT_QUERIES).map(runWorker));
   return results;

@@ -92,7 +92,7 @@ export class BrokerAliases {
   #isPublisher = false;
   /** When the next update is due, on the steady clock. */
   #nextUpdateAt = -Infinity;
-  #updating: Promise<void> | undefined;
+  #pendingUpdate: Promise<void> | undefined;
   #idRequest: Promise<string | undefined> | undefined;
 
   constructor(idStore: BrokerIdStore, options: BrokerAliasesOptions) {
@@ -110,12 +110,14 @@ export class BrokerAliases {
     const { broker, clock } = this.#options;
     if (broker === undefined) return;
     if (publishes && !this.#isPublisher) {
-      await this.#updating;
+      await this.#pendingUpdate;
       this.#isPublisher = true;
       this.#nextUpdateAt = -Infinity;
     }
     if (clock.now() < this.#nextUpdateAt) return;
-    await (this.#updating ??= this.#update(broker).finally(() => this.#updating = undefined));
+    await (this.#pendingUpdate ??= this.#updateAliases(broker).finally(() =>
+      this.#pendingUpdate = undefined
+    ));
   }
 
   /**
@@ -128,7 +130,7 @@ export class BrokerAliases {
     if (ownBroker === undefined) return [];
     const storedIds = await this.#readStoredIds(ownBroker);
     if ([...storedIds.keys()].some((name) => name !== ownBroker && !this.#otherBrokers.includes(name))) {
-      await this.#updating;
+      await this.#pendingUpdate;
       this.#nextUpdateAt = -Infinity;
     }
     await this.update({ publishes: false });
@@ -144,7 +146,7 @@ export class BrokerAliases {
     });
   }
 
-  async #update(broker: OwnBroker): Promise<void> {
+  async #updateAliases(broker: OwnBroker): Promise<void> {
     const { clock, log } = this.#options;
     const ownBroker = broker.name();
     const storedIds = await this.#readStoredIds(ownBroker);

@@ -229,9 +229,9 @@ function ownersOf({ call, context }: FirstCaller): readonly string[] {
 
 function warnIfAmbiguous(call: ServerCall, context: ResourceContext): void {
   const queue = call.subscription?.queue;
-  const checked = context.use(checkedQueues);
-  if (queue === undefined || checked.has(queue)) return;
-  checked.add(queue);
+  const checkedQueueSet = context.use(checkedQueues);
+  if (queue === undefined || checkedQueueSet.has(queue)) return;
+  checkedQueueSet.add(queue);
   const topics = (meshInternalsOf(context).services ?? []).flatMap(({ subscriptions }) => subscriptions)
     .filter((subscription) => subscription.queue === queue).map(({ topic }) => topic);
   if (new Set(topics).size > 1 || topics.some(isPattern)) call.log.warn(AMBIGUOUS_ID_WARNING, { queue });

@@ -89,15 +89,15 @@ export interface KvOutboxOptions {
 
 /** Stores the events of an outbox in a key-value store. */
 export class KvOutbox implements OutboxStore, BrokerIdStore {
-  readonly #open: () => Promise<Kv>;
+  readonly #openKv: () => Promise<Kv>;
   readonly #clock: Clock;
   readonly #services: readonly string[];
   readonly #aliases: BrokerAliases;
   readonly #timers: KvTimers;
   readonly #closing = new Closing();
   /** The revisions of the leases that this process holds, by lane. */
-  readonly #leases = new Map<string, number>();
-  readonly #lanes = new Map<string, LaneListing>();
+  readonly #leaseRevisionsByLane = new Map<string, number>();
+  readonly #listingsByLane = new Map<string, LaneListing>();
   /**
    * The entries, by position, that have an event key and that this process leaves for the service that wrote them. They
    * stay in their lanes, because an entry that was moved out and back would come after the later events of its key.
@@ -123,7 +123,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     clock: Clock,
     { services = [], broker, log = SILENT }: KvOutboxOptions = {},
   ) {
-    this.#open = open;
+    this.#openKv = open;
     this.#clock = clock;
     this.#services = services;
     this.#aliases = new BrokerAliases(this, { broker, clock, log });
@@ -131,7 +131,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   async storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     const options = { signal: this.#closing.signal, routine: false, poll: true };
     const ids = new Map<string, string>();
     for await (const { key, value } of kv.list(OUTBOX_PREFIXES.brokers, options)) {
@@ -143,14 +143,14 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
       // both checks could miss the timer.
       if (await hasEntries(kv, outboxPrefixOf("lanes", broker), options)) continue;
       const prefixes = [outboxPrefixOf("due", broker), ...leftPrefixes];
-      const found = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
-      if (!found.includes(true)) ids.delete(broker);
+      const hasEntriesByPrefix = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
+      if (!hasEntriesByPrefix.includes(true)) ids.delete(broker);
     }
     return ids;
   }
 
   async noteId(broker: string, id: string): Promise<void> {
-    await (await this.#open()).commit([{
+    await (await this.#openKv()).commit([{
       key: OUTBOX_PREFIXES.brokers + encodeURIComponent(broker),
       value: utf8(id),
     }]);
@@ -166,7 +166,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
    * of this process.
    */
   async takeBack(broker: string): Promise<void> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     for (const service of this.#services) {
       for (
         const { key, revision } of await listInCommitOrder(kv, leftForServicePrefixOf({ service, broker }))
@@ -182,17 +182,18 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
 
   /** Whether the store has due or delayed events for `broker` that no process is publishing. */
   async needsRelay(broker: string): Promise<boolean> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     const { signal } = this.#closing;
-    const poll = (prefix: string) => hasEntries(kv, prefix, { signal, poll: true });
+    const pollForEntries = (prefix: string) => hasEntries(kv, prefix, { signal, poll: true });
     const isOrphaned = async (lane: string): Promise<boolean> =>
-      await poll(outboxPrefixOf("lanes", lane)) && await kv.get(leaseKey(lane), { signal }) === undefined;
-    const found = await Promise.all([
+      await pollForEntries(outboxPrefixOf("lanes", lane)) &&
+      await kv.get(leaseKey(lane), { signal }) === undefined;
+    const pollResults = await Promise.all([
       isOrphaned(ANY_BROKER),
       isOrphaned(broker),
-      poll(outboxPrefixOf("due", broker)),
+      pollForEntries(outboxPrefixOf("due", broker)),
     ]);
-    if (found.includes(true)) return true;
+    if (pollResults.includes(true)) return true;
     await this.#aliases.update({ publishes: false });
     return this.#aliases.names.length > 0;
   }
@@ -202,24 +203,24 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   async look(broker: string): Promise<OutboxPollResult> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     await this.#aliases.update({ publishes: true });
     const aliases = this.#aliases.names;
     if (await this.#isQuiet(kv, broker)) return { lanes: [], next: this.#timerSchedule.next, isQuiet: true };
     if (this.#timerSchedule.next <= this.#clock.wall() || this.#timerSchedule.stale <= this.#clock.now()) {
-      let next = await this.#timers.enqueueDue(broker, broker);
+      let nextDueAt = await this.#timers.enqueueDue(broker, broker);
       for (const alias of aliases) {
-        next = Math.min(next, await this.#timers.enqueueDue(alias, broker));
+        nextDueAt = Math.min(nextDueAt, await this.#timers.enqueueDue(alias, broker));
         await this.takeBack(alias);
       }
-      this.#timerSchedule = { next, stale: this.#clock.now() + TIMER_INDEX_POLL_INTERVAL };
+      this.#timerSchedule = { next: nextDueAt, stale: this.#clock.now() + TIMER_INDEX_POLL_INTERVAL };
       if (this.#mayHaveEventsToTakeBack) await this.takeBack(broker);
       this.#mayHaveEventsToTakeBack = false;
     }
     const lanes = [ANY_BROKER, broker];
     const hasEvents = await Promise.all(
       lanes.map(async (lane) =>
-        this.#lanes.get(lane)?.entries.size || await hasEntries(kv, outboxPrefixOf("lanes", lane))
+        this.#listingsByLane.get(lane)?.entries.size || await hasEntries(kv, outboxPrefixOf("lanes", lane))
       ),
     );
     this.#mayHaveEventsToTakeBack ||= hasEvents.some(Boolean);
@@ -246,15 +247,18 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
    * store's cheap polls, and applies only to a process that saves statements because they are billed.
    */
   async #isQuiet(kv: Kv, broker: string): Promise<boolean> {
-    const soon = this.#clock.wall() + SLOW_POLL_INTERVAL;
+    const nextSlowPollAt = this.#clock.wall() + SLOW_POLL_INTERVAL;
     const isBusy = this.#mayHaveEventsToTakeBack || this.#aliases.names.length > 0 ||
-      this.#timerSchedule.next <= soon;
+      this.#timerSchedule.next <= nextSlowPollAt;
     if (isBusy || !savesStatements(this.#clock)) return false;
-    const found = await Promise.all([
+    const pollResults = await Promise.all([
       ...[ANY_BROKER, broker].map((lane) => hasEntries(kv, outboxPrefixOf("lanes", lane), { poll: true })),
-      hasEntries(kv, outboxPrefixOf("due", broker), { before: duePrefixOf(broker, soon), poll: true }),
+      hasEntries(kv, outboxPrefixOf("due", broker), {
+        before: duePrefixOf(broker, nextSlowPollAt),
+        poll: true,
+      }),
     ]);
-    return !found.includes(true);
+    return !pollResults.includes(true);
   }
 
   /**
@@ -274,39 +278,44 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   async lease(lane: string): Promise<boolean> {
-    if (this.#aliases.names.includes(lane) && !this.#leases.has(this.#ownLane)) return false;
-    const kv = await this.#open();
+    if (this.#aliases.names.includes(lane) && !this.#leaseRevisionsByLane.has(this.#ownLane)) return false;
+    const kv = await this.#openKv();
     const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(MIN_LEASE_DURATION, kv.can.minTtl) };
-    const heldRevision = this.#leases.get(lane);
+    const heldRevision = this.#leaseRevisionsByLane.get(lane);
     const revision = (heldRevision && await kv.commit([{ ...step, revision: heldRevision }])) ??
       await kv.commit([{ ...step, revision: 0 }]);
-    if (revision === undefined) this.#leases.delete(lane);
-    else this.#leases.set(lane, revision);
+    if (revision === undefined) this.#leaseRevisionsByLane.delete(lane);
+    else this.#leaseRevisionsByLane.set(lane, revision);
     return revision !== undefined;
   }
 
   async release(lane: string): Promise<void> {
-    const revision = this.#leases.get(lane);
-    this.#leases.delete(lane);
+    const revision = this.#leaseRevisionsByLane.get(lane);
+    this.#leaseRevisionsByLane.delete(lane);
     if (revision !== undefined) {
-      await (await this.#open()).commit([{ key: leaseKey(lane), value: null, revision }]);
+      await (await this.#openKv()).commit([{ key: leaseKey(lane), value: null, revision }]);
     }
   }
 
   async oldest(lane: string, skip: ReadonlySet<string>, page?: PageOptions): Promise<readonly OutboxEntry[]> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     const isSkipped = (topic: string): boolean =>
       skip.has(topic) || page?.skippedBrokers?.has(topic) === true;
-    const cached = this.#lanes.get(lane);
-    const remaining = cached === undefined
+    const cachedListing = this.#listingsByLane.get(lane);
+    const remainingEntries = cachedListing === undefined
       ? []
-      : await readOldest(kv, cached, this.#exclusionFilter(isSkipped));
+      : await readOldest(kv, cachedListing, this.#exclusionFilter(isSkipped));
     if (
-      (remaining.length > 0 && !page?.holdsBack) || (cached?.entries.size && this.#clock.now() < cached.stale)
+      (remainingEntries.length > 0 && !page?.holdsBack) ||
+      (cachedListing?.entries.size && this.#clock.now() < cachedListing.stale)
     ) {
-      return remaining;
+      return remainingEntries;
     }
-    return await readOldest(kv, await this.#list(kv, lane, cached), this.#exclusionFilter(isSkipped));
+    return await readOldest(
+      kv,
+      await this.#listLane(kv, lane, cachedListing),
+      this.#exclusionFilter(isSkipped),
+    );
   }
 
   #exclusionFilter(hasTopic: ExclusionFilter["hasTopic"]): ExclusionFilter {
@@ -314,7 +323,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   async settle({ published, refused, postponed }: BatchOutcome): Promise<void> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     await commitInChunks(kv, published.map(({ position: key }) => ({ key, value: null })));
     for (const [entry, refusalInfo] of refused) {
       const { position, order: revision, event } = entry;
@@ -333,7 +342,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     }
     for (const { position } of [...published, ...refused.keys(), ...postponed]) {
       if (!this.#leftForWriter.has(position)) {
-        this.#lanes.get(brokerOfKey(position))?.entries.delete(position);
+        this.#listingsByLane.get(brokerOfKey(position))?.entries.delete(position);
       }
     }
   }
@@ -347,7 +356,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     void (async () => {
       while (!signal.aborted) {
         try {
-          const kv = await this.#open();
+          const kv = await this.#openKv();
           for await (const { type } of kv.watch(OUTBOX_PREFIXES.shared, { signal })) {
             if (type !== "delete") onChange();
           }
@@ -373,7 +382,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   async backlog(): Promise<Backlog> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     const { signal } = this.#closing;
     const counter = new BacklogCounter();
     const prefixes = [OUTBOX_PREFIXES.shared, OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later];
@@ -395,8 +404,8 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   }
 
   async reassign(from: string, to: string): Promise<number> {
-    const kv = await this.#open();
-    let moved = 0;
+    const kv = await this.#openKv();
+    let movedCount = 0;
     // Move the indexed timers first. The entries in the lane are newer, and must replace delayed events with the same
     // id.
     for (const kind of ["later", "lanes"] as const) {
@@ -412,10 +421,10 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
           ...index,
           enqueueStepOf({ ...event, broker: to }),
         ];
-        if (await commitInChunks(kv, steps)) moved++;
+        if (await commitInChunks(kv, steps)) movedCount++;
       }
     }
-    return moved;
+    return movedCount;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -423,31 +432,38 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     return Promise.resolve();
   }
 
-  async #list(kv: Kv, name: string, previous: LaneListing | undefined): Promise<LaneListing> {
-    const began = this.#clock.now();
+  async #listLane(kv: Kv, name: string, previous: LaneListing | undefined): Promise<LaneListing> {
+    const startedAt = this.#clock.now();
     const entries = new Map<string, ListedEntry>();
     // Accept only entries up to a revision that was seen before the listing began. A listing is not a snapshot: beyond
     // that revision, it may contain an event but miss an earlier event.
-    for (let completeRevision = this.#leases.get(name) ?? 0, tries = 0; tries < 2; tries++) {
-      const all = await listInCommitOrder(kv, outboxPrefixOf("lanes", name));
+    for (
+      let completeRevision = this.#leaseRevisionsByLane.get(name) ?? 0, attemptCount = 0;
+      attemptCount < 2;
+      attemptCount++
+    ) {
+      const listedEntries = await listInCommitOrder(kv, outboxPrefixOf("lanes", name));
       entries.clear();
-      for (const entry of all) {
-        const cached = previous?.entries.get(entry.key);
+      for (const entry of listedEntries) {
+        const cachedEntry = previous?.entries.get(entry.key);
         if (entry.revision <= completeRevision) {
-          entries.set(entry.key, cached?.revision === entry.revision ? cached : entry);
+          entries.set(entry.key, cachedEntry?.revision === entry.revision ? cachedEntry : entry);
         }
       }
-      if (entries.size === all.length) break;
-      completeRevision = all.at(-1)!.revision;
+      if (entries.size === listedEntries.length) break;
+      completeRevision = listedEntries.at(-1)!.revision;
     }
     for (const [position, { revision }] of this.#leftForWriter) {
       if (brokerOfKey(position) === name && entries.get(position)?.revision !== revision) {
         this.#leftForWriter.delete(position);
       }
     }
-    const lane = { entries, stale: began + (this.#clock.now() - began) / MAX_LISTING_TIME_FRACTION };
-    this.#lanes.set(name, lane);
-    return lane;
+    const listing = {
+      entries,
+      stale: startedAt + (this.#clock.now() - startedAt) / MAX_LISTING_TIME_FRACTION,
+    };
+    this.#listingsByLane.set(name, listing);
+    return listing;
   }
 }
 
@@ -463,18 +479,21 @@ async function readOldest(
   const isWanted = ({ topic, eventKey }: ListedEntry) =>
     topic === undefined || !(hasTopic(topic) || keys.has(eventKey));
   const result: EntryWithValue[] = [];
-  for (const rest = entries.values(); result.length === 0;) {
+  for (const remainingEntries = entries.values(); result.length === 0;) {
     const batch: ListedEntry[] = [];
     let bytes = 0;
-    for (let next; batch.length < OUTBOX_BATCH_SIZE && bytes < PAGE_BYTES && !(next = rest.next()).done;) {
-      if (!isWanted(next.value)) continue;
-      batch.push(next.value);
-      bytes += next.value.bytes;
+    for (
+      let nextEntry;
+      batch.length < OUTBOX_BATCH_SIZE && bytes < PAGE_BYTES && !(nextEntry = remainingEntries.next()).done;
+    ) {
+      if (!isWanted(nextEntry.value)) continue;
+      batch.push(nextEntry.value);
+      bytes += nextEntry.value.bytes;
     }
     if (batch.length === 0) break;
-    const found = await Promise.all(batch.map(({ key }) => kv.get(key)));
+    const storedEntries = await Promise.all(batch.map(({ key }) => kv.get(key)));
     for (const [at, listed] of batch.entries()) {
-      const entry = found[at];
+      const entry = storedEntries[at];
       if (entry?.revision !== listed.revision) {
         entries.delete(listed.key);
         continue;
@@ -492,11 +511,11 @@ async function readOldest(
 }
 
 async function listInCommitOrder(kv: Kv, prefix: string): Promise<readonly ListedEntry[]> {
-  const all: ListedEntry[] = [];
+  const listedEntries: ListedEntry[] = [];
   for await (const { key, revision, value } of kv.list(prefix)) {
-    all.push({ key, revision, bytes: value.length });
+    listedEntries.push({ key, revision, bytes: value.length });
   }
-  return all.sort((a, b) => a.revision - b.revision);
+  return listedEntries.sort((a, b) => a.revision - b.revision);
 }
 
 /**

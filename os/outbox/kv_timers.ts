@@ -55,13 +55,13 @@ interface TimerEntries {
 
 /** Stores, finds and cancels the timers of an outbox. */
 export class KvTimers {
-  readonly #open: () => Promise<Kv>;
+  readonly #openKv: () => Promise<Kv>;
   readonly #clock: Clock;
   readonly #aliases: BrokerAliases;
   readonly #signal: AbortSignal;
 
   constructor({ open, clock, aliases, signal }: KvTimersOptions) {
-    this.#open = open;
+    this.#openKv = open;
     this.#clock = clock;
     this.#aliases = aliases;
     this.#signal = signal;
@@ -70,7 +70,7 @@ export class KvTimers {
   /** Moves the timers that the relay has read from their lanes to the index. */
   async moveToIndex(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
     if (entries.length === 0) return;
-    const addresses = await this.#addresses(ownBroker);
+    const addresses = await this.#brokerAddressesOf(ownBroker);
     for (const entry of entries) await this.#moveToIndex(entry, addresses);
   }
 
@@ -82,7 +82,7 @@ export class KvTimers {
     { position, order: revision, event }: OutboxEntry,
     addresses: readonly string[],
   ): Promise<void> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     const address = brokerOfKey(position);
     const keys = eventKeysOf(address, event!);
     const { time = 0 } = event!;
@@ -114,7 +114,7 @@ export class KvTimers {
    * timer is due.
    */
   async enqueueDue(address: string, ownBroker: string): Promise<number> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     let addresses: readonly string[] | undefined;
     let count = 0;
     for await (const index of kv.list(outboxPrefixOf("due", address), { routine: true })) {
@@ -126,7 +126,7 @@ export class KvTimers {
       // Move the timer only if it still has this due time. Otherwise it was rescheduled or canceled, and only the index
       // entry is deleted.
       if (event?.at !== undefined && Math.ceil(event.at) === at) {
-        addresses ??= [...new Set([address, ...await this.#addresses(ownBroker)])];
+        addresses ??= [...new Set([address, ...await this.#brokerAddressesOf(ownBroker)])];
         steps.push(
           // Fail the commit if the lane has a newer version that no relay has indexed yet, because that version
           // replaces this timer.
@@ -147,14 +147,14 @@ export class KvTimers {
 
   /** Deletes a timer that is not due yet, under all addresses of a broker. Returns whether the timer existed. */
   async cancel(ownBroker: string, name: EventName): Promise<boolean> {
-    let found = false;
-    for (const address of await this.#addresses(ownBroker)) {
-      if (await this.#removeTimer(address, name, { publishes: false })) found = true;
+    let wasFound = false;
+    for (const address of await this.#brokerAddressesOf(ownBroker)) {
+      if (await this.#removeTimer(address, name, { publishes: false })) wasFound = true;
     }
-    return found;
+    return wasFound;
   }
 
-  async #addresses(ownBroker: string): Promise<readonly string[]> {
+  async #brokerAddressesOf(ownBroker: string): Promise<readonly string[]> {
     return [...await this.#aliases.current(), ownBroker];
   }
 
@@ -165,25 +165,25 @@ export class KvTimers {
 
   /** Moves a timer to its lane before its due time, so that it is published now. Returns whether the timer existed. */
   async deliverNow(topic: string, id: string): Promise<boolean> {
-    let found = false;
+    let wasFound = false;
     for await (const timer of this.#listAll()) {
       if (!matchesScheduledQuery(timer, { topic, id })) continue;
-      if (await this.#removeTimer(timer.broker, { topic, id }, { publishes: true })) found = true;
+      if (await this.#removeTimer(timer.broker, { topic, id }, { publishes: true })) wasFound = true;
     }
-    return found;
+    return wasFound;
   }
 
   /** Yields the delayed events of all brokers. */
   async *#listAll(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     // The keys of indexed timers to skip, because the lane has a newer version that the relay has not indexed yet.
-    const replaced = new Set<string>();
+    const replacedKeys = new Set<string>();
     for (const prefix of [OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later]) {
       for await (const { key, value } of kv.list(prefix, { signal: this.#signal })) {
         const event = decodeOutboxEntry(value);
-        if (event?.at === undefined || replaced.has(key)) continue;
+        if (event?.at === undefined || replacedKeys.has(key)) continue;
         const broker = brokerOfKey(key);
-        if (prefix === OUTBOX_PREFIXES.lanes) replaced.add(eventKeysOf(broker, event).later);
+        if (prefix === OUTBOX_PREFIXES.lanes) replacedKeys.add(eventKeysOf(broker, event).later);
         yield { topic: event.topic, at: event.at, message: event, broker };
       }
     }
@@ -198,14 +198,14 @@ export class KvTimers {
     name: EventName,
     { publishes }: { readonly publishes: boolean },
   ): Promise<boolean> {
-    const kv = await this.#open();
+    const kv = await this.#openKv();
     for (;;) {
       const { unseen, indexed, deletion } = await readTimerEntries(kv, broker, name);
       if (deletion.length === 0) return false;
       const event = publishes ? decodeOutboxEntry((unseen ?? indexed)!.value) : undefined;
-      const publication = event &&
+      const enqueueStep = event &&
         enqueueStepOf({ ...event, broker, at: undefined, time: this.#clock.wall() });
-      if (await commitInChunks(kv, publication === undefined ? deletion : [...deletion, publication])) {
+      if (await commitInChunks(kv, enqueueStep === undefined ? deletion : [...deletion, enqueueStep])) {
         return true;
       }
     }
@@ -216,13 +216,15 @@ async function readTimerEntries(kv: Kv, address: string, name: EventName): Promi
   const keys = eventKeysOf(address, name);
   // Read the lane's key first, because the relay moves the event from there to the index. In the other order, both
   // reads could miss it.
-  const [unseen, indexed] = [await kv.get(keys.unseen), await kv.get(keys.later)];
-  if (unseen === undefined && indexed === undefined) return { unseen, indexed, deletion: [] };
-  const at = indexed && decodeOutboxEntry(indexed.value)?.at;
-  const deletion = [
-    { key: keys.unseen, value: null, revision: unseen?.revision ?? 0 },
-    { key: keys.later, value: null, revision: indexed?.revision ?? 0 },
-    ...at === undefined ? [] : [{ key: keys.due(at), value: null }],
+  const [laneEntry, indexedEntry] = [await kv.get(keys.unseen), await kv.get(keys.later)];
+  if (laneEntry === undefined && indexedEntry === undefined) {
+    return { unseen: laneEntry, indexed: indexedEntry, deletion: [] };
+  }
+  const dueAt = indexedEntry && decodeOutboxEntry(indexedEntry.value)?.at;
+  const deletionSteps = [
+    { key: keys.unseen, value: null, revision: laneEntry?.revision ?? 0 },
+    { key: keys.later, value: null, revision: indexedEntry?.revision ?? 0 },
+    ...dueAt === undefined ? [] : [{ key: keys.due(dueAt), value: null }],
   ];
-  return { unseen, indexed, deletion };
+  return { unseen: laneEntry, indexed: indexedEntry, deletion: deletionSteps };
 }

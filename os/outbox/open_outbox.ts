@@ -74,26 +74,26 @@ function openServerOutbox(database: unknown, baseOptions: OpenOutboxOptions): Sq
  * real outbox.
  */
 class DeferredOutbox implements TransactionalOutbox {
-  readonly #open: () => Promise<SqlOutbox>;
-  #opening: Promise<SqlOutbox> | undefined;
-  #opened: SqlOutbox | undefined;
+  readonly #openOutbox: () => Promise<SqlOutbox>;
+  #outboxPromise: Promise<SqlOutbox> | undefined;
+  #openedOutbox: SqlOutbox | undefined;
   #onChange: () => void = () => {};
 
   constructor(open: () => Promise<SqlOutbox>) {
-    this.#open = open;
+    this.#openOutbox = open;
   }
 
   get wait(): number | undefined {
-    return this.#opened?.wait;
+    return this.#openedOutbox?.wait;
   }
 
   get largestPage(): number | undefined {
-    return this.#opened?.largestPage;
+    return this.#openedOutbox?.largestPage;
   }
 
   writerIn(transaction: unknown): OutboxWriter {
     const writer = async (): Promise<OutboxWriter> => (await this.#getOutbox()).writerIn(transaction);
-    return this.#opened?.writerIn(transaction) ?? {
+    return this.#openedOutbox?.writerIn(transaction) ?? {
       add: async (events) => await (await writer()).add(events),
       cancel: async (timer) => await (await writer()).cancel(timer),
       first: async (claim) => await (await writer()).first(claim),
@@ -153,15 +153,15 @@ class DeferredOutbox implements TransactionalOutbox {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#opened?.[Symbol.asyncDispose]();
+    await this.#openedOutbox?.[Symbol.asyncDispose]();
   }
 
   #getOutbox(): Promise<SqlOutbox> {
-    return this.#opening ??= this.#open().then((outbox) => {
+    return this.#outboxPromise ??= this.#openOutbox().then((outbox) => {
       outbox.watch(() => this.#onChange());
-      return this.#opened = outbox;
+      return this.#openedOutbox = outbox;
     }, (error) => {
-      this.#opening = undefined;
+      this.#outboxPromise = undefined;
       throw error;
     });
   }

@@ -284,14 +284,14 @@ function openDatabaseOutbox(
   const isOnD1 = isD1(resource, context);
   // On D1, log a warning instead of testing the client. A failed test would also stop the Worker's other methods.
   if (isOnD1) warnOfD1(resource, context);
-  const trial = layer !== undefined || isOnD1 ? undefined : clientTrialOf(resource, context);
+  const clientTrial = layer !== undefined || isOnD1 ? undefined : clientTrialOf(resource, context);
   const store = openOutbox(() => context.use(resource), {
     clock,
     log,
     platform,
     namespace,
     layer,
-    trial,
+    trial: clientTrial,
     owner: uuid(entropy),
     brokerName,
     broker: ownBrokerOf(context),
@@ -317,7 +317,7 @@ function openDatabaseOutbox(
     codecs,
     context,
     setUpWarnings,
-    trial,
+    trial: clientTrial,
   });
 }
 
@@ -385,9 +385,11 @@ class DatabaseOutboxImpl {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
-    const report = onDroppedKey(this.#call, this.#dependencies.context.log);
+    const reportDroppedKey = onDroppedKey(this.#call, this.#dependencies.context.log);
     const { codecs, context } = this.#dependencies;
-    const capturedEvents = events.map((event) => captureEvent(event, { codecs, report, context }));
+    const capturedEvents = events.map((event) =>
+      captureEvent(event, { codecs, report: reportDroppedKey, context })
+    );
     const validations = capturedEvents.map((event) => {
       const validation = checkEvent(event);
       event.passed.keep();
@@ -399,11 +401,11 @@ class DatabaseOutboxImpl {
         `The schema of ${event.topic.name} is asynchronous, and a transaction of SQLite cannot wait for it`,
       );
     });
-    return this.#write(validations, () => {
-      const encoded = capturedEvents.map((event) => this.#encode(event));
-      const ids = encoded.map(({ id }) => id);
-      const added = this.store.writerIn(transaction).add(withoutReplacedTimers(encoded));
-      return isPromise(added) ? added.then(() => ids) : ids;
+    return this.#writeAfterValidation(validations, () => {
+      const encodedEvents = capturedEvents.map((event) => this.#encodeEvent(event));
+      const ids = encodedEvents.map(({ id }) => id);
+      const addResult = this.store.writerIn(transaction).add(withoutReplacedTimers(encodedEvents));
+      return isPromise(addResult) ? addResult.then(() => ids) : ids;
     });
   }
 
@@ -416,7 +418,10 @@ class DatabaseOutboxImpl {
     const topic = topicOf(topicOrName);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
-    return this.#write([undefined], () => this.store.writerIn(transaction).cancel({ topic: topic.name, id }));
+    return this.#writeAfterValidation(
+      [undefined],
+      () => this.store.writerIn(transaction).cancel({ topic: topic.name, id }),
+    );
   }
 
   first(transaction: unknown, ...args: readonly unknown[]): boolean | Promise<boolean> {
@@ -446,25 +451,27 @@ class DatabaseOutboxImpl {
    *
    * @param validations For each event of the write, the validation that is still running, or `undefined`.
    */
-  #write<T>(
+  #writeAfterValidation<T>(
     validations: readonly (Promise<unknown> | undefined)[],
     change: () => T | Promise<T>,
   ): T | Promise<T> {
     return this.store instanceof SqliteOutbox ? change() : Promise.all(validations).then(change);
   }
 
-  #encode(event: CapturedEvent): NewEvent {
+  #encodeEvent(event: CapturedEvent): NewEvent {
     const encodeOptions = { ...this.#dependencies, parent: this.#call };
-    const waiting = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
+    const waitingEvent = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
     meshInternalsOf(encodeOptions.context).countWritten?.(
-      waiting.topic,
+      waitingEvent.topic,
       encodeOptions.parent?.invocation?.service,
     );
-    const service = encodeOptions.servicesWithOwnLane.find((name) => name === waiting.header[WRITER_HEADER]);
+    const service = encodeOptions.servicesWithOwnLane.find((name) =>
+      name === waitingEvent.header[WRITER_HEADER]
+    );
     return {
-      ...waiting,
+      ...waitingEvent,
       lane: service === undefined ? undefined : laneIdOf(service),
-      isNamedTimer: waiting.at !== undefined && waiting.id === event.options.id,
+      isNamedTimer: waitingEvent.at !== undefined && waitingEvent.id === event.options.id,
     };
   }
 }

@@ -70,10 +70,10 @@ export function eventKeysOf(
   broker: string,
   { topic, id }: EventName,
 ): Readonly<Record<"now" | "unseen" | "later", string>> & { due(at: number): string } {
-  const [lane, name] = [outboxPrefixOf("lanes", broker), `${encodeURIComponent(topic)}/${id}`];
+  const [lanePrefix, name] = [outboxPrefixOf("lanes", broker), `${encodeURIComponent(topic)}/${id}`];
   return {
-    now: `${lane}${broker === ANY_BROKER ? "" : "now/"}${name}`,
-    unseen: `${lane}later/${name}`,
+    now: `${lanePrefix}${broker === ANY_BROKER ? "" : "now/"}${name}`,
+    unseen: `${lanePrefix}later/${name}`,
     later: outboxPrefixOf("later", broker) + name,
     due: (at) => `${duePrefixOf(broker, at)}${name}`,
   };
@@ -86,10 +86,10 @@ export function duePrefixOf(broker: string, at: number): string {
 
 /** Parses a key of the timer index into the due time (`at`) and the key of the delayed event (`later`). */
 export function parseDueKey(broker: string, key: string): { readonly at: number; readonly later: string } {
-  const rest = key.slice(outboxPrefixOf("due", broker).length);
+  const keySuffix = key.slice(outboxPrefixOf("due", broker).length);
   return {
-    at: Number(rest.slice(0, DUE_TIME_DIGITS)) || 0,
-    later: outboxPrefixOf("later", broker) + rest.slice(DUE_TIME_DIGITS + 1),
+    at: Number(keySuffix.slice(0, DUE_TIME_DIGITS)) || 0,
+    later: outboxPrefixOf("later", broker) + keySuffix.slice(DUE_TIME_DIGITS + 1),
   };
 }
 
@@ -159,8 +159,8 @@ export function outboxEventOfStep({ key, value }: KvStep): WaitingEvent | undefi
  * a step does not hold.
  */
 export async function commitInChunks(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
-  for (let at = 0; at < steps.length; at += kv.can.steps) {
-    if (await kv.commit(steps.slice(at, at + kv.can.steps)) === undefined) return false;
+  for (let chunkStart = 0; chunkStart < steps.length; chunkStart += kv.can.steps) {
+    if (await kv.commit(steps.slice(chunkStart, chunkStart + kv.can.steps)) === undefined) return false;
   }
   return true;
 }

@@ -207,7 +207,7 @@ type LaneCounts = { -readonly [K in keyof LaneState]: LaneState[K] };
 
 /** Counts events, to build a {@link Backlog}. */
 export class BacklogCounter {
-  readonly #lanes = new Map<string, LaneCounts>();
+  readonly #countsByBroker = new Map<string, LaneCounts>();
   refused = 0;
 
   /** Whether any due event has been counted for a broker. */
@@ -217,25 +217,27 @@ export class BacklogCounter {
 
   /** Counts `count` due events of a broker. `since` is the time since which the oldest of them is due, if that is known. */
   waiting(broker: string, since: number | undefined, count: number = 1): void {
-    const lane = this.#countsOf(broker);
-    lane.waiting += count;
-    if (since !== undefined) lane.oldest = Math.min(since, lane.oldest ?? since);
+    const laneCounts = this.#countsOf(broker);
+    laneCounts.waiting += count;
+    if (since !== undefined) laneCounts.oldest = Math.min(since, laneCounts.oldest ?? since);
   }
 
   /** Counts `count` delayed events of a broker. `at` is the time at which the first of them is due. */
   scheduled(broker: string, at: number, count: number = 1): void {
-    const lane = this.#countsOf(broker);
-    lane.scheduled += count;
-    lane.next = Math.min(at, lane.next ?? at);
+    const laneCounts = this.#countsOf(broker);
+    laneCounts.scheduled += count;
+    laneCounts.next = Math.min(at, laneCounts.next ?? at);
   }
 
   get backlog(): Backlog {
-    return { lanes: [...this.#lanes.values()], refused: this.refused };
+    return { lanes: [...this.#countsByBroker.values()], refused: this.refused };
   }
 
   #countsOf(broker: string): LaneCounts {
-    let lane = this.#lanes.get(broker);
-    if (lane === undefined) this.#lanes.set(broker, lane = { broker, waiting: 0, scheduled: 0 });
-    return lane;
+    let laneCounts = this.#countsByBroker.get(broker);
+    if (laneCounts === undefined) {
+      this.#countsByBroker.set(broker, laneCounts = { broker, waiting: 0, scheduled: 0 });
+    }
+    return laneCounts;
   }
 }

@@ -121,7 +121,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   readonly #clock: Clock;
   readonly #owner: string;
   readonly #platform: Pick<Platform, "endOfTurn">;
-  readonly #statements = new Map<string, PreparedStatement>();
+  readonly #statementsBySql = new Map<string, PreparedStatement>();
   /**
    * For each lane: the position up to which it has only events of skipped topics, and the set of skipped topics for
    * which that position is valid.
@@ -169,10 +169,10 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   cancel({ topic, id }: EventName): boolean {
-    const remove = `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${
+    const deleteSql = `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${
       isTimerInNamespaceSql(this.namespace)
     } RETURNING position`;
-    if (this.#runInTransaction([remove, id, topic]).length === 0) return false;
+    if (this.#runInTransaction([deleteSql, id, topic]).length === 0) return false;
     this.#runInTransaction(this.#timerChangeStatementOf({ topic, id }));
     return true;
   }
@@ -212,9 +212,9 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   protected async remove({ published, refused }: BatchOutcome): Promise<void> {
-    const remove = "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
+    const deleteSql = "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
     const statements = [
-      ...published.map(({ position, event }): Statement => [remove, position, event!.id]),
+      ...published.map(({ position, event }): Statement => [deleteSql, position, event!.id]),
       ...Array.from(refused, ([entry, refusal]) => refusalStatementOf(entry, refusal)),
     ];
     if (statements.length > 0) await this.write(...statements);
@@ -241,10 +241,11 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   protected take({ own: exclusive, shared }: LaneLease): Promise<boolean> {
-    const take = (name: string, owner: string): boolean =>
+    const takeNamedLease = (name: string, owner: string): boolean =>
       this.#run([TAKE_LEASE, name, owner, this.#clock.wall()]).length > 0;
     return this.#write(() =>
-      (shared === undefined || take(shared, SHARED_LEASE_OWNER)) && take(exclusive, this.#owner)
+      (shared === undefined || takeNamedLease(shared, SHARED_LEASE_OWNER)) &&
+      takeNamedLease(exclusive, this.#owner)
     );
   }
 
@@ -268,21 +269,21 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
     if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.readPage(query);
     const topics = JSON.stringify([[...skip], skippedBrokers]);
     if (this.#skippedUpTo.get(lane)?.topics !== topics) this.#skippedUpTo.set(lane, { topics, position: 0 });
-    const skipped = this.#skippedUpTo.get(lane)!;
+    const skippedUpTo = this.#skippedUpTo.get(lane)!;
     for (let hasMoreToSkip = hasSkips; hasMoreToSkip; await this.pause()) {
       const rows = await this.read([
         `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${ROWS_PER_STATEMENT}`,
-        ...[waitingMarkOf(lane === ANY_BROKER ? lane : broker), skipped.position],
+        ...[waitingMarkOf(lane === ANY_BROKER ? lane : broker), skippedUpTo.position],
       ]);
       const firstWantedIndex = rows.findIndex(({ topic }) =>
         !skip.has(String(topic)) && !skippedBrokers?.has(String(topic))
       );
-      skipped.position = Number(
-        rows[(firstWantedIndex < 0 ? rows.length : firstWantedIndex) - 1]?.position ?? skipped.position,
+      skippedUpTo.position = Number(
+        rows[(firstWantedIndex < 0 ? rows.length : firstWantedIndex) - 1]?.position ?? skippedUpTo.position,
       );
       hasMoreToSkip = firstWantedIndex < 0 && rows.length === ROWS_PER_STATEMENT;
     }
-    return await super.readPage({ ...query, after: skipped.position });
+    return await super.readPage({ ...query, after: skippedUpTo.position });
   }
 
   async forget(before: number, signal: AbortSignal): Promise<void> {
@@ -324,7 +325,9 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   async read(statement: Statement): Promise<readonly Row[]> {
-    for (let pauses = 0; hasTransaction(this.#database); pauses++) await this.#waitForProgram(pauses);
+    for (let pauseCount = 0; hasTransaction(this.#database); pauseCount++) {
+      await this.#waitForProgram(pauseCount);
+    }
     return this.#run(statement);
   }
 
@@ -346,7 +349,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
 
   protected async enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {
     const columns = "id, topic, key, header, body";
-    const moved = await this.write(
+    const movedRows = await this.write(
       [
         `INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${FROM_DUE_TIMERS}`,
         after,
@@ -359,7 +362,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
         due,
       ],
     );
-    return moved.length;
+    return movedRows.length;
   }
 
   /**
@@ -393,8 +396,8 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
       const rows = this.#run(["SELECT version FROM muon_outbox_format"]);
       for (const { version } of rows) checkFormat("the table muon_outbox", String(version));
     }
-    const missing = this.#missingTables();
-    if (missing.length > 0) this.lossDetector.recordMissingTables(missing);
+    const missingTables = this.#missingTables();
+    if (missingTables.length > 0) this.lossDetector.recordMissingTables(missingTables);
     // Forget the remembered positions, because the positions of a new table begin at 1 again.
     this.#skippedUpTo.clear();
     this.#database.exec(createOutboxTablesSql("sqlite").join(";"));
@@ -416,7 +419,9 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
    */
   async #write<T>(work: () => T): Promise<T> {
     for (let attempt = 1;; attempt++) {
-      for (let pauses = 0; hasTransaction(this.#database); pauses++) await this.#waitForProgram(pauses);
+      for (let pauseCount = 0; hasTransaction(this.#database); pauseCount++) {
+        await this.#waitForProgram(pauseCount);
+      }
       try {
         this.#database.exec("BEGIN IMMEDIATE");
       } catch (error) {
@@ -443,9 +448,11 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   #run([sql, ...values]: Statement): readonly Row[] {
-    let prepared = this.#statements.get(sql);
-    if (prepared === undefined) this.#statements.set(sql, prepared = prepare(this.#database, sql));
-    return prepared(values);
+    let preparedStatement = this.#statementsBySql.get(sql);
+    if (preparedStatement === undefined) {
+      this.#statementsBySql.set(sql, preparedStatement = prepareStatement(this.#database, sql));
+    }
+    return preparedStatement(values);
   }
 }
 
@@ -453,7 +460,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
  * Prepares a statement in a way that works with all three clients. `better-sqlite3` binds a list of values only to
  * unnumbered parameters, and allows `all` only on a statement whose `reader` is true.
  */
-function prepare(database: Client, sql: string): PreparedStatement {
+function prepareStatement(database: Client, sql: string): PreparedStatement {
   const valueIndexes = Array.from(sql.matchAll(/\$(\d+)/g), ([, number]) => Number(number) - 1);
   const statement: ReturnType<Client["prepare"]> & {
     reader?: boolean;
@@ -462,9 +469,9 @@ function prepare(database: Client, sql: string): PreparedStatement {
   // Request rows as objects, because the program may have opened the database with `returnArrays`.
   statement.setReturnArrays?.(false);
   return (values) => {
-    const bound = valueIndexes.map((at) => bindable(values[at]) as never);
-    if (statement.reader !== false) return statement.all(...bound) as readonly Row[];
-    statement.run(...bound);
+    const boundValues = valueIndexes.map((at) => bindable(values[at]) as never);
+    if (statement.reader !== false) return statement.all(...boundValues) as readonly Row[];
+    statement.run(...boundValues);
     return [];
   };
 }

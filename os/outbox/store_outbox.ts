@@ -90,7 +90,7 @@ export class StoreOutbox implements AsyncDisposable {
   opened(kv: Kv): void {
     this.#hasTransactions = kv.can.steps > 1;
     if (!kv.can.durable || !this.#hasTransactions || storeWeaknessOf(kv.can) !== undefined) return;
-    this.#register();
+    this.#registerOutbox();
     // On the edge, leave publishing to the process that serves the store. A relay here would also take events of other
     // writers, which its account may not be allowed to publish.
     this.#isPublishedByServer = kv.name === "muon" &&
@@ -140,17 +140,17 @@ export class StoreOutbox implements AsyncDisposable {
     this.#kvOutbox.recordWrite();
     if (this.#directPublishStore === undefined) return this.#relay?.wake();
     const context = this.#context;
-    const written = new SingleEventOutbox(
+    const singleEventOutbox = new SingleEventOutbox(
       this.#directPublishStore,
       { key, value: value!, revision },
       context.system.clock,
     );
     // Close the relay immediately: a closing relay tries each remaining event once.
-    const publishing: Promise<void> = this.#runInOutboxContext(() =>
-      new Relay(written, { codecs: this.#codecs!, context })
+    const pendingPublish: Promise<void> = this.#runInOutboxContext(() =>
+      new Relay(singleEventOutbox, { codecs: this.#codecs!, context })
     )
-      [Symbol.asyncDispose]().finally(() => this.#directPublications.delete(publishing));
-    this.#directPublications.add(publishing);
+      [Symbol.asyncDispose]().finally(() => this.#directPublications.delete(pendingPublish));
+    this.#directPublications.add(pendingPublish);
   }
 
   /** Deletes a delayed event that is not due yet. Returns whether there was such an event. */
@@ -181,8 +181,8 @@ export class StoreOutbox implements AsyncDisposable {
       }
       // One check is enough if another process serves this store, because that process keeps checking.
       if (kv.name === "muon") return;
-      const pause = timeUntilPollTick(clock, idlePollInterval(clock, ORPHAN_POLL_INTERVAL));
-      await sleep(clock, pause, { signal, background: true, routine: true }).catch(() => {});
+      const pollDelay = timeUntilPollTick(clock, idlePollInterval(clock, ORPHAN_POLL_INTERVAL));
+      await sleep(clock, pollDelay, { signal, background: true, routine: true }).catch(() => {});
     }
   }
 
@@ -191,10 +191,10 @@ export class StoreOutbox implements AsyncDisposable {
     this.#relay ??= this.#runInOutboxContext(() =>
       new Relay(this.#kvOutbox, { codecs, context: this.#context })
     );
-    this.#register();
+    this.#registerOutbox();
   }
 
-  #register(): void {
+  #registerOutbox(): void {
     if (this.#closing.aborted) return;
     this.#registration ??= this.#runInOutboxContext(() =>
       this.#outboxes.add({

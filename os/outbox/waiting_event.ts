@@ -122,9 +122,16 @@ export function captureEvent(
     readonly context: Partial<ResourceContext>;
   },
 ): CapturedEvent {
-  const form = recordFormOf(event, options ?? {});
+  const recordFormat = recordFormOf(event, options ?? {});
   const isExternal = externalBrokerOf(meshInternalsOf(context).broker, topic?.name) !== undefined;
-  const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal, log: context.log });
+  const passedEvent = new PassedEvent(event, {
+    topic,
+    codecs,
+    report,
+    form: recordFormat,
+    isExternal,
+    log: context.log,
+  });
   const optionsCopy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(
     options,
   );
@@ -132,7 +139,12 @@ export function captureEvent(
     optionsCopy.metadata = takeOptions(optionsCopy.metadata);
   }
   if (optionsCopy !== options && optionsCopy.at instanceof Date) optionsCopy.at = new Date(optionsCopy.at);
-  return { topic, passed, options: optionsCopy, form: { ...form, ...isExternal && { external: true } } };
+  return {
+    topic,
+    passed: passedEvent,
+    options: optionsCopy,
+    form: { ...recordFormat, ...isExternal && { external: true } },
+  };
 }
 
 /**
@@ -144,14 +156,14 @@ export function captureEvent(
  */
 export function checkEvent({ topic, passed }: CapturedEvent): Promise<unknown> | undefined {
   checkTopicName(topic?.name);
-  const refuse = (error: unknown): never => {
+  const throwRefusal = (error: unknown): never => {
     if (error instanceof MuonError && error.status === "invalid_argument") REJECTED_VALUE_ERRORS.add(error);
     throw error;
   };
   try {
-    return passed.check()?.catch(refuse);
+    return passed.check()?.catch(throwRefusal);
   } catch (error) {
-    return refuse(error);
+    return throwRefusal(error);
   }
 }
 
@@ -187,7 +199,7 @@ export function encodeWaitingEvent(
   });
   const { use, brokerName, system: { clock, entropy } } = writer.context;
   const now = Math.floor(clock.wall());
-  const at = dueTime(options, now);
+  const dueAt = dueTime(options, now);
   const id = options.id ?? uuid(entropy);
   checkEventId(id, 'Option "id" of an event');
   const ownMetadata = Metadata.from(options.metadata);
@@ -195,32 +207,36 @@ export function encodeWaitingEvent(
     ? ownMetadata
     : writer.parent.forwarded.without(FENCE).with(ownMetadata);
   const isExternal = form.external === true;
-  const strip = (headers: WaitingEvent["header"]): WaitingEvent["header"] =>
+  const withoutCredentials = (headers: WaitingEvent["header"]): WaitingEvent["header"] =>
     stripCredentials(headers, { use, isExternal });
   const { metadata, account }: Sealed = isExternal
-    ? { metadata: Metadata.from(strip(mergedMetadata.toJSON())), account: undefined }
+    ? { metadata: Metadata.from(withoutCredentials(mergedMetadata.toJSON())), account: undefined }
     : hasCredentials(mergedMetadata)
     ? use(eventCredentials).sealNow(mergedMetadata, writer.parent?.invocation)
     : { metadata: mergedMetadata, account: inheritedAccount(writer.parent?.invocation) };
   const { header, body } = passed.encoded();
-  const waiting: WaitingEvent = {
+  const waitingEvent: WaitingEvent = {
     id,
     topic: topic.name,
     key: options.key,
     header: {
       ...metadata.without(OCCURRENCE_HEADER).toJSON(),
       ...header,
-      ...headersOfRecordFormat(form.headers === undefined ? form : { ...form, headers: strip(form.headers) }),
+      ...headersOfRecordFormat(
+        form.headers === undefined ? form : { ...form, headers: withoutCredentials(form.headers) },
+      ),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
     },
     body,
     broker: brokerName(),
-    time: at ?? now,
-    at,
+    time: dueAt ?? now,
+    at: dueAt,
   };
   const { broker } = meshInternalsOf(writer.context);
-  checkSize(waiting, broker && brokerOf(broker, topic.name).can?.maxEvent);
-  return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
+  checkSize(waitingEvent, broker && brokerOf(broker, topic.name).can?.maxEvent);
+  return dueAt === undefined
+    ? waitingEvent
+    : withOccurrence(waitingEvent, occurrenceOf(dueAt, uuid(entropy)));
 }
 
 /** Returns the names of the services that a process runs. */
@@ -289,7 +305,7 @@ export function parseWaitingEvent(fields: Readonly<Record<string, unknown>>): Wa
  */
 function withOccurrenceOfOldTimer(event: WaitingEvent): WaitingEvent {
   if (event.header[OCCURRENCE_HEADER] !== undefined) return event;
-  const until = event.header["Micro-Outbox"]?.split(" until ")[1];
-  const due = event.at ?? new Date(until ?? NaN).getTime();
-  return Number.isNaN(due) ? event : withOccurrence(event, occurrenceOf(due));
+  const dueTimeText = event.header["Micro-Outbox"]?.split(" until ")[1];
+  const dueAt = event.at ?? new Date(dueTimeText ?? NaN).getTime();
+  return Number.isNaN(dueAt) ? event : withOccurrence(event, occurrenceOf(dueAt));
 }

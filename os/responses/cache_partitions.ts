@@ -130,9 +130,9 @@ export class StoreCachePartition implements CachePartition {
         ]);
         if (generationEntry === undefined) return await this.#beginGeneration(partitionKey, kv, options);
         const { generation } = decodeStoredValue<CacheLookupResult>(generationEntry.value);
-        const stored = entry && decodeStoredValue<StoredCacheEntry>(entry.value);
-        return stored?.generation === generation && stored.expires > this.#system.clock.wall()
-          ? stored
+        const storedEntry = entry && decodeStoredValue<StoredCacheEntry>(entry.value);
+        return storedEntry?.generation === generation && storedEntry.expires > this.#system.clock.wall()
+          ? storedEntry
           : { generation };
       },
       withCacheStoreTimeout(context),

@@ -209,7 +209,7 @@ function isForOneRequest({ header = [] }: StoredResponse): boolean {
 class Cache {
   readonly #version: string;
   readonly #partition: Resource<CachePartition>;
-  readonly #by: By | undefined;
+  readonly #callerKeyOf: By | undefined;
   readonly #mayMissInvalidations: boolean;
   readonly #mayHaveMiddleware: boolean;
   readonly #state: Resource<CacheState>;
@@ -231,7 +231,7 @@ class Cache {
     this.#mayHaveMiddleware = edge || web;
     this.#version = definition.version;
     this.#partition = partition;
-    this.#by = by;
+    this.#callerKeyOf = by;
     this.#state = {
       name: `loads of ${endpoint.name}`,
       lasting: true,
@@ -252,22 +252,24 @@ class Cache {
    */
   async respond(call: Invocation, handler: Handler): Promise<unknown> {
     const context = call.context!;
-    const callerKey = await awaitOptionResult("by", this.#by?.(context));
-    const caller = callerKey === undefined ? new CallerFields(context, CACHE_COMPARISON_RULES) : undefined;
+    const callerKey = await awaitOptionResult("by", this.#callerKeyOf?.(context));
+    const callerFields = callerKey === undefined
+      ? new CallerFields(context, CACHE_COMPARISON_RULES)
+      : undefined;
     const request = exactDigest(
       ENTRY_FORMAT_VERSION,
       this.#version,
       callerKey,
-      caller?.accountId,
+      callerFields?.accountId,
       call.input,
     );
-    const identity = caller?.identity({ mounted: this.#mayHaveMiddleware });
+    const identity = callerFields?.identity({ mounted: this.#mayHaveMiddleware });
     let key = identity === undefined ? request : exactDigest(request, identity);
-    for (let lookups = 0; lookups < MAX_LOOKUPS; lookups++) {
-      const result = await this.#findOrLoad(key, { call, handler, request, caller, identity });
+    for (let lookupCount = 0; lookupCount < MAX_LOOKUPS; lookupCount++) {
+      const result = await this.#findOrLoad(key, { call, handler, request, caller: callerFields, identity });
       if ("output" in result) return result.output;
-      if (result.varies !== undefined && caller?.differenceFrom(result.varies) !== undefined) {
-        key = digest(key, caller.digestFor(result.varies));
+      if (result.varies !== undefined && callerFields?.differenceFrom(result.varies) !== undefined) {
+        key = digest(key, callerFields.digestFor(result.varies));
         continue;
       }
       if ("error" in result) throw result.error;
@@ -288,11 +290,17 @@ class Cache {
   ): Promise<SharedLoadResult | { readonly output: unknown }> {
     const { call, handler, caller } = lookup;
     const context = call.context!;
-    const found = await this.#tryCacheOperation(READ_FAILED_WARNING, context, () => this.#find(key, context));
+    const lookupResult = await this.#tryCacheOperation(
+      READ_FAILED_WARNING,
+      context,
+      () => this.#lookUp(key, context),
+    );
     // Do not join a running load if the cache's generation is unknown, because that load may have begun before the last
     // invalidation.
-    if (found === undefined) return {};
-    if (found.response !== undefined) return decodeStoredValue<SharedLoadResult>(found.response);
+    if (lookupResult === undefined) return {};
+    if (lookupResult.response !== undefined) {
+      return decodeStoredValue<SharedLoadResult>(lookupResult.response);
+    }
     let handlerResult: Promise<unknown> | undefined;
     const load = async (): Promise<SharedLoadResult> => {
       try {
@@ -300,27 +308,27 @@ class Cache {
         CallerReads.of(context).beginHandler(context);
         handlerResult = Promise.resolve(handler(call));
         return await this.#cacheResponse({ output: await handlerResult, ...getAddedMetadata() }, {
-          ...found,
+          ...lookupResult,
           key,
         }, lookup);
       } catch (error) {
         return { error, varies: caller?.varies() };
       }
     };
-    const shared = await context.use(this.#state).loads.share(
-      `${found.generation} ${key}`,
+    const sharedResult = await context.use(this.#state).loads.share(
+      `${lookupResult.generation} ${key}`,
       context,
       load,
       caller,
     );
-    return handlerResult === undefined ? shared : { output: await handlerResult };
+    return handlerResult === undefined ? sharedResult : { output: await handlerResult };
   }
 
   /**
    * Reads the cache. If the node may have missed invalidations, its first call clears the cache. This is not done at
    * startup, so that a node that keeps restarting without serving calls drops no responses.
    */
-  async #find(key: string, context: Context): Promise<CacheLookupResult | undefined> {
+  async #lookUp(key: string, context: Context): Promise<CacheLookupResult | undefined> {
     const partition = context.use(this.#partition);
     if (this.#mayMissInvalidations) {
       const state = context.use(this.#state);
@@ -342,14 +350,14 @@ class Cache {
   ): Promise<SharedLoadResult> {
     const context = call.context!;
     if (isAbortedOrOutOfTime(context) || isForOneRequest(loaded)) return {};
-    let shared: SharedLoadResult = {};
+    let sharedResult: SharedLoadResult = {};
     await this.#tryCacheOperation(WRITE_FAILED_WARNING, context, () => {
       // Encode before calling `varies()`. If the output contains the account or the metadata, their fields are first
       // read, and so recorded, during encoding.
-      shared = { response: encodeStoredValue(loaded), ...caller && { varies: caller.varies() } };
+      sharedResult = { response: encodeStoredValue(loaded), ...caller && { varies: caller.varies() } };
       return context.use(this.#partition).set(
         key,
-        { generation, response: encodeStoredValue(shared) },
+        { generation, response: encodeStoredValue(sharedResult) },
         context,
       );
     });
@@ -358,7 +366,7 @@ class Cache {
     if (fields !== undefined) {
       context.log.warn(REPEATED_MISSES_WARNING, { method: context.endpoint, fields: fields.join(", ") });
     }
-    return shared;
+    return sharedResult;
   }
 
   /**

@@ -90,7 +90,7 @@ export function retryComparisonRules(key: string): CallerComparisonRules {
 export class CallerFields {
   readonly #reads: CallerReads;
   readonly #metadata: Metadata;
-  readonly #comparison: CallerComparisonRules;
+  readonly #comparisonRules: CallerComparisonRules;
   readonly #toComparable: ToComparable;
   readonly #tokenScheme: string;
   /**
@@ -104,7 +104,7 @@ export class CallerFields {
   constructor(context: Context, comparison: CallerComparisonRules) {
     this.#reads = CallerReads.of(context);
     this.#metadata = unwatchedMetadataOf(context.metadata);
-    this.#comparison = comparison;
+    this.#comparisonRules = comparison;
     this.#toComparable = context.use(toComparableResource);
     this.#tokenScheme = context.use(tokenScheme);
     for (const [{ name }, value] of this.#reads.values) {
@@ -165,8 +165,8 @@ export class CallerFields {
 
   /** Returns all fields in which this call differs from the call that produced a stored response. */
   differencesFrom({ fields, allMetadata }: VaryingFields): readonly CallerFieldName[] {
-    const stored = new Map(fields);
-    return differingFields(new Map(this.#digestFields([...stored.keys()], allMetadata)), stored);
+    const storedFields = new Map(fields);
+    return differingFields(new Map(this.#digestFields([...storedFields.keys()], allMetadata)), storedFields);
   }
 
   /** Returns a digest of this call's values in the fields that another response depends on. */
@@ -175,7 +175,7 @@ export class CallerFields {
   }
 
   #digestFields(readFields: readonly CallerFieldName[], allMetadata: boolean): VaryingFields["fields"] {
-    const { exact, isIdentityInKey, salt } = this.#comparison;
+    const { exact, isIdentityInKey, salt } = this.#comparisonRules;
     const digestOf = (field: CallerFieldName): string =>
       digest(salt, canonicalTextOf(this.#valueOf(field), exact)).slice(0, 32);
     const metadata = allMetadata ? this.#metadataKeys().map((key): CallerFieldName => `metadata ${key}`) : [];
@@ -190,16 +190,16 @@ export class CallerFields {
   #findIdentifyingFields(): readonly CallerFieldName[] {
     const { account } = this.#reads;
     if (account !== undefined) {
-      const claims = Object.keys(account.claims ?? {}).filter(isStableClaim);
-      return ["account", ...claims.map((name): CallerFieldName => `claim ${name}`)];
+      const claimNames = Object.keys(account.claims ?? {}).filter(isStableClaim);
+      return ["account", ...claimNames.map((name): CallerFieldName => `claim ${name}`)];
     }
     // Without an account, credentials identify the caller, because a proxy may have checked them. Cookies are left out,
     // because analytics cookies change all the time.
-    const credentials = this.#metadataKeys().filter((key) => key !== "cookie" && isCredential(key));
+    const credentialKeys = this.#metadataKeys().filter((key) => key !== "cookie" && isCredential(key));
     return [
       "certificate",
       "metadata muon-account",
-      ...credentials.map((key): CallerFieldName => `credential ${key}`),
+      ...credentialKeys.map((key): CallerFieldName => `credential ${key}`),
     ];
   }
 
@@ -209,7 +209,7 @@ export class CallerFields {
   }
 
   #relevantReadsOf(field: CallerFieldName): RelevantReads {
-    const { attempt, token, client } = this.#comparison;
+    const { attempt, token, client } = this.#comparisonRules;
     const [kind, name] = splitCallerField(field);
     switch (kind) {
       case "metadata":

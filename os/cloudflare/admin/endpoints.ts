@@ -71,8 +71,8 @@ async function withBroker(
   work: (broker: Broker) => unknown,
 ): Promise<Response> {
   const { core, waitUntil } = await start();
-  const visit = core.visit(waitUntil, environment);
-  return new Response(encodeCbor(await visit.keepOpenDuring(() => work(visit.mesh.broker))));
+  const invocation = core.visit(waitUntil, environment);
+  return new Response(encodeCbor(await invocation.keepOpenDuring(() => work(invocation.mesh.broker))));
 }
 
 function workerSettings(settings: EdgeSettings): WorkerSettings {
@@ -127,8 +127,8 @@ async function forwardToStore(
   if (binding !== OBJECTS_BINDING && !isUsed) {
     throw ownError("permission_denied", `The Worker does not use the store ${url}`);
   }
-  const objects = durableObjectsOf(environment, "The store", binding);
-  return await objects.get(objects.idFromName(name))
+  const objectNamespace = durableObjectsOf(environment, "The store", binding);
+  return await objectNamespace.get(objectNamespace.idFromName(name))
     .fetch(`http://muon.invalid/${ADMIN_OPERATION_PREFIX}${operation}`, {
       method: "POST",
       body: body as BodyInit,

@@ -35,25 +35,25 @@ class RemoteStore extends ObjectStore {
   readonly #client: ObjectAdminClient;
   readonly #clock: Clock;
   readonly #pendingUniqueFields = new SingleFlight<void>();
-  readonly #closed: AbortController;
+  readonly #closeController: AbortController;
   #hasChangedDuringDump = false;
   #fence: KvStep | undefined;
 
   readonly [LIVE_STORE]: LiveStore = {
     maxKey: MAX_KEY_BYTES,
     changedDuringDump: () => this.#hasChangedDuringDump,
-    snapshot: (options) => this.#snapshot(options),
+    snapshot: (options) => this.#readSnapshotPages(options),
     fence: (entry) => void (this.#fence = entry),
     restoring: (options) => this.#client("restoring", undefined, options?.signal),
     beginRestore: (id, options) => this.#client("beginRestore", id, options?.signal),
     endRestore: (id, options) => this.#client("endRestore", id, options?.signal),
   };
 
-  constructor(client: ObjectAdminClient, system: System, closed: AbortController) {
+  constructor(client: ObjectAdminClient, system: System, closeController: AbortController) {
     super(withBatchedCommits(client, system), system.clock);
     this.#client = client;
     this.#clock = system.clock;
-    this.#closed = closed;
+    this.#closeController = closeController;
   }
 
   override async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
@@ -70,7 +70,7 @@ class RemoteStore extends ObjectStore {
   }
 
   override [Symbol.asyncDispose](): Promise<void> {
-    this.#closed.abort();
+    this.#closeController.abort();
     return super[Symbol.asyncDispose]();
   }
 
@@ -84,8 +84,8 @@ class RemoteStore extends ObjectStore {
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
     let firstRevision: number | undefined;
-    for (let after = "";;) {
-      const { entries, more, revision } = await this.#client("dump", after, options?.signal);
+    for (let afterKey = "";;) {
+      const { entries, more, revision } = await this.#client("dump", afterKey, options?.signal);
       firstRevision ??= revision;
       this.#hasChangedDuringDump = revision !== firstRevision;
       const readAt = this.#clock.now();
@@ -95,21 +95,21 @@ class RemoteStore extends ObjectStore {
         yield typeof ttl === "number" ? { ...entry, ttl: ttl - (this.#clock.now() - readAt) } : entry;
       }
       if (!more) return;
-      after = entries.at(-1)!.key;
+      afterKey = entries.at(-1)!.key;
     }
   }
 
-  async *#snapshot(options?: KvOptions): AsyncGenerator<SnapshotPage, void> {
-    let since: ChangeLogPosition | undefined;
+  async *#readSnapshotPages(options?: KvOptions): AsyncGenerator<SnapshotPage, void> {
+    let sincePosition: ChangeLogPosition | undefined;
     let catchUpResponses = 0;
-    for (let after = "";;) {
-      const page = await this.#client("snapshot", { after, since }, options?.signal);
+    for (let afterKey = "";;) {
+      const page = await this.#client("snapshot", { after: afterKey, since: sincePosition }, options?.signal);
       catchUpResponses = page.since.key === undefined ? 0 : catchUpResponses + 1;
       const stopsCatchingUp = catchUpResponses >= MAX_CATCH_UP_RESPONSES;
       yield { ...page, lacksChanges: page.lacksChanges || stopsCatchingUp };
       if (!page.more) return;
-      since = stopsCatchingUp ? undefined : page.since;
-      after = page.entries.at(-1)?.key ?? after;
+      sincePosition = stopsCatchingUp ? undefined : page.since;
+      afterKey = page.entries.at(-1)?.key ?? afterKey;
     }
   }
 }
@@ -153,13 +153,13 @@ export default definePlugin({
       mayRestore
         ? worker.request(`store?${query}&operation=${operation}`, input, signal)
         : worker.request(`store?${query}&operation=ifWhole`, { operation, input }, signal);
-    const closed = new AbortController();
+    const closeController = new AbortController();
     // Retry failed requests only for `muon store`. A script shares the store with running services, so it cannot find
     // out whether a write whose response was lost has taken effect.
     return new RemoteStore(
-      mayRestore ? withRetriedRequests(client, worker, closed.signal) : client,
+      mayRestore ? withRetriedRequests(client, worker, closeController.signal) : client,
       system,
-      closed,
+      closeController,
     );
   },
 });

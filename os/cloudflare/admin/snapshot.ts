@@ -45,12 +45,14 @@ export interface SnapshotResponse extends SnapshotPage {
  */
 export function readSnapshot(sql: ObjectSql, { after, since }: SnapshotRequest): SnapshotResponse {
   const lacksChanges = since !== undefined && !logReachesBackTo(sql, since);
-  const { changed = [], stop } = since === undefined || lacksChanges
+  const { changed: changedEntriesByKey = [], stop } = since === undefined || lacksChanges
     ? {}
     : readChangedEntries(sql, { after, since });
-  if (stop !== undefined) return { entries: [], more: true, changed, lacksChanges, since: stop };
+  if (stop !== undefined) {
+    return { entries: [], more: true, changed: changedEntriesByKey, lacksChanges, since: stop };
+  }
   const page = sql.list({ prefix: "", after, limit: ADMIN_PAGE_SIZE }, { withTtl: true });
-  return { ...page, changed, lacksChanges, since: { revision: sql.revision() } };
+  return { ...page, changed: changedEntriesByKey, lacksChanges, since: { revision: sql.revision() } };
 }
 
 function logReachesBackTo(sql: ObjectSql, { revision, key }: ChangeLogPosition): boolean {
@@ -77,17 +79,20 @@ function readChangedEntries(
     revision: number;
     key: string;
   }[];
-  const changed = new Map<string, KvDumped>();
+  const changedEntriesByKey = new Map<string, KvDumped>();
   let bytes = 0;
   for (const { revision, key } of rows) {
     // Skip duplicates, and keys beyond the pages read so far: a later page will have their current state.
-    if (changed.has(key) || byUtf8(key, after) > 0) continue;
-    const [found] = sql.list({ prefix: key, limit: 1 }, { withTtl: true }).entries;
-    const entry = found?.key === key ? found : { key, value: new Uint8Array(), revision, ttl: 0 };
-    changed.set(key, entry);
+    if (changedEntriesByKey.has(key) || byUtf8(key, after) > 0) continue;
+    const [foundEntry] = sql.list({ prefix: key, limit: 1 }, { withTtl: true }).entries;
+    const entry = foundEntry?.key === key ? foundEntry : { key, value: new Uint8Array(), revision, ttl: 0 };
+    changedEntriesByKey.set(key, entry);
     if ((bytes += entry.value.length) >= MAX_PAGE_BYTES) {
-      return { changed: [...changed.values()], stop: { revision, key } };
+      return { changed: [...changedEntriesByKey.values()], stop: { revision, key } };
     }
   }
-  return { changed: [...changed.values()], stop: rows.length === ADMIN_PAGE_SIZE ? rows.at(-1) : undefined };
+  return {
+    changed: [...changedEntriesByKey.values()],
+    stop: rows.length === ADMIN_PAGE_SIZE ? rows.at(-1) : undefined,
+  };
 }

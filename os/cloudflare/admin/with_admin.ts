@@ -40,7 +40,7 @@ import { createAdminOperations } from "./operations.ts";
 export function withAdmin(app: CloudflareWorker): CloudflareWorker {
   const internals: WorkerInternals | undefined = Object(app)[WORKER_INTERNALS];
   if (internals === undefined) throw new TypeError("withAdmin takes the result of cloudflare()");
-  let secrets: SecretReader | undefined;
+  let secretReader: SecretReader | undefined;
   const withAdminCheck =
     (entryPoint: Pick<Edge, "fetch">): Edge["fetch"] => async (request, rawEnvironment, context) => {
       const proof = request.headers.get(ADMIN_PROOF);
@@ -52,8 +52,8 @@ export function withAdmin(app: CloudflareWorker): CloudflareWorker {
       }
 
       const environment = (rawEnvironment ?? {}) as EdgeEnvironment;
-      secrets ??= new SecretReader(system().clock);
-      const { view } = new WatchedEnvironment(environment, await secrets.read(environment));
+      secretReader ??= new SecretReader(system().clock);
+      const { view } = new WatchedEnvironment(environment, await secretReader.read(environment));
       const settings = new EdgeSettings(internals.options(view), view);
       const key = adminKey(
         settings.setting(ADMIN_SECRET)?.value,

@@ -95,14 +95,14 @@ function trackSavepoints(openTransaction: DrizzleHandle, isSynchronous: boolean)
   const { transaction } = prototype;
   prototype.transaction = function (this: Session, work, config): unknown {
     return transaction.call(this, (savepoint) => {
-      const fail = (error: unknown): never => {
+      const markEndedAndRethrow = (error: unknown): never => {
         endedTransactions.add(savepoint);
         throw error;
       };
       try {
-        return isSynchronous ? work(savepoint) : Promise.resolve(work(savepoint)).catch(fail);
+        return isSynchronous ? work(savepoint) : Promise.resolve(work(savepoint)).catch(markEndedAndRethrow);
       } catch (error) {
-        return fail(error);
+        return markEndedAndRethrow(error);
       }
     }, config);
   };

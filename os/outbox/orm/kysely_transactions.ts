@@ -31,7 +31,7 @@ interface TransactionState {
 }
 
 const trackedClasses = new WeakSet<object>();
-const states = new WeakMap<object, TransactionState>();
+const statesByTransaction = new WeakMap<object, TransactionState>();
 /** For each connection, the state of the last tracked transaction that used it. */
 const lastStateByConnection = new WeakMap<object, TransactionState>();
 
@@ -49,8 +49,8 @@ export function checkKysely(kysely: object): void {
   const copy = transaction.withoutPlugins?.();
   trackClassOf(copy ?? {});
   if (!transaction.isTransaction) return;
-  if (!states.has(copy!)) markEndedIfConnectionReused(transaction);
-  const state = states.get(transaction) ?? states.get(copy!);
+  if (!statesByTransaction.has(copy!)) markEndedIfConnectionReused(transaction);
+  const state = statesByTransaction.get(transaction) ?? statesByTransaction.get(copy!);
   if (state?.hasEnded || transaction.isCommitted || transaction.isRolledBack) throw transactionEndedError();
 }
 
@@ -59,7 +59,7 @@ export function checkKysely(kysely: object): void {
  * connection either immediately, or at the latest before the transaction's next statement.
  */
 function markEndedIfConnectionReused(transaction: Transaction): void {
-  const markEnded = (): void => void states.set(transaction, { hasEnded: true });
+  const markEnded = (): void => void statesByTransaction.set(transaction, { hasEnded: true });
   try {
     transaction.getExecutor().provideConnection((connection) => {
       if (lastStateByConnection.get(connection)?.hasEnded === false) markEnded();
@@ -84,21 +84,23 @@ export function isKyselyTracked(kysely: object): boolean {
  * because it overrides that method to refuse nesting.
  */
 function basePrototypeOf(kysely: object): object {
-  let base = kysely;
-  while ("transaction" in Object(Object.getPrototypeOf(base))) base = Object.getPrototypeOf(base);
-  return base;
+  let basePrototype = kysely;
+  while ("transaction" in Object(Object.getPrototypeOf(basePrototype))) {
+    basePrototype = Object.getPrototypeOf(basePrototype);
+  }
+  return basePrototype;
 }
 
 function trackClassOf(kysely: object): void {
-  const base = basePrototypeOf(kysely);
-  if (trackedClasses.has(base)) return;
-  const builder = (base as { transaction?(): TransactionBuilder }).transaction?.call(kysely);
+  const basePrototype = basePrototypeOf(kysely);
+  if (trackedClasses.has(basePrototype)) return;
+  const builder = (basePrototype as { transaction?(): TransactionBuilder }).transaction?.call(kysely);
   const prototype: Partial<TransactionBuilder> = Object.getPrototypeOf(builder ?? {});
   const { execute } = prototype;
   if (execute === undefined) {
     throw new TypeError("The outbox cannot tell when a transaction ends in this version of Kysely");
   }
-  trackedClasses.add(base);
+  trackedClasses.add(basePrototype);
   prototype.execute = function (this: TransactionBuilder, work, ...rest): unknown {
     return execute.call(this, (transaction) => runTracked(transaction, work), ...rest);
   };
@@ -109,7 +111,7 @@ async function runTracked(
   work: (transaction: Transaction) => unknown,
 ): Promise<unknown> {
   const state: TransactionState = { hasEnded: false };
-  states.set(transaction, state);
+  statesByTransaction.set(transaction, state);
   trackCopies(Object.getPrototypeOf(transaction));
   await transaction.getExecutor().provideConnection((connection) =>
     Promise.resolve(lastStateByConnection.set(connection, state))
@@ -132,8 +134,8 @@ function trackCopies(prototype: Record<string, unknown>): void {
     if (typeof method !== "function" || name === "constructor") continue;
     prototype[name] = function (this: object, ...args: unknown[]): unknown {
       const result = method.apply(this, args);
-      const state = states.get(this);
-      if (state !== undefined && result?.isTransaction === true) states.set(result, state);
+      const state = statesByTransaction.get(this);
+      if (state !== undefined && result?.isTransaction === true) statesByTransaction.set(result, state);
       return result;
     };
   }

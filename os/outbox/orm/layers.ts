@@ -23,7 +23,7 @@ export interface DatabaseLayer<On = never> extends PostgresLayer<On> {
   change?(target: On, sql: string): Promise<number>;
 }
 
-const POSTGRES: DatabaseLayer<PostgresQueries> = {
+const POSTGRES_LAYER: DatabaseLayer<PostgresQueries> = {
   isPostgresPool: (candidate) => hasMethods(candidate, "unsafe", "begin"),
   // Accept a reserved connection only from version 4 on, where it is disposable. In earlier versions, nothing shows
   // that the connection was lost.
@@ -36,7 +36,7 @@ const POSTGRES: DatabaseLayer<PostgresQueries> = {
   },
 };
 
-const PG: DatabaseLayer<{ query(sql: string, values: string[]): Promise<{ rows: object[] }> }> = {
+const PG_LAYER: DatabaseLayer<{ query(sql: string, values: string[]): Promise<{ rows: object[] }> }> = {
   // Require a pool and not a single client. On a single client, the relay would see the events of a transaction that is
   // still open.
   isPostgresPool: (candidate) => hasMethods(candidate, "query") && typeof candidate.totalCount === "number",
@@ -45,7 +45,7 @@ const PG: DatabaseLayer<{ query(sql: string, values: string[]): Promise<{ rows: 
 };
 
 /** PGlite has one connection. It queues other statements while a transaction is open, and refuses a transaction that has ended. */
-const PGLITE: typeof PG = {
+const PGLITE_LAYER: typeof PG_LAYER = {
   isPostgresPool: (candidate) => hasMethods(candidate, "query", "transaction", "execProtocol"),
   isTransaction: (candidate) =>
     hasMethods(candidate, "query", "rollback") && typeof candidate.closed === "boolean",
@@ -57,7 +57,7 @@ interface Kysely {
   getExecutor(): { adapter: { supportsTransactionalDdl: boolean } };
 }
 
-const KYSELY: DatabaseLayer<Kysely> = {
+const KYSELY_LAYER: DatabaseLayer<Kysely> = {
   // Kysely does not expose its dialect. PostgreSQL is recognized by transactional DDL, which the adapters for MySQL and
   // SQLite lack.
   isPostgresPool: (candidate) =>
@@ -105,13 +105,13 @@ const PRISMA_8: DatabaseLayer<Prisma8> = {
   isTransaction: (candidate) =>
     hasMethods(candidate.raw, "sql") && typeof candidate.invalidated === "boolean",
   run(target, sql, values) {
-    const parts = sql.split(/\$\d+/);
-    const template = Object.assign(parts, { raw: parts });
+    const sqlParts = sql.split(/\$\d+/);
+    const template = Object.assign(sqlParts, { raw: sqlParts });
     return target.query(target.raw.sql(template, ...values).returnsRow({ result: "pg/text@1" }).build());
   },
 };
 
-const TYPEORM: DatabaseLayer<{ query<Result>(sql: string, values?: string[]): Promise<Result> }> = {
+const TYPEORM_LAYER: DatabaseLayer<{ query<Result>(sql: string, values?: string[]): Promise<Result> }> = {
   isPostgresPool: (candidate) =>
     hasMethods(candidate, "createQueryRunner") && propertyAt(candidate, "options", "type") === "postgres",
   // In TypeORM, a transaction is an `EntityManager` or its `QueryRunner`.
@@ -121,7 +121,15 @@ const TYPEORM: DatabaseLayer<{ query<Result>(sql: string, values?: string[]): Pr
   change: async (target, sql) => (await target.query<{ affectedRows: number }>(sql)).affectedRows,
 };
 
-const LAYERS: readonly DatabaseLayer[] = [POSTGRES, PG, KYSELY, PRISMA_7, PRISMA_8, TYPEORM, PGLITE];
+const LAYERS: readonly DatabaseLayer[] = [
+  POSTGRES_LAYER,
+  PG_LAYER,
+  KYSELY_LAYER,
+  PRISMA_7,
+  PRISMA_8,
+  TYPEORM_LAYER,
+  PGLITE_LAYER,
+];
 
 /** Returns the layer that a PostgreSQL pool belongs to, or `undefined` if the object is not such a pool. */
 export function layerOfPool(candidate: unknown): DatabaseLayer | undefined {
@@ -133,7 +141,7 @@ export function layerOfPool(candidate: unknown): DatabaseLayer | undefined {
  * has the same methods as the package `postgres`.
  */
 export function isBunSqlWithoutPostgres(candidate: unknown): boolean {
-  return POSTGRES.isPostgresPool(Object(candidate)) &&
+  return POSTGRES_LAYER.isPostgresPool(Object(candidate)) &&
     ["mysql", "mariadb", "sqlite"].includes(String(propertyAt(candidate, "options", "adapter")));
 }
 

@@ -27,7 +27,7 @@ interface TransactionState {
   nextTick(): Promise<void>;
 }
 
-const states = new WeakMap<object, TransactionState>();
+const statesByTransaction = new WeakMap<object, TransactionState>();
 const trackedPools = new WeakSet<object>();
 
 /** Whether a pool comes from version 3 of the package `postgres`. Only version 4 has `stats`. */
@@ -53,7 +53,7 @@ export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platfor
 
 /** @throws {MuonError} `aborted`, if the object is a tracked transaction that has ended. */
 export function checkConnected(transaction: object): void {
-  if (states.get(transaction)?.hasEnded) throw transactionEndedError();
+  if (statesByTransaction.get(transaction)?.hasEnded) throw transactionEndedError();
 }
 
 function withTrackedWork(
@@ -64,7 +64,7 @@ function withTrackedWork(
   const work = args.at(-1);
   if (typeof work !== "function") return args;
   async function trackedWork(transaction: { savepoint: Begin }): Promise<unknown> {
-    states.set(transaction, state);
+    statesByTransaction.set(transaction, state);
     const { savepoint } = transaction;
     transaction.savepoint = (...inner) => savepoint(...withTrackedWork(inner, state, { isSavepoint: true }));
     try {

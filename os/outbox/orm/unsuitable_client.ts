@@ -6,7 +6,7 @@
 
 import { underlyingClientOf } from "./layers.ts";
 
-const NEEDS =
+const CLIENT_REQUIREMENT_MESSAGE =
   "outbox needs a database of node:sqlite, bun:sqlite or better-sqlite3 from an open that is not async, " +
   "what postgres(url) returns, a Pool of pg, or a pool of mysql2. It also takes Drizzle on these clients and on PGlite, " +
   "TypeORM on PostgreSQL and MySQL, and Kysely and Prisma on PostgreSQL. For Kysely on MySQL or SQLite, write " +
@@ -19,10 +19,13 @@ const NEEDS =
  * @param problem What is wrong with the client, as a clause: "it does not return bytes unchanged".
  */
 export function unsuitableClient(database: unknown, problem: string, options?: ErrorOptions): TypeError {
-  const classes = [...new Set([database, underlyingClientOf(database)])].map(classNameOf).filter(Boolean)
+  const classNames = [...new Set([database, underlyingClientOf(database)])].map(classNameOf).filter(Boolean)
     .join(" on ");
-  const name = classes === "" ? "this client" : `the client ${classes}`;
-  return new TypeError(`The outbox cannot use ${name}, because ${problem}. An ${NEEDS}`, options);
+  const name = classNames === "" ? "this client" : `the client ${classNames}`;
+  return new TypeError(
+    `The outbox cannot use ${name}, because ${problem}. An ${CLIENT_REQUIREMENT_MESSAGE}`,
+    options,
+  );
 }
 
 function classNameOf(value: unknown): string | undefined {

@@ -48,7 +48,7 @@ interface BrokerState {
 export class BrokerPublishers {
   readonly #routes: Routes;
   readonly #dependencies: PagePublisherDependencies;
-  readonly #states: ReadonlyMap<Broker | undefined, BrokerState>;
+  readonly #statesByBroker: ReadonlyMap<Broker | undefined, BrokerState>;
   readonly #wake: () => void;
 
   /** @param wake Called when a broker has finished its part of a page. */
@@ -56,7 +56,7 @@ export class BrokerPublishers {
     this.#routes = routes;
     this.#dependencies = dependencies;
     this.#wake = wake;
-    this.#states = new Map([undefined, routes.own, ...routes.external].map((broker) => [
+    this.#statesByBroker = new Map([undefined, routes.own, ...routes.external].map((broker) => [
       broker,
       {
         broker,
@@ -78,13 +78,15 @@ export class BrokerPublishers {
 
   /** The brokers whose events the next page must leave out, or `undefined` if no broker is left out. */
   get skippedBrokers(): SkippedBrokers | undefined {
-    const included = this.#includedBrokers;
-    return included.length === this.#states.size ? undefined : this.#skipAllExcept(included);
+    const includedBrokers = this.#includedBrokers;
+    return includedBrokers.length === this.#statesByBroker.size
+      ? undefined
+      : this.#skipAllExcept(includedBrokers);
   }
 
   /** Whether all brokers can take new events: none is still publishing or in a retry pause. */
   get areReady(): boolean {
-    return this.#states.values().every(isReady);
+    return this.#statesByBroker.values().every(isReady);
   }
 
   /** Whether a page may have events that {@link BrokerPublishers.publishable} leaves out. */
@@ -97,7 +99,7 @@ export class BrokerPublishers {
    * would publish that part again.
    */
   get isPublishing(): boolean {
-    return this.#states.values().some(({ pagePart: part }) => part !== undefined);
+    return this.#statesByBroker.values().some(({ pagePart: part }) => part !== undefined);
   }
 
   /**
@@ -105,13 +107,13 @@ export class BrokerPublishers {
    * publish new events while this relay holds the leases.
    */
   get longestSleep(): number {
-    const next = Math.min(...this.#states.values().map(({ retryAt = Infinity }) => retryAt));
-    const untilRetry = Math.max(0, Math.ceil(next - this.#dependencies.context.system.clock.now()));
+    const nextRetryAt = Math.min(...this.#statesByBroker.values().map(({ retryAt = Infinity }) => retryAt));
+    const untilRetry = Math.max(0, Math.ceil(nextRetryAt - this.#dependencies.context.system.clock.now()));
     return Math.min(untilRetry, this.isPublishing ? BROKER_ORDER_TIMEOUT : Infinity);
   }
 
   get #readyBrokers(): readonly BrokerState[] {
-    return [...this.#states.values()].filter(isReady);
+    return [...this.#statesByBroker.values()].filter(isReady);
   }
 
   /**
@@ -119,7 +121,7 @@ export class BrokerPublishers {
    * paused broker are read to learn which keys must wait for them.
    */
   get #includedBrokers(): readonly BrokerState[] {
-    return [...this.#states.values()].filter((state) => isReady(state) || !state.isAway);
+    return [...this.#statesByBroker.values()].filter((state) => isReady(state) || !state.isAway);
   }
 
   /**
@@ -155,12 +157,12 @@ export class BrokerPublishers {
       );
       if (doneCount < section.length || !mayContinue()) break;
     }
-    const relayed = {
+    const batchOutcome = {
       published: results.flatMap(({ published }) => published),
       refused: new Map(results.flatMap(({ refused }) => [...refused])),
       postponed: results.flatMap(({ postponed }) => postponed),
     };
-    return { relayed, mustWait: false };
+    return { relayed: batchOutcome, mustWait: false };
   }
 
   /**
@@ -187,26 +189,26 @@ export class BrokerPublishers {
     mayContinue: () => boolean,
   ): Promise<readonly BatchOutcome[]> {
     const { clock } = this.#dependencies.context.system;
-    const indexes = new Map(entries.map((entry, index) => [entry, index]));
+    const indexesByEntry = new Map(entries.map((entry, index) => [entry, index]));
     const byBroker = this.#byBroker(entries);
     const healthyBrokers = [...byBroker].filter(([{ pause }]) => pause === 0);
     const sequencer = new BrokerSequencer(
       clock,
-      healthyBrokers.map(([state, [first]]) => [state, indexes.get(first!)!]),
+      healthyBrokers.map(([state, [first]]) => [state, indexesByEntry.get(first!)!]),
     );
     for (const [state, brokerEntries] of byBroker) {
-      const publishing = state.publisher.publish(
+      const pendingPublish = state.publisher.publish(
         brokerEntries,
         mayContinue,
-        (entry) => sequencer.wait(state, indexes.get(entry)!),
+        (entry) => sequencer.wait(state, indexesByEntry.get(entry)!),
       );
-      const ended = publishing.then((result) => {
+      const whenEnded = pendingPublish.then((result) => {
         state.pagePart!.result = result;
         sequencer.finish(state);
         this.#wake();
       });
-      state.pagePart = { ended };
-      clock.track?.(ended);
+      state.pagePart = { ended: whenEnded };
+      clock.track?.(whenEnded);
     }
     await sequencer.finished;
     return [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
@@ -232,7 +234,7 @@ export class BrokerPublishers {
    * this before each read.
    */
   async update(settle: (relayed: BatchOutcome) => Promise<void>): Promise<void> {
-    for (const state of this.#states.values()) {
+    for (const state of this.#statesByBroker.values()) {
       const { pagePart: part, retryAt = Infinity, publisher: { failingTopics: failing } } = state;
       if (part?.result !== undefined) {
         await settle(part.result.relayed);
@@ -252,14 +254,16 @@ export class BrokerPublishers {
   prune(): void {
     for (const state of this.#readyBrokers) {
       state.publisher.failingTopics.prune();
-      if (state.publisher.failingTopics.isBrokerUnreachable) this.#pause(state);
+      if (state.publisher.failingTopics.isBrokerUnreachable) this.#pauseBroker(state);
       else this.#recordSuccess(state);
     }
   }
 
   /** Ends all retry pauses, so that each broker gets a last attempt before the outbox closes. */
   endPauses(): void {
-    for (const state of this.#states.values()) if (state.retryAt !== undefined) state.retryAt = -Infinity;
+    for (const state of this.#statesByBroker.values()) {
+      if (state.retryAt !== undefined) state.retryAt = -Infinity;
+    }
   }
 
   /**
@@ -267,7 +271,9 @@ export class BrokerPublishers {
    * {@link BrokerPublishers.isPublishing} is true.
    */
   anyEnded(): Promise<void> {
-    return Promise.race([...this.#states.values()].flatMap(({ pagePart: part }) => part?.ended ?? []));
+    return Promise.race(
+      [...this.#statesByBroker.values()].flatMap(({ pagePart: part }) => part?.ended ?? []),
+    );
   }
 
   #byBroker(entries: readonly OutboxEntry[]): ReadonlyMap<BrokerState, readonly OutboxEntry[]> {
@@ -276,7 +282,7 @@ export class BrokerPublishers {
 
   #stateOf({ event }: OutboxEntry): BrokerState {
     const { own: ownBroker, find } = this.#routes;
-    return this.#states.get(event && (find(event.topic) ?? ownBroker))!;
+    return this.#statesByBroker.get(event && (find(event.topic) ?? ownBroker))!;
   }
 
   #skipAllExcept(states: readonly BrokerState[]): SkippedBrokers {
@@ -294,12 +300,12 @@ export class BrokerPublishers {
     const result = state.pagePart?.result;
     if (result === undefined) return undefined;
     state.pagePart = undefined;
-    if (result.mustWait) this.#pause(state);
+    if (result.mustWait) this.#pauseBroker(state);
     else if (!state.publisher.failingTopics.isBrokerUnreachable) this.#recordSuccess(state);
     return result.relayed;
   }
 
-  #pause(state: BrokerState): void {
+  #pauseBroker(state: BrokerState): void {
     const { log, system: { clock } } = this.#dependencies.context;
     if (state.pause === 0) {
       state.failedAt = clock.now();
@@ -315,9 +321,9 @@ export class BrokerPublishers {
     if (state.pause < RELAY_RETRY_PAUSE.longest) return;
     // Retry all brokers that stay unreachable at the same time. If their retries alternated, this relay could hold the
     // leases all the time, and block a process that can reach those brokers.
-    for (const other of this.#states.values()) {
-      if (other.pause === RELAY_RETRY_PAUSE.longest && other.retryAt !== undefined) {
-        other.retryAt = state.retryAt;
+    for (const otherState of this.#statesByBroker.values()) {
+      if (otherState.pause === RELAY_RETRY_PAUSE.longest && otherState.retryAt !== undefined) {
+        otherState.retryAt = state.retryAt;
       }
     }
   }

@@ -23,8 +23,8 @@ interface BrokerProgress {
  */
 export class BrokerSequencer<Broker> {
   readonly #clock: Clock;
-  readonly #brokers: Map<Broker, BrokerProgress>;
-  readonly #finished = Promise.withResolvers<void>();
+  readonly #progressByBroker: Map<Broker, BrokerProgress>;
+  readonly #completion = Promise.withResolvers<void>();
   /** When a broker last made progress, on the steady clock. */
   #lastProgressAt = 0;
   #timer: Timer | undefined;
@@ -32,38 +32,40 @@ export class BrokerSequencer<Broker> {
   /** @param firstIndexes The brokers to keep in order, each with the index of its first event in the page. */
   constructor(clock: Clock, firstIndexes: readonly (readonly [Broker, number])[]) {
     this.#clock = clock;
-    this.#brokers = new Map(firstIndexes.map(([broker, index]) => [broker, { index }]));
+    this.#progressByBroker = new Map(firstIndexes.map(([broker, index]) => [broker, { index }]));
     this.#advance();
   }
 
   /** Resolves when every broker has either finished its part of the page or timed out. */
   get finished(): Promise<void> {
-    return this.#finished.promise;
+    return this.#completion.promise;
   }
 
   /** Waits until a broker may begin the event with this index. */
   wait(broker: Broker, index: number): Promise<void> | undefined {
-    if (!this.#brokers.has(broker)) return undefined;
+    if (!this.#progressByBroker.has(broker)) return undefined;
     return new Promise((begin) => {
-      this.#brokers.set(broker, { index, begin });
+      this.#progressByBroker.set(broker, { index, begin });
       this.#advance();
     });
   }
 
   /** Records that a broker has finished its part of the page. */
   finish(broker: Broker): void {
-    if (this.#brokers.delete(broker)) this.#advance();
+    if (this.#progressByBroker.delete(broker)) this.#advance();
   }
 
   #advance(): void {
-    if (this.#brokers.size === 0) {
+    if (this.#progressByBroker.size === 0) {
       this.#timer?.cancel();
-      return this.#finished.resolve();
+      return this.#completion.resolve();
     }
-    const earliest = [...this.#brokers.values()].reduce((a, b) => a.index < b.index ? a : b);
-    if (earliest.begin !== undefined || this.#timer === undefined) this.#lastProgressAt = this.#clock.now();
-    earliest.begin?.();
-    earliest.begin = undefined;
+    const earliestProgress = [...this.#progressByBroker.values()].reduce((a, b) => a.index < b.index ? a : b);
+    if (earliestProgress.begin !== undefined || this.#timer === undefined) {
+      this.#lastProgressAt = this.#clock.now();
+    }
+    earliestProgress.begin?.();
+    earliestProgress.begin = undefined;
     this.#timer ??= this.#clock.after(BROKER_ORDER_TIMEOUT, () => this.#dropSlowBrokers());
   }
 
@@ -71,7 +73,9 @@ export class BrokerSequencer<Broker> {
     const timeLeft = this.#lastProgressAt + BROKER_ORDER_TIMEOUT - this.#clock.now();
     this.#timer = timeLeft > 0 ? this.#clock.after(timeLeft, () => this.#dropSlowBrokers()) : undefined;
     if (timeLeft > 0) return;
-    for (const [broker, { begin }] of this.#brokers) if (begin === undefined) this.#brokers.delete(broker);
+    for (const [broker, { begin }] of this.#progressByBroker) {
+      if (begin === undefined) this.#progressByBroker.delete(broker);
+    }
     this.#advance();
   }
 }

@@ -33,7 +33,7 @@ export class OutboxCleanUp {
   readonly #options: OutboxCleanUpOptions;
   /** When the last clean-up began, on the steady clock. */
   #lastStartedAt: number;
-  #running: Promise<void> | undefined;
+  #runningCleanUp: Promise<void> | undefined;
 
   constructor(store: Pick<RelaySource, "forget">, options: OutboxCleanUpOptions) {
     this.#store = store;
@@ -43,21 +43,22 @@ export class OutboxCleanUp {
 
   /** The promise of the running clean-up, which never rejects; `undefined` if no clean-up is running. */
   get finished(): Promise<void> | undefined {
-    return this.#running;
+    return this.#runningCleanUp;
   }
 
   /** Starts a clean-up if the interval has passed since the last clean-up. The tables must exist. */
   startIfDue(): void {
     const { clock, log, signal } = this.#options;
     if (
-      this.#running !== undefined || signal.aborted || clock.now() - this.#lastStartedAt <= CLEAN_UP_INTERVAL
+      this.#runningCleanUp !== undefined || signal.aborted ||
+      clock.now() - this.#lastStartedAt <= CLEAN_UP_INTERVAL
     ) return;
     this.#lastStartedAt = clock.now();
-    this.#running = this.#store.forget?.(clock.wall() - HANDLED_RETENTION, signal)
+    this.#runningCleanUp = this.#store.forget?.(clock.wall() - HANDLED_RETENTION, signal)
       .catch((error) =>
         log.warn("the outbox cannot delete old records; it tries again in an hour", { error })
       )
-      .finally(() => this.#running = undefined);
-    if (this.#running !== undefined) clock.track?.(this.#running);
+      .finally(() => this.#runningCleanUp = undefined);
+    if (this.#runningCleanUp !== undefined) clock.track?.(this.#runningCleanUp);
   }
 }

@@ -45,17 +45,18 @@ export class LaneLeases {
         // Ignore a failed release: the lease then simply expires.
         await this.#store.release(lane).catch(() => {});
       }
-      for (const lane of lanes) if (!this.holds(lane)) await this.#take(lane);
+      for (const lane of lanes) if (!this.holds(lane)) await this.#takeLease(lane);
       this.#scheduleRenewal();
       return [...this.#expiryByLane.keys()];
     });
   }
 
-  async #take(lane: string): Promise<void> {
+  async #takeLease(lane: string): Promise<void> {
     const requestedAt = this.#clock.now();
-    const ms = leaseDurationFor(this.#store.wait);
-    if (await this.#store.lease(lane, ms)) this.#expiryByLane.set(lane, requestedAt + ms);
-    else this.#expiryByLane.delete(lane);
+    const leaseDuration = leaseDurationFor(this.#store.wait);
+    if (await this.#store.lease(lane, leaseDuration)) {
+      this.#expiryByLane.set(lane, requestedAt + leaseDuration);
+    } else this.#expiryByLane.delete(lane);
   }
 
   #scheduleRenewal(): void {
@@ -70,7 +71,7 @@ export class LaneLeases {
         // Ignore a failed renewal, because there is time for another attempt. Do not take an expired lease again: its
         // expiry must stop the current batch.
         for (const lane of [...this.#expiryByLane.keys()]) {
-          if (this.holds(lane)) await this.#take(lane).catch(() => {});
+          if (this.holds(lane)) await this.#takeLease(lane).catch(() => {});
         }
         this.#scheduleRenewal();
       }));

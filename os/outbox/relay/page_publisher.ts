@@ -57,7 +57,7 @@ export class PagePublisher {
   lastError: MuonError | undefined;
   readonly #codecs: Codecs;
   readonly #context: RelayContext;
-  readonly #stall: StallDetector;
+  readonly #stallDetector: StallDetector;
   /** The skipped topics for which a warning has been logged. */
   readonly #loggedSkippedTopics = new Set<string>();
   /** The topics whose move to another broker was logged. */
@@ -73,7 +73,7 @@ export class PagePublisher {
   constructor(dependencies: PagePublisherDependencies) {
     this.#codecs = dependencies.codecs;
     this.#context = dependencies.context;
-    this.#stall = dependencies.stall;
+    this.#stallDetector = dependencies.stall;
     this.failingTopics = new FailingTopics(dependencies.context.system.clock);
   }
 
@@ -94,13 +94,13 @@ export class PagePublisher {
     const heldKeys = new Set<string | undefined>();
     let nextIndex = 0;
     do {
-      const started = await this.#startEntries(entries, {
+      const startedEntries = await this.#startEntries(entries, {
         from: nextIndex,
         mayGoOn: mayContinue,
         held: heldKeys,
         waitForTurn: waitToBegin,
       });
-      for (const { entry, publication } of started) {
+      for (const { entry, publication } of startedEntries) {
         nextIndex++;
         const failure = await publication?.failure;
         if (publication === undefined) this.#recordUnpublishable(entry, outcome);
@@ -112,7 +112,7 @@ export class PagePublisher {
         else if (failure.kind === "passing" || !this.#tryRefuse(entry, failure, outcome)) {
           // Keep the later events in the lane even if the broker already has them. They are published again, so that
           // they follow this failed event.
-          await Promise.all(started.map(({ publication }) => publication?.failure));
+          await Promise.all(startedEntries.map(({ publication }) => publication?.failure));
           if (!this.#recordRetryableFailure(entry.event!, failure)) {
             return { relayed: outcome, mustWait: true };
           }
@@ -136,24 +136,24 @@ export class PagePublisher {
     },
   ): Promise<readonly StartedEntry[]> {
     const publications = new PublicationSequence(this.#codecs, this.#context);
-    const started: StartedEntry[] = [];
+    const startedEntries: StartedEntry[] = [];
     do {
-      const entry = entries[from + started.length]!;
+      const entry = entries[from + startedEntries.length]!;
       const { event } = entry;
       if (
         event === undefined || event.at !== undefined || this.failingTopics.skippedTopics.has(event.topic) ||
         heldKeys.has(event.key)
       ) {
-        started.push({ entry });
+        startedEntries.push({ entry });
         continue;
       }
       if (waitToBegin !== undefined) await waitToBegin(entry);
       // Publish an event of a failing topic outside any batch, so that its probable failure does not fail other events.
       const publication = await publications.begin(event, { alone: this.failingTopics.has(event.topic) });
-      started.push({ entry, publication });
+      startedEntries.push({ entry, publication });
       if (!publication.isQueued) break;
-    } while (from + started.length < entries.length && mayContinue());
-    return started;
+    } while (from + startedEntries.length < entries.length && mayContinue());
+    return startedEntries;
   }
 
   #recordUnpublishable(entry: OutboxEntry, outcome: BatchOutcome): void {
@@ -168,7 +168,7 @@ export class PagePublisher {
     const { topic } = entry.event!;
     outcome.published.push(entry);
     this.failingTopics.recordSuccess(topic);
-    this.#stall.recordTopicSuccess(topic);
+    this.#stallDetector.recordTopicSuccess(topic);
     if (this.#loggedSkippedTopics.delete(topic)) {
       this.#context.log.info("the events of a topic leave the outbox again", { topic });
     }
@@ -182,7 +182,7 @@ export class PagePublisher {
     const { topic } = entry.event!;
     outcome.refused.set(entry, { reason, movedTo: subscriberBroker });
     this.failingTopics.recordSuccess(topic);
-    this.#stall.recordTopicSuccess(topic);
+    this.#stallDetector.recordTopicSuccess(topic);
     if (this.#loggedMovedTopics.has(topic)) return;
     this.#loggedMovedTopics.add(topic);
     this.#context.log.warn(
@@ -235,7 +235,7 @@ export class PagePublisher {
   #recordRetryableFailure({ id, topic }: WaitingEvent, { error, kind }: PublishFailure): boolean {
     this.lastError = error;
     if (kind !== "passing") return false;
-    this.#stall.recordEventFailure({ id, topic }, error);
+    this.#stallDetector.recordEventFailure({ id, topic }, error);
     if (!this.failingTopics.recordFailure(topic)) return false;
     if (!this.failingTopics.isBrokerUnreachable && !this.#loggedSkippedTopics.has(topic)) {
       this.#loggedSkippedTopics.add(topic);

@@ -72,7 +72,7 @@ export interface Publication {
 export class PublicationSequence {
   readonly #codecs: Codecs;
   readonly #context: Pick<ResourceContext, "caller" | "system">;
-  readonly #running = new Set<AbortController>();
+  readonly #runningPublications = new Set<AbortController>();
   /** The total size of the events that are being published, in bytes. */
   #runningBytes = 0;
   /** When a publication last began or ended, on the steady clock. */
@@ -90,15 +90,15 @@ export class PublicationSequence {
    */
   begin(event: WaitingEvent, { alone }: { readonly alone: boolean }): Promise<Publication> {
     return new Promise((resolve) => {
-      const resolveAsQueued = (): void => resolve({ failure, isQueued: true });
+      const resolveAsQueued = (): void => resolve({ failure: pendingFailure, isQueued: true });
       // Defer the callback by a microtask, because an interceptor or a broker may call it before `failure` is assigned.
       const inSequence = { sequence: this, queued: (): void => void Promise.resolve().then(resolveAsQueued) };
-      const failure = this.#publish(event, alone ? undefined : inSequence);
-      void failure.then(() => resolve({ failure, isQueued: false }));
+      const pendingFailure = this.#publishEvent(event, alone ? undefined : inSequence);
+      void pendingFailure.then(() => resolve({ failure: pendingFailure, isQueued: false }));
     });
   }
 
-  async #publish(
+  async #publishEvent(
     event: WaitingEvent,
     inSequence: InSequence | undefined,
   ): Promise<PublishFailure | undefined> {
@@ -125,7 +125,7 @@ export class PublicationSequence {
       },
     };
     const timeout = new AbortController();
-    this.#running.add(timeout);
+    this.#runningPublications.add(timeout);
     this.#recordProgress(body.length);
     try {
       const receipt = await this.#context.caller.publish(topic, value, {
@@ -143,7 +143,7 @@ export class PublicationSequence {
     } catch (thrown) {
       return { error: MuonError.from(thrown), kind: isPermanentError(thrown) ? "refused" : "passing" };
     } finally {
-      this.#running.delete(timeout);
+      this.#runningPublications.delete(timeout);
       this.#recordProgress(-body.length);
     }
   }
@@ -163,7 +163,7 @@ export class PublicationSequence {
   #recordProgress(bytes: number): void {
     this.#runningBytes += bytes;
     this.#lastProgressAt = this.#context.system.clock.now();
-    if (this.#running.size === 0) {
+    if (this.#runningPublications.size === 0) {
       this.#timer?.cancel();
       this.#timer = undefined;
     } else if (this.#timer === undefined) this.#checkTimeout();
@@ -181,7 +181,7 @@ export class PublicationSequence {
     const timeoutError = new MuonError("deadline_exceeded", "The broker does not respond", {
       id: "muon.outbox",
     });
-    for (const timeout of this.#running) timeout.abort(timeoutError);
+    for (const timeout of this.#runningPublications) timeout.abort(timeoutError);
   }
 }
 

@@ -53,17 +53,17 @@ export class Relay implements AsyncDisposable {
   readonly #store: RelaySource;
   readonly #context: RelayContext;
   readonly #leases: LaneLeases;
-  readonly #stall: StallDetector;
+  readonly #stallDetector: StallDetector;
   readonly #publisher: PagePublisher;
   /**
    * The publishers for each broker, if the process has external topics. They are used instead of `#publisher`, and a
    * round then fails only if the store fails.
    */
-  readonly #brokers: BrokerPublishers | undefined;
+  readonly #brokerPublishers: BrokerPublishers | undefined;
   readonly #cleanUp: OutboxCleanUp;
-  readonly #closing = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #caughtUp = Promise.withResolvers<void>();
-  readonly #running: Promise<void>;
+  readonly #runningLoop: Promise<void>;
   #interruptSleep: (() => void) | undefined;
   #wasWoken = false;
   /** When a closing relay must stop, on the steady clock. */
@@ -74,7 +74,7 @@ export class Relay implements AsyncDisposable {
    * The outcome of the last page, until the next round has written it to the store. This is used only for a store with
    * a connection pool.
    */
-  #unsettled: BatchOutcome | undefined;
+  #unsettledOutcome: BatchOutcome | undefined;
   /** The page that was read ahead while the last page was being published, and the lanes that it came from. */
   #prefetchedPage:
     | { readonly lanes: readonly string[]; readonly entries: readonly OutboxEntry[] }
@@ -85,14 +85,18 @@ export class Relay implements AsyncDisposable {
     this.#store = store;
     this.#context = context;
     this.#leases = new LaneLeases(store, clock);
-    this.#stall = new StallDetector(clock);
-    const dependencies = { codecs, context, stall: this.#stall };
+    this.#stallDetector = new StallDetector(clock);
+    const dependencies = { codecs, context, stall: this.#stallDetector };
     const routes = routesOf(meshInternalsOf(context).broker);
     this.#publisher = new PagePublisher(dependencies);
-    this.#brokers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
-    this.#cleanUp = new OutboxCleanUp(store, { clock, log: context.log, signal: this.#closing.signal });
+    this.#brokerPublishers = routes && new BrokerPublishers(routes, dependencies, () => this.wake());
+    this.#cleanUp = new OutboxCleanUp(store, {
+      clock,
+      log: context.log,
+      signal: this.#closeController.signal,
+    });
     store.watch(() => this.wake());
-    this.#running = this.#run().finally(() => this.#release());
+    this.#runningLoop = this.#run().finally(() => this.#releaseLeases());
   }
 
   /**
@@ -100,7 +104,7 @@ export class Relay implements AsyncDisposable {
    * to do.
    */
   get stalled(): string | undefined {
-    return this.#stall.reason;
+    return this.#stallDetector.reason;
   }
 
   /** Resolves when the relay first finds nothing that it can publish, or fails. */
@@ -120,16 +124,16 @@ export class Relay implements AsyncDisposable {
       this.#closeDeadline,
       this.#context.system.clock.now() + CLOSE_GRACE_PERIOD,
     );
-    this.#closing.abort();
-    this.#brokers?.endPauses();
+    this.#closeController.abort();
+    this.#brokerPublishers?.endPauses();
     this.wake();
-    await this.#running;
+    await this.#runningLoop;
     await this.#cleanUp.finished;
   }
 
   async #run(): Promise<void> {
     const { system: { clock }, log } = this.#context;
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     const { failingTopics } = this.#publisher;
     let retryDelay: number = RELAY_RETRY_PAUSE.first;
     let busyDelay = FIRST_BUSY_DELAY;
@@ -143,21 +147,21 @@ export class Relay implements AsyncDisposable {
         });
         return;
       }
-      if (round.state !== "more" && this.#brokers?.isPublishing) {
-        if (signal.aborted) await this.#brokers.anyEnded();
+      if (round.state !== "more" && this.#brokerPublishers?.isPublishing) {
+        if (signal.aborted) await this.#brokerPublishers.anyEnded();
       } else if (round.state !== "more") {
         this.#caughtUp.resolve();
         // Release the leases. Another process may be able to reach the broker, or may just have written an event.
-        const releasing = this.#leases.hold([]);
-        clock.track?.(releasing);
-        await releasing;
+        const pendingRelease = this.#leases.hold([]);
+        clock.track?.(pendingRelease);
+        await pendingRelease;
         if (wasClosing) return;
       }
       if (round.state === "failed") {
         if (retryDelay === RELAY_RETRY_PAUSE.first) {
           log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
-        await this.#pause({ poll: Infinity, due: retryDelay }, { unlessWoken: false });
+        await this.#sleepUntilNextPoll({ poll: Infinity, due: retryDelay }, { unlessWoken: false });
         retryDelay = Math.min(2 * retryDelay, RELAY_RETRY_PAUSE.longest);
         failingTopics.retry({ now: true });
         continue;
@@ -169,30 +173,33 @@ export class Relay implements AsyncDisposable {
       if (round.state !== "more") {
         const untilNext = Math.ceil(round.next - clock.wall());
         const isBusy = round.state === "busy" || untilNext <= 0;
-        const due = Math.min(
+        const timeUntilDue = Math.min(
           isBusy ? busyDelay : Infinity,
           untilNext > 0 ? untilNext : Infinity,
-          this.#brokers?.longestSleep ?? Infinity,
+          this.#brokerPublishers?.longestSleep ?? Infinity,
         );
         const quietPoll = savesStatements(clock)
           ? timeUntilPollTick(clock, SLOW_POLL_INTERVAL)
           : QUIET_POLL_INTERVAL;
-        await this.#pause({ poll: round.isQuiet ? quietPoll : POLL_INTERVAL, due }, { unlessWoken: true });
+        await this.#sleepUntilNextPoll(
+          { poll: round.isQuiet ? quietPoll : POLL_INTERVAL, due: timeUntilDue },
+          { unlessWoken: true },
+        );
         busyDelay = isBusy ? Math.min(POLL_INTERVAL, 2 * busyDelay) : FIRST_BUSY_DELAY;
       }
       failingTopics.retry();
     }
     // Settle the last page, or the next process would publish it again.
-    await this.#settle().catch(() => {});
+    await this.#settleLastPage().catch(() => {});
     log.info("the outbox has no more time to close; events that are left wait for the next process");
   }
 
   /** Waits for slow brokers to finish publishing, and then releases the leases. */
-  async #release(): Promise<void> {
+  async #releaseLeases(): Promise<void> {
     try {
-      while (this.#brokers?.isPublishing) {
-        await this.#brokers.anyEnded();
-        await this.#brokers.update((outcome) => this.#store.settle(outcome));
+      while (this.#brokerPublishers?.isPublishing) {
+        await this.#brokerPublishers.anyEnded();
+        await this.#brokerPublishers.update((outcome) => this.#store.settle(outcome));
       }
     } catch {
       // Ignore the failure: the next process publishes the unsettled events again.
@@ -202,15 +209,15 @@ export class Relay implements AsyncDisposable {
 
   async #tryRound(): Promise<RoundResult> {
     const { clock } = this.#context.system;
-    const began = clock.now();
-    const reading = this.#runRound();
-    clock.track?.(reading);
+    const startedAt = clock.now();
+    const pendingRound = this.#runRound();
+    clock.track?.(pendingRound);
     try {
-      const round = await reading;
-      this.#stall.recordStoreSuccess();
+      const round = await pendingRound;
+      this.#stallDetector.recordStoreSuccess();
       return round;
     } catch (error) {
-      this.#stall.recordStoreFailure(error, began);
+      this.#stallDetector.recordStoreFailure(error, startedAt);
       return { state: "failed", error };
     }
   }
@@ -219,31 +226,33 @@ export class Relay implements AsyncDisposable {
     const store = this.#store;
     const { brokerName } = this.#context;
     const { failingTopics } = this.#publisher;
-    const prefetched = this.#prefetchedPage;
+    const prefetchedPage = this.#prefetchedPage;
     this.#prefetchedPage = undefined;
     await store.prepare();
     this.#cleanUp.startIfDue();
-    if (this.#brokers !== undefined) await this.#brokers.update((outcome) => store.settle(outcome));
-    const hasUnsettledPage = this.#unsettled !== undefined;
-    const polling = store.look(brokerName());
+    if (this.#brokerPublishers !== undefined) {
+      await this.#brokerPublishers.update((outcome) => store.settle(outcome));
+    }
+    const hasUnsettledPage = this.#unsettledOutcome !== undefined;
+    const pendingPoll = store.look(brokerName());
     // Settle the last page concurrently with the poll. In a busy pool, both statements then wait for their connections
     // at the same time.
-    if (hasUnsettledPage) await Promise.all([this.#settle(), polling.catch(() => {})]);
-    const { lanes, next, hasMoreDue, isQuiet = false } = await polling;
-    const isPrefetchValid = String(prefetched?.lanes) === String(lanes) &&
+    if (hasUnsettledPage) await Promise.all([this.#settleLastPage(), pendingPoll.catch(() => {})]);
+    const { lanes, next, hasMoreDue, isQuiet = false } = await pendingPoll;
+    const isPrefetchValid = String(prefetchedPage?.lanes) === String(lanes) &&
       lanes.every((lane) => this.#leases.holds(lane));
     const leasedLanes = await this.#leases.hold(lanes);
     // Read only after the leases are taken, so that no other process publishes the same events.
-    const page = prefetched !== undefined && isPrefetchValid
-      ? prefetched.entries
-      : await this.#read(leasedLanes);
-    const entries = this.#brokers?.publishable(page) ?? page;
-    if (entries.length > 0) return await this.#publish(entries, leasedLanes);
+    const page = prefetchedPage !== undefined && isPrefetchValid
+      ? prefetchedPage.entries
+      : await this.#readPage(leasedLanes);
+    const entries = this.#brokerPublishers?.publishable(page) ?? page;
+    if (entries.length > 0) return await this.#publishPage(entries, leasedLanes);
     failingTopics.prune();
     // Prune only if all leases are held. Otherwise some lanes were not read, and events of an unreachable broker may
     // still be waiting there.
-    if (leasedLanes.length === lanes.length && page.length === 0) this.#brokers?.prune();
-    if (lanes.length === 0) this.#stall.recordEmptyOutbox();
+    if (leasedLanes.length === lanes.length && page.length === 0) this.#brokerPublishers?.prune();
+    if (lanes.length === 0) this.#stallDetector.recordEmptyOutbox();
     if (failingTopics.isBrokerUnreachable) return { state: "failed", error: this.#publisher.lastError };
     if (hasMoreDue) return { state: "more" };
     // After a concurrent settle, the lanes that this relay holds do not count as busy. The poll may only have seen the
@@ -252,34 +261,37 @@ export class Relay implements AsyncDisposable {
     return { state: isBusy ? "busy" : "idle", next, isQuiet };
   }
 
-  async #read(lanes: readonly string[], except?: readonly OutboxEntry[]): Promise<readonly OutboxEntry[]> {
-    const brokers = this.#brokers;
-    const page = {
+  async #readPage(
+    lanes: readonly string[],
+    except?: readonly OutboxEntry[],
+  ): Promise<readonly OutboxEntry[]> {
+    const brokerPublishers = this.#brokerPublishers;
+    const pageOptions = {
       limit: this.#pageSize(),
       except,
-      skippedBrokers: brokers?.skippedBrokers,
-      holdsBack: brokers?.holdsBack,
+      skippedBrokers: brokerPublishers?.skippedBrokers,
+      holdsBack: brokerPublishers?.holdsBack,
     };
-    const skip = this.#skippedTopics;
+    const skippedTopics = this.#skippedTopics;
     const pages = await Promise.all(
       lanes.map((lane) =>
-        this.#store.oldest(lane, skip, {
-          ...page,
-          findOverdue: brokers && ((waiting) => brokers.findOverdue(lane, waiting)),
+        this.#store.oldest(lane, skippedTopics, {
+          ...pageOptions,
+          findOverdue: brokerPublishers && ((waiting) => brokerPublishers.findOverdue(lane, waiting)),
         })
       ),
     );
-    return mergePages(pages.flat(), page.limit);
+    return mergePages(pages.flat(), pageOptions.limit);
   }
 
   get #skippedTopics(): ReadonlySet<string> {
-    return (this.#brokers ?? this.#publisher.failingTopics).skippedTopics;
+    return (this.#brokerPublishers ?? this.#publisher.failingTopics).skippedTopics;
   }
 
-  async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<RoundResult> {
+  async #publishPage(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<RoundResult> {
     const store = this.#store;
     const { clock, platform } = this.#context.system;
-    const began = clock.now();
+    const startedAt = clock.now();
     // Stop when a lease has expired, as after a freeze of this process. Another process has then taken over the
     // remaining events.
     const mayContinue = (): boolean =>
@@ -288,22 +300,22 @@ export class Relay implements AsyncDisposable {
     // page again.
     const readsAhead = store.wait !== undefined && entries.length >= OUTBOX_BATCH_SIZE &&
       this.#skippedTopics.size === 0 &&
-      this.#brokers?.areReady !== false;
-    const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
-    const { relayed: outcome, mustWait } = await (this.#brokers ?? this.#publisher).publish(
+      this.#brokerPublishers?.areReady !== false;
+    const pendingReadAhead = readsAhead ? this.#readPage(lanes, entries).catch((): never[] => []) : undefined;
+    const { relayed: outcome, mustWait } = await (this.#brokerPublishers ?? this.#publisher).publish(
       entries,
       mayContinue,
     );
     const events = outcome.published.length;
-    this.#lastPage = { events, eventTime: Math.max(clock.now() - began, 1) / Math.max(events, 1) };
-    const nextPage = await reading;
+    this.#lastPage = { events, eventTime: Math.max(clock.now() - startedAt, 1) / Math.max(events, 1) };
+    const nextPage = await pendingReadAhead;
     if (nextPage?.length && outcome.published.length === entries.length) {
       this.#prefetchedPage = { lanes, entries: nextPage };
     }
     if (store.wait === undefined) await store.settle(outcome);
-    else this.#unsettled = outcome;
+    else this.#unsettledOutcome = outcome;
     if (mustWait) {
-      await this.#settle();
+      await this.#settleLastPage();
       return { state: "failed", error: this.#publisher.lastError };
     }
     // Yield to the event loop after a full page, because the store and the broker may both work without any I/O.
@@ -317,9 +329,9 @@ export class Relay implements AsyncDisposable {
    * Writes the outcome of the last page to the store. If that fails, the outcome is retained and the next round
    * retries, so that the page is not published again and again.
    */
-  async #settle(): Promise<void> {
-    if (this.#unsettled !== undefined) await this.#store.settle(this.#unsettled);
-    this.#unsettled = undefined;
+  async #settleLastPage(): Promise<void> {
+    if (this.#unsettledOutcome !== undefined) await this.#store.settle(this.#unsettledOutcome);
+    this.#unsettledOutcome = undefined;
   }
 
   /**
@@ -337,12 +349,12 @@ export class Relay implements AsyncDisposable {
   }
 
   /** Sleeps until the next poll or due time. Returns early when the outbox closes. */
-  async #pause(
+  async #sleepUntilNextPoll(
     times: { readonly poll: number; readonly due: number },
     { unlessWoken }: { readonly unlessWoken: boolean },
   ): Promise<void> {
     const wakeUp = new AbortController();
-    const { signal } = this.#closing;
+    const { signal } = this.#closeController;
     if (signal.aborted || (unlessWoken && this.#wasWoken)) return;
     if (unlessWoken) this.#interruptSleep = () => wakeUp.abort();
     await sleepUntilPoll(this.#context.system.clock, times, {
@@ -358,7 +370,9 @@ export class Relay implements AsyncDisposable {
  * blocked entry.
  */
 function mergePages(entries: readonly OutboxEntry[], size: number): OutboxEntry[] {
-  const sorted = entries.toSorted((a, b) => a.order - b.order).slice(0, size);
-  const end = sorted.findIndex(({ waits: isBlocked }, index) => isBlocked || sorted[index - 1]?.endsPage);
-  return end < 0 ? sorted : sorted.slice(0, end);
+  const sortedEntries = entries.toSorted((a, b) => a.order - b.order).slice(0, size);
+  const endIndex = sortedEntries.findIndex(({ waits: isBlocked }, index) =>
+    isBlocked || sortedEntries[index - 1]?.endsPage
+  );
+  return endIndex < 0 ? sortedEntries : sortedEntries.slice(0, endIndex);
 }

@@ -43,14 +43,14 @@ export class StallDetector {
    */
   get reason(): string | undefined {
     const now = this.#clock.now();
-    const describe = (problem: string, { error }: OngoingFailure): string =>
+    const describeFailure = (problem: string, { error }: OngoingFailure): string =>
       redact(`${problem}: ${MuonError.from(error).detail}`);
     if (this.#storeFailure !== undefined && now - this.#storeFailure.since >= STALL_THRESHOLD) {
-      return describe("the outbox cannot be read or changed", this.#storeFailure);
+      return describeFailure("the outbox cannot be read or changed", this.#storeFailure);
     }
     for (const [topic, event] of this.#failureByTopic) {
       if (now - event.since >= STALL_THRESHOLD && now - event.last < EVENT_FAILURE_LIFETIME) {
-        return describe(`the broker does not take the events of ${topic}`, event);
+        return describeFailure(`the broker does not take the events of ${topic}`, event);
       }
     }
     return undefined;
@@ -69,11 +69,11 @@ export class StallDetector {
   /** Records that the broker did not accept an event. */
   recordEventFailure({ id, topic }: EventName, error: unknown): void {
     const now = this.#clock.now();
-    const previous = this.#failureByTopic.get(topic);
+    const previousFailure = this.#failureByTopic.get(topic);
     this.#failureByTopic.set(topic, {
       id,
       error,
-      since: previous?.id === id ? previous.since : now,
+      since: previousFailure?.id === id ? previousFailure.since : now,
       last: now,
     });
   }

@@ -42,19 +42,25 @@ interface RowCount {
  */
 export async function countEvents(table: SqlTable): Promise<Backlog> {
   const { mark } = table.sql;
-  const between = (from: string, to: string): Statement => [`${mark} >= $1 AND ${mark} <= $2`, from, to];
+  const markBetweenCondition = (
+    from: string,
+    to: string,
+  ): Statement => [`${mark} >= $1 AND ${mark} <= $2`, from, to];
   const groups = [{ lowest: waitingMarkOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
-  for (let after = WAITING_MARK_RANGE.from;;) {
-    const [next] = await table.read([
+  for (let afterMark = WAITING_MARK_RANGE.from;;) {
+    const [nextRow] = await table.read([
       `SELECT refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} LIMIT 1`,
-      ...[after, WAITING_MARK_RANGE.to],
+      ...[afterMark, WAITING_MARK_RANGE.to],
     ]);
-    if (next === undefined) break;
-    const lowestMark = next.refused;
-    if (typeof lowestMark !== "string" || lowestMark <= after) throw unexpectedRowsError();
+    if (nextRow === undefined) break;
+    const lowestMark = nextRow.refused;
+    if (typeof lowestMark !== "string" || lowestMark <= afterMark) throw unexpectedRowsError();
     const [, broker, until] = WAITING_MARK_PATTERN.exec(lowestMark) ?? [];
-    after = until !== undefined && until < "~" ? `${waitingMarkOf(broker!)} until ~` : lowestMark;
-    groups.push({ lowest: lowestMark, ...await countRows(table, between(lowestMark, after)) });
+    afterMark = until !== undefined && until < "~" ? `${waitingMarkOf(broker!)} until ~` : lowestMark;
+    groups.push({
+      lowest: lowestMark,
+      ...await countRows(table, markBetweenCondition(lowestMark, afterMark)),
+    });
   }
   const counter = new BacklogCounter();
   counter.refused = (await countRows(table, [`${mark} <= $1`, WAITING_MARK_RANGE.from])).count +

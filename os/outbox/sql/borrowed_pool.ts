@@ -100,21 +100,24 @@ export class BorrowedPool<On> {
    * @throws {MuonError} `deadline_exceeded`, if no connection or no response arrives in time.
    */
   async use<T>(kind: string, work: (on: On) => Promise<T>): Promise<T> {
-    const began = this.#clock.now();
+    const startedAt = this.#clock.now();
     const timeoutCount = this.#timeoutCounts.get(kind) ?? 0;
     const timeout = Math.min(
       MAX_TIMEOUT,
       BASE_TIMEOUT * 2 ** Math.floor(timeoutCount / TIMEOUTS_TO_DOUBLE) + 3 * this.#recentLatency,
     );
-    const reused = this.#idleConnection;
-    reused?.timer.cancel();
+    const reusedConnection = this.#idleConnection;
+    reusedConnection?.timer.cancel();
     this.#idleConnection = undefined;
-    const held = reused ?? await this.#borrow(timeout);
+    const heldConnection = reusedConnection ?? await this.#borrow(timeout);
     let outcome: "failed" | "silent" = "failed";
     try {
-      const working = work(held.borrowed.on);
-      working.then(() => reused === undefined ? this.#recordLatency(began) : this.answered(), () => {});
-      const result = await this.#withTimeout(working, {
+      const pendingWork = work(heldConnection.borrowed.on);
+      pendingWork.then(
+        () => reusedConnection === undefined ? this.#recordLatency(startedAt) : this.answered(),
+        () => {},
+      );
+      const result = await this.#withTimeout(pendingWork, {
         timeout,
         hasReceived: () => false,
         giveUp: () => {
@@ -123,11 +126,11 @@ export class BorrowedPool<On> {
           return "gets no answer from the database";
         },
       });
-      if (this.#clock.now() - began < BASE_TIMEOUT) this.#timeoutCounts.delete(kind);
-      this.#giveBack(held);
+      if (this.#clock.now() - startedAt < BASE_TIMEOUT) this.#timeoutCounts.delete(kind);
+      this.#giveBack(heldConnection);
       return result;
     } catch (error) {
-      held.borrowed.end(outcome);
+      heldConnection.borrowed.end(outcome);
       throw error;
     }
   }
@@ -137,24 +140,28 @@ export class BorrowedPool<On> {
    * statements, because a new attempt would only lose the position in the pool's queue.
    */
   async #borrow(timeout: number): Promise<HeldConnection<On>> {
-    const began = this.#clock.now();
-    const borrowing = this.#borrowConnection();
-    const borrowed = await this.#withTimeout(borrowing, {
+    const startedAt = this.#clock.now();
+    const pendingBorrow = this.#borrowConnection();
+    const borrowedConnection = await this.#withTimeout(pendingBorrow, {
       timeout,
       hasReceived: () =>
         this.#clock.now() - this.#lastResponseAt <= TRANSFER_CHECK_INTERVAL &&
-        this.#clock.now() - began < MAX_TIMEOUT,
+        this.#clock.now() - startedAt < MAX_TIMEOUT,
       giveUp: () => {
-        borrowing.then(
-          (lateConnection) => (this.#recordLatency(began), lateConnection.end("done")),
+        pendingBorrow.then(
+          (lateConnection) => (this.#recordLatency(startedAt), lateConnection.end("done")),
           () => {},
         );
         return "gets no connection from the pool";
       },
     });
     const now = this.#clock.now();
-    const isBusy = now - began >= BUSY_WAIT_THRESHOLD && !this.#clock.virtual && !borrowed.isPool;
-    return { borrowed, reusableUntil: isBusy ? now + CONNECTION_REUSE.share * (now - began) : -Infinity };
+    const isBusy = now - startedAt >= BUSY_WAIT_THRESHOLD && !this.#clock.virtual &&
+      !borrowedConnection.isPool;
+    return {
+      borrowed: borrowedConnection,
+      reusableUntil: isBusy ? now + CONNECTION_REUSE.share * (now - startedAt) : -Infinity,
+    };
   }
 
   #giveBack({ borrowed, reusableUntil }: HeldConnection<On>): void {
@@ -171,10 +178,10 @@ export class BorrowedPool<On> {
     };
   }
 
-  #recordLatency(began: number): void {
+  #recordLatency(startedAt: number): void {
     if (this.#clock.virtual) return;
     this.answered();
-    this.#recentLatency = Math.max(this.#lastResponseAt - began, this.#recentLatency / 2);
+    this.#recentLatency = Math.max(this.#lastResponseAt - startedAt, this.#recentLatency / 2);
   }
 
   /**

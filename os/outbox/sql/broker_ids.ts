@@ -54,18 +54,18 @@ export async function readBrokerIds(
 async function brokersWithEvents(table: SqlTable): Promise<readonly string[]> {
   const { mark } = table.sql;
   const brokers: string[] = [];
-  for (let from = "left to ";;) {
+  for (let lowerMarkBound = "left to ";;) {
     const [row] = await table.read([
       `SELECT min(${mark}) AS mark FROM muon_outbox WHERE ${mark} >= $1`,
-      from,
+      lowerMarkBound,
     ]);
     const nextMark = String(row?.mark);
     const [leftMarkPrefix, leftMarkBroker] = /^left to \S+ for (\S+):(?= )/.exec(nextMark) ?? [];
     const broker = leftMarkBroker ?? WAITING_MARK_PATTERN.exec(nextMark)?.[1];
-    if (broker === undefined && from >= waitingMarkOf("")) return brokers;
+    if (broker === undefined && lowerMarkBound >= waitingMarkOf("")) return brokers;
     if (broker !== undefined) brokers.push(broker);
     // Continue after all marks of this broker. In a mark, a space follows the name, and a space sorts before `!` and
     // all characters of a name.
-    from = broker === undefined ? waitingMarkOf("") : `${leftMarkPrefix ?? waitingMarkOf(broker)}!`;
+    lowerMarkBound = broker === undefined ? waitingMarkOf("") : `${leftMarkPrefix ?? waitingMarkOf(broker)}!`;
   }
 }

@@ -14,9 +14,9 @@ import { unsuitableClient } from "../orm/unsuitable_client.ts";
 import { bytesOfBody, isUnexpectedRowsError, type Row } from "./rows.ts";
 
 /** Has characters that a client could take for quotes or parameters, and characters that need several bytes. */
-const TEXT = `' " \\ $1 ? ü 😀`;
+const TRIAL_TEXT = `' " \\ $1 ? ü 😀`;
 /** Not valid UTF-8, so a client that decodes these bytes as a text changes them. */
-const BYTES = /* @__PURE__ */ new Uint8Array([0, 255, 39, 128, 0]);
+const TRIAL_BYTES = /* @__PURE__ */ new Uint8Array([0, 255, 39, 128, 0]);
 
 /** After so many attempts without a result, the cause is lasting, such as a server encoding without emoji. */
 const MAX_ATTEMPTS = 2;
@@ -36,11 +36,11 @@ export interface TrialSubject {
 /** The trial of one client. It holds no connection, so the requests of an edge isolate can share it. */
 export class ClientTrial {
   #attemptsLeft = MAX_ATTEMPTS;
-  #refusal: TypeError | undefined;
+  #refusalError: TypeError | undefined;
 
   /** @throws {TypeError} If the client has failed the trial. */
   throwIfRefused(): void {
-    if (this.#refusal !== undefined) throw this.#refusal;
+    if (this.#refusalError !== undefined) throw this.#refusalError;
   }
 
   /**
@@ -53,17 +53,17 @@ export class ClientTrial {
    * @throws {TypeError} If the client is refused.
    */
   repairAndTry(subject: TrialSubject): Promise<void> {
-    const attempt = subject.isSynchronous ? this.#attempt(subject) : undefined;
+    const attempt = subject.isSynchronous ? this.#tryClient(subject) : undefined;
     // Add no wait for a synchronous client: a program can rely on the tables as soon as it has opened the outbox.
     if (attempt !== undefined) return attempt.then(() => this.#repairAndTry(subject));
     return this.#repairAndTry(subject);
   }
 
   #repairAndTry(subject: TrialSubject): Promise<void> {
-    if (this.#refusal !== undefined) return Promise.reject(this.#refusal);
+    if (this.#refusalError !== undefined) return Promise.reject(this.#refusalError);
     if (this.#attemptsLeft === 0) return subject.repair();
     return subject.repair().then(async () => {
-      await this.#attempt(subject);
+      await this.#tryClient(subject);
       this.throwIfRefused();
     }, (cause) => {
       // These errors fail the start anyway. Before the client has passed the trial, they show that it is of another kind.
@@ -76,18 +76,18 @@ export class ClientTrial {
   }
 
   /** Returns a promise only if the client has to be awaited. */
-  #attempt({ database, echo }: TrialSubject): Promise<void> | void {
+  #tryClient({ database, echo }: TrialSubject): Promise<void> | void {
     if (this.#attemptsLeft === 0) return;
     this.#attemptsLeft--;
-    const judge = (rows: unknown): void => {
+    const checkEchoedRows = (rows: unknown): void => {
       // Accept an empty result, which a program's fake client returns for a statement that it does not know.
       const problem = Array.isArray(rows) && rows.length === 0 ? undefined : problemOf(rows);
       this.#attemptsLeft = 0;
-      if (problem !== undefined) this.#refusal = unsuitableClient(database, problem);
+      if (problem !== undefined) this.#refusalError = unsuitableClient(database, problem);
     };
     try {
-      const rows = echo(TEXT, BYTES);
-      return isPromise(rows) ? rows.then(judge, () => {}) : judge(rows);
+      const rows = echo(TRIAL_TEXT, TRIAL_BYTES);
+      return isPromise(rows) ? rows.then(checkEchoedRows, () => {}) : checkEchoedRows(rows);
     } catch {
       // A synchronous client throws if its file is locked.
     }
@@ -99,8 +99,9 @@ function problemOf(rows: unknown): string | undefined {
   if (!("topic" in row)) {
     return "it returns rows of another shape than the outbox has asked for, perhaps because of a setting that transforms rows";
   }
-  if (row.topic !== TEXT) return "it does not return a text unchanged";
+  if (row.topic !== TRIAL_TEXT) return "it does not return a text unchanged";
   const bytes = bytesOfBody(row.body);
-  const isUnchanged = bytes?.length === BYTES.length && hasAt(bytes, 0, BYTES, BYTES.length);
+  const isUnchanged = bytes?.length === TRIAL_BYTES.length &&
+    hasAt(bytes, 0, TRIAL_BYTES, TRIAL_BYTES.length);
   return isUnchanged ? undefined : "it does not return bytes unchanged";
 }

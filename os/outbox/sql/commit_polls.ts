@@ -29,21 +29,21 @@ export class CommitPolls implements Disposable {
    * forever.
    */
   restart(): void {
-    if (this.#nextPoll?.step !== 0) this.#schedule(0);
+    if (this.#nextPoll?.step !== 0) this.#schedulePoll(0);
   }
 
   [Symbol.dispose](): void {
     this.#nextPoll?.timer.cancel();
   }
 
-  #schedule(step: number): void {
+  #schedulePoll(step: number): void {
     this.#nextPoll?.timer.cancel();
-    const fire = (): void => {
+    const pollAndReschedule = (): void => {
       this.#poll();
-      this.#schedule(step + 1);
+      this.#schedulePoll(step + 1);
     };
     this.#nextPoll = step < POLL_DELAYS.length
-      ? { step, timer: this.#clock.after(POLL_DELAYS[step]!, fire) }
+      ? { step, timer: this.#clock.after(POLL_DELAYS[step]!, pollAndReschedule) }
       : undefined;
   }
 }

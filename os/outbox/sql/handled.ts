@@ -123,8 +123,8 @@ function* recordKey(claim: KeyClaim, rows: AnyRows): Steps<boolean> {
     if (isScope) yield* adoptCommonRow(claim, rows);
     return false;
   }
-  for (const handler of owners) {
-    if (!(yield rows.insert({ ...commonRow, handler }, now))) return false;
+  for (const handlerName of owners) {
+    if (!(yield rows.insert({ ...commonRow, handler: handlerName }, now))) return false;
   }
   if (!isNew) onChangedResult?.();
   return true;
@@ -136,7 +136,7 @@ function* recordKey(claim: KeyClaim, rows: AnyRows): Steps<boolean> {
  */
 function* adoptCommonRow({ common: commonRow, now, owners }: KeyClaim, rows: AnyRows): Steps<void> {
   const writtenAt = Number((yield rows.timeOf(commonRow)) ?? now);
-  for (const handler of owners) yield rows.insert({ ...commonRow, handler }, writtenAt);
+  for (const handlerName of owners) yield rows.insert({ ...commonRow, handler: handlerName }, writtenAt);
 }
 
 /**

@@ -57,7 +57,7 @@ export class LaneFinder {
   /** The lanes of this process in which the last search found events. */
   readonly #nonEmptyOwnLanes = new Set<string>();
   /** The oldest event of each lane, and since when it has been the oldest. */
-  readonly #heads = new Map<string, { readonly position: string; readonly since: number }>();
+  readonly #oldestEventByLane = new Map<string, { readonly position: string; readonly since: number }>();
   #nextScanAt = -Infinity;
 
   constructor(table: Table, options: LaneFinderOptions) {
@@ -83,19 +83,22 @@ export class LaneFinder {
    * other lane.
    */
   async found(broker: string, head: LaneHead | undefined): Promise<void> {
-    if (head === undefined) return this.#heads.clear();
+    if (head === undefined) return this.#oldestEventByLane.clear();
     const { clock, own: ownLanes } = this.#options;
     const isStuck = this.#recordHead(head);
     const isOnlyCommonLaneActive = head.lane === COMMON_LANE && !isStuck && ownLanes.length === 0;
-    const began = clock.now();
-    if (isOnlyCommonLaneActive || began < this.#nextScanAt) return;
+    const startedAt = clock.now();
+    if (isOnlyCommonLaneActive || startedAt < this.#nextScanAt) return;
     const { wait = 0, sql: { mark } } = this.#table;
-    this.#nextScanAt = began + SCAN_PAUSE.least;
+    this.#nextScanAt = startedAt + SCAN_PAUSE.least;
     const rows = await this.#table.read([
       `SELECT ${LANE_OF_ROW} AS lane, min(position) AS position FROM muon_outbox WHERE ${mark} = $1 GROUP BY 1`,
       waitingMarkOf(broker),
     ]);
-    this.#nextScanAt = Math.max(this.#nextScanAt, began + SCAN_PAUSE.times * (clock.now() - began - wait));
+    this.#nextScanAt = Math.max(
+      this.#nextScanAt,
+      startedAt + SCAN_PAUSE.times * (clock.now() - startedAt - wait),
+    );
     for (const { lane, position } of rows) {
       this.#recordHead({ lane: String(lane), position: String(position) });
     }
@@ -133,8 +136,10 @@ export class LaneFinder {
    */
   #recordHead({ lane, position }: LaneHead): boolean {
     const now = this.#options.clock.now();
-    if (this.#heads.get(lane)?.position !== position) this.#heads.set(lane, { position, since: now });
-    const isStuck = now - this.#heads.get(lane)!.since >= leaseDurationFor(this.#table.wait);
+    if (this.#oldestEventByLane.get(lane)?.position !== position) {
+      this.#oldestEventByLane.set(lane, { position, since: now });
+    }
+    const isStuck = now - this.#oldestEventByLane.get(lane)!.since >= leaseDurationFor(this.#table.wait);
     if (isStuck || this.#isOwn(lane)) this.expectEvents(lane);
     return isStuck;
   }

@@ -62,7 +62,7 @@ export interface SampleQueries {
 
 /** Detects lost rows, and logs each loss once. */
 export class LossDetector {
-  readonly #samples: SampleQueries;
+  readonly #sampleQueries: SampleQueries;
   readonly #clock: Clock;
   readonly #log: Logger;
   #sampledTimers: SampledTimer[] = [];
@@ -70,7 +70,7 @@ export class LossDetector {
   #hasTables = false;
 
   constructor(samples: SampleQueries, { clock, log }: { readonly clock: Clock; readonly log: Logger }) {
-    this.#samples = samples;
+    this.#sampleQueries = samples;
     this.#clock = clock;
     this.#log = log;
   }
@@ -78,10 +78,11 @@ export class LossDetector {
   /** Records which tables are missing. A missing table is logged as a loss only if all tables existed before. */
   recordMissingTables(missing: readonly string[]): void {
     if (this.#hasTables && missing.length > 0) {
-      const lost = missing.flatMap((table) => LOSS_DESCRIPTIONS[table] ?? []).join("; ") || "nothing";
+      const lossDescription = missing.flatMap((table) => LOSS_DESCRIPTIONS[table] ?? []).join("; ") ||
+        "nothing";
       this.#log.error("tables of the outbox were dropped; keep schema tools away from the tables muon_*", {
         tables: missing.join(", "),
-        lost,
+        lost: lossDescription,
       });
       this.#sampledTimers = [];
       this.#sampledHandledRow = undefined;
@@ -117,40 +118,45 @@ export class LossDetector {
     if (this.#sampledHandledRow !== undefined && now >= this.#sampledHandledRow.staysUntil) {
       this.#sampledHandledRow = undefined;
     }
-    const after = Math.floor(now - MAX_SAMPLE_AGE);
-    const { lastDue, hasHandled } = await this.#samples.summary(broker, this.#sampledHandledRow ?? { after });
+    const oldestSampleAt = Math.floor(now - MAX_SAMPLE_AGE);
+    const { lastDue, hasHandled } = await this.#sampleQueries.summary(
+      broker,
+      this.#sampledHandledRow ?? { after: oldestSampleAt },
+    );
     if (String(lastDue) !== String(this.#sampledTimers.map(({ due }) => due))) {
       await this.#checkTimers(broker);
     }
     if (hasHandled === (this.#sampledHandledRow !== undefined)) return;
     if (!hasHandled) this.#logEmptiedTable("muon_handled");
     this.#sampledHandledRow = undefined;
-    const key = await this.#samples.handledAfter(after);
+    const key = await this.#sampleQueries.handledAfter(oldestSampleAt);
     if (key !== undefined) this.#sampledHandledRow = { key, staysUntil: now + SAMPLE_LIFETIME };
   }
 
   async #checkTimers(broker: string): Promise<void> {
-    const expected = this.#sampledTimers.filter(({ due }) => this.#isFarAhead(due));
-    const lost: string[] = [];
-    for (const timer of expected) if (await this.#isLost(timer)) lost.push(`${timer.topic} ${timer.id}`);
+    const expectedTimers = this.#sampledTimers.filter(({ due }) => this.#isFarAhead(due));
+    const lostTimers: string[] = [];
+    for (const timer of expectedTimers) {
+      if (await this.#isLost(timer)) lostTimers.push(`${timer.topic} ${timer.id}`);
+    }
     // Report a loss only if most of the sampled timers are gone. A single timer may have been canceled by an earlier
     // release, which does not record that.
-    if (lost.length > expected.length / 2) {
-      this.#logEmptiedTable("muon_outbox", { examples: lost.join(", ") });
+    if (lostTimers.length > expectedTimers.length / 2) {
+      this.#logEmptiedTable("muon_outbox", { examples: lostTimers.join(", ") });
     }
     this.#sampledTimers = [];
-    for (const timer of await this.#samples.lastTimers(broker)) {
+    for (const timer of await this.#sampleQueries.lastTimers(broker)) {
       // Read the change record before the due time. If the timer changes between the two queries, the sample then has
       // an outdated change record, and never an outdated due time.
-      const lastChange = await this.#samples.lastChangeOf(timer);
-      const due = await this.#samples.dueTimeOf(timer);
+      const lastChange = await this.#sampleQueries.lastChangeOf(timer);
+      const due = await this.#sampleQueries.dueTimeOf(timer);
       if (due !== undefined) this.#sampledTimers.push({ ...timer, due, lastChange });
     }
   }
 
   async #isLost(timer: SampledTimer): Promise<boolean> {
-    if (await this.#samples.dueTimeOf(timer) !== undefined) return false;
-    const lastChange = await this.#samples.lastChangeOf(timer);
+    if (await this.#sampleQueries.dueTimeOf(timer) !== undefined) return false;
+    const lastChange = await this.#sampleQueries.lastChangeOf(timer);
     return lastChange === undefined || lastChange === timer.lastChange;
   }
 

@@ -46,7 +46,7 @@ export async function readOverview(
   { broker, adoptable, services }: OverviewQuery,
 ): Promise<OutboxOverview> {
   const { mark } = table.sql;
-  const lane = waitingMarkOf(broker);
+  const waitingMark = waitingMarkOf(broker);
   const leftMarks = services.map((service) => leftForServiceMarkOf({ service, broker }));
   // Compare with `>=` and take the minimum. With `=`, PostgreSQL would scan the table if it expects the mark to be
   // common.
@@ -62,7 +62,7 @@ export async function readOverview(
   ];
   const [row = {}] = await table.read([
     `SELECT ${columns.join(", ")}`,
-    ...[waitingMarkOf(ANY_BROKER), lane, `${lane} until `, ...leftMarks],
+    ...[waitingMarkOf(ANY_BROKER), waitingMark, `${waitingMark} until `, ...leftMarks],
   ]);
   const { unmarked, shared: sharedMark, own: ownMark, next: nextTimerMark } = row;
   if (
@@ -74,10 +74,10 @@ export async function readOverview(
   return {
     hasUnmarked: unmarked !== null,
     hasAnyBrokerEvents: sharedMark === waitingMarkOf(ANY_BROKER),
-    head: ownMark === lane
+    head: ownMark === waitingMark
       ? { position: String(row.head), lane: String(row.lane ?? COMMON_LANE) }
       : undefined,
-    next: String(nextTimerMark).startsWith(`${lane} until `) ? dueTimeOfMark(nextTimerMark) : Infinity,
+    next: String(nextTimerMark).startsWith(`${waitingMark} until `) ? dueTimeOfMark(nextTimerMark) : Infinity,
     servicesWithLeftEvents: services.filter((_, index) =>
       String(row[`left${index}`]).startsWith(`${leftMarks[index]} `)
     ),

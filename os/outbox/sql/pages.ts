@@ -65,24 +65,24 @@ export async function readOldestEntries(table: SqlTable, query: PageQuery): Prom
   }
   const page = await readPage(table, query, { ofAllLanes: readsAllLanes });
   const entries = withoutSkipped(page, query);
-  const blocked = new Set(await findBlockedEntries(table, { ...query, entries }));
-  for (const overdue of query.findOverdue?.([...blocked]) ?? []) {
+  const blockedEntries = new Set(await findBlockedEntries(table, { ...query, entries }));
+  for (const overdue of query.findOverdue?.([...blockedEntries]) ?? []) {
     const stillBlocked = await findBlockedEntries(table, { ...query, ...overdue });
-    for (const entry of overdue.entries) blocked.delete(entry);
-    for (const entry of stillBlocked) blocked.add(entry);
+    for (const entry of overdue.entries) blockedEntries.delete(entry);
+    for (const entry of stillBlocked) blockedEntries.add(entry);
   }
-  const isBlocked = (entry: OutboxEntry): boolean => blocked.has(entry);
+  const isBlocked = (entry: OutboxEntry): boolean => blockedEntries.has(entry);
   if (!entries.some(isBlocked)) return entries;
   if (lane === COMMON_LANE || readsAllLanes) {
     // Flag the blocked entries instead of leaving them out. These lanes preserve the order of all their events, also
     // across lanes.
     return entries.map((entry) => ({ ...entry, waits: isBlocked(entry) }));
   }
-  const unblocked = entries.filter((entry) => !isBlocked(entry));
-  const mayFindMore = unblocked.length === 0 && page.length === limit && limit < MAX_PAGE_SIZE;
+  const unblockedEntries = entries.filter((entry) => !isBlocked(entry));
+  const mayFindMore = unblockedEntries.length === 0 && page.length === limit && limit < MAX_PAGE_SIZE;
   return mayFindMore
     ? await readOldestEntries(table, { ...query, limit: Math.min(8 * limit, MAX_PAGE_SIZE) })
-    : unblocked;
+    : unblockedEntries;
 }
 
 /**
@@ -95,7 +95,7 @@ export async function readEvents(
   [whereAndOrder, ...values]: Statement,
   { limit, bytes }: { readonly limit: number; readonly bytes: number },
 ): Promise<{ readonly rows: readonly Row[]; readonly isCut: boolean }> {
-  const select = (contentColumns: string, count: number): Promise<readonly Row[]> =>
+  const selectRows = (contentColumns: string, count: number): Promise<readonly Row[]> =>
     table.read([
       `SELECT position, id, topic, muon_outbox.key, refused, ${contentColumns} FROM muon_outbox ${whereAndOrder} LIMIT ${
         table.sql.limit(count)
@@ -104,14 +104,14 @@ export async function readEvents(
     ]);
   const maxSmallSize = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
   const ifSmall = (column: string): string => `CASE WHEN length(body) <= ${maxSmallSize} THEN ${column} END`;
-  const rows = await select(
+  const rows = await selectRows(
     `length(body) AS size, ${ifSmall("header")} AS header, ${ifSmall(table.sql.body)} AS body`,
     limit,
   );
   const sizes = rows.map(({ size }) => Number(size));
   if (sizes.every((size) => size <= maxSmallSize)) return { rows, isCut: false };
   const count = countToReachBytes(sizes, bytes);
-  return { rows: await select(`header, ${table.sql.body} AS body`, count), isCut: count < rows.length };
+  return { rows: await selectRows(`header, ${table.sql.body} AS body`, count), isCut: count < rows.length };
 }
 
 async function readPage(
@@ -197,12 +197,12 @@ async function firstPositionsInOtherLanes(
   query: PageQuery & { readonly entries: readonly OutboxEntry[] },
 ): Promise<ReadonlyMap<unknown, number>> {
   const { broker, aliases, lane, skip, after = 0, entries } = query;
-  const keyed = entries.filter(({ event }) => event?.key !== undefined);
-  if (keyed.length === 0) return new Map();
+  const entriesWithKey = entries.filter(({ event }) => event?.key !== undefined);
+  if (entriesWithKey.length === 0) return new Map();
   const { mark, isOneOf } = table.sql;
   // Treat the lane for any broker and the common lane as one, because the relay merges these two lanes by position.
   const mergedLane = lane === ANY_BROKER ? COMMON_LANE : lane;
-  const values: unknown[] = [String(after), keyed.at(-1)!.position];
+  const values: unknown[] = [String(after), entriesWithKey.at(-1)!.position];
   const isForBroker = (name: string): string => `${mark} = $${values.push(waitingMarkOf(name))}`;
   const otherLaneConditions = aliases.map(isForBroker);
   if (lane !== broker) {
@@ -211,7 +211,7 @@ async function firstPositionsInOtherLanes(
   if (mergedLane !== COMMON_LANE && table.namespace === undefined) {
     otherLaneConditions.push(isForBroker(ANY_BROKER));
   }
-  const keys = [...new Set(keyed.map(({ event }) => event!.key!))];
+  const keys = [...new Set(entriesWithKey.map(({ event }) => event!.key!))];
   const hasKey = isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`);
   const conditions = [
     "position > CAST($1 AS bigint) AND position < CAST($2 AS bigint)",

@@ -169,9 +169,11 @@ export function refusalStatementOf(
   { reason, leftTo, movedTo }: EntryRefusal,
 ): Statement {
   if (movedTo !== undefined) return moveStatementOf(position, event!, movedTo);
-  const update = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
+  const updateSql = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
   const mark = leftTo === undefined ? reason : `${leftForServiceMarkOf(leftTo)} ${reason}`;
-  return event === undefined ? [update, mark, position] : [`${update} AND id = $3`, mark, position, event.id];
+  return event === undefined
+    ? [updateSql, mark, position]
+    : [`${updateSql} AND id = $3`, mark, position, event.id];
 }
 
 /**

@@ -68,14 +68,14 @@ export class SqlSamples implements SampleQueries {
     return row && String(row.sample);
   }
 
-  #lastTimersClause(lower: string, upper: string): string {
+  #lastTimersClause(lowerBound: string, upperBound: string): string {
     const { mark } = this.#table.sql;
-    return `FROM muon_outbox WHERE ${mark} > ${lower} AND ${mark} < ${upper} ORDER BY ${mark} DESC LIMIT ${SAMPLED_TIMER_COUNT}`;
+    return `FROM muon_outbox WHERE ${mark} > ${lowerBound} AND ${mark} < ${upperBound} ORDER BY ${mark} DESC LIMIT ${SAMPLED_TIMER_COUNT}`;
   }
 }
 
 /** Returns the lower and upper bound between which the marks (the column `refused`) of a broker's timers sort. */
 function timerMarkBoundsOf(broker: string): readonly [lower: string, upper: string] {
-  const lower = `${waitingMarkOf(broker)} until `;
-  return [lower, `${lower}~`];
+  const lowerBound = `${waitingMarkOf(broker)} until `;
+  return [lowerBound, `${lowerBound}~`];
 }

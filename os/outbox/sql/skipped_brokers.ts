@@ -19,14 +19,14 @@ export function skipBrokersConditions(
   values: unknown[],
 ): readonly string[] {
   if (skipped === undefined) return [];
-  const parameter = (value: string): string => `$${values.push(value)}`;
+  const addParameter = (value: string): string => `$${values.push(value)}`;
   const topics = skipped.patterns.filter((topic) => !isPattern(topic));
   const topicConditions = [
-    topics.length > 0 ? isOneOf("topic", topics, parameter) : "1 = 0",
-    ...skipped.patterns.filter(isPattern).map((pattern) => topicMatchSql(pattern, indexOf, parameter)),
+    topics.length > 0 ? isOneOf("topic", topics, addParameter) : "1 = 0",
+    ...skipped.patterns.filter(isPattern).map((pattern) => topicMatchSql(pattern, indexOf, addParameter)),
   ];
   const isExternal = `((${topicConditions.join(" OR ")}) AND NOT ${
-    topicMatchSql("muon.>", indexOf, parameter)
+    topicMatchSql("muon.>", indexOf, addParameter)
   })`;
   return [skipped.isInverted ? isExternal : `NOT ${isExternal}`];
 }
@@ -34,23 +34,23 @@ export function skipBrokersConditions(
 /** Returns the SQL condition that a row's topic matches a topic pattern. */
 function topicMatchSql(pattern: string, indexOf: string, parameter: (value: string) => string): string {
   const conditions = ["1 = 1"];
-  let rest = "topic";
+  let remainingTopicSql = "topic";
   // Split the pattern into wildcards and the literal text between them. A `*` that is not the last segment includes the
   // dot after it.
   const pieces = pattern.split(/(\*\.?|(?<![^.])>$)/).filter((piece) => piece !== "");
   for (const [index, piece] of pieces.entries()) {
-    const dot = `${indexOf}(${rest}, '.')`;
+    const dotPositionSql = `${indexOf}(${remainingTopicSql}, '.')`;
     if (piece === ">") break;
-    if (piece === "*") conditions.push(`${dot} = 0`);
+    if (piece === "*") conditions.push(`${dotPositionSql} = 0`);
     else if (piece === "*.") {
-      conditions.push(`${dot} > 0`);
-      rest = `substr(${rest}, ${dot} + 1)`;
-    } else if (index === pieces.length - 1) conditions.push(`${rest} = ${parameter(piece)}`);
+      conditions.push(`${dotPositionSql} > 0`);
+      remainingTopicSql = `substr(${remainingTopicSql}, ${dotPositionSql} + 1)`;
+    } else if (index === pieces.length - 1) conditions.push(`${remainingTopicSql} = ${parameter(piece)}`);
     else {
       // Let the database compute the length, because MySQL counts bytes, and the other databases count characters.
       const text = parameter(piece);
-      conditions.push(`substr(${rest}, 1, length(${text})) = ${text}`);
-      rest = `substr(${rest}, length(${text}) + 1)`;
+      conditions.push(`substr(${remainingTopicSql}, 1, length(${text})) = ${text}`);
+      remainingTopicSql = `substr(${remainingTopicSql}, length(${text}) + 1)`;
     }
   }
   return `(${conditions.join(" AND ")})`;

@@ -133,7 +133,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   readonly #wakeByLane = new Map<string, () => void>();
   #hasMarkedOldRows = false;
   /** The promise of the last check of the tables. It is cleared after a failure, so that the tables are checked again. */
-  #prepared: Promise<void> | undefined;
+  #tablesCheck: Promise<void> | undefined;
   /** When the tables were last inspected, on the steady clock. */
   #inspectedAt: number;
 
@@ -208,10 +208,10 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   protected abstract enqueueDueTimers(marks: DueTimerMarks): Promise<number>;
 
   prepare(): Promise<void> {
-    return this.#prepared ??= this.#tryClientAndRepair().then(
+    return this.#tablesCheck ??= this.#tryClientAndRepair().then(
       () => this.lossDetector.recordMissingTables([]),
       (error) => {
-        this.#prepared = undefined;
+        this.#tablesCheck = undefined;
         throw error;
       },
     );
@@ -224,7 +224,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     return await this.recheckTablesOnFailure(async () => {
       if (isInspectionDue) {
         this.#inspectedAt = clock.now();
-        this.#prepared = undefined;
+        this.#tablesCheck = undefined;
         await this.prepare();
       }
       await this.#aliases.update({ publishes: true });
@@ -284,9 +284,9 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     while (from === ANY_BROKER && await this.markUnmarkedRows(IS_UNMARKED) === ROWS_PER_STATEMENT) {
       await this.pause();
     }
-    const moved = await moveEvents(this, { from, to });
+    const movedCount = await moveEvents(this, { from, to });
     if (to === ANY_BROKER) await this.#unmarkAnyBrokerRows();
-    return moved;
+    return movedCount;
   }
 
   /**
@@ -326,7 +326,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     try {
       return await work();
     } catch (error) {
-      if (!isTimeoutError(error)) this.#prepared = undefined;
+      if (!isTimeoutError(error)) this.#tablesCheck = undefined;
       throw error;
     }
   }
@@ -347,28 +347,30 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     const { clock, services } = this.#options;
     // In a namespace, take over only unmarked rows that were written in a namespace. A mark would hide any other row
     // from earlier releases, and this process would not publish it instead.
-    const adoptable = this.namespace === undefined ? IS_UNMARKED : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
-    let overview = await readOverview(this, { broker, adoptable, services });
+    const adoptableCondition = this.namespace === undefined
+      ? IS_UNMARKED
+      : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
+    let overview = await readOverview(this, { broker, adoptable: adoptableCondition, services });
     const { hasUnmarked, next: nextDueAt, servicesWithLeftEvents } = overview;
-    const [lane, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
+    const [waitingMark, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
     let enqueuedCount = 0;
     if (hasUnmarked || nextDueAt <= now || servicesWithLeftEvents.length > 0) {
       this.#hasMarkedOldRows ||= hasUnmarked;
-      if (hasUnmarked) await this.markUnmarkedRows(adoptable);
+      if (hasUnmarked) await this.markUnmarkedRows(adoptableCondition);
       if (nextDueAt <= now) {
         enqueuedCount = await this.enqueueDueTimers({
-          lane,
-          after: `${lane} until `,
+          lane: waitingMark,
+          after: `${waitingMark} until `,
           due: waitingMarkOf(broker, now),
         });
       }
       for (const service of servicesWithLeftEvents) {
-        await this.#reclaimLeftRows(leftForServiceMarkOf({ service, broker }), lane);
+        await this.#reclaimLeftRows(leftForServiceMarkOf({ service, broker }), waitingMark);
       }
       for (const ownLane of [COMMON_LANE, ...this.#ownLanes]) this.#laneFinder.expectEvents(ownLane);
       for (const ownLane of this.#ownLanes) this.#wakeByLane.get(ownLane)?.();
       if (enqueuedCount === OUTBOX_BATCH_SIZE) await this.pause();
-      overview = await readOverview(this, { broker, adoptable, services });
+      overview = await readOverview(this, { broker, adoptable: adoptableCondition, services });
     }
     const { head, hasAnyBrokerEvents } = overview;
     await this.#laneFinder.found(broker, head);
@@ -395,25 +397,25 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       adoptable: "1 = 0",
       services,
     });
-    const [lane, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
+    const [waitingMark, now] = [waitingMarkOf(broker), Math.floor(clock.wall())];
     const enqueuedCount = nextDueAt <= now - ALIAS_OVERDUE_AFTER
       ? await this.enqueueDueTimers({
-        lane,
-        after: `${lane} until `,
+        lane: waitingMark,
+        after: `${waitingMark} until `,
         due: waitingMarkOf(broker, now - ALIAS_OVERDUE_AFTER),
       })
       : 0;
     for (const service of servicesWithLeftEvents) {
-      await this.#reclaimLeftRows(leftForServiceMarkOf({ service, broker }), lane);
+      await this.#reclaimLeftRows(leftForServiceMarkOf({ service, broker }), waitingMark);
     }
-    const since = head === undefined ? Infinity : await dueSinceOf(this, head.position) ?? -Infinity;
-    const isOverdue = enqueuedCount > 0 || since <= now - ALIAS_OVERDUE_AFTER;
+    const dueSince = head === undefined ? Infinity : await dueSinceOf(this, head.position) ?? -Infinity;
+    const isOverdue = enqueuedCount > 0 || dueSince <= now - ALIAS_OVERDUE_AFTER;
     return {
       ...pollResult,
       lanes: isOverdue ? [...pollResult.lanes, broker] : pollResult.lanes,
       next: Math.min(
         pollResult.next,
-        Math.min(nextDueAt, isOverdue ? Infinity : since) + ALIAS_OVERDUE_AFTER,
+        Math.min(nextDueAt, isOverdue ? Infinity : dueSince) + ALIAS_OVERDUE_AFTER,
       ),
     };
   }
@@ -435,10 +437,10 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     if (this.#wakeByLane.has(lane)) return;
     const { brokerName, startRelay } = this.#options;
     this.#wakeByLane.set(lane, () => {});
-    const wait = (): number | undefined => this.wait;
+    const getStatementLatency = (): number | undefined => this.wait;
     startRelay({
       get wait(): number | undefined {
-        return wait();
+        return getStatementLatency();
       },
       largestPage: MAX_PAGE_SIZE,
       prepare: () => this.prepare(),

@@ -21,7 +21,7 @@ const MYSQL_OPTIONS = "ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
 const SCHEDULED_INDEX = `IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED}`;
 
 /** The definition of each table, by its name. */
-const TABLES: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
+const TABLE_DEFINITIONS: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
   postgres: {
     muon_outbox: `(
   position bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -73,7 +73,7 @@ export function postgresIndexes(verb: "CREATE INDEX" | "CREATE INDEX CONCURRENTL
 
 /** Returns the names of an outbox's tables. */
 export function tableNames(dialect: Dialect): readonly string[] {
-  return Object.keys(TABLES[dialect]);
+  return Object.keys(TABLE_DEFINITIONS[dialect]);
 }
 
 /**
@@ -87,7 +87,9 @@ export function createOutboxTablesSql(
   names: readonly string[] = tableNames(dialect),
   prefix = "",
 ): readonly string[] {
-  const tables = names.map((name) => `CREATE TABLE IF NOT EXISTS ${prefix}${name} ${TABLES[dialect][name]}`);
+  const tables = names.map((name) =>
+    `CREATE TABLE IF NOT EXISTS ${prefix}${name} ${TABLE_DEFINITIONS[dialect][name]}`
+  );
   return names.includes("muon_outbox") ? [...tables, ...OUTBOX_INDEXES[dialect]] : tables;
 }
 
@@ -100,11 +102,11 @@ export function cannotCreateTablesError(
   missing: readonly string[],
   schema = "public",
 ): MuonError {
-  const flag = schema === "public" ? "" : ` --schema ${schema}`;
+  const schemaFlag = schema === "public" ? "" : ` --schema ${schema}`;
   return new MuonError(
     "unavailable",
     `The outbox lacks ${missing.join(" and ")}, and this account may not create tables. ` +
-      `Add the output of "muon sql outbox --dialect ${dialect}${flag}" to your migrations`,
+      `Add the output of "muon sql outbox --dialect ${dialect}${schemaFlag}" to your migrations`,
     { id: "muon.outbox" },
   );
 }

@@ -32,7 +32,7 @@ export class WriteCheck {
   readonly #pool: Pick<BorrowedPool<unknown>, "wait" | "lastAnswer">;
   readonly #clock: Clock;
   readonly #write: () => Promise<unknown>;
-  #running: Promise<void> | undefined;
+  #runningCheck: Promise<void> | undefined;
   #hasPassed = false;
 
   /**
@@ -50,14 +50,16 @@ export class WriteCheck {
 
   /** @throws {MuonError} `unavailable` or `deadline_exceeded`, if the outbox cannot be written. */
   async run(): Promise<void> {
-    const running = this.#running ??= this.#tryWrite().finally(() => this.#running = undefined);
+    const runningCheck = this.#runningCheck ??= this.#tryWrite().finally(() =>
+      this.#runningCheck = undefined
+    );
     if (this.#hasPassed && !this.#clock.virtual) {
-      await waitAtMost(this.#clock, CHECK_WAIT_TIME, running.catch(() => {}));
+      await waitAtMost(this.#clock, CHECK_WAIT_TIME, runningCheck.catch(() => {}));
       if (
         this.#hasPassed && this.#clock.now() - this.#pool.lastAnswer < MAX_RESPONSE_AGE + 2 * this.#pool.wait
       ) return;
     }
-    await running;
+    await runningCheck;
   }
 
   async #tryWrite(): Promise<void> {
