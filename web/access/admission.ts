@@ -44,7 +44,7 @@ export const PROXY_HEADERS: readonly string[] = ["forwarded", "x-forwarded-for",
 /** Checks the caller, the permission and the rate limit of each request to a gateway. */
 export class Admission {
   readonly #authorize: Authorize | undefined;
-  readonly #rate: RateLimit | undefined;
+  readonly #rateLimit: RateLimit | undefined;
   readonly #trustedProxies: number;
   /** The proxy headers that are dropped from requests. Without a trusted proxy, the client itself could have set them. */
   readonly #untrustedHeaders: readonly string[];
@@ -55,7 +55,9 @@ export class Admission {
   constructor({ authorize, rate, trustedProxies = 0 }: AdmissionOptions, clock: Clock, log?: Logger) {
     this.#log = log;
     this.#authorize = authorize && withPublicMethods(authorize);
-    this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
+    this.#rateLimit = rate === undefined
+      ? undefined
+      : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
     this.#trustedProxies = trustedProxies;
     this.#untrustedHeaders = trustedProxies > 0 ? [] : PROXY_HEADERS;
   }
@@ -69,10 +71,10 @@ export class Admission {
   admit(request: WithHeaders, peer: Peer, called: Called): Passed | Promise<Passed> {
     const address = this.#addressOf(request, peer);
     const authorize = this.#authorize;
-    if (authorize === undefined) return this.#accept(address);
+    if (authorize === undefined) return this.#acceptCaller(address);
     const countAndRethrow = (error: unknown): never => {
       // Count a refused request against the rate limit of its address, to slow down the guessing of keys.
-      this.#rate?.take(networkOf(address));
+      this.#rateLimit?.take(networkOf(address));
       throw error;
     };
     const { record: { name: service }, method: { name, metadata } } = called;
@@ -81,17 +83,17 @@ export class Admission {
       request.headers.get(name)
     );
     let hasPassedRecheck = false;
-    const accept = (admitted: Account): Passed =>
-      this.#accept(address, admitted, async () => {
+    const acceptAccount = (admitted: Account): Passed =>
+      this.#acceptCaller(address, admitted, async () => {
         try {
-          const current = await authorize({
+          const currentAccount = await authorize({
             header: readRememberedHeader,
             address,
             service,
             method,
             admitted,
           }, called);
-          checkSameAccount(admitted, current);
+          checkSameAccount(admitted, currentAccount);
           hasPassedRecheck = true;
         } catch (error) {
           if (!hasPassedRecheck) this.#warnOfSingleUseTickets(error, { service, method });
@@ -104,7 +106,7 @@ export class Admission {
     } catch (error) {
       return countAndRethrow(error);
     }
-    return isPromise(account) ? account.then(accept, countAndRethrow) : accept(account);
+    return isPromise(account) ? account.then(acceptAccount, countAndRethrow) : acceptAccount(account);
   }
 
   /**
@@ -125,9 +127,9 @@ export class Admission {
     );
   }
 
-  #accept(address: string, caller?: Account, recheck?: Recheck): Passed {
+  #acceptCaller(address: string, caller?: Account, recheck?: Recheck): Passed {
     const account = caller === ANONYMOUS ? undefined : caller;
-    this.#rate?.take(account === undefined ? networkOf(address) : `account ${account.name}`);
+    this.#rateLimit?.take(account === undefined ? networkOf(address) : `account ${account.name}`);
     return {
       address,
       without: [...this.#untrustedHeaders, ...account?.secrets ?? []],

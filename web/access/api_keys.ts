@@ -57,30 +57,30 @@ export async function openApiKeyFile(
   // On a reload, skip invalid lines, and refuse all keys if the file is unreadable. Keeping the old keys would let a
   // mistake in the file keep a revoked key valid.
   const reload = async () => {
-    const latest = await readText(path).catch(({ code }: NodeJS.ErrnoException): undefined => {
+    const latestText = await readText(path).catch(({ code }: NodeJS.ErrnoException): undefined => {
       if (text !== undefined) log.error("cannot read the API keys; all keys are refused", { path, code });
     });
-    if (latest === text) return;
-    text = latest;
-    const before = keys;
+    if (latestText === text) return;
+    text = latestText;
+    const previousKeys = keys;
     keys = parseKeys(
       text ?? "",
       { path, log },
       ({ message }) => log.error("an API key is ignored", { reason: message }),
     );
-    const changes = changesBetween(before, keys);
+    const changes = changesBetween(previousKeys, keys);
     if (Object.values(changes).some((names) => names !== "")) {
       log.warn("the API keys have changed", { path, ...changes });
     }
   };
   let readAt = clock.now();
-  let reloading: Promise<void> | undefined;
+  let pendingReload: Promise<void> | undefined;
   return async (key) => {
     if (clock.now() - readAt > KEYS_TTL) {
       readAt = clock.now();
-      reloading ??= reload().finally(() => reloading = undefined);
+      pendingReload ??= reload().finally(() => pendingReload = undefined);
     }
-    await reloading;
+    await pendingReload;
     return keys.get(toHex(createHash("sha256").update(key).digest()));
   };
 }
@@ -116,16 +116,24 @@ function parseKeys(
           "write acme HASH shop.orders,shop.catalog.* where HASH is the output of: printf %s KEY | sha256sum | cut -c-64",
         );
       }
-      const allows = methodPatterns(patterns, `Line ${at + 1} of ${path}`, { excludesAnyCase: true });
+      const allowsMethod = methodPatterns(patterns, `Line ${at + 1} of ${path}`, { excludesAnyCase: true });
       if (firstLine === undefined) {
-        keys.set(hash, { name, scopes: scopes?.split(",") ?? [], patterns: listOf(patterns), allows });
+        keys.set(hash, {
+          name,
+          scopes: scopes?.split(",") ?? [],
+          patterns: listOf(patterns),
+          allows: allowsMethod,
+        });
         continue;
       }
       const lines = `${firstLine}, ${at + 1}`;
       log.error("two lines have the same API key; it may call only what both allow", { path, lines });
-      const first = keys.get(hash);
-      if (first === undefined) continue;
-      keys.set(hash, { ...first, allows: (...called) => first.allows(...called) && allows(...called) });
+      const earlierKey = keys.get(hash);
+      if (earlierKey === undefined) continue;
+      keys.set(hash, {
+        ...earlierKey,
+        allows: (...called) => earlierKey.allows(...called) && allowsMethod(...called),
+      });
     } catch (error) {
       onInvalidLine(error as Error);
     }
@@ -135,10 +143,10 @@ function parseKeys(
 
 /** Lists the names whose keys were added, removed or changed. */
 function changesBetween(
-  before: ReadonlyMap<string, ApiKey>,
+  previousKeys: ReadonlyMap<string, ApiKey>,
   after: ReadonlyMap<string, ApiKey>,
 ): Readonly<Record<"added" | "removed" | "changed", string>> {
-  const [onlyBefore, onlyAfter] = [namesOnlyIn(before, after), namesOnlyIn(after, before)];
+  const [onlyBefore, onlyAfter] = [namesOnlyIn(previousKeys, after), namesOnlyIn(after, previousKeys)];
   return {
     added: onlyAfter.filter((name) => !onlyBefore.includes(name)).join(", "),
     removed: onlyBefore.filter((name) => !onlyAfter.includes(name)).join(", "),

@@ -99,12 +99,12 @@ export async function identifyAndRemember(
 ): Promise<IdentifiedCaller> {
   const { first: readHeader, again: readRememberedHeader } = rememberHeaders(header);
   const caller = await identify({ header: readHeader });
-  const current = async (): Promise<Caller> => {
+  const identifyAgain = async (): Promise<Caller> => {
     const currentCaller = await identify({ header: readRememberedHeader, admitted: caller.account });
     checkSameAccount(caller.account, currentCaller.account);
     return currentCaller;
   };
-  return { caller, current };
+  return { caller, current: identifyAgain };
 }
 
 /** Narrows the exposed methods to those that one caller may call. */
@@ -134,7 +134,7 @@ export interface AuthorizeByOptions extends TokenOptions {
   readonly rules?: boolean;
 }
 
-const SERVICE = /^[\w.-]+$/;
+const SERVICE_NAME_PATTERN = /^[\w.-]+$/;
 /** Matches the comma between two kinds of credentials in `--api_auth`. Other commas may be part of a path or a URL. */
 const KIND_SEPARATOR = /,\s*(?=keys:|jwks:|auth:|https?:\/\/|none(?:,|$))/;
 
@@ -146,14 +146,14 @@ const KIND_SEPARATOR = /,\s*(?=keys:|jwks:|auth:|https?:\/\/|none(?:,|$))/;
  * @throws {OptionError} If the value is invalid, or the key file cannot be read.
  */
 export async function authorizeBy(text: string, options: AuthorizeByOptions): Promise<Authorize | undefined> {
-  const admit = (caller: Caller, called: Called) => {
+  const admitCaller = (caller: Caller, called: Called) => {
     const refusal = caller.refusal(called);
     if (refusal !== undefined) throw refusal;
     return caller.account;
   };
   if (!isAuthServiceName(text)) {
     const identify = await identifyBy(text, options);
-    return identify && (async (request, called) => admit(await identify(request), called));
+    return identify && (async (request, called) => admitCaller(await identify(request), called));
   }
   checkTokenFlags(undefined, options);
   const authorizeByService = createServiceAuthorizer(
@@ -163,7 +163,7 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
   );
   const applyRules = await loadRuleRestriction(options);
   return async (request, called) =>
-    admit(await applyRules(unrestrictedCaller(await authorizeByService(request, called))), called);
+    admitCaller(await applyRules(unrestrictedCaller(await authorizeByService(request, called))), called);
 }
 
 /**
@@ -181,28 +181,30 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
       `--${server}_auth keys:${text}`,
     );
   }
-  const parts = text.split(KIND_SEPARATOR);
-  const files = parts.filter((part) => part.startsWith("keys:"));
-  const tokens = parts.filter((part) => part !== "none" && !files.includes(part));
-  const areIssuers = tokens.every((part) => parseIssuerAddress(part)?.plugin === "oidc");
-  const isOneSource = tokens.length === 1 &&
-    (tokens[0] === "auth:" || parseIssuerAddress(tokens[0]!) !== undefined);
-  if (files.length > 1 || !(areIssuers || isOneSource)) {
+  const credentialSpecs = text.split(KIND_SEPARATOR);
+  const keyFileSpecs = credentialSpecs.filter((part) => part.startsWith("keys:"));
+  const tokenSpecs = credentialSpecs.filter((part) => part !== "none" && !keyFileSpecs.includes(part));
+  const areIssuers = tokenSpecs.every((part) => parseIssuerAddress(part)?.plugin === "oidc");
+  const isOneSource = tokenSpecs.length === 1 &&
+    (tokenSpecs[0] === "auth:" || parseIssuerAddress(tokenSpecs[0]!) !== undefined);
+  if (keyFileSpecs.length > 1 || !(areIssuers || isOneSource)) {
     throw new OptionError(
       `--${server}_auth must be ${credentialKinds(server)}: current value is ${JSON.stringify(text)}`,
       `muon help ${server}`,
     );
   }
-  const source = tokens.length === 0 ? undefined : tokens.join();
-  checkTokenFlags(source, options);
+  const tokenSource = tokenSpecs.length === 0 ? undefined : tokenSpecs.join();
+  checkTokenFlags(tokenSource, options);
   if (text === "none" && options.rules !== true) return undefined;
   const identify = identifyByCredentials({
     scheme: schemeOf(options.setting("auth_scheme"), log),
-    findKey: files[0] === undefined ? undefined : await openApiKeyFile(files[0].slice(5), { clock, log }),
-    verify: source === undefined
+    findKey: keyFileSpecs[0] === undefined
       ? undefined
-      : await (await import("./tokens.ts")).tokenVerifier(source, options),
-    optional: parts.includes("none"),
+      : await openApiKeyFile(keyFileSpecs[0].slice(5), { clock, log }),
+    verify: tokenSource === undefined
+      ? undefined
+      : await (await import("./tokens.ts")).tokenVerifier(tokenSource, options),
+    optional: credentialSpecs.includes("none"),
   });
   const applyRules = await loadRuleRestriction(options);
   return async (request) => await applyRules(await identify(request));
@@ -215,7 +217,7 @@ export function credentialKinds(server: AuthorizeByOptions["server"]): string {
 
 /** Whether a value of `--api_auth` is the name of a service that authorizes requests. */
 export function isAuthServiceName(text: string): boolean {
-  return text !== "none" && SERVICE.test(text) && !isFile(text);
+  return text !== "none" && SERVICE_NAME_PATTERN.test(text) && !isFile(text);
 }
 
 function isFile(text: string): boolean {
@@ -236,12 +238,12 @@ function checkTokenFlags(
   // Only warn in this case, because existing gateways are started with these flags.
   if (source === undefined && audience !== undefined) log.warn(noEffect("audience"));
   const hasIssuer = source !== undefined && source !== "auth:";
-  const ignored = !hasIssuer && issuer !== undefined
+  const ignoredFlag = !hasIssuer && issuer !== undefined
     ? "issuer"
     : source === "auth:" && audience !== undefined
     ? "audience"
     : "";
-  if (ignored !== "") throw new OptionError(noEffect(ignored), `muon help ${server}`);
+  if (ignoredFlag !== "") throw new OptionError(noEffect(ignoredFlag), `muon help ${server}`);
 }
 
 /**
@@ -260,17 +262,20 @@ function identifyByCredentials({ scheme, findKey, verify, optional }: {
   ].join(", or ");
   return async ({ header, admitted }) => {
     const authorization = header("authorization");
-    const bearer = tokenIn(authorization, scheme);
-    const keyAsBearer = bearer === undefined ? undefined : await findKey?.(bearer);
+    const bearerToken = tokenIn(authorization, scheme);
+    const keyAsBearer = bearerToken === undefined ? undefined : await findKey?.(bearerToken);
     const sentKey = findKey === undefined ? null : header("x-api-key");
     const key = sentKey === null ? keyAsBearer : await findKey!(sentKey);
     const isKeySent = sentKey !== null ||
-      findKey !== undefined && verify === undefined && bearer !== undefined;
+      findKey !== undefined && verify === undefined && bearerToken !== undefined;
     if (key === undefined && isKeySent) throw unauthenticatedError("the key is not known");
     // Withhold only the headers that contain an API key. If the key is in x-api-key, authorization may have the token
     // of the application's user, which the service needs.
-    const secrets = [...sentKey === null ? [] : ["x-api-key"], ...keyAsBearer ? ["authorization"] : []];
-    if (verify !== undefined && bearer !== undefined && keyAsBearer === undefined) {
+    const secretHeaderNames = [
+      ...sentKey === null ? [] : ["x-api-key"],
+      ...keyAsBearer ? ["authorization"] : [],
+    ];
+    if (verify !== undefined && bearerToken !== undefined && keyAsBearer === undefined) {
       const { id: name, scopes, claims } = admitted?.claims === undefined
         ? await verify.authenticate(authorization!)
         : await verify.recheck(authorization!, {
@@ -279,14 +284,16 @@ function identifyByCredentials({ scheme, findKey, verify, optional }: {
           claims: admitted.claims,
         });
       if (!isMetadataValue(name)) throw invalidToken("its subject (sub) has a control character");
-      const caller = callerLimitedByKey(key, { name, scopes, claims, secrets });
+      const caller = callerLimitedByKey(key, { name, scopes, claims, secrets: secretHeaderNames });
       return admitted === undefined ? caller : {
         ...caller,
         refusal: (called) =>
           verify.refusalByEdition({ claims }, editionIn(called.method.metadata)) ?? caller.refusal(called),
       };
     }
-    if (key !== undefined) return callerLimitedByKey(key, { name: key.name, scopes: key.scopes, secrets });
+    if (key !== undefined) {
+      return callerLimitedByKey(key, { name: key.name, scopes: key.scopes, secrets: secretHeaderNames });
+    }
     if (optional) return unrestrictedCaller(ANONYMOUS);
     throw unauthenticatedError(`send ${acceptedCredentials}`);
   };
@@ -314,18 +321,18 @@ async function loadRuleRestriction(
   { rules, mesh, log }: AuthorizeByOptions,
 ): Promise<(caller: Caller) => Caller | Promise<Caller>> {
   if (rules !== true) return (caller) => caller;
-  const auth = (await import("./tokens.ts")).openAuthenticator(mesh);
-  await auth.loadRules().catch((error) => {
+  const authenticator = (await import("./tokens.ts")).openAuthenticator(mesh);
+  await authenticator.loadRules().catch((error) => {
     if (!(error instanceof MuonError && error.status === "unavailable")) throw error;
     log.warn("calls are refused until the rules can be read", { error: error.detail });
   });
   return async (caller) => {
     const { account, key, refusal } = caller;
-    const decide = await auth.decider();
+    const findDecidingRule = await authenticator.decider();
     // If a request has both a key and a user's token, apply to the key only the denials that name one of its scopes. A
     // denial for all accounts is overcome by a grant to the user, so the key needs no grant of its own.
     const decideForKey = key !== undefined && account.claims !== undefined
-      ? await auth.decider(({ access, scope }) => access === "granted" || key.scopes.includes(scope))
+      ? await authenticator.decider(({ access, scope }) => access === "granted" || key.scopes.includes(scope))
       : undefined;
     const { name: id, scopes = [], claims = {} } = account;
     const refusalByRules = (called: Called) => {
@@ -337,7 +344,7 @@ async function loadRuleRestriction(
       if (keyRule?.access === "denied") {
         return permissionDeniedError(key!.name, called, `: ${denialReasonOf(keyRule)}`);
       }
-      const rule = decide(ruleAccount, ruleTarget);
+      const rule = findDecidingRule(ruleAccount, ruleTarget);
       if (rule?.access === "granted") return undefined;
       const reasonSuffix = `: ${denialReasonOf(rule)}`;
       return ruleAccount

@@ -29,7 +29,7 @@ export function checkedSocket(socket: PingableSocket, clock: Clock, check: Reche
       return socket.received;
     },
     listen(events) {
-      const checks = repeatCheck(clock, check, (error) => {
+      const repeatedCheck = repeatCheck(clock, check, (error) => {
         isRefused = true;
         closeWithError(socket, restErrorJson(error), POLICY_VIOLATION);
         events.close(POLICY_VIOLATION, "");
@@ -40,7 +40,7 @@ export function checkedSocket(socket: PingableSocket, clock: Clock, check: Reche
         },
         drain: () => events.drain(),
         close(code, reason) {
-          checks.cancel();
+          repeatedCheck.cancel();
           if (!isRefused) events.close(code, reason);
         },
       });

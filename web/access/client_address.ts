@@ -21,11 +21,11 @@ export function ipOf(address: string): string | undefined {
   const host = /^\[(.*)\](?::\d+)?$/.exec(address)?.[1] ?? /^([^:]*):\d+$/.exec(address)?.[1] ?? address;
   if (IPV4.test(host)) return host;
   const [, withoutZone] = /^([\da-f:.]+)(?:%.*)?$/i.exec(host) ?? [];
-  const canonical = withoutZone && URL.parse(`http://[${withoutZone}]`)?.hostname.slice(1, -1);
-  const mapped = /^::ffff:(\w+):(\w+)$/.exec(canonical ?? "")?.slice(1).map((group) =>
+  const canonicalIpv6 = withoutZone && URL.parse(`http://[${withoutZone}]`)?.hostname.slice(1, -1);
+  const mappedIpv4Groups = /^::ffff:(\w+):(\w+)$/.exec(canonicalIpv6 ?? "")?.slice(1).map((group) =>
     Number.parseInt(group, 16)
   );
-  return mapped?.flatMap((group) => [group >> 8, group & 255]).join(".") ?? canonical;
+  return mappedIpv4Groups?.flatMap((group) => [group >> 8, group & 255]).join(".") ?? canonicalIpv6;
 }
 
 /**
@@ -36,10 +36,10 @@ export function forwardedAddress(
   headers: { get(name: string): string | null },
   trustedProxies: number,
 ): string | undefined {
-  const reported = trustedProxies === 0
+  const reportedAddress = trustedProxies === 0
     ? undefined
     : headers.get("x-forwarded-for")?.split(",").at(-trustedProxies);
-  return reported ? ipOf(reported.trim()) : undefined;
+  return reportedAddress ? ipOf(reportedAddress.trim()) : undefined;
 }
 
 /**
@@ -48,7 +48,9 @@ export function forwardedAddress(
  */
 export function networkOf(ip: string): string {
   if (!ip.includes(":")) return ip;
-  const [head = [], tail = []] = ip.split("::").map((part) => part === "" ? [] : part.split(":"));
-  const zeros = Array.from({ length: 8 - head.length - tail.length }, () => "0");
-  return `${[...head, ...zeros, ...tail].slice(0, 4).join(":")}::/64`;
+  const [leadingGroups = [], trailingGroups = []] = ip.split("::").map((part) =>
+    part === "" ? [] : part.split(":")
+  );
+  const zeroGroups = Array.from({ length: 8 - leadingGroups.length - trailingGroups.length }, () => "0");
+  return `${[...leadingGroups, ...zeroGroups, ...trailingGroups].slice(0, 4).join(":")}::/64`;
 }

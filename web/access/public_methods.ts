@@ -18,8 +18,9 @@ export function withPublicMethods(authorize: Authorize): Authorize {
       return await authorize(request, called);
     } catch (error) {
       if (MuonError.from(error).status !== "unauthenticated") throw error;
-      const header = (name: string): string | null => name === "authorization" ? null : request.header(name);
-      return await authorize({ ...request, header }, called);
+      const readHeaderWithoutToken = (name: string): string | null =>
+        name === "authorization" ? null : request.header(name);
+      return await authorize({ ...request, header: readHeaderWithoutToken }, called);
     }
   };
   return (request, called) =>

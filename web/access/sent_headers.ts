@@ -15,13 +15,13 @@ export function rememberHeaders(
   header: HeaderReader,
 ): { readonly first: HeaderReader; readonly again: HeaderReader } {
   // Copy the values, because some hosts discard the headers of a request once its response has begun.
-  const remembered = new Map<string, string | null>();
+  const rememberedHeaders = new Map<string, string | null>();
   return {
     first(name) {
       const value = header(name);
-      remembered.set(name, value);
+      rememberedHeaders.set(name, value);
       return value;
     },
-    again: (name) => remembered.get(name) ?? null,
+    again: (name) => rememberedHeaders.get(name) ?? null,
   };
 }

@@ -66,13 +66,13 @@ export async function enablePublisherVerification(mesh: Pick<Mesh, "use">): Prom
  */
 export async function tokenVerifier(source: string, options: TokenOptions): Promise<TokenVerifier> {
   const { mesh, system, log, setting, server = "api", audience = setting("auth_audience") } = options;
-  const help = `muon help ${server}`;
+  const helpCommand = `muon help ${server}`;
   const auth = openAuthenticator(mesh);
   const awaitReady = async (provider: { ready(): Promise<void> }) => {
     await checkJose();
-    await withOptionErrors(() => provider.ready(), help).catch((error) => {
+    await withOptionErrors(() => provider.ready(), helpCommand).catch((error) => {
       if (!(error instanceof MuonError)) throw error;
-      if (error.status !== "unavailable") throw new OptionError(error.detail, help);
+      if (error.status !== "unavailable") throw new OptionError(error.detail, helpCommand);
       log.warn("tokens are refused until their issuer responds", { error: error.detail });
     });
   };
@@ -94,7 +94,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       system,
       log,
     });
-  const provider = await withOptionErrors(createProvider, help);
+  const provider = await withOptionErrors(createProvider, helpCommand);
   if (audience === undefined) {
     throw new OptionError(
       "An issuer gives tokens to many programs: say for whom those of this server are",

@@ -32,17 +32,17 @@ export class SocketPings {
    * The bytes that were in the send buffer at the last ping, plus those sent since. It is 0 if the buffer was empty at
    * that ping.
    */
-  #backlog = 0;
+  #backlogBytes = 0;
 
   constructor(socket: PingableSocket, clock: Clock) {
     this.#socket = socket;
     this.#clock = clock;
-    this.#timer = this.#schedule();
+    this.#timer = this.#schedulePing();
   }
 
   /** Call this method with the size of each message that is sent. */
   sent(bytes: number): void {
-    if (this.#backlog > 0) this.#backlog += bytes;
+    if (this.#backlogBytes > 0) this.#backlogBytes += bytes;
   }
 
   /** Ends the pings. */
@@ -50,7 +50,7 @@ export class SocketPings {
     this.#timer.cancel();
   }
 
-  #schedule(): Timer {
+  #schedulePing(): Timer {
     return this.#clock.after(PING_INTERVAL, () => this.#ping(), { background: true, routine: true });
   }
 
@@ -60,13 +60,13 @@ export class SocketPings {
     // Do not judge the client under a virtual clock, which leaves a real client no time to respond.
     const canDetectSilence = received !== undefined && !this.#clock.virtual;
     const isSilent = canDetectSilence && received === this.#receivedAtLastPing &&
-      socket.buffered >= this.#backlog;
+      socket.buffered >= this.#backlogBytes;
     this.#silentIntervals = isSilent ? this.#silentIntervals + 1 : 0;
     if (this.#silentIntervals === SILENT_INTERVALS) return socket.terminate();
-    this.#timer = this.#schedule();
+    this.#timer = this.#schedulePing();
     this.#receivedAtLastPing = received;
     // Read the buffer's size before the ping is sent, because with TLS every write counts as buffered for a moment.
-    this.#backlog = socket.buffered;
+    this.#backlogBytes = socket.buffered;
     socket.ping?.();
     if (this.heartbeat !== undefined) socket.send(this.heartbeat);
   }

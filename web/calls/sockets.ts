@@ -95,30 +95,30 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
         limits,
       );
     });
-  const closed = new AbortController();
-  let drained = Promise.withResolvers<void>();
+  const closeController = new AbortController();
+  let whenDrained = Promise.withResolvers<void>();
   const pings = socket.ping !== undefined || isTyped ? new SocketPings(socket, clock) : undefined;
   socket.listen({
     message(data) {
       if (data.length === 0) messages.end();
       else messages.push(data);
     },
-    drain: () => drained.resolve(),
+    drain: () => whenDrained.resolve(),
     close() {
       pings?.stop();
-      drained.resolve();
-      closed.abort(refusal("canceled", "the caller has disconnected"));
+      whenDrained.resolve();
+      closeController.abort(refusal("canceled", "the caller has disconnected"));
       void messages.return();
     },
   });
   const endWithError = (error: MuonError, code: number = closeCodeOf(error)): void =>
     closeWithError(socket, restErrorJson(error), code);
   let sentSincePause = 0;
-  const send = (output: Uint8Array): Promise<void> | undefined => {
+  const sendOutput = (output: Uint8Array): Promise<void> | undefined => {
     socket.send(isTyped ? prependOutputMark(output) : output);
     pings?.sent(output.length);
-    if (closed.signal.aborted) return undefined;
-    if (socket.buffered >= SEND_WINDOW_BYTES) return (drained = Promise.withResolvers()).promise;
+    if (closeController.signal.aborted) return undefined;
+    if (socket.buffered >= SEND_WINDOW_BYTES) return (whenDrained = Promise.withResolvers()).promise;
     sentSincePause += output.length + MESSAGE_OVERHEAD;
     if (sentSincePause < SEND_WINDOW_BYTES || clock.virtual) return undefined;
     // Yield to the event loop after each window of output, or a handler that never waits would block the thread. The
@@ -133,8 +133,8 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
       socket.send(pings!.heartbeat = encodeNotice({ method: { streams, endless } }));
     }
     const input = takesStream(admitted.target) ? inputs : (await inputs.next()).value ?? EMPTY;
-    if (closed.signal.aborted) return;
-    await options.call({ ...admitted, input, signal: closed.signal, send });
+    if (closeController.signal.aborted) return;
+    await options.call({ ...admitted, input, signal: closeController.signal, send: sendOutput });
     if (isTyped) socket.send(encodeNotice({ end: true }));
     socket.close(1000);
   };

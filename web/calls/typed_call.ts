@@ -52,15 +52,15 @@ export function parseTypedCallHeader(request: BareRequest, prefix: string): Pars
   const { service = "", method = "", http = "", body = "", fields = "{}", tags = "" } = Object.fromEntries(
     new URLSearchParams(header),
   );
-  const parts = http.split(" ");
+  const routeParts = http.split(" ");
   const callHeader = {
     service,
     method,
-    http: parts.slice(0, 2).join(" ").replace(/ $/, " /"),
+    http: routeParts.slice(0, 2).join(" ").replace(/ $/, " /"),
     body,
     fields,
     tags,
-    lists: parts.slice(2).join("&"),
+    lists: routeParts.slice(2).join("&"),
   };
   return isGetOrHead(request) && hasOtherQuery(request, callHeader) ? undefined : callHeader;
 }
@@ -219,12 +219,16 @@ export function refuseMisroutedCall(
     );
   // Let the client retry an unknown method later, because a gateway that has just started may not have seen the service
   // yet.
-  const repeat = intendedMethod === undefined
+  const repeatHint = intendedMethod === undefined
     ? "later"
     : hasStaleRoute(request, { backend, prefix })
     ? "route"
     : undefined;
-  return refuseRestRequest(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
-    headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
-  });
+  return refuseRestRequest(
+    request,
+    repeatHint === undefined ? error : new ErrorWithFacts(error, { repeat: repeatHint }),
+    {
+      headers: typedHeaders(headers, repeatHint === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
+    },
+  );
 }

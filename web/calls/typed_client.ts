@@ -82,11 +82,11 @@ export function withRetryHints(
   const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
   // Require that all versions are idempotent, because the call and its repeat may each reach any version. A repeat is
   // useless with `once` and an idempotency key, because `once` has stored the refusal under that key.
-  const idempotent = (target.versions ?? [target]).every(({ method }) =>
+  const isIdempotent = (target.versions ?? [target]).every(({ method }) =>
     method.metadata.idempotent === "true" &&
     !(IDEMPOTENCY_KEY in method.metadata && metadata.has(IDEMPOTENCY_KEY))
   );
-  return new ErrorWithFacts(error, { notProcessed, ...idempotent && { idempotent } });
+  return new ErrorWithFacts(error, { notProcessed, ...isIdempotent && { idempotent: isIdempotent } });
 }
 
 /**
@@ -103,10 +103,10 @@ export function withSocketRetryHints(error: MuonError, call: BrowserCall, origin
 
 function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: CallProgress): boolean {
   if (!answered) return notProcessed;
-  const started = trailer.get(HANDLER_STARTED);
+  const handlerStartedValue = trailer.get(HANDLER_STARTED);
   // Older services send no trailer, so go by the id. Only their own `allow` has the id `muon.auth`, because an error
   // loses that id when a handler passes it on.
-  return started === undefined ? id === "muon.auth" : started === "false";
+  return handlerStartedValue === undefined ? id === "muon.auth" : handlerStartedValue === "false";
 }
 
 /**
@@ -116,11 +116,13 @@ function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: CallPro
 export function methodTimeoutsHandler(defaultTimeout: number | undefined): GatewayHandler {
   return createGetHandler(TIMEOUT_PATH, ({ query, routes }) => {
     const { service = "", method = "" } = Object.fromEntries(query());
-    const declared = routes.find(service, method)?.method.metadata.timeout;
+    const declaredTimeout = routes.find(service, method)?.method.metadata.timeout;
     return {
       status: 200,
       headers: { "content-type": "application/json", "cache-control": "no-store" },
-      body: JSON.stringify({ timeout: declared === undefined ? defaultTimeout : Number(declared) }),
+      body: JSON.stringify({
+        timeout: declaredTimeout === undefined ? defaultTimeout : Number(declaredTimeout),
+      }),
     };
   });
 }
@@ -138,11 +140,11 @@ export function limitsForBase64(limits: Required<Limits>): Required<Limits> {
  * has an invalid tag, or is too large.
  */
 export function taggedJson(limits: Required<Limits>): Marshal {
-  const [inputs, outputs] = [jsonForInputs(limits), jsonForOutputs(limits)];
+  const [inputCodec, outputCodec] = [jsonForInputs(limits), jsonForOutputs(limits)];
   return {
-    encode: (output) => outputs.encode(tag(output)),
+    encode: (output) => outputCodec.encode(tag(output)),
     decode(bytes) {
-      const input = untagInput(inputs.decode(bytes));
+      const input = untagInput(inputCodec.decode(bytes));
       checkInputSize(input, bytes.length, limits);
       return input;
     },

@@ -41,9 +41,9 @@ export function typedInput(
 ): unknown {
   const declared = untagInput(parseJson(utf8(callHeader.fields), decoding));
   const declaredFields = new Map(isObject(declared) ? Object.entries(declared) : []);
-  const pairs = readUrlEncodedFields(query, { ...decoding.limits, charset: "utf-8" });
+  const queryFields = readUrlEncodedFields(query, { ...decoding.limits, charset: "utf-8" });
   const queryTexts = new Map(Array.from(
-    Map.groupBy(pairs, ([name]) => name),
+    Map.groupBy(queryFields, ([name]) => name),
     ([name, pairsOfName]) => [name, pairsOfName.map(([, value]) => fieldTextOf(value, name))],
   ));
   for (const [name, kind] of new Map(new URLSearchParams(callHeader.lists))) {
@@ -92,11 +92,11 @@ export function typedItem(
   if (!isPlainObject(item)) {
     throw refusal("invalid_argument", "an item must be an object with the fields of the path");
   }
-  const rest = new Map(Object.entries(item));
+  const remainingFields = new Map(Object.entries(item));
   const inPath = Object.entries(path).map(([name, text]) =>
-    pathField(rest.has(name) ? name : decoding.shape.nameOf(name), text, rest)
+    pathField(remainingFields.has(name) ? name : decoding.shape.nameOf(name), text, remainingFields)
   );
-  const fields = [...inPath, ...rest];
+  const fields = [...inPath, ...remainingFields];
   checkNoDuplicateFields(fields, decoding);
   if (decoding.hasOneSpelling) checkPathSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(Object.fromEntries(fields));
@@ -157,25 +157,25 @@ function jsonValue({ bytes, contentType }: RequestBody, tags: string, decoding: 
 function applyTags(plainJson: unknown, tags: string): unknown {
   const tagByPosition = new Map<number, string>();
   let length = 0;
-  for (const [, skipped, letter] of tags.matchAll(/(\d+)([a-z]?)/g)) {
+  for (const [, skipped, tagLetter] of tags.matchAll(/(\d+)([a-z]?)/g)) {
     length += Number(skipped);
-    if (letter) tagByPosition.set(length++, letter);
+    if (tagLetter) tagByPosition.set(length++, tagLetter);
   }
-  let count = 0;
-  const visit = (value: unknown): unknown => {
-    const letter = tagByPosition.get(count++);
-    if (Array.isArray(value)) return value.map(visit);
+  let valuePosition = 0;
+  const visitValue = (value: unknown): unknown => {
+    const tagLetter = tagByPosition.get(valuePosition++);
+    if (Array.isArray(value)) return value.map(visitValue);
     if (isObject(value)) {
-      return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, visit(item)]));
+      return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, visitValue(item)]));
     }
-    if (letter !== undefined) {
-      return letter === "u" && value === null ? undefined : untagInput(`~${letter}${value}`);
+    if (tagLetter !== undefined) {
+      return tagLetter === "u" && value === null ? undefined : untagInput(`~${tagLetter}${value}`);
     }
     // Convert an untagged bigint back to a number: muon's codec reads a large integer as a bigint.
     return typeof value === "bigint" ? Number(value) : value;
   };
-  const typed = visit(plainJson);
-  if (tagByPosition.size === 0 || count === length) return typed;
+  const typedValue = visitValue(plainJson);
+  if (tagByPosition.size === 0 || valuePosition === length) return typedValue;
   throw refusal("invalid_argument", "the body has other fields than the typed client has sent");
 }
 
@@ -184,10 +184,10 @@ function applyTags(plainJson: unknown, tags: string): unknown {
  * guard could see one value, and the method the other.
  */
 function checkNoDuplicateFields(fields: readonly Field[], { shape }: Reading): void {
-  const names = new Set<string>();
+  const seenNames = new Set<string>();
   for (const [name] of fields) {
-    if (names.has(shape.nameOf(name))) throw invalidFieldError(name, "is sent twice");
-    names.add(shape.nameOf(name));
+    if (seenNames.has(shape.nameOf(name))) throw invalidFieldError(name, "is sent twice");
+    seenNames.add(shape.nameOf(name));
   }
 }
 

@@ -81,11 +81,11 @@ export function refusalOverSocket(error: string): ProxyAnswer {
 }
 
 function offeredValue(headers: BareHeaders, prefix: string): string | undefined {
-  const offered = headers.get(SUBPROTOCOL_HEADER)?.split(",").map((name) => name.trim());
-  const encoded = offered?.find((name) => name.startsWith(prefix))?.slice(prefix.length);
+  const offeredSubprotocols = headers.get(SUBPROTOCOL_HEADER)?.split(",").map((name) => name.trim());
+  const encodedValue = offeredSubprotocols?.find((name) => name.startsWith(prefix))?.slice(prefix.length);
   try {
-    return encoded && decodeURIComponent(encoded);
+    return encodedValue && decodeURIComponent(encodedValue);
   } catch {
-    return encoded;
+    return encodedValue;
   }
 }

@@ -93,14 +93,14 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
     "reconnect",
   ]);
   const url = `${options.url}`.replace(/\/$/, "");
-  const routes = (methods || options.routes) && createRouteCaller({ ...methods } as RouteList, url);
+  const routeCaller = (methods || options.routes) && createRouteCaller({ ...methods } as RouteList, url);
   const { credentials = "same-origin" } = options;
   const client = {
     ...options,
     url,
     credentials,
     methods,
-    routes,
+    routes: routeCaller,
     token: createTokenSource(options),
   } as ClientState;
   return new Proxy({} as Record<PropertyKey, unknown>, {
@@ -127,7 +127,7 @@ interface ClientState extends Omit<ClientOptions, "routes" | "token"> {
   /** Sends a call to its method's route. It is not set if the client calls methods by name. */
   readonly routes: AttemptCall | false | undefined;
   /** Returns the token of a call. */
-  readonly token: (stopped: Promise<never>) => CallToken;
+  readonly token: (whenStopped: Promise<never>) => CallToken;
 }
 
 interface Call extends CallOptions {
@@ -144,10 +144,10 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
   const { path, signal, timeout = client.timeout ?? Infinity } = invocation;
   const url = client.url + (client.routes ? "/" : path);
   const controller = new AbortController();
-  const stopped = new Promise<never>((_, reject) => {
+  const whenStopped = new Promise<never>((_, reject) => {
     controller.signal.addEventListener("abort", () => reject(controller.signal.reason));
   });
-  stopped.catch(() => {});
+  whenStopped.catch(() => {});
   const stop = (error?: CallError) => {
     clearTimeout(timer);
     signal?.removeEventListener("abort", cancel);
@@ -159,26 +159,26 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
   const fail = (cause: unknown): never => {
     // Mention CORS as a possible cause, because a browser does not report it. CORS does not apply to a path on the
     // page's own site.
-    const cors = /^\/(?!\/)/.test(url) ? "" : ", and the gateway's --api_cors";
-    const detail = `the connection to ${url} has failed: check the network${cors}`;
+    const corsHint = /^\/(?!\/)/.test(url) ? "" : ", and the gateway's --api_cors";
+    const detail = `the connection to ${url} has failed: check the network${corsHint}`;
     stop(cause instanceof CallError ? cause : new CallError("unavailable", detail, { cause }));
     throw controller.signal.reason;
   };
   signal?.addEventListener("abort", cancel);
   if (signal?.aborted) cancel();
 
-  const opened = Promise.race([
-    stopped,
-    open(client, { ...invocation, timeout, signal: controller.signal }, stopped),
+  const pendingResponse = Promise.race([
+    whenStopped,
+    openCall(client, { ...invocation, timeout, signal: controller.signal }, whenStopped),
   ])
     .then((response) => {
       clearTimeout(timer);
       if (!response.streams) stop();
       return response;
     }, fail);
-  async function* items(): AsyncGenerator<unknown, void> {
+  async function* readItems(): AsyncGenerator<unknown, void> {
     try {
-      const { first, rest, streams } = await opened;
+      const { first, rest, streams } = await pendingResponse;
       if (!streams) return yield first.value;
       for (let item = first; !item.done; item = await rest.next()) {
         controller.signal.throwIfAborted();
@@ -190,7 +190,7 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
       cancel();
     }
   }
-  const iterator = items();
+  const iterator = readItems();
   const stream: Stream<unknown> = {
     cancel() {
       result.catch(() => {});
@@ -208,11 +208,15 @@ function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<
       };
     },
   };
-  const result = opened.then(({ first, streams }) => streams ? stream : first.value);
+  const result = pendingResponse.then(({ first, streams }) => streams ? stream : first.value);
   return Object.assign(result, stream);
 }
 
-async function open(client: ClientState, invocation: Call, stopped: Promise<never>): Promise<OpenedResponse> {
+async function openCall(
+  client: ClientState,
+  invocation: Call,
+  whenStopped: Promise<never>,
+): Promise<OpenedResponse> {
   let lastId = buildOrRefuse("the call", () => {
     checkOptions(invocation.own, ["timeout", "signal", "metadata", "idempotencyKey", "lastEventId"]);
     return initialEventId(invocation);
@@ -223,10 +227,10 @@ async function open(client: ClientState, invocation: Call, stopped: Promise<neve
   const inspectResponse = (response: Response): Response => {
     const isEndless = client.methods?.[invocation.named.method]?.endless ||
       headerOf(response, ENDLESS_HEADER);
-    const resumes = headerOf(response, RESUMES_HEADER);
+    const resumesHeader = headerOf(response, RESUMES_HEADER);
     // Without an event id, a repeated call runs the method from its beginning, which is safe only if the method is
     // endless or idempotent.
-    const mayRepeat = isEndless || resumes === "true" || resumes && lastId;
+    const mayRepeat = isEndless || resumesHeader === "true" || resumesHeader && lastId;
     if (client.reconnect && mayRepeat && isStream(response)) reconnectToken = callToken;
     return response;
   };
@@ -237,7 +241,7 @@ async function open(client: ClientState, invocation: Call, stopped: Promise<neve
   const attempt = async (token: string | undefined): Promise<OpenedResponse> => {
     // `sendForCall` is not `async`, so that invalid options throw before other calls can share the request.
     const sendForCall: SendRequest = (requestSpec, isShared) =>
-      send(
+      sendRequest(
         client,
         { ...invocation, token, lastId, signal: isShared ? undefined : invocation.signal },
         requestSpec,
@@ -255,8 +259,8 @@ async function open(client: ClientState, invocation: Call, stopped: Promise<neve
       onId,
     );
   };
-  const openOnce = (): Promise<OpenedResponse> => withToken(callToken = client.token(stopped), attempt);
-  return await openWithReconnect(openOnce, stopped, () => reconnectToken);
+  const openOnce = (): Promise<OpenedResponse> => withToken(callToken = client.token(whenStopped), attempt);
+  return await openWithReconnect(openOnce, whenStopped, () => reconnectToken);
 }
 
 /** Returns the encoded `lastEventId` of a call, after which its stream should begin. */
@@ -283,9 +287,9 @@ async function withToken(
       renew().catch(() => {});
       throw error;
     }
-    const renewed = await renew();
-    if (!renewed || renewed === token) throw error;
-    return attempt(renewed);
+    const renewedToken = await renew();
+    if (!renewedToken || renewedToken === token) throw error;
+    return attempt(renewedToken);
   }
 }
 
@@ -300,7 +304,7 @@ interface Attempt extends Call {
  * Sends a request. If the call has no timeout and the response is late, the client asks the gateway for the method's
  * timeout, to decide whether to keep waiting.
  */
-function send(client: ClientState, invocation: Attempt, requestSpec: RequestSpec): Promise<Response> {
+function sendRequest(client: ClientState, invocation: Attempt, requestSpec: RequestSpec): Promise<Response> {
   invocation.signal?.throwIfAborted();
   const request = buildOrRefuse("the call", () => requestOf(client, invocation, requestSpec));
   const fetchResponse = client.fetch ?? fetch;

@@ -57,7 +57,7 @@ function queriesOf(
     { ...type && { type }, ...input !== undefined && { input: tag(input) } },
   ];
   // Return `null` instead of `undefined`, which TanStack Query treats as an error.
-  const read = async (input: unknown, options: CallOptions) => await call(input, options) ?? null;
+  const runQuery = async (input: unknown, options: CallOptions) => await call(input, options) ?? null;
   return {
     key: (input) => input === undefined ? path : keyOf(input),
     queryKey: (input) => keyOf(input, "query"),
@@ -67,12 +67,15 @@ function queriesOf(
       if (typeof input === "symbol") {
         return { queryKey: [...path, { type: "skipped" }], queryFn: input as never };
       }
-      return { queryKey: keyOf(input, "query"), queryFn: ({ signal }) => read(input, { signal, timeout }) };
+      return {
+        queryKey: keyOf(input, "query"),
+        queryFn: ({ signal }) => runQuery(input, { signal, timeout }),
+      };
     },
     infiniteQueryOptions: ({ input, timeout, ...paging }) => ({
       ...paging,
       queryKey: keyOf(input(paging.initialPageParam), "infinite"),
-      queryFn: ({ signal, pageParam }) => read(input(pageParam), { signal, timeout }),
+      queryFn: ({ signal, pageParam }) => runQuery(input(pageParam), { signal, timeout }),
     }),
     mutationOptions: (optionsFor) => ({
       mutationKey: path,

@@ -43,9 +43,9 @@ export async function openWithReconnect(
   stopped: Promise<never>,
   reconnectToken: () => CallToken | undefined,
 ): Promise<OpenedResponse> {
-  let opened!: OpenedResponse;
-  const begin = (attemptsLeft: number): Promise<OpenedResponse["first"]> =>
-    open().then((next) => (opened = next).first, (error) => reopenOrThrow(error, attemptsLeft));
+  let openedResponse!: OpenedResponse;
+  const openFirstItem = (attemptsLeft: number): Promise<OpenedResponse["first"]> =>
+    open().then((next) => (openedResponse = next).first, (error) => reopenOrThrow(error, attemptsLeft));
   const reopenOrThrow = async (error: unknown, attemptsLeft = 0): Promise<OpenedResponse["first"]> => {
     const token = reconnectToken();
     const { id = "", repeat } = SITE_ERROR_HINTS.get(error as object) ?? {};
@@ -65,10 +65,10 @@ export async function openWithReconnect(
         : attemptsLeft === 0 || status !== "unavailable"
     ) throw error;
     // The pause is random, so that the pages of a site do not all reconnect at once.
-    const pause = REOPEN_DELAY * (token ? 1 + 2 * Math.random() : 1);
-    await Promise.race([stopped, new Promise((resolve) => setTimeout(resolve, pause))]);
-    return begin(attemptsLeft - 1);
+    const pauseMs = REOPEN_DELAY * (token ? 1 + 2 * Math.random() : 1);
+    await Promise.race([stopped, new Promise((resolve) => setTimeout(resolve, pauseMs))]);
+    return openFirstItem(attemptsLeft - 1);
   };
-  await begin(0);
-  return { ...opened, rest: { next: () => opened.rest.next().catch(reopenOrThrow) } };
+  await openFirstItem(0);
+  return { ...openedResponse, rest: { next: () => openedResponse.rest.next().catch(reopenOrThrow) } };
 }

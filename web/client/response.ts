@@ -226,10 +226,10 @@ export function unreadableResponseError(cause?: unknown): CallError {
 /** Parses an error that the gateway has sent. Returns `undefined` if the text is not such an error. */
 export function parseCallError(text: string): CallError | undefined {
   try {
-    const sent = JSON.parse(text);
-    if (!STATUSES.includes(sent.status) || typeof sent.detail !== "string") return undefined;
-    const error = new CallError(sent.status, sent.detail, sent);
-    SITE_ERROR_HINTS.set(error, sent);
+    const errorBody = JSON.parse(text);
+    if (!STATUSES.includes(errorBody.status) || typeof errorBody.detail !== "string") return undefined;
+    const error = new CallError(errorBody.status, errorBody.detail, errorBody);
+    SITE_ERROR_HINTS.set(error, errorBody);
     return error;
   } catch {
     return undefined;

@@ -48,8 +48,8 @@ export async function openResponse(
   needsMark?: boolean,
   onId?: (id: string) => void,
 ): Promise<OpenedResponse> {
-  const rest = readResponseValues(response, needsMark, onId);
-  return { first: await rest.next(), rest, streams: isStream(response) };
+  const responseValues = readResponseValues(response, needsMark, onId);
+  return { first: await responseValues.next(), rest: responseValues, streams: isStream(response) };
 }
 
 /**
@@ -87,30 +87,32 @@ export function createRouteCaller(contractRoutes: RouteList, base: string): Atte
   return async (call, send, onId) => {
     let route = contractRoutes[call.named.method] ?? await fetchRoute(call, send);
     let needsItems: boolean | undefined;
-    let cache: RequestSpec["cache"];
+    let cacheMode: RequestSpec["cache"];
     let routeListError: unknown;
     for (let attempt = 1;; attempt++) {
       const requestSpec = buildOrRefuse("the input", () => routeRequest(call, route, needsItems));
-      const response = await send({ ...requestSpec, cache });
-      const mark = headerOf(response, TYPED_CALL_HEADER);
+      const response = await send({ ...requestSpec, cache: cacheMode });
+      const typedCallHeader = headerOf(response, TYPED_CALL_HEADER);
       try {
-        return await openResponse(response, mark !== TAGGED_OUTPUT, onId);
+        return await openResponse(response, typedCallHeader !== TAGGED_OUTPUT, onId);
       } catch (error) {
-        const repeat = SITE_ERROR_HINTS.get(error as object)?.repeat;
+        const repeatHint = SITE_ERROR_HINTS.get(error as object)?.repeat;
         // Discard the fetched routes even if the response has no `muon-call` header, because a proxy may have refused a
         // path that the method no longer has.
-        if (mark !== TAGGED_OUTPUT) fetchedRoutes = undefined;
+        if (typedCallHeader !== TAGGED_OUTPUT) fetchedRoutes = undefined;
         if (attempt === MAX_ATTEMPTS) throw routeListError ?? error;
         // Retry without the browser's cache, which may have served this request the response to plain REST.
-        if (response.ok && !mark && !isStream(response) && requestSpec.method === "GET" && !cache) {
-          cache = "reload";
-        } else if (repeat !== "route" && mark !== STALE_ROUTE) throw error;
+        if (
+          response.ok && !typedCallHeader && !isStream(response) && requestSpec.method === "GET" && !cacheMode
+        ) {
+          cacheMode = "reload";
+        } else if (repeatHint !== "route" && typedCallHeader !== STALE_ROUTE) throw error;
         // Choose at random whether to fetch the routes again. With round-robin balancing, a fixed order could send
         // every attempt to a node of the other version.
         else if (attempt === 1 || Math.random() < 0.5) {
           // If the error lacks `repeat`, put all list items into the header, because such a site also treats a header
           // without them as stale.
-          needsItems = !repeat;
+          needsItems = !repeatHint;
           route = await fetchRoute(call, send).catch((refusal) => (routeListError = refusal, route));
         }
       }

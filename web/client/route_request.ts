@@ -80,15 +80,15 @@ export function routeRequest(
     return value;
   };
   const jsonBodyOf = (value: unknown): BodyContent => {
-    let skipped = 0;
+    let untaggedCount = 0;
     const json = JSON.stringify(value, (_, part) => {
       if (tagOf(part)) {
-        tags += skipped + tagOf(part)!;
-        skipped = 0;
-      } else skipped++;
+        tags += untaggedCount + tagOf(part)!;
+        untaggedCount = 0;
+      } else untaggedCount++;
       return stripTag(part);
     });
-    tags = tags.length > MAX_DECLARATION_LENGTH ? TAGS_IN_BODY : tags + skipped;
+    tags = tags.length > MAX_DECLARATION_LENGTH ? TAGS_IN_BODY : tags + untaggedCount;
     return { body: tags === TAGS_IN_BODY ? JSON.stringify(value) : json, type: "application/json" };
   };
   const fieldBodyOf = (value: unknown): BodyContent => {

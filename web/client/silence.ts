@@ -25,16 +25,16 @@ const UNKNOWN_TIMEOUT = 3_600_000;
 export function withSilenceTimeout<T>(
   pending: T | Promise<T>,
   createError: () => Error,
-  isAlive?: (waited: number) => Promise<boolean>,
+  isAlive?: (waitedTime: number) => Promise<boolean>,
 ): Promise<T> {
   let timer: ReturnType<typeof setInterval>;
   return new Promise<T>((resolve, reject) => {
-    let waited = 0;
+    let waitedTime = 0;
     let lastAlive = 0;
     timer = setInterval(async () => {
-      waited += CHECK_INTERVAL;
-      if (waited - lastAlive >= SILENCE_TIMEOUT) reject(createError());
-      else if (await isAlive?.(waited).catch(() => false)) lastAlive = waited;
+      waitedTime += CHECK_INTERVAL;
+      if (waitedTime - lastAlive >= SILENCE_TIMEOUT) reject(createError());
+      else if (await isAlive?.(waitedTime).catch(() => false)) lastAlive = waitedTime;
     }, CHECK_INTERVAL);
     Promise.resolve(pending).then(resolve, reject);
   }).finally(() => clearInterval(timer));

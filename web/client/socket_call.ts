@@ -32,7 +32,7 @@ export interface SocketClientState
   /** The routes of the contract, if the client has one. */
   readonly declared: RouteList | undefined;
   /** Returns the token of a call. */
-  readonly token: (stopped: Promise<never>) => CallToken;
+  readonly token: (whenStopped: Promise<never>) => CallToken;
 }
 
 /** The arguments with which a page starts a call. */
@@ -49,19 +49,19 @@ const END_OF_INPUT = "";
 /** A running call. Its socket opens at once. */
 export class SocketCall implements Stream<unknown> {
   readonly #client: SocketClientState;
-  readonly #named: MethodName;
+  readonly #methodName: MethodName;
   /** Aborted when the call is over. Its reason is the error that later calls of `send` throw. */
-  readonly #ended = new AbortController();
+  readonly #endController = new AbortController();
   /** Resolves when the method has ended, and rejects with the error of the call. */
   readonly #result: Promise<void>;
   readonly #outputs: unknown[] = [];
   /** Messages that wait for a socket. */
-  #unsent: string[] = [];
+  #unsentMessages: string[] = [];
   /**
    * Messages that were sent before the handler was known to be running. They are sent again if the site reports that
    * the handler has not run.
    */
-  #unconfirmed: string[] | undefined;
+  #unconfirmedMessages: string[] | undefined;
   /** The current socket. It is set only after the site has admitted the call. */
   #socket: WebSocket | undefined;
   /** The token of the last socket, if `reconnect` may reopen that socket. */
@@ -73,30 +73,30 @@ export class SocketCall implements Stream<unknown> {
 
   constructor(client: SocketClientState, { named, first, signal }: SocketRequest) {
     this.#client = client;
-    this.#named = named;
-    const { signal: endedSignal } = this.#ended;
-    const abort = (): void => this.#stop(abortError(signal!));
-    signal?.addEventListener("abort", abort, { signal: endedSignal });
+    this.#methodName = named;
+    const { signal: endedSignal } = this.#endController;
+    const onAbort = (): void => this.#stop(abortError(signal!));
+    signal?.addEventListener("abort", onAbort, { signal: endedSignal });
     endedSignal.addEventListener("abort", () => this.#wakeReader?.());
-    const stopped = new Promise<never>((_, reject) =>
+    const whenStopped = new Promise<never>((_, reject) =>
       endedSignal.addEventListener("abort", () => reject(endedSignal.reason))
     );
-    if (signal?.aborted) abort();
-    this.#result = Promise.race([stopped, this.#run(first, stopped)]);
+    if (signal?.aborted) onAbort();
+    this.#result = Promise.race([whenStopped, this.#run(first, whenStopped)]);
     this.#result.then(
-      () => this.#ended.abort(new CallError("failed_precondition", "the method has ended")),
-      (error) => this.#ended.abort(error),
+      () => this.#endController.abort(new CallError("failed_precondition", "the method has ended")),
+      (error) => this.#endController.abort(error),
     );
   }
 
   readonly send = (item: unknown): void => {
-    this.#ended.signal.throwIfAborted();
+    this.#endController.signal.throwIfAborted();
     if (this.#isInputEnded) throw new CallError("failed_precondition", "the input has ended");
-    this.#send(buildOrRefuse("the item", () => JSON.stringify(tag(item))));
+    this.#sendMessage(buildOrRefuse("the item", () => JSON.stringify(tag(item))));
   };
 
   readonly end = (): Promise<unknown> => {
-    if (!this.#isInputEnded) this.#send(END_OF_INPUT);
+    if (!this.#isInputEnded) this.#sendMessage(END_OF_INPUT);
     this.#isInputEnded = true;
     const output = this.#result.then(() => this.#hasOneOutput ? this.#outputs[0] : undefined);
     // Prevent an unhandled rejection. If the method streams, the loop over its outputs gets the error, and nobody
@@ -110,7 +110,7 @@ export class SocketCall implements Stream<unknown> {
   [Symbol.asyncIterator](): AsyncIterator<unknown, void> {
     return {
       next: async () => {
-        while (this.#outputs.length === 0 && !this.#ended.signal.aborted) {
+        while (this.#outputs.length === 0 && !this.#endController.signal.aborted) {
           const previousWake = this.#wakeReader;
           await new Promise<void>((resolve) =>
             this.#wakeReader = () => (previousWake?.(), resolve(), this.#wakeReader = undefined)
@@ -127,26 +127,27 @@ export class SocketCall implements Stream<unknown> {
   }
 
   #stop(error: CallError): void {
-    if (!this.#ended.signal.aborted) this.#outputs.length = 0;
-    this.#ended.abort(error);
+    if (!this.#endController.signal.aborted) this.#outputs.length = 0;
+    this.#endController.abort(error);
   }
 
-  #send(message: string): void {
+  #sendMessage(message: string): void {
     // Queue the message unless the socket is open, because a closing socket would drop it.
-    if (this.#socket?.readyState !== WebSocket.OPEN) return void this.#unsent.push(message);
-    this.#unconfirmed?.push(message);
+    if (this.#socket?.readyState !== WebSocket.OPEN) return void this.#unsentMessages.push(message);
+    this.#unconfirmedMessages?.push(message);
     this.#socket.send(message);
   }
 
-  async #run(first: unknown, stopped: Promise<never>): Promise<void> {
-    const tagged = buildOrRefuse("the input", () => tag(first));
-    const open = (): Promise<void> => this.#connectWithToken(tagged, this.#client.token(stopped));
+  async #run(first: unknown, whenStopped: Promise<never>): Promise<void> {
+    const taggedFirstItem = buildOrRefuse("the input", () => tag(first));
+    const open = (): Promise<void> =>
+      this.#connectWithToken(taggedFirstItem, this.#client.token(whenStopped));
     if (!this.#client.reconnect) return await open();
     // Give `openWithReconnect` an empty response that resolves at the socket's end, because the socket delivers its outputs
     // itself.
     await openWithReconnect(
       () => open().then(() => ({}) as OpenedResponse),
-      stopped,
+      whenStopped,
       () => this.#reconnectToken,
     );
   }
@@ -157,9 +158,9 @@ export class SocketCall implements Stream<unknown> {
     const refusal = await this.#connect(first, { callToken, token });
     if (refusal === undefined) return;
     const mayRenew = refusal.status === "unauthenticated" && !declaredOf(refusal);
-    const renewed = mayRenew ? await callToken.renew() : undefined;
-    const finalError = renewed && renewed !== token
-      ? await this.#connect(first, { callToken, token: renewed })
+    const renewedToken = mayRenew ? await callToken.renew() : undefined;
+    const finalError = renewedToken && renewedToken !== token
+      ? await this.#connect(first, { callToken, token: renewedToken })
       : refusal;
     if (finalError !== undefined) throw finalError;
   }
@@ -171,19 +172,19 @@ export class SocketCall implements Stream<unknown> {
   ): Promise<CallError | undefined> {
     try {
       await runSocket(this.#client.url + await this.#pathOf(first, token), {
-        named: this.#named,
+        named: this.#methodName,
         token,
-        signal: this.#ended.signal,
+        signal: this.#endController.signal,
         onMethod: ({ streams, endless }, socket) => {
           // A second notice on the same socket is a heartbeat. It confirms the sent messages, because a refusal would
           // have arrived before it.
-          if (this.#socket === socket) return this.#unconfirmed = undefined;
+          if (this.#socket === socket) return this.#unconfirmedMessages = undefined;
           this.#hasOneOutput = !streams;
           if (endless) this.#reconnectToken = callToken;
-          this.#begin(socket, first);
+          this.#sendFirstMessages(socket, first);
         },
         onOutput: (output) => {
-          this.#unconfirmed = undefined;
+          this.#unconfirmedMessages = undefined;
           this.#outputs.push(output);
           this.#wakeReader?.();
         },
@@ -196,8 +197,8 @@ export class SocketCall implements Stream<unknown> {
         if (error.status === "not_found") SITE_ERROR_HINTS.set(error, { repeat: "later" });
         return error;
       }
-      if (!error.notProcessed || this.#unconfirmed === undefined) throw error;
-      this.#unsent = this.#unconfirmed.concat(this.#unsent);
+      if (!error.notProcessed || this.#unconfirmedMessages === undefined) throw error;
+      this.#unsentMessages = this.#unconfirmedMessages.concat(this.#unsentMessages);
       return error;
     } finally {
       this.#socket = undefined;
@@ -205,26 +206,28 @@ export class SocketCall implements Stream<unknown> {
   }
 
   /** Sends the first item, and then all queued messages. */
-  #begin(socket: WebSocket, first: unknown): void {
-    const waiting = this.#unsent.filter((message) => message !== END_OF_INPUT);
+  #sendFirstMessages(socket: WebSocket, first: unknown): void {
+    const queuedMessages = this.#unsentMessages.filter((message) => message !== END_OF_INPUT);
     this.#socket = socket;
-    this.#unsent = [];
-    this.#unconfirmed = [];
+    this.#unsentMessages = [];
+    this.#unconfirmedMessages = [];
     if (first !== tag(undefined)) socket.send(JSON.stringify(first));
-    for (const message of waiting) this.#send(message);
-    if (this.#isInputEnded) this.#send(END_OF_INPUT);
+    for (const message of queuedMessages) this.#sendMessage(message);
+    if (this.#isInputEnded) this.#sendMessage(END_OF_INPUT);
   }
 
   /** Returns the path of the method, with its parameters filled in from the first item. */
   async #pathOf(first: unknown, token: string | undefined): Promise<string> {
-    const named = this.#named;
+    const methodName = this.#methodName;
     const { declared, routes } = this.#client;
-    const { http = "" } = (declared ?? (routes ? await this.#fetchRoutes(token) : {}))[named.method] ?? {};
-    const path = http.split(" ")[1] ?? `/${named.service}/${named.method}`;
+    const { http = "" } = (declared ?? (routes ? await this.#fetchRoutes(token) : {}))[methodName.method] ??
+      {};
+    const path = http.split(" ")[1] ?? `/${methodName.service}/${methodName.method}`;
     if (!path.includes("/:")) return path;
-    return buildOrRefuse("the input", () => routeRequest({ named, path, input: first }, { http })).path.split(
-      "?",
-    )[0]!;
+    return buildOrRefuse("the input", () => routeRequest({ named: methodName, path, input: first }, { http }))
+      .path.split(
+        "?",
+      )[0]!;
   }
 
   async #fetchRoutes(token: string | undefined): Promise<RouteList> {
@@ -232,8 +235,8 @@ export class SocketCall implements Stream<unknown> {
     const routesUrl = `${url}${ROUTES_PATH}`;
     try {
       const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
-      const init = { headers, credentials, signal: this.#ended.signal };
-      const request = new Request(`${routesUrl}?${new URLSearchParams(this.#named)}`, init);
+      const requestInit = { headers, credentials, signal: this.#endController.signal };
+      const request = new Request(`${routesUrl}?${new URLSearchParams(this.#methodName)}`, requestInit);
       return (await readResponseValues(await withSilenceTimeout(fetchResponse(request), silenceError)).next())
         .value as RouteList;
     } catch (cause) {

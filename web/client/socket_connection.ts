@@ -57,8 +57,8 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
   );
   let hasReceivedMessage = false;
   let abort!: () => void;
-  const ended = new Promise<void>((resolve, reject) => {
-    const receive = (text: string): void => {
+  const whenEnded = new Promise<void>((resolve, reject) => {
+    const receiveMessage = (text: string): void => {
       if (text[0] === TYPED_OUTPUT_MARK) return options.onOutput(parseTaggedOutput(text));
       const notice = parseNotice(text);
       if (notice.error) throw parseCallError(JSON.stringify(notice.error)) ?? unreadableResponseError();
@@ -68,7 +68,7 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
     socket.onmessage = ({ data }) => {
       hasReceivedMessage = true;
       try {
-        receive(data);
+        receiveMessage(data);
       } catch (error) {
         // Ignore all further messages, so that no output is delivered after an output that was lost.
         socket.onmessage = null;
@@ -82,7 +82,7 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
     signal.addEventListener("abort", abort = () => reject(signal.reason));
   });
   try {
-    await withSilenceTimeout(ended, silenceError, () => {
+    await withSilenceTimeout(whenEnded, silenceError, () => {
       const isAlive = hasReceivedMessage;
       hasReceivedMessage = false;
       return Promise.resolve(isAlive);

@@ -23,7 +23,7 @@ const MAX_DEPTH = 1_000;
  * Matches a bigint of at most 512 bits, the same limit as in muon's codecs. The time to parse a bigint grows with the
  * square of its length.
  */
-const BIGINT = /^-?\d{1,155}$/;
+const BIGINT_PATTERN = /^-?\d{1,155}$/;
 /** The number of bytes that are passed to one call of `String.fromCharCode`. */
 const CHUNK_SIZE = 8_192;
 
@@ -40,18 +40,18 @@ export function tag(whole: unknown): unknown {
   };
   const tagChild = (value: unknown, key: string | number): unknown => {
     if (path.push(key) > MAX_DEPTH) refuse("nested too deeply, or contains itself");
-    const tagged = visit(value, true);
+    const taggedValue = visitValue(value, true);
     path.pop();
-    return tagged;
+    return taggedValue;
   };
-  const visit = (value: unknown, mayCallToJson: boolean): unknown => {
+  const visitValue = (value: unknown, mayCallToJson: boolean): unknown => {
     if (value === undefined) return "~";
     if (value === null || typeof value === "boolean") return value;
     if (typeof value === "string") return value[0] === "~" ? `~${value}` : value;
     // Tag a number beyond the safe integers, because muon would otherwise read it as a bigint.
     if (typeof value === "number") return Math.abs(value) < 2 ** 53 ? value : `~n${value}`;
     if (typeof value === "bigint") {
-      return BIGINT.test(`${value}`) ? `~i${value}` : refuse("too large a bigint");
+      return BIGINT_PATTERN.test(`${value}`) ? `~i${value}` : refuse("too large a bigint");
     }
     if (typeof value !== "object") return refuse(`a ${typeof value}`);
     const kind = Object.prototype.toString.call(value).slice(8, -1);
@@ -60,7 +60,7 @@ export function tag(whole: unknown): unknown {
       return `~b${toBase64(new Uint8Array(value as ArrayBuffer))}`;
     }
     const { toJSON } = value as { readonly toJSON?: unknown };
-    if (mayCallToJson && typeof toJSON === "function") return visit(toJSON.call(value), false);
+    if (mayCallToJson && typeof toJSON === "function") return visitValue(toJSON.call(value), false);
     if (Array.isArray(value)) return Array.from(value, tagChild);
     if (kind !== "Object") refuse(`of the type ${kind}. Send plain data, a Date, a bigint or a Uint8Array`);
     const entries = Object.entries(value);
@@ -72,7 +72,7 @@ export function tag(whole: unknown): unknown {
       entries.filter(([, item]) => item !== undefined).map(([key, item]) => [key, tagChild(item, key)]),
     );
   };
-  return visit(whole, true);
+  return visitValue(whole, true);
 }
 
 /**
@@ -91,7 +91,7 @@ export function untag(value: unknown): unknown {
   const text = value.slice(2);
   if (type === "~") return value.slice(1);
   if (type === "n" && `${+text}` === text) return +text;
-  if (type === "i" && BIGINT.test(text)) return BigInt(text);
+  if (type === "i" && BIGINT_PATTERN.test(text)) return BigInt(text);
   if (type === "d" && new Date(text).toJSON() === text) return new Date(text);
   if (type !== "b") throw new TypeError(`${JSON.stringify(value.slice(0, 40))} is no tagged value`);
   return bytesOfBase64(text);
@@ -99,9 +99,9 @@ export function untag(value: unknown): unknown {
 
 /** Writes bytes as base64. */
 export function toBase64(bytes: Uint8Array): string {
-  let binary = "";
-  for (let at = 0; at < bytes.length; at += CHUNK_SIZE) {
-    binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK_SIZE));
+  let binaryString = "";
+  for (let offset = 0; offset < bytes.length; offset += CHUNK_SIZE) {
+    binaryString += String.fromCharCode(...bytes.subarray(offset, offset + CHUNK_SIZE));
   }
-  return btoa(binary);
+  return btoa(binaryString);
 }

@@ -89,9 +89,9 @@ export class Dispatcher {
     const router = new MethodRouter(backend, { prefix, servesTypedCalls, isWeb });
     const admission = requests ? recordedAdmission(options.admission, requests) : options.admission;
     this.settings = { ...options, id: ERROR_ID, router, admission };
-    const shared = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
-    this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
-    this.#typedServer = new RestServer({ ...shared, limits: limitsForBase64(limits) });
+    const sharedServerOptions = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
+    this.#server = new RestServer({ ...sharedServerOptions, limits, reconnectStreams, refusesConflicts });
+    this.#typedServer = new RestServer({ ...sharedServerOptions, limits: limitsForBase64(limits) });
   }
 
   /** All routes that are currently served, in the format `GET /orders/:id`. */
@@ -143,30 +143,31 @@ export class Dispatcher {
     const refusal = isWeb ? this.#refusalOfSite(admittedRequest, method) : undefined;
     if (refusal !== undefined) return refuseRestRequest(original, refusal, admittedRequest);
     if (isWeb && method.method.metadata.stream === "true" && wantsSocket(original)) {
-      return catchAsResponse(admittedRequest, () => this.#upgrade(admittedRequest, match));
+      return catchAsResponse(admittedRequest, () => this.#upgradeToSocket(admittedRequest, match));
     }
 
     // Admit the caller, choose the method's version, and call it.
-    const style = callStyleOf(admittedRequest, method, {
+    const callStyle = callStyleOf(admittedRequest, method, {
       note: router.typedCallHeaderOf(original),
       byName: choice,
     });
     const request = this.#withToken(admittedRequest, method.streams && isEventSource(original), method);
-    const call = ({ added, without, recheck }: Passed, target: ExposedMethod): ResponseOrPromise =>
+    const callMethod = ({ added, without, recheck }: Passed, target: ExposedMethod): ResponseOrPromise =>
       (target.tagged ? this.#typedServer : this.#server).respond(request, {
         peer: context.peer,
         match: { target: recheck === undefined ? target : { ...target, recheck }, parameters },
         contentType: target.tagged && target.readInput === undefined ? "application/json" : undefined,
-        headers: style.headers,
-        metadata: style.ifMatch === undefined ? added : { "if-match": style.ifMatch, ...added },
+        headers: callStyle.headers,
+        metadata: callStyle.ifMatch === undefined ? added : { "if-match": callStyle.ifMatch, ...added },
         without,
         input: choice?.input,
         settings: backend.settingsFor?.(target),
       });
-    let response = catchAsResponse({ request, headers: style.headers }, () =>
+    let response = catchAsResponse({ request, headers: callStyle.headers }, () =>
       andThen(
-        this.#admit(request, context, method),
-        (caller) => andThen(backend.choose(method), (version) => call(caller, style.adapt(version))),
+        this.#admitRequest(request, context, method),
+        (caller) =>
+          andThen(backend.choose(method), (version) => callMethod(caller, callStyle.adapt(version))),
       ));
     context.onCall?.(response);
 
@@ -206,24 +207,24 @@ export class Dispatcher {
   }
 
   /** Like `Admission.admit`, but also adds the metadata from the site's middleware. */
-  #admit(
+  #admitRequest(
     request: Pick<BareRequest, "headers">,
     { peer, metadata }: DispatchContext,
     called: Called,
   ): Passed | Promise<Passed> {
-    const passed = this.settings.admission.admit(request, peer, called);
-    if (metadata === undefined) return passed;
+    const admissionResult = this.settings.admission.admit(request, peer, called);
+    if (metadata === undefined) return admissionResult;
     const definedEntries = Object.entries(metadata).filter((entry): entry is [string, string] =>
       entry[1] !== undefined
     );
-    return andThen(passed, (admission) => ({
+    return andThen(admissionResult, (admission) => ({
       ...admission,
       without: [...admission.without, ...Object.keys(metadata)],
       added: { ...Object.fromEntries(definedEntries), ...admission.added },
     }));
   }
 
-  #upgrade(
+  #upgradeToSocket(
     admittedRequest: AdmittedRequest<DispatchContext>,
     match: RouteMatch<ExposedMethod>,
   ): ResponseOrPromise {
@@ -257,39 +258,52 @@ export class Dispatcher {
     const isTyped = offersTypedSocket(sentHeaders);
     const headers = headersWithCookieToken(headersWithSocketToken(sentHeaders) ?? sentHeaders, page);
     const callHeaders = new CallHeaders(headers);
-    const passed = new Promise<Passed>((resolve) => {
+    const pendingAdmission = new Promise<Passed>((resolve) => {
       if (isTyped) checkIntendedMethod(headers, target);
-      resolve(this.#admit({ headers }, context, target));
+      resolve(this.#admitRequest({ headers }, context, target));
     });
-    const admitted = passed.then(async ({ added, without }) => ({
+    const pendingAdmittedSocket = pendingAdmission.then(async ({ added, without }) => ({
       target: isTyped
         ? adaptForCallByName(await backend.choose(target), "browser")
         : await backend.choose(target),
       metadata: withoutInternalMetadata(callHeaders.metadata(limits.maxMetadata), without).with(added),
       peer: context.peer,
     }));
-    const recheck = async (): Promise<unknown> => (await passed).recheck?.();
+    const recheck = async (): Promise<unknown> => (await pendingAdmission).recheck?.();
     const query = queryOf(head.path);
     // Start the call in a `then` callback that is registered here, so that it runs in the middleware's async context.
     // The host calls `serve` only after the middleware has returned.
     const callStarted = Promise.withResolvers<SocketCall>();
-    const ended = callStarted.promise.then((socketCall) =>
+    const whenCallEnded = callStarted.promise.then((socketCall) =>
       socketCall.signal.aborted ? undefined : backend.acceptSocket(socketCall)
     );
-    const call = (socketCall: SocketCall): Promise<void> => (callStarted.resolve(socketCall), ended);
-    const socketOptions = { call, clock, limits, parameters, query, isTyped, admitted };
-    return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), socketOptions) };
+    const startCall = (
+      socketCall: SocketCall,
+    ): Promise<void> => (callStarted.resolve(socketCall), whenCallEnded);
+    const socketOptions = {
+      call: startCall,
+      clock,
+      limits,
+      parameters,
+      query,
+      isTyped,
+      admitted: pendingAdmittedSocket,
+    };
+    return {
+      admitted: pendingAdmittedSocket,
+      serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), socketOptions),
+    };
   }
 
   #unroutedOf(admittedRequest: AdmittedRequest<DispatchContext>): Unrouted {
     const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.settings;
     const { path, page, arrival: context } = admittedRequest;
-    const upgrade = context.isUpgrade === true;
-    const request = this.#withToken(admittedRequest, upgrade || isEventSource(admittedRequest.request));
+    const isUpgrade = context.isUpgrade === true;
+    const request = this.#withToken(admittedRequest, isUpgrade || isEventSource(admittedRequest.request));
     return {
       request,
       path,
-      upgrade,
+      upgrade: isUpgrade,
       routes,
       catalog,
       ...absences && { absences },
@@ -314,7 +328,7 @@ export class Dispatcher {
         }),
       admit: async (name) => {
         if (isWeb && page === "embedding") throw cors.refusal(pageHeaders(request), ERROR_ID);
-        return await this.#admit(request, context, { record: { name }, method: NO_METHOD });
+        return await this.#admitRequest(request, context, { record: { name }, method: NO_METHOD });
       },
     };
   }

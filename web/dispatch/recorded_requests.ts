@@ -42,15 +42,18 @@ export function recordedAdmission(
     admit(request, peer, called) {
       const { record, method } = called;
       if (method.name !== "") recorder.isFor(peer, record.name, method.metadata.member ?? method.name);
-      const recordCaller = (passed: Passed): Passed => {
-        const caller = { account: passed.account?.name, traceparent: request.headers.get(TRACEPARENT) };
+      const recordCaller = (admissionResult: Passed): Passed => {
+        const caller = {
+          account: admissionResult.account?.name,
+          traceparent: request.headers.get(TRACEPARENT),
+        };
         const traceparent = recorder.admitted(peer, caller);
         return traceparent === undefined
-          ? passed
-          : { ...passed, added: { ...passed.added, [TRACEPARENT]: traceparent } };
+          ? admissionResult
+          : { ...admissionResult, added: { ...admissionResult.added, [TRACEPARENT]: traceparent } };
       };
-      const passed = admission.admit(request, peer, called);
-      return isPromise(passed) ? passed.then(recordCaller) : recordCaller(passed);
+      const admissionResult = admission.admit(request, peer, called);
+      return isPromise(admissionResult) ? admissionResult.then(recordCaller) : recordCaller(admissionResult);
     },
   };
 }

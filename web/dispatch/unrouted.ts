@@ -75,8 +75,8 @@ async function tryHandlers(
   // If the handler has set CORS headers itself, do not add ours. A mix of two policies could allow what neither allows,
   // or give headers that browsers refuse.
   const hasOwnCors = response.headers["access-control-allow-origin"] !== undefined;
-  const vary = headers && { vary: joinVary(response.headers.vary, "origin") };
-  return { ...response, headers: { ...!hasOwnCors && headers, ...response.headers, ...vary } };
+  const varyHeader = headers && { vary: joinVary(response.headers.vary, "origin") };
+  return { ...response, headers: { ...!hasOwnCors && headers, ...response.headers, ...varyHeader } };
 }
 
 function respondToUnserved(
@@ -85,18 +85,18 @@ function respondToUnserved(
 ): ProxyAnswer {
   const { backend: { routes, absences }, router, isWeb, id } = settings;
   const { request, path } = admitted;
-  const tagged = isTaggedCallByName(request);
+  const isTagged = isTaggedCallByName(request);
   const relativePath = withoutPrefix(router.prefix, path);
   // Any path may be a route of an expected service, except for a call by name of another service.
   if (
     relativePath !== undefined &&
-    (tagged ? absences?.awaited.has(relativePath.split("/")[1]!) : absences?.awaited.size)
+    (isTagged ? absences?.awaited.has(relativePath.split("/")[1]!) : absences?.awaited.size)
   ) {
     throw serviceUnavailableError("a service");
   }
-  const methods = tagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
-  if (methods.length > 0) return methodNotAllowedResponse(admitted, methods, id);
-  if (!tagged) admitted.arrival.unserved?.();
+  const allowedHttpMethods = isTagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
+  if (allowedHttpMethods.length > 0) return methodNotAllowedResponse(admitted, allowedHttpMethods, id);
+  if (!isTagged) admitted.arrival.unserved?.();
   const typedClientHint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
   const hint = isWeb ? typedClientHint : "; /openapi.json has what is";
   const detail = `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`;

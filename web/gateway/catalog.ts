@@ -35,7 +35,7 @@ export interface CatalogOptions {
 /** An up-to-date list of the services of the mesh. Disposing it ends its watch of the registry. */
 export class Catalog implements AsyncDisposable {
   readonly #options: CatalogOptions;
-  readonly #closed = new AbortController();
+  readonly #closeController = new AbortController();
   readonly #services = new Map<string, readonly ServiceRecord[]>();
   /**
    * Caches the descriptions by service, version and schemas. Each entry has the ids of the nodes that were running when
@@ -45,9 +45,9 @@ export class Catalog implements AsyncDisposable {
     string,
     { readonly nodes: ReadonlySet<string>; readonly found: Promise<Description | undefined> }
   >();
-  readonly #ready = Promise.withResolvers<void>();
+  readonly #whenReady = Promise.withResolvers<void>();
   readonly #methodPoller: MethodPoller;
-  #watching: Promise<void> | undefined;
+  #watchPromise: Promise<void> | undefined;
 
   private constructor(options: CatalogOptions) {
     this.#options = options;
@@ -72,9 +72,9 @@ export class Catalog implements AsyncDisposable {
    */
   static async open(options: CatalogOptions): Promise<Catalog> {
     const catalog = new Catalog(options);
-    catalog.#watching = catalog.#watch();
+    catalog.#watchPromise = catalog.#watchRegistry();
     try {
-      await catalog.#ready.promise;
+      await catalog.#whenReady.promise;
       await catalog.#methodPoller.settled();
     } catch (error) {
       await catalog[Symbol.asyncDispose]();
@@ -105,27 +105,30 @@ export class Catalog implements AsyncDisposable {
         { name, metadata },
       ) => [name, metadata.schema, metadata[GUARDS], metadata[EDITION]]),
     ]);
-    const cached = this.#descriptions.get(key);
+    const cachedEntry = this.#descriptions.get(key);
     // Reuse a cached description only while one of its nodes still runs, because the record does not show whether a
     // method's description has changed.
-    if (record.nodes.some(({ id }) => cached?.nodes.has(id))) return cached!.found;
-    const pending = describeNodes(record, (nodes) => this.#fetchDescription(record, nodes)).then(
+    if (record.nodes.some(({ id }) => cachedEntry?.nodes.has(id))) return cachedEntry!.found;
+    const pendingDescription = describeNodes(record, (nodes) => this.#fetchDescription(record, nodes)).then(
       async ({ description, isComplete }) => {
         if (isComplete) return description;
-        const earlier = await cached?.found;
+        const earlierDescription = await cachedEntry?.found;
         // Do not cache an incomplete description, because a node that did not respond may respond the next time.
-        if (earlier === undefined) this.#descriptions.delete(key);
-        return earlier ?? description;
+        if (earlierDescription === undefined) this.#descriptions.delete(key);
+        return earlierDescription ?? description;
       },
     );
-    this.#descriptions.set(key, { nodes: new Set(record.nodes.map(({ id }) => id)), found: pending });
-    return pending;
+    this.#descriptions.set(key, {
+      nodes: new Set(record.nodes.map(({ id }) => id)),
+      found: pendingDescription,
+    });
+    return pendingDescription;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed.abort();
+    this.#closeController.abort();
     this.#methodPoller.update([]);
-    await this.#watching;
+    await this.#watchPromise;
   }
 
   async #fetchDescription(
@@ -133,8 +136,11 @@ export class Catalog implements AsyncDisposable {
     nodes: readonly Node[],
   ): Promise<Description | undefined> {
     const ids = new Set(nodes.map(({ id }) => id));
-    const keep = ({ node }: { readonly node: { readonly id: string } }) => ids.has(node.id);
-    const options = { filters: [{ name: `version=${version}`, keep }], timeout: DESCRIBE_TIMEOUT };
+    const isWantedNode = ({ node }: { readonly node: { readonly id: string } }) => ids.has(node.id);
+    const options = {
+      filters: [{ name: `version=${version}`, keep: isWantedNode }],
+      timeout: DESCRIBE_TIMEOUT,
+    };
     try {
       const description = await this.#options.mesh.call<Description>(
         name,
@@ -148,30 +154,32 @@ export class Catalog implements AsyncDisposable {
     }
   }
 
-  async #watch(): Promise<void> {
-    const { signal } = this.#closed;
+  async #watchRegistry(): Promise<void> {
+    const { signal } = this.#closeController;
     const { mesh: { registry }, clock } = this.#options;
     while (!signal.aborted) {
       try {
         for await (const event of registry.watch({ signal })) {
           if (event.type === "sync") {
             this.#services.clear();
-            for (const record of event.services) this.#apply({ type: "create", service: record });
-            this.#ready.resolve();
-          } else this.#apply(event);
+            for (const record of event.services) {
+              this.#applyRegistryChange({ type: "create", service: record });
+            }
+            this.#whenReady.resolve();
+          } else this.#applyRegistryChange(event);
           if (!signal.aborted) this.#methodPoller.update([...this.#services.values()].flat());
           this.#options.changed?.(this);
         }
       } catch (error) {
         // The rejection has an effect only during the start. Later, the known services are kept while the registry is
         // unreachable.
-        this.#ready.reject(error);
+        this.#whenReady.reject(error);
       }
       await sleep(clock, WATCH_RETRY_DELAY, { signal }).catch(() => {});
     }
   }
 
-  #apply(change: Parameters<typeof applyChange>[1]): void {
+  #applyRegistryChange(change: Parameters<typeof applyChange>[1]): void {
     const { name } = change.service;
     if (name === BROKER_SERVICE || isDatabase(change.service)) return;
     const records = applyChange(this.#services.get(name) ?? [], change);

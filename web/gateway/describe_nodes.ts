@@ -28,12 +28,12 @@ export async function describeNodes(
   const descriptions = responses.filter((response) => response !== undefined);
   const isComplete = descriptions.length > 0 && descriptions.length === responses.length;
   if (descriptions.length <= 1) return { description: descriptions[0], isComplete };
-  const members = new Map(record.endpoints.map(({ name, metadata }) => [name, metadata.member]));
+  const membersByEndpoint = new Map(record.endpoints.map(({ name, metadata }) => [name, metadata.member]));
   const uses = [...new Set(descriptions.flatMap(({ uses = [] }) => uses))];
   const description: Description = {
     ...descriptions[0]!,
     endpoints: uniqueBy(descriptions.flatMap(({ endpoints }) => endpoints), ({ name }) => name)
-      .map((endpoint) => ({ ...endpoint, member: members.get(endpoint.name) ?? endpoint.member })),
+      .map((endpoint) => ({ ...endpoint, member: membersByEndpoint.get(endpoint.name) ?? endpoint.member })),
     subscriptions: uniqueBy(
       descriptions.flatMap(({ subscriptions = [] }) => subscriptions),
       ({ topic, queue }) => JSON.stringify([topic, queue]),

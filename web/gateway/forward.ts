@@ -72,9 +72,9 @@ const NO_REOPEN_OPTION = { [NO_STREAM_RECONNECT]: true } as CallOptions;
 /** Creates the function that handles the gateway's calls. */
 export function createForwarder(options: ForwardOptions): Forward {
   const { mesh, clock, log, streams, limits = LIMITS } = options;
-  const json = jsonForInputs(limits);
-  const outputs = jsonForOutputs(limits);
-  const tagged = taggedJson(limits);
+  const inputCodec = jsonForInputs(limits);
+  const outputCodec = jsonForOutputs(limits);
+  const taggedCodec = taggedJson(limits);
   return (call, target, responded) => {
     const { metadata, timeout } = call.head;
     const defaultTimeout = target.streams ? Infinity : options.timeout;
@@ -96,9 +96,9 @@ export function createForwarder(options: ForwardOptions): Forward {
       ...(streams && target.endless && NO_REOPEN_OPTION),
     };
     const value = target.tagged
-      ? tagged.decode(call.body!)
-      : withNativeTypes(Shape.of(target.input), json.decode(call.body!));
-    const encode = (output: unknown) => jsonOfOutput(output, target.tagged ? tagged : outputs);
+      ? taggedCodec.decode(call.body!)
+      : withNativeTypes(Shape.of(target.input), inputCodec.decode(call.body!));
+    const encodeOutput = (output: unknown) => jsonOfOutput(output, target.tagged ? taggedCodec : outputCodec);
     const meshCall = mesh.call(
       target.service,
       target.endpoint,
@@ -129,38 +129,38 @@ export function createForwarder(options: ForwardOptions): Forward {
     const stop = (error: MuonError) =>
       call.stop(target.tagged ? withRetryHints(error, { target, metadata }) : error);
     const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
-    let checks = target.streams ? beginChecks() : undefined;
+    let repeatedCheck = target.streams ? beginChecks() : undefined;
     if (target.streams || target.endless) streams?.add(call, streamOf(target, stop));
     const respond = async (output: unknown) => {
       passHeader(await meshCall.header);
       if (!isStream(output)) {
-        return call.reply(encode(output), withoutInternalMetadata(await meshCall.trailer));
+        return call.reply(encodeOutput(output), withoutInternalMetadata(await meshCall.trailer));
       }
-      checks ??= beginChecks();
+      repeatedCheck ??= beginChecks();
       streams?.add(call, streamOf(target, stop));
       call.begin();
       for await (const item of output) {
         if (call.over) return;
-        await call.send(encode(item));
+        await call.send(encodeOutput(item));
       }
       const trailer = await meshCall.trailer;
       call.end(withoutInternalMetadata(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
     };
     const cleanUp = () => {
-      checks?.cancel();
+      repeatedCheck?.cancel();
       streams?.delete(call);
     };
     meshCall.then(respond).then(cleanUp, (thrown) => {
       cleanUp();
       const { header, trailer } = MuonError.from(thrown);
-      const visible = logAndHideError(thrown, { ...options, target });
+      const visibleError = logAndHideError(thrown, { ...options, target });
       const error = target.tagged
-        ? withRetryHints(visible, { target, metadata }, MuonError.from(thrown))
-        : visible;
+        ? withRetryHints(visibleError, { target, metadata }, MuonError.from(thrown))
+        : visibleError;
       if (!call.begun) passHeader(isServiceUnreachable(thrown) ? RETRY_AFTER_HEADERS : header);
-      const outside = trailer && withoutInternalMetadata(trailer);
-      if (call.begun) call.fail(error, outside);
-      else call.refuse(error, restStatusOf(error), outside);
+      const publicTrailer = trailer && withoutInternalMetadata(trailer);
+      if (call.begun) call.fail(error, publicTrailer);
+      else call.refuse(error, restStatusOf(error), publicTrailer);
     });
     if (responded !== undefined) meshCall.then(responded, responded);
   };
@@ -184,34 +184,36 @@ function isServiceUnreachable(thrown: unknown): boolean {
 /** Creates the function that handles the gateway's calls over WebSockets. */
 export function createSocketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
   const { mesh, streams, limits = LIMITS } = options;
-  const [json, outputs] = [jsonForInputs(limits), jsonForOutputs(limits)];
-  const tagged = taggedJson(limits);
+  const [inputCodec, outputCodec] = [jsonForInputs(limits), jsonForOutputs(limits)];
+  const taggedCodec = taggedJson(limits);
   return async ({ target, metadata, input, signal, send }) => {
-    const decode = (bytes: Uint8Array): unknown =>
-      target.tagged ? tagged.decode(bytes) : withNativeTypes(Shape.of(target.input), json.decode(bytes));
-    const stopped = new AbortController();
+    const decodeInput = (bytes: Uint8Array): unknown =>
+      target.tagged
+        ? taggedCodec.decode(bytes)
+        : withNativeTypes(Shape.of(target.input), inputCodec.decode(bytes));
+    const stopController = new AbortController();
     const call = {};
-    streams?.add(call, streamOf(target, () => stopped.abort(leftEndless())));
+    streams?.add(call, streamOf(target, () => stopController.abort(leftEndless())));
     const callOptions = {
       metadata,
-      signal: target.endless ? AbortSignal.any([signal, stopped.signal]) : signal,
+      signal: target.endless ? AbortSignal.any([signal, stopController.signal]) : signal,
       ...streams && target.endless && NO_REOPEN_OPTION,
       ...timeoutOptionFor(target),
       ...target.weights && { weights: target.weights },
       ...!target.tagged && jsonOutputOptionFor(mesh),
     };
     try {
-      const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
+      const value = input instanceof Uint8Array ? decodeInput(input) : new MappedStream(input, decodeInput);
       for await (const item of mesh.call(target.service, target.endpoint, value, callOptions)) {
-        if (target.tagged) await send(jsonOfOutput(item, tagged));
-        else if (item !== undefined) await send(jsonOfOutput(item, outputs));
+        if (target.tagged) await send(jsonOfOutput(item, taggedCodec));
+        else if (item !== undefined) await send(jsonOfOutput(item, outputCodec));
       }
     } catch (error) {
-      const thrown = stopped.signal.reason ?? error;
-      const visible = logAndHideError(thrown, { ...options, target });
+      const thrown = stopController.signal.reason ?? error;
+      const visibleError = logAndHideError(thrown, { ...options, target });
       throw target.tagged
-        ? withSocketRetryHints(visible, { target, metadata }, MuonError.from(thrown))
-        : visible;
+        ? withSocketRetryHints(visibleError, { target, metadata }, MuonError.from(thrown))
+        : visibleError;
     } finally {
       streams?.delete(call);
     }
@@ -233,11 +235,11 @@ function logAndHideError(
 ): MuonError {
   if (isEndlessStreamStop(thrown)) return endlessStreamStoppedError();
   const error = MuonError.from(thrown);
-  const outside = errorForOutside(error, service, { details });
+  const publicError = errorForOutside(error, service, { details });
   // Do not log an exceeded deadline, which the caller may have set itself, or an input that this process has refused.
-  if (outside !== error && error.status !== "deadline_exceeded" && outside.id !== "muon.rest") {
+  if (publicError !== error && error.status !== "deadline_exceeded" && publicError.id !== "muon.rest") {
     log.warn("a call from outside failed", { service, method: member, error });
-    ALREADY_LOGGED_ERRORS.add(outside);
+    ALREADY_LOGGED_ERRORS.add(publicError);
   }
-  return outside;
+  return publicError;
 }

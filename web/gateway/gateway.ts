@@ -198,8 +198,8 @@ export async function openGateway(
   options: GatewayOptions,
   { hosts, refusesEmbedding, webTimeout, auth, requests, hasProbe }: CommandGatewayOptions,
 ): Promise<CommandGateway> {
-  const settings = options.web && webOptionsOf(options.web);
-  const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
+  const webOptions = options.web && webOptionsOf(options.web);
+  const web = webOptions && { ...webOptions, timeout: webTimeout ?? webOptions.timeout ?? WEB_TIMEOUT };
   const {
     mesh,
     expose = web?.expose,
@@ -214,7 +214,7 @@ export async function openGateway(
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
   const exposure = typeof expose === "object" ? expose : exposureOf(expose);
-  const changed = (routes: Routes): void => {
+  const onRoutesChanged = (routes: Routes): void => {
     site?.checkRoutes();
     options.changed?.(routes);
   };
@@ -233,13 +233,13 @@ export async function openGateway(
     timeout: web?.timeout,
     exposure,
     expect,
-    changed,
+    changed: onRoutesChanged,
   });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const sharedOptions = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
-  const stopping = new AbortController();
-  const background = new BackgroundWork(log);
-  const isReady = (): boolean => !stopping.signal.aborted && backend.absences.awaited.size === 0;
+  const stopController = new AbortController();
+  const backgroundWork = new BackgroundWork(log);
+  const isReady = (): boolean => !stopController.signal.aborted && backend.absences.awaited.size === 0;
   const readinessCheck = hasProbe ? isReady : undefined;
   const site = web &&
     new Site(web, {
@@ -250,13 +250,13 @@ export async function openGateway(
       log,
       runQueued,
       trustedProxies,
-      stopping: stopping.signal,
+      stopping: stopController.signal,
       isReady: readinessCheck,
-      waitUntil: (work) => background.add(work),
+      waitUntil: (work) => backgroundWork.add(work),
       process: () => mesh.use(routeProcess),
     });
-  const setting = options.corsFlag ?? "--api_cors (or the option cors)";
-  const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
+  const corsSettingName = options.corsFlag ?? "--api_cors (or the option cors)";
+  const cors = new Cors({ origins, hosts, setting: corsSettingName, methods: HTTP_METHODS.join(", ") });
   const dispatcher = site?.dispatcher ?? new Dispatcher({
     ...sharedOptions,
     cors,
@@ -307,17 +307,17 @@ export async function openGateway(
       refuseUpgrade(request) ?? responder.answer(request, { peer, isUpgrade: true }),
     takesSocket: (path) => streamAt(path) !== undefined,
     socket(socket, peer, head) {
-      const page = cors.pageOf(head.method, { get: (name) => head.header(name) });
-      dispatcher.socket(head, streamAt(head.path)!, { arrival: { peer }, page }).serve(socket);
+      const pageVerdict = cors.pageOf(head.method, { get: (name) => head.header(name) });
+      dispatcher.socket(head, streamAt(head.path)!, { arrival: { peer }, page: pageVerdict }).serve(socket);
     },
     async drain(signal) {
-      stopping.abort();
+      stopController.abort();
       streams.stop(signal);
       // Wait for the queue first, because the dispatcher does not know the requests that are still queued before the
       // middleware.
       if (runQueued !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
       await dispatcher.drain(signal);
-      await background.ended(signal);
+      await backgroundWork.ended(signal);
     },
     [Symbol.asyncDispose]() {
       queue?.close();

@@ -38,7 +38,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
   readonly accept: Backend["accept"];
   readonly acceptSocket: Backend["acceptSocket"];
   readonly #options: MeshBackendOptions;
-  #schemas: SchemaLoader | undefined;
+  #schemaLoader: SchemaLoader | undefined;
   #catalog: Catalog | undefined;
   #routes: Routes | undefined;
   #gatewayReport: Disposable | undefined;
@@ -77,7 +77,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
   }
 
   choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod> {
-    return this.#schemas!.choose(method);
+    return this.#schemaLoader!.choose(method);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -87,15 +87,17 @@ export class MeshBackend implements Backend, AsyncDisposable {
 
   /** Computes the routes after a change of the registry. Running calls are not affected. */
   #rebuildRoutes(catalog: Catalog): void {
-    const before = this.#routes;
+    const previousRoutes = this.#routes;
     this.absences.update(catalog.records);
     const missingRecords = this.absences.records;
     const routes = this.#routes = new Routes(catalog, {
       exposure: this.#options.exposure,
-      before,
+      before: previousRoutes,
       away: missingRecords,
     });
-    const knownConflicts = new Set(before?.conflicts.map(({ http, second }) => `${http} ${second.service}`));
+    const knownConflicts = new Set(
+      previousRoutes?.conflicts.map(({ http, second }) => `${http} ${second.service}`),
+    );
     for (const { http, first, second } of routes.conflicts) {
       if (knownConflicts.has(`${http} ${second.service}`)) continue;
       this.#options.log.warn("two methods have the same route", {
@@ -104,7 +106,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
         unreachable: second.service,
       });
     }
-    (this.#schemas ??= new SchemaLoader(catalog, this.#options.clock)).load(routes.methods);
+    (this.#schemaLoader ??= new SchemaLoader(catalog, this.#options.clock)).load(routes.methods);
     this.#options.changed?.(routes);
   }
 }

@@ -55,15 +55,18 @@ export class MethodPoller {
 
   /** Replaces the records of all services with the current records. An empty list stops all polling. */
   update(records: readonly ServiceRecord[]): void {
-    const previous = this.#polledVersions;
+    const previousVersions = this.#polledVersions;
     this.#polledVersions = new Map(
       records.filter(isUnlisted).map((record) => {
-        const existing = previous.get(keyOf(record));
-        return [keyOf(record), existing?.record === record ? existing : this.#startPolling(record, existing)];
+        const existingVersion = previousVersions.get(keyOf(record));
+        return [
+          keyOf(record),
+          existingVersion?.record === record ? existingVersion : this.#startPolling(record, existingVersion),
+        ];
       }),
     );
-    for (const [key, existing] of previous) {
-      if (this.#polledVersions.get(key) !== existing) existing.ending.abort();
+    for (const [key, existingVersion] of previousVersions) {
+      if (this.#polledVersions.get(key) !== existingVersion) existingVersion.ending.abort();
     }
   }
 
@@ -78,38 +81,39 @@ export class MethodPoller {
     await Promise.all([...this.#polledVersions.values()].map(({ first }) => first.promise));
   }
 
-  #startPolling(record: ServiceRecord, previous: PolledVersion | undefined): PolledVersion {
-    const polled: PolledVersion = {
+  #startPolling(record: ServiceRecord, previousVersions: PolledVersion | undefined): PolledVersion {
+    const polledVersion: PolledVersion = {
       record,
       ending: new AbortController(),
       first: Promise.withResolvers(),
-      complete: withDescribedMethods(record, previous?.description),
-      description: previous?.description,
-      hasFailed: previous?.hasFailed ?? false,
+      complete: withDescribedMethods(record, previousVersions?.description),
+      description: previousVersions?.description,
+      hasFailed: previousVersions?.hasFailed ?? false,
     };
-    void this.#poll(polled).finally(polled.first.resolve);
-    return polled;
+    void this.#poll(polledVersion).finally(polledVersion.first.resolve);
+    return polledVersion;
   }
 
-  async #poll(polled: PolledVersion): Promise<void> {
+  async #poll(polledVersion: PolledVersion): Promise<void> {
     const { ask, changed, failed, clock } = this.#options;
-    const { record, ending: { signal } } = polled;
+    const { record, ending: { signal } } = polledVersion;
     for (let delay = FIRST_RETRY_DELAY; !signal.aborted; delay = Math.min(2 * delay, REFRESH_INTERVAL)) {
       const description = hasProtocol(record) ? await ask(record) : undefined;
       if (signal.aborted) return;
       if (description !== undefined) {
         delay = REFRESH_INTERVAL;
-        const isNew = JSON.stringify(description.endpoints) !== JSON.stringify(polled.description?.endpoints);
-        polled.description = description;
+        const isNew =
+          JSON.stringify(description.endpoints) !== JSON.stringify(polledVersion.description?.endpoints);
+        polledVersion.description = description;
         if (isNew) {
-          polled.complete = withDescribedMethods(record, description);
+          polledVersion.complete = withDescribedMethods(record, description);
           changed();
         }
-      } else if (polled.description === undefined && !polled.hasFailed) {
-        polled.hasFailed = true;
+      } else if (polledVersion.description === undefined && !polledVersion.hasFailed) {
+        polledVersion.hasFailed = true;
         failed(unlistedReasonOf(record));
       }
-      polled.first.resolve();
+      polledVersion.first.resolve();
       await sleep(clock, delay, { signal, background: true }).catch(() => {});
     }
   }

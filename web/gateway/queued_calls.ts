@@ -79,11 +79,11 @@ function submitterFor(
   queue: CallQueue,
 ): (call: QueuedCall, target: ExposedMethod | undefined, callbacks: QueueCallbacks) => void {
   // Key the counters by name, because the target objects are recreated whenever the registry changes.
-  const methods = new Map<string, { inflight: number }>();
+  const queuedMethodsByKey = new Map<string, { inflight: number }>();
   return (call, target, { start, refuse }) => {
     const name = target === undefined ? "" : `${target.service} ${target.endpoint}`;
-    const method = methods.get(name) ?? { inflight: 0 };
-    methods.set(name, method);
+    const method = queuedMethodsByKey.get(name) ?? { inflight: 0 };
+    queuedMethodsByKey.set(name, method);
     queue.submit(call, method, (refusal) => {
       if (refusal !== undefined) return refuse(refusal);
       method.inflight++;

@@ -24,7 +24,7 @@ export class SchemaLoader {
    * The methods whose schemas are missing. The value is the promise of the first fetch while it runs, and afterwards
    * the time of the next attempt.
    */
-  readonly #missing = new WeakMap<ExposedMethod, Promise<void> | number>();
+  readonly #missingSchemasByMethod = new WeakMap<ExposedMethod, Promise<void> | number>();
   #versionPosition = 0;
 
   constructor(catalog: Pick<Catalog, "describe">, clock: Clock) {
@@ -40,10 +40,12 @@ export class SchemaLoader {
         (method) => method.record,
       )
     ) {
-      const fetching = this.#fetchSchemas(record, recordMethods);
+      const pendingFetch = this.#fetchSchemas(record, recordMethods);
       // Wait only for methods of muon's nodes, because other nodes have no schemas.
       for (const method of recordMethods) {
-        if (method.method.metadata.schema !== undefined) this.#missing.set(method, fetching);
+        if (method.method.metadata.schema !== undefined) {
+          this.#missingSchemasByMethod.set(method, pendingFetch);
+        }
       }
     }
   }
@@ -77,16 +79,16 @@ export class SchemaLoader {
   }
 
   #awaitSchemas(method: ExposedMethod): Promise<void> | undefined {
-    const state = this.#missing.get(method);
+    const state = this.#missingSchemasByMethod.get(method);
     if (state === undefined) return undefined;
-    let fetching = typeof state === "number" ? undefined : state;
+    let pendingFetch = typeof state === "number" ? undefined : state;
     if (typeof state === "number" && this.#clock.now() >= state) {
-      this.#missing.set(method, this.#clock.now() + REFETCH_DELAY);
-      fetching = this.#fetchSchemas(method.record, [method]);
+      this.#missingSchemasByMethod.set(method, this.#clock.now() + REFETCH_DELAY);
+      pendingFetch = this.#fetchSchemas(method.record, [method]);
     }
-    if (method.body === undefined && method.download === undefined) return fetching;
-    return Promise.resolve(fetching).then(() => {
-      if (!this.#missing.has(method)) return;
+    if (method.body === undefined && method.download === undefined) return pendingFetch;
+    return Promise.resolve(pendingFetch).then(() => {
+      if (!this.#missingSchemasByMethod.has(method)) return;
       throw serviceUnavailableError(method.service);
     });
   }
@@ -95,13 +97,15 @@ export class SchemaLoader {
     const description = await this.#catalog.describe(record);
     for (const method of methods) {
       if (description === undefined) {
-        if (this.#missing.has(method)) this.#missing.set(method, this.#clock.now() + REFETCH_DELAY);
+        if (this.#missingSchemasByMethod.has(method)) {
+          this.#missingSchemasByMethod.set(method, this.#clock.now() + REFETCH_DELAY);
+        }
         continue;
       }
       const { input, output } = description.endpoints.find(({ name }) => name === method.endpoint) ?? {};
       if (input && Object.keys(input).length > 0) method.input = input;
       if (output && method.download !== undefined) method.download = output;
-      this.#missing.delete(method);
+      this.#missingSchemasByMethod.delete(method);
     }
   }
 }

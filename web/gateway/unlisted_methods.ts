@@ -43,7 +43,8 @@ export function withDescribedMethods<T extends ServiceRecord>(
   description: Description | null | undefined,
 ): T {
   if (!description || !isUnlisted(record)) return record;
-  const edition = typeof description.edition === "number" && { [EDITION]: String(description.edition) };
+  const editionMetadata = typeof description.edition === "number" &&
+    { [EDITION]: String(description.edition) };
   const endpoints = description.endpoints.filter((endpoint) => typeof endpoint?.name === "string").map(
     (endpoint) => {
       const method = endpoint.name.slice(endpoint.name.indexOf(".") + 1);
@@ -53,7 +54,7 @@ export function withDescribedMethods<T extends ServiceRecord>(
         response: valueRecordOf(`${method}Response`, endpoint.output ?? {}, VALUE_LEVELS),
         metadata: {
           ...metadataOf(endpoint),
-          ...edition,
+          ...editionMetadata,
           idempotent: String(endpoint.idempotent),
           ...endpoint.guards && { [GUARDS]: jsonHash(endpoint.guards) },
           schema: schemaHash(endpoint),

@@ -25,49 +25,49 @@ const FALLBACK_WEIGHT = 1e-9;
  */
 export function versionFor(latest: ExposedMethod, position: number): ExposedMethod {
   const { versions = [latest], route } = latest;
-  const serving = versions.filter(({ method }) =>
+  const servingVersions = versions.filter(({ method }) =>
     route === undefined || method.metadata.http === latest.method.metadata.http
   );
-  const compatible = serving.filter((version) => isInputCompatible(latest, version));
-  if (compatible.length === versions.length) return latest;
-  const nodes = preferReady(serving.flatMap(({ record }) => record.nodes));
+  const compatibleVersions = servingVersions.filter((version) => isInputCompatible(latest, version));
+  if (compatibleVersions.length === versions.length) return latest;
+  const nodes = preferReady(servingVersions.flatMap(({ record }) => record.nodes));
   const node = nodes[Math.floor(position * nodes.length)]!;
-  const picked = serving.find(({ record }) => record.nodes.includes(node)) ?? latest;
-  const [readingVersion, acceptingVersions] = compatible.includes(picked)
-    ? [latest, compatible]
-    : [picked, [picked]];
-  const names = acceptingVersions.map(({ record }) => record.version);
+  const pickedVersion = servingVersions.find(({ record }) => record.nodes.includes(node)) ?? latest;
+  const [readingVersion, acceptingVersions] = compatibleVersions.includes(pickedVersion)
+    ? [latest, compatibleVersions]
+    : [pickedVersion, [pickedVersion]];
+  const versionNames = acceptingVersions.map(({ record }) => record.version);
   const weight: Weight = {
-    name: `version=${names.join()}`,
-    of: ({ service }) => names.includes(service.version) ? 1 : FALLBACK_WEIGHT,
+    name: `version=${versionNames.join()}`,
+    of: ({ service }) => versionNames.includes(service.version) ? 1 : FALLBACK_WEIGHT,
   };
   return { ...readingVersion, weights: [weight] };
 }
 
 /** Whether a request that was read with the schema of one version has the types that another version needs. */
 function isInputCompatible(reader: ExposedMethod, receiver: ExposedMethod): boolean {
-  const seen = new Set<Shape>();
-  const fits = (readShape: Shape | undefined, neededShape: Shape | undefined): boolean => {
-    if (neededShape === undefined || neededShape.isAny || seen.has(neededShape)) return true;
+  const seenShapes = new Set<Shape>();
+  const shapeFits = (readShape: Shape | undefined, neededShape: Shape | undefined): boolean => {
+    if (neededShape === undefined || neededShape.isAny || seenShapes.has(neededShape)) return true;
     // A field that the reading schema does not declare arrives as a string.
     if (typesOf(neededShape) !== (readShape === undefined ? "string" : typesOf(readShape))) return false;
-    seen.add(neededShape);
+    seenShapes.add(neededShape);
     const doChildrenFit =
-      [...neededShape.fields].every(([name, field]) => fits(readShape?.field(name), field)) &&
-      fits(readShape?.items, neededShape.items) && fits(readShape?.others, neededShape.others);
-    seen.delete(neededShape);
+      [...neededShape.fields].every(([name, field]) => shapeFits(readShape?.field(name), field)) &&
+      shapeFits(readShape?.items, neededShape.items) && shapeFits(readShape?.others, neededShape.others);
+    seenShapes.delete(neededShape);
     return doChildrenFit;
   };
   return reader.body === receiver.body &&
     (reader.download === undefined) === (receiver.download === undefined) &&
     reader.statuses?.[0] === receiver.statuses?.[0] &&
     (reader.method.metadata.schema === receiver.method.metadata.schema ||
-      fits(Shape.of(reader.input), Shape.of(receiver.input)));
+      shapeFits(Shape.of(reader.input), Shape.of(receiver.input)));
 }
 
 function typesOf({ types }: Shape): string {
-  const read = [...types].filter((type) => type !== "null").map((type) =>
+  const normalizedTypes = [...types].filter((type) => type !== "null").map((type) =>
     type === "integer" ? "number" : type
   );
-  return [...new Set(read)].sort().join();
+  return [...new Set(normalizedTypes)].sort().join();
 }

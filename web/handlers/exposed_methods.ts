@@ -16,8 +16,8 @@ import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 export const exposedMethods: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.flatMap(pathsOf),
   (unrouted) => {
-    const [, service, member, rest] = unrouted.path.split("/");
-    if (service === undefined || member === undefined || rest !== undefined) return undefined;
+    const [, service, member, extraSegment] = unrouted.path.split("/");
+    if (service === undefined || member === undefined || extraSegment !== undefined) return undefined;
     const method = unrouted.routes.find(service, member);
     return method && callByName(method, unrouted);
   },
@@ -38,11 +38,14 @@ export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
 ));
 
 function callByName(method: ExposedMethod, { request, call }: Unrouted): ResponseOrPromise {
-  const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
-  if (allowed.includes(request.method)) return call(method);
-  const detail = `${method.service} ${method.member} is called with ${allowed.join(" or ")}`;
+  const allowedHttpMethods = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
+  if (allowedHttpMethods.includes(request.method)) return call(method);
+  const detail = `${method.service} ${method.member} is called with ${allowedHttpMethods.join(" or ")}`;
   const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
-  return refuseRestRequest(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
+  return refuseRestRequest(request, error, {
+    status: 405,
+    headers: { allow: allowedHttpMethods.join(", ") },
+  });
 }
 
 function pathsOf(method: ExposedMethod): readonly string[] {

@@ -32,11 +32,11 @@ export function forwardableHeadersOf(
   { headers }: Pick<BareRequest, "headers">,
   without: readonly string[],
 ): [string, string][] {
-  const forwarded: [string, string][] = [];
+  const forwardedHeaders: [string, string][] = [];
   headers.forEach((value, name) => {
-    if (!UNFORWARDED_HEADER.test(name) && !without.includes(name)) forwarded.push([name, value]);
+    if (!UNFORWARDED_HEADER.test(name) && !without.includes(name)) forwardedHeaders.push([name, value]);
   });
-  return forwarded;
+  return forwardedHeaders;
 }
 
 /**
@@ -54,11 +54,11 @@ export function bodyText({ bytes, contentType }: RequestBody): string {
 
 /** Groups names and values into Go Micro's format. */
 export function goMicroPairsOf(entries: Iterable<readonly [string, string]>): GoMicroPairs {
-  const pairs = new Map<string, { key: string; values: string[] }>();
+  const pairsByKey = new Map<string, { key: string; values: string[] }>();
   for (const [key, value] of entries) {
-    const pair = pairs.get(key) ?? { key, values: [] };
+    const pair = pairsByKey.get(key) ?? { key, values: [] };
     pair.values.push(value);
-    pairs.set(key, pair);
+    pairsByKey.set(key, pair);
   }
-  return Object.fromEntries(pairs);
+  return Object.fromEntries(pairsByKey);
 }

@@ -57,14 +57,17 @@ export function proxy(
     if ((nodes.length === 0 && !hasLeftRegistry) || !exposure.allows({ name: service }, WHOLE_SERVICE)) {
       return undefined;
     }
-    const passed = await admit(service);
-    const headers = headersFor({ request, upgrade }, passed);
+    const admissionResult = await admit(service);
+    const headers = headersFor({ request, upgrade }, admissionResult);
     if (hasLeftRegistry) throw serviceUnavailableError(service);
     refuseBodyOfGet(request);
-    const base = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
-    if (strip) headers.set("x-micro-web-base-path", base.replace(/\/+/g, "/"));
+    const basePath = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
+    if (strip) headers.set("x-micro-web-base-path", basePath.replace(/\/+/g, "/"));
     // Escape backslashes. A URL reads `\` as `/`, so `..\` would leave the service's path.
-    const upstreamPath = (request.path ?? pathOfUrl(request.url)).slice(base.length).replaceAll("\\", "%5C");
+    const upstreamPath = (request.path ?? pathOfUrl(request.url)).slice(basePath.length).replaceAll(
+      "\\",
+      "%5C",
+    );
     const upstreamAbort = new AbortController();
     if (request.signal.aborted) upstreamAbort.abort();
     request.signal.addEventListener("abort", () => upstreamAbort.abort(), { once: true });
@@ -76,8 +79,8 @@ export function proxy(
     const urls = nodesInAttemptOrder(nodes, rotation++).map(urlOf);
     // If a repeated check fails, close the connection. The gateway cannot send an error, because it does not know the
     // format of the proxied data.
-    const checks = passed.recheck &&
-      repeatCheck(clock, passed.recheck, (error) => upstreamAbort.abort(error));
+    const repeatedCheck = admissionResult.recheck &&
+      repeatCheck(clock, admissionResult.recheck, (error) => upstreamAbort.abort(error));
     let cause: unknown;
     for (let attempt = 0; attempt < Math.min(urls.length, isGetOrHead ? MAX_ATTEMPTS : 1); attempt++) {
       const url = `${urls[attempt]}${upstreamPath.startsWith("/") ? upstreamPath : `/${upstreamPath}`}`;
@@ -88,13 +91,13 @@ export function proxy(
           body,
           ca,
           signal: upstreamAbort.signal,
-          ended: checks?.cancel,
+          ended: repeatedCheck?.cancel,
         });
       } catch (error) {
         cause = error;
       }
     }
-    checks?.cancel();
+    repeatedCheck?.cancel();
     if (upstreamAbort.signal.reason instanceof MuonError) throw upstreamAbort.signal.reason;
     if (!upstreamAbort.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
     throw serviceUnavailableError(service, cause);
@@ -134,10 +137,10 @@ function webNodesOf(records: readonly ServiceRecord[]): readonly Node[] {
 
 /** Returns the nodes in the order in which a request tries them. The first position rotates among the ready nodes. */
 function nodesInAttemptOrder(nodes: readonly Node[], rotation: number): readonly Node[] {
-  const preferred = preferReady(nodes);
-  const others = preferred.length < nodes.length ? nodes.filter((node) => !isReady(node)) : [];
-  const first = rotation % preferred.length;
-  return [...preferred.slice(first), ...preferred.slice(0, first), ...others];
+  const preferredNodes = preferReady(nodes);
+  const unreadyNodes = preferredNodes.length < nodes.length ? nodes.filter((node) => !isReady(node)) : [];
+  const firstIndex = rotation % preferredNodes.length;
+  return [...preferredNodes.slice(firstIndex), ...preferredNodes.slice(0, firstIndex), ...unreadyNodes];
 }
 
 function urlOf(node: Node): string | undefined {

@@ -53,17 +53,17 @@ export function seedApi(namespace: string): GatewayHandler {
 function responseOf({ body, headers, cookies = [] }: BareAnswer): BareAnswer {
   const bytes = typeof body === "string" ? utf8(body) : body as Uint8Array;
   const { statusCode, header = {}, body: text = "" } = JSON_CODEC.decode(bytes) as ApiResponse;
-  const pairs = Object.entries(header).map(([name, { key = name, values = [] }]) =>
+  const headerEntries = Object.entries(header).map(([name, { key = name, values = [] }]) =>
     [key.toLowerCase(), values] as const
   );
-  const serviceHeaders = pairs.filter(([name]) => name !== "set-cookie").map((
+  const serviceHeaders = headerEntries.filter(([name]) => name !== "set-cookie").map((
     [name, values],
   ) => [name, values.join(", ")]);
   const status = statusCode === undefined || statusCode === 0 ? 200 : statusCode;
   return {
     status,
     headers: { ...headers, ...Object.fromEntries(serviceHeaders) },
-    cookies: [...cookies, ...pairs.flatMap(([name, values]) => name === "set-cookie" ? values : [])],
+    cookies: [...cookies, ...headerEntries.flatMap(([name, values]) => name === "set-cookie" ? values : [])],
     body: status === 204 || status === 304 ? null : utf8(text),
   };
 }

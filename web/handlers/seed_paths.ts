@@ -10,7 +10,7 @@ import { MuonError } from "../../mod.ts";
 import { refuseRestRequest } from "../../runtime/rest/rest_server.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
 
-const VERSION = /^v\d+$/;
+const VERSION_SEGMENT_PATTERN = /^v\d+$/;
 
 /**
  * Returns the service and the endpoint that a path names.
@@ -27,13 +27,13 @@ export function goMicroTargetOf(
   path: string,
   namespace: string,
 ): { readonly service: string; readonly endpoint: string } {
-  const parts = path.split("/").filter((part) => part !== "");
-  const [first = ""] = parts;
-  const [names, method] = parts.length <= 2
-    ? [[first], parts]
-    : parts.length === 3 && VERSION.test(first)
-    ? [parts.slice(0, 2), parts.slice(1)]
-    : [parts.slice(0, -2), parts.slice(-2)];
+  const segments = path.split("/").filter((part) => part !== "");
+  const [firstSegment = ""] = segments;
+  const [names, method] = segments.length <= 2
+    ? [[firstSegment], segments]
+    : segments.length === 3 && VERSION_SEGMENT_PATTERN.test(firstSegment)
+    ? [segments.slice(0, 2), segments.slice(1)]
+    : [segments.slice(0, -2), segments.slice(-2)];
   return { service: withNamespace(namespace, names.join(".")), endpoint: method.map(toPascalCase).join(".") };
 }
 
@@ -42,8 +42,13 @@ export function goMicroTargetOf(
  * two if the first is a version such as `v1`.
  */
 export function goMicroServiceOf(path: string, namespace: string): string {
-  const [first = "", second] = path.split("/").filter((part) => part !== "");
-  return withNamespace(namespace, VERSION.test(first) && second !== undefined ? `${first}.${second}` : first);
+  const [firstSegment = "", secondSegment] = path.split("/").filter((part) => part !== "");
+  return withNamespace(
+    namespace,
+    VERSION_SEGMENT_PATTERN.test(firstSegment) && secondSegment !== undefined
+      ? `${firstSegment}.${secondSegment}`
+      : firstSegment,
+  );
 }
 
 function withNamespace(namespace: string, name: string): string {
@@ -63,10 +68,13 @@ export function seedPaths(namespace: string): GatewayHandler {
     const { service, endpoint } = goMicroTargetOf(path, namespace);
     const method = routes.find(service, endpoint);
     if (method === undefined) return undefined;
-    const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
-    if (allowed.includes(request.method)) return call(method);
-    const detail = `${service} ${endpoint} is called with ${allowed.join(" or ")}`;
+    const allowedHttpMethods = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
+    if (allowedHttpMethods.includes(request.method)) return call(method);
+    const detail = `${service} ${endpoint} is called with ${allowedHttpMethods.join(" or ")}`;
     const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
-    return refuseRestRequest(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
+    return refuseRestRequest(request, error, {
+      status: 405,
+      headers: { allow: allowedHttpMethods.join(", ") },
+    });
   };
 }

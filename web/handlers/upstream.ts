@@ -83,7 +83,7 @@ export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyA
     // Force chunked encoding and a strict length. Otherwise the server could read a body as the next request: the body
     // of a DELETE, or a body that exceeds its `content-length`.
     Object.assign(request, { useChunkedEncodingByDefault: true, strictContentLength: true });
-    void copy(body, request);
+    void copyStream(body, request);
   });
 }
 
@@ -94,7 +94,7 @@ function tunnelTo(socket: Socket, signal: AbortSignal): NonNullable<ProxyAnswer[
   socket.on("error", () => {});
   signal.addEventListener("abort", () => socket.destroySoon(), { once: true });
   return (input) => {
-    void copy(input, socket);
+    void copyStream(input, socket);
     return socket.iterator({ destroyOnReturn: false });
   };
 }
@@ -103,7 +103,7 @@ function tunnelTo(socket: Socket, signal: AbortSignal): NonNullable<ProxyAnswer[
  * Copies the input to the output. Unlike `pipeline`, it keeps reading after the server has closed, so that the client
  * still gets the server's last bytes.
  */
-async function copy(input: AsyncIterable<Uint8Array>, output: Writable): Promise<void> {
+async function copyStream(input: AsyncIterable<Uint8Array>, output: Writable): Promise<void> {
   let resume = () => {};
   output.on("drain", () => resume()).on("close", () => resume());
   try {
@@ -130,6 +130,10 @@ function bodyOf(response: IncomingMessage): ReadableStream<Uint8Array> {
 
 function headOf({ statusCode, headers }: IncomingMessage): Omit<ProxyAnswer, "body"> {
   const { "set-cookie": cookies = [], ...otherHeaders } = headers;
-  const forwarded = Object.entries(otherHeaders).filter(([name]) => !HOP_BY_HOP_HEADERS.has(name));
-  return { status: statusCode!, headers: Object.fromEntries(forwarded) as Record<string, string>, cookies };
+  const forwardedHeaders = Object.entries(otherHeaders).filter(([name]) => !HOP_BY_HOP_HEADERS.has(name));
+  return {
+    status: statusCode!,
+    headers: Object.fromEntries(forwardedHeaders) as Record<string, string>,
+    cookies,
+  };
 }

@@ -70,21 +70,21 @@ export function toJsonRepresentation(schema: Schema): Schema {
 /** Returns the target of a local `$ref`; `undefined` if there is none. */
 export function refTargetOf(reference: string, root: Schema): unknown {
   if (!/^#(?:\/|$)/.test(reference)) return undefined;
-  let found: unknown = root;
+  let currentValue: unknown = root;
   for (const part of reference.split("/").slice(1)) {
     const key = part.replaceAll("~1", "/").replaceAll("~0", "~");
-    found = Object.hasOwn(Object(found), key) ? (found as Schema)[key] : undefined;
+    currentValue = Object.hasOwn(Object(currentValue), key) ? (currentValue as Schema)[key] : undefined;
   }
-  return found;
+  return currentValue;
 }
 
 /** Follows `$ref` until the schema is no longer a reference. */
 export function resolveSchemaRefs(schema: Schema, root: Schema): Schema {
-  const seen = new Set<string>();
+  const seenReferences = new Set<string>();
   while (typeof schema.$ref === "string") {
     const { $ref, ...rest } = schema;
-    const target = seen.has($ref) ? undefined : refTargetOf($ref, root);
-    seen.add($ref);
+    const target = seenReferences.has($ref) ? undefined : refTargetOf($ref, root);
+    seenReferences.add($ref);
     schema = isObject(target) ? { ...target, ...rest } : rest;
   }
   return schema;
@@ -92,8 +92,8 @@ export function resolveSchemaRefs(schema: Schema, root: Schema): Schema {
 
 /** Returns the members of a union, if the schema is one. */
 export function unionMembersOf({ anyOf, oneOf }: Schema): readonly unknown[] | undefined {
-  const choices = anyOf ?? oneOf;
-  return Array.isArray(choices) ? choices : undefined;
+  const unionMembers = anyOf ?? oneOf;
+  return Array.isArray(unionMembers) ? unionMembers : undefined;
 }
 
 /**
@@ -109,18 +109,20 @@ export function fieldsOf(
   if (!isObject(candidate) || ancestors.includes(candidate)) return undefined;
   const schema = resolveSchemaRefs(candidate, root);
   const fieldsOfMember = (part: unknown) => fieldsOf(part, root, [...ancestors, candidate]);
-  const parts = Array.isArray(schema.allOf) ? schema.allOf.map(fieldsOfMember) : [];
+  const allOfFields = Array.isArray(schema.allOf) ? schema.allOf.map(fieldsOfMember) : [];
   if ([schema.type].flat().includes("object") || isObject(schema.properties)) {
-    parts.push({
+    allOfFields.push({
       properties: new Map(Object.entries(isObject(schema.properties) ? schema.properties : {})),
       required: new Set(Array.isArray(schema.required) ? schema.required : []),
     });
   }
-  const choices = unionMembersOf(schema)?.filter((choice) => Object(choice).type !== "null").map(
+  const unionFields = unionMembersOf(schema)?.filter((choice) => Object(choice).type !== "null").map(
     fieldsOfMember,
   );
-  if (choices?.every((choice) => choice !== undefined)) parts.push(mergeFields(choices, "anyOf"));
-  const objectParts = parts.filter((part) => part !== undefined);
+  if (unionFields?.every((choice) => choice !== undefined)) {
+    allOfFields.push(mergeFields(unionFields, "anyOf"));
+  }
+  const objectParts = allOfFields.filter((part) => part !== undefined);
   return objectParts.length === 0 ? undefined : mergeFields(objectParts, "allOf");
 }
 

@@ -42,7 +42,7 @@ export interface OpenApiOptions {
   readonly errors?: OpenApiErrors | undefined;
 }
 
-const PARAMETER = /:(\w+)/g;
+const PATH_PARAMETER_PATTERN = /:(\w+)/g;
 const JSON_TYPE = "application/json";
 const IDEMPOTENCY_KEY: Schema = {
   name: "Idempotency-Key",
@@ -82,7 +82,7 @@ export async function buildOpenApiDocument(
       schema && components.add(schema, { service, member, side })
     );
   // Add the outputs first, so that the output gets the plain name if a schema differs between input and output.
-  const [outputs, inputs] = [add("output"), add("input")];
+  const [outputSchemas, inputSchemas] = [add("output"), add("input")];
   const security = new OpenApiSecurity(auth);
   const guards = operations.map(({ described }) => knownGuards(described?.guards));
   const requirements = guards.map((methodGuards) => security.of(methodGuards));
@@ -98,12 +98,12 @@ export async function buildOpenApiDocument(
     // List all error statuses only if the option `errors` or the edition asks for it, because a generated client may
     // report an error differently once its status is listed.
     const listsAll = siteErrors !== undefined || applies("listedErrors", serviceOf(method));
-    const refusals = [
+    const refusalStatuses = [
       ...input === undefined ? [] : ["invalid_argument" as const],
       ...security.refusalsOf(guards[at]!),
     ];
     return errorResponses(hasOwnErrors && !listsAll ? undefined : described?.errors, {
-      refusals: listsAll ? refusals : [],
+      refusals: listsAll ? refusalStatuses : [],
       statuses: siteErrors?.statuses,
       ownBody: customErrorBody,
       add: (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
@@ -126,7 +126,7 @@ export async function buildOpenApiDocument(
     const { method: verb, path } = routeOf(operation);
     const { operations, inPath } = paths.at(path);
     const request = describeRequest({
-      input: inputs[at],
+      input: inputSchemas[at],
       shape: Shape.of(input),
       document,
       verb,
@@ -142,9 +142,9 @@ export async function buildOpenApiDocument(
       ...request,
       ...headers.length > 0 && { parameters: [...request.parameters as Schema[] ?? [], ...headers] },
       responses: {
-        ...successResponses({ ...operation, verb, output: outputs[at] }),
+        ...successResponses({ ...operation, verb, output: outputSchemas[at] }),
         ...errors[at],
-        default: ref("responses/Error"),
+        default: componentRef("responses/Error"),
       },
     };
   }
@@ -211,18 +211,23 @@ class Paths {
   at(
     path: string,
   ): { readonly operations: Record<string, Schema>; readonly inPath: ReadonlyMap<string, string> } {
-    const key = path.replaceAll(PARAMETER, ":");
+    const key = path.replaceAll(PATH_PARAMETER_PATTERN, ":");
     if (!this.#firstPathByKey.has(key)) this.#firstPathByKey.set(key, path);
     const firstPath = this.#firstPathByKey.get(key)!;
-    const names = [...firstPath.matchAll(PARAMETER)];
+    const parameterMatches = [...firstPath.matchAll(PATH_PARAMETER_PATTERN)];
     return {
-      operations: this.all[firstPath.replaceAll(PARAMETER, "{$1}")] ??= {},
-      inPath: new Map(Array.from(path.matchAll(PARAMETER), ([, field], at) => [field!, names[at]![1]!])),
+      operations: this.all[firstPath.replaceAll(PATH_PARAMETER_PATTERN, "{$1}")] ??= {},
+      inPath: new Map(
+        Array.from(
+          path.matchAll(PATH_PARAMETER_PATTERN),
+          ([, field], at) => [field!, parameterMatches[at]![1]!],
+        ),
+      ),
     };
   }
 }
 
-function ref(path: string): Schema {
+function componentRef(path: string): Schema {
   return { $ref: `#/components/${path}` };
 }
 
@@ -240,13 +245,13 @@ export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
     "/openapi.json",
     async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
       // The server URL below is relative to the document, because a proxy may serve the gateway below a path.
-      const described = await buildOpenApiDocument({ routes, catalog, hasOwnErrors }, {
+      const baseDocument = await buildOpenApiDocument({ routes, catalog, hasOwnErrors }, {
         ...options,
         auth: options.auth ?? apiAuth,
       });
       const document = {
-        ...described,
-        paths: withRootAt(prefix, described.paths as Paths["all"]),
+        ...baseDocument,
+        paths: withRootAt(prefix, baseDocument.paths as Paths["all"]),
         servers: [{ url: `.${prefix}` }],
       };
       return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };

@@ -48,7 +48,7 @@ const REFUSAL_DESCRIPTIONS: Partial<Record<Status, string>> = {
 };
 
 /** One error that can cause a response with a given HTTP status. */
-interface Cause {
+interface ErrorCause {
   readonly code: number;
   readonly text: string;
   /** The schema of the error's entry in `details`. */
@@ -65,26 +65,28 @@ export function errorResponses(
 ): Schema {
   const customCodes = new Map(Object.entries(statuses));
   const codeOf = (status: Status): number => customCodes.get(status) ?? httpStatus(new MuonError(status, ""));
-  const declared = Object.entries(errors ?? {}).flatMap(([type, { status, message, data }]): Cause | [] => {
-    const declarableStatus = DECLARABLE_STATUSES.find((candidate) => candidate === status);
-    if (declarableStatus === undefined) return [];
-    const cause = {
-      code: customCodes.get(type) ?? codeOf(declarableStatus),
-      text: message === undefined ? type : `${type}: ${message}`,
-    };
-    if (customErrorBody !== undefined) return cause;
-    const value = objectSchema({
-      type: { const: type },
-      ...data && { data: add(withLargeBigintsAsStrings(data), type) },
-    });
-    return {
-      ...cause,
-      detail: { title: type, ...objectSchema({ type: { const: DECLARED_ERROR_DETAIL }, value }) },
-    };
-  });
+  const declaredCauses = Object.entries(errors ?? {}).flatMap(
+    ([type, { status, message, data }]): ErrorCause | [] => {
+      const declarableStatus = DECLARABLE_STATUSES.find((candidate) => candidate === status);
+      if (declarableStatus === undefined) return [];
+      const cause = {
+        code: customCodes.get(type) ?? codeOf(declarableStatus),
+        text: message === undefined ? type : `${type}: ${message}`,
+      };
+      if (customErrorBody !== undefined) return cause;
+      const value = objectSchema({
+        type: { const: type },
+        ...data && { data: add(withLargeBigintsAsStrings(data), type) },
+      });
+      return {
+        ...cause,
+        detail: { title: type, ...objectSchema({ type: { const: DECLARED_ERROR_DETAIL }, value }) },
+      };
+    },
+  );
   const causes = [
-    ...refusals.map((status): Cause => ({ code: codeOf(status), text: REFUSAL_DESCRIPTIONS[status]! })),
-    ...declared,
+    ...refusals.map((status): ErrorCause => ({ code: codeOf(status), text: REFUSAL_DESCRIPTIONS[status]! })),
+    ...declaredCauses,
   ];
   return Object.fromEntries(
     Array.from(Map.groupBy(causes, ({ code }) => code), ([code, causesOfCode]) => [code, {
@@ -110,8 +112,10 @@ export function checkErrorStatuses({ statuses = {} }: OpenApiErrors): void {
 
 function bodyWith(details: readonly Schema[]): Schema {
   if (details.length === 0) return ERROR_BODY;
-  const items = { anyOf: [...details, { type: "object" }] };
-  return { allOf: [ERROR_BODY, { type: "object", properties: { details: { type: "array", items } } }] };
+  const itemsSchema = { anyOf: [...details, { type: "object" }] };
+  return {
+    allOf: [ERROR_BODY, { type: "object", properties: { details: { type: "array", items: itemsSchema } } }],
+  };
 }
 
 /** Adapts the schema of an error's data to how it is sent. Unlike in an output, a large `bigint` is sent as a string. */
@@ -119,8 +123,12 @@ function withLargeBigintsAsStrings(data: Schema): Schema {
   return mapSchema(data, (part) => {
     const { "x-type": type, ...rest } = part;
     if (type !== "bigint") return part;
-    const large = { type: "string", pattern: "^-?[0-9]+$", description: "An integer beyond 2^53" };
-    return { ...rest, anyOf: [{ type: "integer" }, large] };
+    const largeIntegerSchema = {
+      type: "string",
+      pattern: "^-?[0-9]+$",
+      description: "An integer beyond 2^53",
+    };
+    return { ...rest, anyOf: [{ type: "integer" }, largeIntegerSchema] };
   });
 }
 

@@ -117,11 +117,11 @@ function isScalar({ types, isAny }: Shape): boolean {
 function bodyOf(schema: Schema, { shape, document, inPath }: RequestPlan): Schema | undefined {
   const fields = fieldsOf(schema, document);
   if (inPath.size > 0 && fields?.properties.size === 0 && shape.others === undefined) return undefined;
-  const form = fields !== undefined && shape.hasBytes &&
+  const multipartContent = fields !== undefined && shape.hasBytes &&
     { "multipart/form-data": { schema: multipartSchemaOf(fields, shape) } };
   return {
     required: !allowsEmpty(schema, document),
-    content: { [JSON_TYPE]: { schema }, ...form },
+    content: { [JSON_TYPE]: { schema }, ...multipartContent },
   };
 }
 
@@ -174,7 +174,7 @@ function withoutFields(
     );
   const stillRequired = Array.isArray(required) ? required.filter((name) => !names.includes(name)) : [];
   // Turn `oneOf` into `anyOf`: if the discriminator field is removed, a body may fit several members.
-  const choices = unionMembersOf({ anyOf, oneOf });
+  const unionMembers = unionMembersOf({ anyOf, oneOf });
   return {
     ...rest,
     ...isObject(properties) &&
@@ -182,7 +182,7 @@ function withoutFields(
         properties: Object.fromEntries(Object.entries(properties).filter(([name]) => !names.includes(name))),
       },
     ...stillRequired.length > 0 && { required: stillRequired },
-    ...choices && { anyOf: stripMembers(choices) },
+    ...unionMembers && { anyOf: stripMembers(unionMembers) },
     ...Array.isArray(allOf) && { allOf: stripMembers(allOf) },
   };
 }

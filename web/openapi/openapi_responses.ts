@@ -54,12 +54,12 @@ function responseWith(status: number, { method, output }: RespondingMethod): Sch
     };
   }
   if (streams) {
-    const item = { schema: output ?? {} };
+    const itemMediaType = { schema: output ?? {} };
     if (serverSentEvents) {
       const description = "A stream, one value an event. The data of the last event is `[DONE]`, or an error";
-      return { description, content: { "text/event-stream": item } };
+      return { description, content: { "text/event-stream": itemMediaType } };
     }
-    const content = { "application/x-ndjson": item, "text/event-stream": item };
+    const content = { "application/x-ndjson": itemMediaType, "text/event-stream": itemMediaType };
     return { description: "A stream, one value a line or event", content };
   }
   return output === undefined

@@ -37,13 +37,13 @@ const ERROR_SCHEMA: Schema = {
 
 /** Collects the named schemas that other schemas refer to. A schema that several methods use is stored only once. */
 export class OpenApiComponents {
-  readonly #schemas = new Map<string, unknown>([["Error", ERROR_SCHEMA]]);
+  readonly #schemasByName = new Map<string, unknown>([["Error", ERROR_SCHEMA]]);
   /** Maps the content of a schema to its name. */
-  readonly #names = new Map<string, string>();
+  readonly #namesByContent = new Map<string, string>();
 
   /** The schemas by name. */
   get schemas(): Schema {
-    return Object.fromEntries(this.#schemas);
+    return Object.fromEntries(this.#schemasByName);
   }
 
   /** Adds the definitions of a method's schema to `schemas`, and returns the schema with its references pointing there. */
@@ -52,20 +52,21 @@ export class OpenApiComponents {
       ? toJsonRepresentation(original)
       : allowAdditionalFields(toJsonRepresentation(original));
     const { $defs: _, ...top } = root;
-    const target = (reference: string) => reference === "#" ? top : refTargetOf(reference, root) ?? {};
+    const resolveReference = (reference: string) =>
+      reference === "#" ? top : refTargetOf(reference, root) ?? {};
     const relocateRefs = (schema: unknown): unknown =>
       !isObject(schema) ? schema : mapSchema(schema, (part) => {
         // Add `format: "byte"`, by which code generators recognize base64.
         if (part.contentEncoding === "base64") return { format: "byte", ...part };
         if (typeof part.$ref !== "string") return part;
-        if (isAnyJson(target(part.$ref), part.$ref)) return {};
-        const content = contentKeyOf(part.$ref, target);
-        let name = this.#names.get(content);
+        if (isAnyJson(resolveReference(part.$ref), part.$ref)) return {};
+        const contentKey = contentKeyOf(part.$ref, resolveReference);
+        let name = this.#namesByContent.get(contentKey);
         if (name === undefined) {
           name = this.#freeName(part.$ref, owner);
-          this.#names.set(content, name);
+          this.#namesByContent.set(contentKey, name);
           // Reserve the name before converting the schema, because the schema may refer to itself.
-          this.#schemas.set(name, {}).set(name, relocateRefs(target(part.$ref)));
+          this.#schemasByName.set(name, {}).set(name, relocateRefs(resolveReference(part.$ref)));
         }
         return { ...part, $ref: `#/components/schemas/${name}` };
       });
@@ -80,8 +81,8 @@ export class OpenApiComponents {
       `${service}.${definitionName}`,
     ];
     const names = candidates.map((name) => name.replaceAll(/~[01]|[^\w.-]/g, "_"));
-    let name = names.find((name) => !this.#schemas.has(name));
-    for (let n = 2; name === undefined || this.#schemas.has(name); n++) name = `${names.at(-1)}${n}`;
+    let name = names.find((name) => !this.#schemasByName.has(name));
+    for (let n = 2; name === undefined || this.#schemasByName.has(name); n++) name = `${names.at(-1)}${n}`;
     return name;
   }
 }
@@ -116,22 +117,24 @@ function hasDiscriminator(choices: unknown): boolean {
  * TypeScript refuses the type that is generated for it.
  */
 function isAnyJson(schema: unknown, $ref: string): boolean {
-  const choices = new Set(unionMembersOf(Object(schema))?.map((choice) => JSON.stringify(choice)));
+  const serializedMembers = new Set(unionMembersOf(Object(schema))?.map((choice) => JSON.stringify(choice)));
   return [
     ...["string", "number", "boolean", "null"].map((type) => ({ type })),
     { type: "array", items: { $ref } },
     { type: "object", propertyNames: { type: "string" }, additionalProperties: { $ref } },
-  ].every((member) => choices.has(JSON.stringify(member)));
+  ].every((member) => serializedMembers.has(JSON.stringify(member)));
 }
 
 /** Returns a key that is equal for two references if they, and all schemas that they lead to, are equal. */
 function contentKeyOf(reference: string, target: (reference: string) => unknown): string {
-  const reachable = new Set([reference]);
-  for (const visited of reachable) {
-    mapSchema(Object(target(visited)), (part) => {
-      if (typeof part.$ref === "string") reachable.add(part.$ref);
+  const reachableReferences = new Set([reference]);
+  for (const visitedReference of reachableReferences) {
+    mapSchema(Object(target(visitedReference)), (part) => {
+      if (typeof part.$ref === "string") reachableReferences.add(part.$ref);
       return part;
     });
   }
-  return JSON.stringify(Array.from(reachable, (visited) => [visited, target(visited)]));
+  return JSON.stringify(
+    Array.from(reachableReferences, (visitedReference) => [visitedReference, target(visitedReference)]),
+  );
 }

@@ -66,10 +66,12 @@ export class OpenApiSecurity {
     if (guards.length === 0) return undefined;
     let requirements = this.ofGateway ?? [{}];
     for (const { accepts, optional, scopes = [] } of guards) {
-      const choices = accepts.map((credential): Requirement => ({ [this.#schemeOf(credential)]: scopes }));
-      if (optional) choices.push({});
+      const alternatives = accepts.map((credential): Requirement => ({
+        [this.#schemeOf(credential)]: scopes,
+      }));
+      if (optional) alternatives.push({});
       requirements = requirements.flatMap((before) =>
-        choices.map((choice) => mergeRequirements(before, choice))
+        alternatives.map((choice) => mergeRequirements(before, choice))
       );
     }
     const withCookie = requirements.flatMap(
@@ -81,12 +83,14 @@ export class OpenApiSecurity {
     );
     // Sort the empty requirement last, because generated clients take the first entry for which they have credentials.
     const isEmpty = (requirement: Requirement): number => Number(Object.keys(requirement).length === 0);
-    const sorted = [...requirements, ...withCookie].filter(isPossible).sort((a, b) =>
+    const sortedRequirements = [...requirements, ...withCookie].filter(isPossible).sort((a, b) =>
       isEmpty(a) - isEmpty(b)
     );
     return [
       ...new Map(
-        sorted.map((requirement) => [JSON.stringify(Object.entries(requirement).sort()), requirement]),
+        sortedRequirements.map((
+          requirement,
+        ) => [JSON.stringify(Object.entries(requirement).sort()), requirement]),
       ).values(),
     ];
   }
@@ -150,8 +154,8 @@ function isPossible(requirement: Requirement): boolean {
 }
 
 function mergeRequirements(first: Requirement, second: Requirement): Requirement {
-  const names = Object.keys({ ...first, ...second });
+  const schemeNames = Object.keys({ ...first, ...second });
   return Object.fromEntries(
-    names.map((name) => [name, [...new Set([...first[name] ?? [], ...second[name] ?? []])]]),
+    schemeNames.map((name) => [name, [...new Set([...first[name] ?? [], ...second[name] ?? []])]]),
   );
 }

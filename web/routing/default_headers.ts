@@ -17,8 +17,14 @@ type ResponseWithDefaults = BareAnswer & { readonly [DEFAULT_HEADERS]?: BareAnsw
 
 /** Adds the headers that a response lacks, and records them as defaults. */
 export function withDefaultHeaders<T extends BareAnswer>(response: T, headers: BareAnswer["headers"]): T {
-  const added = Object.fromEntries(Object.entries(headers).filter(([name]) => !(name in response.headers)));
-  return { ...response, headers: { ...added, ...response.headers }, [DEFAULT_HEADERS]: added };
+  const missingHeaders = Object.fromEntries(
+    Object.entries(headers).filter(([name]) => !(name in response.headers)),
+  );
+  return {
+    ...response,
+    headers: { ...missingHeaders, ...response.headers },
+    [DEFAULT_HEADERS]: missingHeaders,
+  };
 }
 
 /** Whether a header of a response still has the value that {@link withDefaultHeaders} has given it. */

@@ -44,7 +44,7 @@ export function exposureOf(
   patterns: string | undefined,
   { areInMesh = false }: { readonly areInMesh?: boolean } = {},
 ): Exposure {
-  const decide = methodPatterns(patterns ?? "", "--expose");
+  const matchMethod = methodPatterns(patterns ?? "", "--expose");
   return {
     allows(service, endpoint) {
       const { name, metadata } = endpoint;
@@ -54,7 +54,7 @@ export function exposureOf(
         return false;
       }
       if (metadata[MESH_ONLY] === "true" && !areInMesh) return false;
-      return decide(service, endpoint) ?? metadata.http !== undefined;
+      return matchMethod(service, endpoint) ?? metadata.http !== undefined;
     },
   };
 }
@@ -73,8 +73,10 @@ export function methodPatterns(
   source: string,
   { excludesAnyCase = false }: { readonly excludesAnyCase?: boolean } = {},
 ): (service: Pick<ServiceRecord, "name">, endpoint: EndpointRecord) => boolean | undefined {
-  const list = patterns.split(",").map((pattern) => pattern.trim()).filter((pattern) => pattern !== "");
-  const invalidPattern = list.find((pattern) => !VALID_PATTERN.test(pattern));
+  const patternList = patterns.split(",").map((pattern) => pattern.trim()).filter((pattern) =>
+    pattern !== ""
+  );
+  const invalidPattern = patternList.find((pattern) => !VALID_PATTERN.test(pattern));
   if (invalidPattern !== undefined) {
     throw new OptionError(
       `${source} takes names of services and methods, with * for any part: one is ${
@@ -83,15 +85,15 @@ export function methodPatterns(
       "write them as 'shop.*,!shop.payments'",
     );
   }
-  const included = list.filter((pattern) => !pattern.startsWith("!")).map(patternToRegExp);
-  const excluded = list.filter((pattern) => pattern.startsWith("!")).map((pattern) =>
+  const includePatterns = patternList.filter((pattern) => !pattern.startsWith("!")).map(patternToRegExp);
+  const excludePatterns = patternList.filter((pattern) => pattern.startsWith("!")).map((pattern) =>
     new RegExp(patternToRegExp(pattern.slice(1)), excludesAnyCase ? "i" : "")
   );
   return ({ name }, endpoint) => {
     const names = [name, `${name}.${endpoint.metadata.member ?? endpoint.name}`, `${name}.${endpoint.name}`];
     const matchesOneOf = (matchers: readonly RegExp[]) =>
       matchers.some((regExp) => names.some((text) => regExp.test(text)));
-    return matchesOneOf(excluded) ? false : matchesOneOf(included) ? true : undefined;
+    return matchesOneOf(excludePatterns) ? false : matchesOneOf(includePatterns) ? true : undefined;
   };
 }
 
@@ -100,10 +102,10 @@ export function methodPatterns(
  * a typo.
  */
 export function patternMatchesAnyRecord(pattern: string, records: readonly ServiceRecord[]): boolean {
-  const decide = methodPatterns(pattern, "--expose");
+  const matchMethod = methodPatterns(pattern, "--expose");
   return records.some((record) =>
     patternToRegExp(pattern.replace(/^!/, "")).test(record.name) ||
-    record.endpoints.some((endpoint) => decide(record, endpoint) !== undefined)
+    record.endpoints.some((endpoint) => matchMethod(record, endpoint) !== undefined)
   );
 }
 

@@ -20,46 +20,49 @@ const RETRY_INFO = { type: "google.rpc.RetryInfo", value: { retryDelay: `${RETRY
  * yet.
  */
 export class Absences {
-  readonly #awaited: Set<string>;
-  readonly #departed = new Map<string, readonly ServiceRecord[]>();
-  #running: ReadonlyMap<string, readonly ServiceRecord[]> = new Map();
+  readonly #awaitedNames: Set<string>;
+  readonly #departedRecordsByName = new Map<string, readonly ServiceRecord[]>();
+  #runningRecordsByName: ReadonlyMap<string, readonly ServiceRecord[]> = new Map();
 
   /** @param expected The names of services that are expected to start. */
   constructor(expected: readonly string[]) {
-    this.#awaited = new Set(expected);
+    this.#awaitedNames = new Set(expected);
   }
 
   /** The last records of the services that have left. */
   get records(): readonly ServiceRecord[] {
-    return [...this.#departed.values()].flat();
+    return [...this.#departedRecordsByName.values()].flat();
   }
 
   /** The expected services that have not run yet, so that their routes are not known. */
   get awaited(): ReadonlySet<string> {
-    return this.#awaited;
+    return this.#awaitedNames;
   }
 
   /** Returns the last records of a service that has left; an empty list for any other service. */
   recordsOf(service: string): readonly ServiceRecord[] {
-    return this.#departed.get(service) ?? [];
+    return this.#departedRecordsByName.get(service) ?? [];
   }
 
   /** Updates the missing services from the current records of all services. */
   update(records: readonly ServiceRecord[]): void {
     // A service counts as running only once its methods are known. DNS may list a node before that node can describe
     // its methods.
-    const running = Map.groupBy(records.filter((record) => !isUnlisted(record)), ({ name }) => name);
-    for (const name of running.keys()) {
-      this.#awaited.delete(name);
-      this.#departed.delete(name);
+    const runningRecordsByName = Map.groupBy(
+      records.filter((record) => !isUnlisted(record)),
+      ({ name }) => name,
+    );
+    for (const name of runningRecordsByName.keys()) {
+      this.#awaitedNames.delete(name);
+      this.#departedRecordsByName.delete(name);
     }
-    for (const [name, lastRecords] of this.#running) {
-      if (!running.has(name)) this.#departed.set(name, lastRecords);
-      if (this.#departed.size > MAX_REMEMBERED_SERVICES) {
-        this.#departed.delete(this.#departed.keys().next().value!);
+    for (const [name, lastRecords] of this.#runningRecordsByName) {
+      if (!runningRecordsByName.has(name)) this.#departedRecordsByName.set(name, lastRecords);
+      if (this.#departedRecordsByName.size > MAX_REMEMBERED_SERVICES) {
+        this.#departedRecordsByName.delete(this.#departedRecordsByName.keys().next().value!);
       }
     }
-    this.#running = running;
+    this.#runningRecordsByName = runningRecordsByName;
   }
 }
 

@@ -32,7 +32,7 @@ export function withRequestObserver(
   observer: RequestObserver,
   routeOf: RouteNamer,
 ): Protocol {
-  const wrap = <Q extends BareRequest, R extends unknown[], A extends { readonly status: number }>(
+  const withObserver = <Q extends BareRequest, R extends unknown[], A extends { readonly status: number }>(
     respond: (request: Q, ...rest: R) => A | Promise<A>,
   ) =>
   (request: Q, ...rest: R): Promise<A> => {
@@ -43,8 +43,8 @@ export function withRequestObserver(
   const { fetch, answer, upgrade } = protocol;
   return {
     ...protocol,
-    ...(fetch && { fetch: wrap(fetch) }),
-    ...(answer && { answer: wrap(answer) }),
-    ...(upgrade && { upgrade: wrap(upgrade) }),
+    ...(fetch && { fetch: withObserver(fetch) }),
+    ...(answer && { answer: withObserver(answer) }),
+    ...(upgrade && { upgrade: withObserver(upgrade) }),
   };
 }

@@ -86,21 +86,23 @@ export class Routes {
     const methods = this.methods = [...this.#byName.values()];
     for (const method of methods) this.#byName.set(keyOf(method.service, method.member), method);
     const heldRouteBefore = ({ service, endpoint }: ExposedMethod, { method, path }: HttpRoute) => {
-      const holder = before?.match(method, path)?.target;
-      return holder?.service === service && holder.endpoint === endpoint;
+      const previousHolder = before?.match(method, path)?.target;
+      return previousHolder?.service === service && previousHolder.endpoint === endpoint;
     };
-    const routed = methods.flatMap((target) =>
+    const routeEntries = methods.flatMap((target) =>
       target.route === undefined
         ? []
         : [{ route: target.route, target, held: heldRouteBefore(target, target.route) }]
     );
-    routed.sort((a, b) => Number(b.held) - Number(a.held));
-    const served = new Map<string, ExposedMethod>();
-    this.conflicts = routed.flatMap(({ route, target: second }) => {
+    routeEntries.sort((a, b) => Number(b.held) - Number(a.held));
+    const servedByKey = new Map<string, ExposedMethod>();
+    this.conflicts = routeEntries.flatMap(({ route, target: second }) => {
       const key = routeKey(route);
-      const first = served.get(key);
-      if (first === undefined) served.set(key, second);
-      return first === undefined ? [] : [{ http: `${route.method} ${route.path}`, first, second }];
+      const firstMethod = servedByKey.get(key);
+      if (firstMethod === undefined) servedByKey.set(key, second);
+      return firstMethod === undefined
+        ? []
+        : [{ http: `${route.method} ${route.path}`, first: firstMethod, second }];
     });
     // If a deployment changes a route, keep serving the old route as long as a version with it runs.
     const olderVersions = methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1));
@@ -118,7 +120,7 @@ export class Routes {
       target.route === undefined ? [] : [{ route: target.route, target }]
     );
     // The fallbacks come last, because the table keeps the first of the routes that match the same requests.
-    this.#table = new RouteTable([...routed, ...fallbacks]);
+    this.#table = new RouteTable([...routeEntries, ...fallbacks]);
   }
 
   /** Finds the method whose declared route matches an HTTP method and a path. */

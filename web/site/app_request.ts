@@ -58,15 +58,15 @@ export class AppRequestFactory {
   #normalizedUrl(request: BareRequest, sentUrl: string, { isHttps, isNative }: RequestDelivery): string {
     NORMALIZED_TARGET.lastIndex = this.#lastOrigin.length;
     if (!isHttps && sentUrl.startsWith(this.#lastOrigin) && NORMALIZED_TARGET.test(sentUrl)) return sentUrl;
-    const parsed = new URL(sentUrl);
-    const { protocol, host, pathname, search } = parsed;
+    const parsedUrl = new URL(sentUrl);
+    const { protocol, host, pathname, search } = parsedUrl;
     // Check the URL's host too, because a request line may contain an absolute URL with any host.
     const isListed = this.#hosts.isOwnHost(host);
-    if (isListed) this.#lastOrigin = parsed.origin;
+    if (isListed) this.#lastOrigin = parsedUrl.origin;
     const isSiteHost = isListed || host === request.headers.get("host");
     if (isNative && isSiteHost && !isHttps && SENT_PATH.exec(sentUrl)?.[1] === pathname) return sentUrl;
     const url = isSiteHost
-      ? parsed
+      ? parsedUrl
       : new URL(`${protocol}//${pageHeaders(request).get("host")}${pathname}${search}`);
     if (sentUrl.includes("#")) url.hash = "";
     if (isHttps) url.protocol = "https:";

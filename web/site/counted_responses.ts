@@ -33,7 +33,7 @@ export function withResponseCounting<R>(
   return (request, requestContext) => {
     if (isProbe(request, requestContext)) return respond(request, requestContext);
     let methodResponse: ResponseOrPromise | undefined;
-    const count = (status: number): void => {
+    const countResponse = (status: number): void => {
       if (methodResponse === undefined) return stats.addOwn(status);
       if (!isServerFailure(status)) return stats.addOfMethod();
       // Count the failure for the method only if the method's own response has failed, because a middleware may fail
@@ -44,7 +44,7 @@ export function withResponseCounting<R>(
       );
     };
     const result = respond(request, { ...requestContext, onCall: (response) => methodResponse = response });
-    Promise.resolve(result).then((settled) => count(statusOf(settled)), () => count(500));
+    Promise.resolve(result).then((settled) => countResponse(statusOf(settled)), () => countResponse(500));
     return result;
   };
 }

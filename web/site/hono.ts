@@ -69,12 +69,12 @@ export async function appNotFoundResponse(context: Context): Promise<Response | 
  */
 function withMiddlewareHeaders(page: Response, context: Context): Response {
   const cookies = page.headers.getSetCookie();
-  const missing = [...context.newResponse(null, 200).headers].filter(([name, value]) =>
+  const missingHeaders = [...context.newResponse(null, 200).headers].filter(([name, value]) =>
     name === "set-cookie" ? !cookies.includes(value) : name !== "content-type" && !page.headers.has(name)
   );
   // Never copy the response to an upgrade, because the copy would lose its WebSocket.
-  if (missing.length === 0 || page.status === 101) return page;
-  const headers = new Headers([...missing, ...page.headers]);
+  if (missingHeaders.length === 0 || page.status === 101) return page;
+  const headers = new Headers([...missingHeaders, ...page.headers]);
   return new Response(page.body, { status: page.status, statusText: page.statusText, headers });
 }
 
@@ -85,9 +85,9 @@ function withMiddlewareHeaders(page: Response, context: Context): Response {
 export function middlewareCorsOf(context: Context, origin: string | null): Cors | undefined {
   if (origin === null) return undefined;
   const { headers } = context.res;
-  const allowed = headers.get("access-control-allow-origin");
-  if (allowed !== origin && allowed !== "*") return undefined;
+  const allowedOrigin = headers.get("access-control-allow-origin");
+  if (allowedOrigin !== origin && allowedOrigin !== "*") return undefined;
   const allowsCookies = headers.get("access-control-allow-credentials") === "true" &&
-    /^[a-z][\w+.-]*:\/\//.test(allowed);
+    /^[a-z][\w+.-]*:\/\//.test(allowedOrigin);
   return new Cors({ origins: [allowsCookies ? origin : "*"] });
 }

@@ -123,40 +123,47 @@ export class LastHandler implements HonoDispatch {
     let isUnserved = false;
     let calledMethod: ExposedMethod | undefined;
     const request = view?.toEntryPoint(passedRequest) ?? this.#withReadableBody(passedRequest);
-    let dispatched = await this.#site.dispatcher.answer(isPromise(request) ? await request : request, {
-      peer: requestContext.peer,
-      environment: requestContext.environment,
-      anySpelling: requestContext.anySpelling,
-      isUpgrade: requestContext.isUpgrade === true,
-      routeAt,
-      cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
-      metadata: this.metadataOf(context),
-      hasPassed: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
-      unserved() {
-        isUnserved = true;
-        requestContext.unserved?.();
+    let dispatchedResponse = await this.#site.dispatcher.answer(
+      isPromise(request) ? await request : request,
+      {
+        peer: requestContext.peer,
+        environment: requestContext.environment,
+        anySpelling: requestContext.anySpelling,
+        isUpgrade: requestContext.isUpgrade === true,
+        routeAt,
+        cors: middlewareCorsOf(context, passedRequest.headers.get("origin")),
+        metadata: this.metadataOf(context),
+        hasPassed: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
+        unserved() {
+          isUnserved = true;
+          requestContext.unserved?.();
+        },
+        onCall: requestContext.onCall,
       },
-      onCall: requestContext.onCall,
-    });
-    dispatched = view?.fromEntryPoint?.(dispatched) ?? dispatched;
-    if (dispatched.body instanceof ReadableStream) {
-      dispatched = { ...dispatched, body: this.streams.add(dispatched.body) };
+    );
+    dispatchedResponse = view?.fromEntryPoint?.(dispatchedResponse) ?? dispatchedResponse;
+    if (dispatchedResponse.body instanceof ReadableStream) {
+      dispatchedResponse = { ...dispatchedResponse, body: this.streams.add(dispatchedResponse.body) };
     }
-    this.answer = dispatched;
-    if (dispatched.error !== undefined) {
+    this.answer = dispatchedResponse;
+    if (dispatchedResponse.error !== undefined) {
       const exposesAllErrors = calledMethod !== undefined &&
         applies("errorsInContext", editionIn(calledMethod.method.metadata));
-      if (exposesAllErrors || restStatusOf(dispatched.error) === 500) context.error = dispatched.error;
+      if (exposesAllErrors || restStatusOf(dispatchedResponse.error) === 500) {
+        context.error = dispatchedResponse.error;
+      }
     }
     const notFoundResponse = isUnserved ? await appNotFoundResponse(context) : undefined;
     if (notFoundResponse !== undefined) return notFoundResponse;
     // Show an upgrade as 204, because a `Response` cannot have the status 101.
-    const shownResponse = dispatched.status === 101 ? { ...dispatched, status: 204, body: null } : dispatched;
+    const shownResponse = dispatchedResponse.status === 101
+      ? { ...dispatchedResponse, status: 204, body: null }
+      : dispatchedResponse;
     const response = setHonoResponse(context, shownResponse, {
       isDownload: calledMethod?.download !== undefined,
     });
     this.#sentToMiddleware = { response, body: shownResponse.body };
-    if (calledMethod?.download !== undefined && dispatched.error === undefined) {
+    if (calledMethod?.download !== undefined && dispatchedResponse.error === undefined) {
       this.#downloadMethod = calledMethod;
     }
     return response;
@@ -201,10 +208,14 @@ export class LastHandler implements HonoDispatch {
     const error = this.#body?.limitError;
     if (error === undefined || response.status === this.answer?.status) return undefined;
     const refusal = refuseRestRequest({ body: response.body }, error);
-    const dispatched = this.answer = this.#site.errorAnswer?.(refusal, this.appRequest.request) ?? refusal;
+    const dispatchedResponse = this.answer = this.#site.errorAnswer?.(refusal, this.appRequest.request) ??
+      refusal;
     const headers = withoutBodyHeaders(response.headers);
-    for (const [name, value] of Object.entries(dispatched.headers)) headers.set(name, value);
-    return new Response(dispatched.body as BodyInit | null, { status: dispatched.status, headers });
+    for (const [name, value] of Object.entries(dispatchedResponse.headers)) headers.set(name, value);
+    return new Response(dispatchedResponse.body as BodyInit | null, {
+      status: dispatchedResponse.status,
+      headers,
+    });
   }
 
   /**

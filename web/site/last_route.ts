@@ -44,12 +44,12 @@ type DispatchFactory = (request: Request) => HonoDispatch | Promise<HonoDispatch
 
 /** Hono's description of a route. */
 type Route = { -readonly [K in keyof AppRoute]: AppRoute[K] } & { basePath: string };
-type Entry = [MiddlewareHandler, Route];
+type RouterEntry = [MiddlewareHandler, Route];
 /**
  * The result of a Hono router: the matching routes with their parameters. If the second list is present, each parameter
  * is an index into that list.
  */
-type Matched = [[Entry, Record<string, string | number>][], string[]?];
+type RouterResult = [[RouterEntry, Record<string, string | number>][], string[]?];
 
 /** The key in `c.env` of the entry point's {@link DispatchFactory}. */
 const DISPATCH_FACTORY_KEY = Symbol("muon.web.enter");
@@ -141,7 +141,7 @@ class LastRouteRouter {
   readonly #router: {
     readonly name: string;
     add(...route: unknown[]): void;
-    match(...request: string[]): Matched;
+    match(...request: string[]): RouterResult;
   };
 
   constructor(router: object) {
@@ -155,17 +155,17 @@ class LastRouteRouter {
     return this.#router.name;
   }
 
-  add(method: string, path: string, entry: Entry): void {
+  add(method: string, path: string, entry: RouterEntry): void {
     this.#router.add(method, path, entry);
   }
 
-  match(method: string, path: string): Matched {
+  match(method: string, path: string): RouterResult {
     // Copy the lists before changing them, because the router may return the same lists for many requests.
     const [sharedMatches, values] = this.#router.match(method, path);
     const matches = [...sharedMatches];
-    const matched: Matched = values === undefined ? [matches] : [matches, [...values]];
-    if (matches.length === 0) return matched;
-    const bindLastRoute = copyLastRoute(matched);
+    const routerResult: RouterResult = values === undefined ? [matches] : [matches, [...values]];
+    if (matches.length === 0) return routerResult;
+    const bindLastRoute = copyLastRoute(routerResult);
     const [[handler, route], parameters] = matches[0]!;
     const firstHandler = (context: Context, next: Next): unknown => {
       const dispatch = dispatchFactoryOf(context)?.(context.req.raw);
@@ -183,7 +183,7 @@ class LastRouteRouter {
       return isPromise(dispatch) ? dispatch.then(run) : run(dispatch);
     };
     matches[0] = [[firstHandler as MiddlewareHandler, route], parameters];
-    return matched;
+    return routerResult;
   }
 }
 
@@ -192,7 +192,7 @@ class LastRouteRouter {
  * handler first: Hono wraps the routes of a sub-application that has `onError` in functions that take `next`, and
  * stores the original on the wrapper.
  */
-function isOwnRoute([[, route]]: Matched[0][number]): boolean {
+function isOwnRoute([[, route]]: RouterResult[0][number]): boolean {
   let { handler } = route;
   while (COMPOSED_HANDLER in handler) handler = handler[COMPOSED_HANDLER] as Route["handler"];
   return handler !== lastRoute && !isMiddleware({ ...route, handler });
@@ -217,17 +217,17 @@ async function lastRoute(context: Context): Promise<Response> {
  * finds that pattern.
  */
 function copyLastRoute(
-  [matches, values]: Matched,
+  [matches, values]: RouterResult,
 ): ((methodRoute: MatchedRoute | undefined, respond: HonoDispatch["respond"]) => void) | undefined {
   const route: Route = { basePath: "/", path: nextPattern ?? "/*", method: "ALL", handler: lastRoute };
   nextPattern = undefined;
-  const at = matches.findIndex((match) => match[0][1].handler === lastRoute);
-  if (at < 0) return undefined;
+  const lastRouteIndex = matches.findIndex((match) => match[0][1].handler === lastRoute);
+  if (lastRouteIndex < 0) return undefined;
   const parameters: Record<string, string | number> = Object.create(null);
   let handler = lastRoute;
   // Call the handler through a variable, so that binding need not replace this entry. A tracer may wrap the entry, or
   // add other entries before it.
-  matches[at] = [[(context) => handler(context), route], parameters];
+  matches[lastRouteIndex] = [[(context) => handler(context), route], parameters];
   return (methodRoute, respond) => {
     handler = respond;
     const position = matches.findIndex((match) => match[0][1] === route);
@@ -235,8 +235,8 @@ function copyLastRoute(
       matches.findLast((match, index) => index < position && !isMiddleware(match[0][1]))?.[0][1];
     route.path = patternSource?.path ?? "/*";
     for (const name in methodRoute?.parameters) {
-      const encoded = encodeURIComponent(methodRoute.parameters[name]!);
-      parameters[name] = values === undefined ? encoded : values.push(encoded) - 1;
+      const encodedValue = encodeURIComponent(methodRoute.parameters[name]!);
+      parameters[name] = values === undefined ? encodedValue : values.push(encodedValue) - 1;
     }
   };
 }
@@ -246,8 +246,8 @@ async function responseOf(
   context: Context,
   run: () => ReturnType<MiddlewareHandler>,
 ): Promise<Response | undefined> {
-  const returned = await run();
-  return context.finalized ? context.res : returned ?? undefined;
+  const returnedValue = await run();
+  return context.finalized ? context.res : returnedValue ?? undefined;
 }
 
 async function setFinalResponse(

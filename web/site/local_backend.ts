@@ -40,8 +40,8 @@ const MAX_TIMER_DELAY = 2 ** 31;
 /** Creates the backend for the services of this process. */
 export function localBackend(services: readonly ServiceDefinition[], options: LocalBackendOptions): Backend {
   const { accept, log, limits, exposure, interceptors } = options;
-  const definitions = new Map(services.map((service) => [recordOf(service), service]));
-  const records = [...definitions.keys()];
+  const definitionsByRecord = new Map(services.map((service) => [recordOf(service), service]));
+  const records = [...definitionsByRecord.keys()];
   const routes = new Routes({ records }, { exposure });
   for (const { http, first, second } of routes.conflicts) {
     log.warn("two methods have the same route", {
@@ -51,12 +51,13 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
     });
   }
   const endpointOf = ({ record, endpoint }: ExposedMethod): EndpointDefinition =>
-    definitions.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
-  const tagged = taggedJson(limits);
+    definitionsByRecord.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
+  const taggedCodec = taggedJson(limits);
   const taggedCodecFor = (schema: AnySchema | undefined, { record }: ExposedMethod): Marshal =>
-    typeOf(schema)?.marshal(JSON_TYPE, tagged, onDroppedKey(definitions.get(record), log)) ?? tagged;
+    typeOf(schema)?.marshal(JSON_TYPE, taggedCodec, onDroppedKey(definitionsByRecord.get(record), log)) ??
+      taggedCodec;
   // Prepare a method only when it is used. Otherwise an edge isolate would convert every schema for its first request.
-  const prepared = new Map<ExposedMethod["method"], ExposedMethod>();
+  const preparedMethods = new Map<ExposedMethod["method"], ExposedMethod>();
   const settingsFor: NonNullable<Backend["settingsFor"]> = (target) => {
     const taggedEndpoint = target.tagged ? endpointOf(target) : undefined;
     const marshal = taggedEndpoint &&
@@ -72,12 +73,15 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
       records,
       recordsOf: (service) => records.filter(({ name }) => name === service),
       describe: (record) =>
-        Promise.resolve({ ...describeService(definitions.get(record)!, { interceptors }), node: "" }),
+        Promise.resolve({ ...describeService(definitionsByRecord.get(record)!, { interceptors }), node: "" }),
     },
     choose(target) {
-      let preparedMethod = prepared.get(target.method);
+      let preparedMethod = preparedMethods.get(target.method);
       if (preparedMethod === undefined) {
-        prepared.set(target.method, preparedMethod = prepare(target, endpointOf(target), options));
+        preparedMethods.set(
+          target.method,
+          preparedMethod = prepareMethod(target, endpointOf(target), options),
+        );
       }
       return preparedMethod;
     },
@@ -105,7 +109,7 @@ function recordOf(service: ServiceDefinition): ServiceRecord {
   return { name, version, metadata, endpoints, nodes: [] };
 }
 
-function prepare(
+function prepareMethod(
   target: ExposedMethod,
   endpoint: EndpointDefinition,
   options: LocalBackendOptions,
@@ -149,7 +153,7 @@ function incomingCallOf(
 ): IncomingCall & { stop(error: MuonError): void } {
   const handlerAbort = new AbortController();
   let isOver = false;
-  const end = (error?: MuonError, trailer?: Metadata): void => {
+  const endCall = (error?: MuonError, trailer?: Metadata): void => {
     isOver = true;
     onEnd(error, trailer);
   };
@@ -179,14 +183,14 @@ function incomingCallOf(
     send: (output) => output.length === 0 || isOver ? undefined : send(new Uint8Array(output)),
     reply(output) {
       void call.send(output);
-      end();
+      endCall();
     },
-    end: () => end(),
-    fail: end,
+    end: () => endCall(),
+    fail: endCall,
     stop(error) {
       if (isOver) return;
       call.watcher?.ended(error.status, error.detail);
-      end(error);
+      endCall(error);
       handlerAbort.abort(error);
     },
   };

@@ -89,11 +89,11 @@ export interface RouteRequestState {
 /** Runs the Hono application of a site, whose last route leads to muon's dispatcher. */
 export class MiddlewareRunner {
   readonly #options: MiddlewareRunnerOptions;
-  readonly #requests: AppRequestFactory;
+  readonly #requestFactory: AppRequestFactory;
 
   constructor(options: MiddlewareRunnerOptions) {
     this.#options = options;
-    this.#requests = new AppRequestFactory(options.cors);
+    this.#requestFactory = new AppRequestFactory(options.cors);
   }
 
   /**
@@ -130,30 +130,33 @@ export class MiddlewareRunner {
     };
     // Build the request outside of `try` if it comes from muon's port, because the port itself responds to an HTTP
     // method that a `Request` cannot have.
-    let request = isWebRequest(original) ? undefined : this.#requests.of(original, delivery);
+    let request = isWebRequest(original) ? undefined : this.#requestFactory.of(original, delivery);
     let view: MiddlewareView | undefined;
     try {
-      request ??= this.#requests.of(original, delivery);
-      const pending = this.#middlewareViewOf(request, routeAt);
-      view = isPromise(pending) ? await pending : pending;
+      request ??= this.#requestFactory.of(original, delivery);
+      const pendingView = this.#middlewareViewOf(request, routeAt);
+      view = isPromise(pendingView) ? await pendingView : pendingView;
     } catch (error) {
       return { response: responseOf(refuseRestRequest(original, error)) };
     }
     request = view?.shown ?? request;
-    const call: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
+    const callProgress: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
     const handler = new LastHandler(this.#options, {
       request,
       passage: view,
       arrival: requestContext,
       routeAt,
-      call,
+      call: callProgress,
     });
     if (requestContext.isUpgrade) handler.finish = requestContext.connection?.afterUpgrade;
-    const execution = executionContextOf(requestContext.waitUntil ?? this.#waitUntil, requestContext.context);
+    const executionContext = executionContextOf(
+      requestContext.waitUntil ?? this.#waitUntil,
+      requestContext.context,
+    );
     const routeRequestState: RouteRequestState = {
       site: this.#options,
       handler,
-      execution,
+      execution: executionContext,
       hasResponded: false,
     };
     let response: Response | undefined;
@@ -161,7 +164,7 @@ export class MiddlewareRunner {
       response = handler.end(
         await runApp(app, request, {
           bindings: this.#bindingsOf(request, requestContext, routeRequestState),
-          context: execution,
+          context: executionContext,
           log,
           dispatch: handler,
           pattern: handler.routeOf(request)?.path,
@@ -177,14 +180,15 @@ export class MiddlewareRunner {
     }
     const { answer: muonResponse } = handler;
     if (refusesOverSocket && response.status >= 300) {
-      const refused = await toTypedClientError(response, pathOf(request), { stage: "in middleware" });
-      const upgrade = refusalOverSocket(await refused.text());
+      const refusalResponse = await toTypedClientError(response, pathOf(request), { stage: "in middleware" });
+      const upgrade = refusalOverSocket(await refusalResponse.text());
       return { response: responseOf({ ...upgrade, status: 204 }), upgrade };
     }
     if (
-      call && response.status >= 300 && response.status !== 304 && response.status !== muonResponse?.status
+      callProgress && response.status >= 300 && response.status !== 304 &&
+      response.status !== muonResponse?.status
     ) {
-      return { response: await toTypedClientError(response, pathOf(request), call) };
+      return { response: await toTypedClientError(response, pathOf(request), callProgress) };
     }
     const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
     return { response, upgrade, whole: handler.wholeBodyOf(response) };
@@ -196,8 +200,8 @@ export class MiddlewareRunner {
     routeRequestState: RouteRequestState,
   ): object {
     const { trustedProxies = 0 } = this.#options;
-    const stopping = this.#stoppingFor(connection);
-    const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
+    const stopSignal = this.#stoppingFor(connection);
+    const bindings = siteBindings(peer, stopSignal, forwardedAddress(request.headers, trustedProxies));
     // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
     // old space, where the function would keep the whole request alive.
     const routeRequest = (): RouteRequestState => routeRequestState;
@@ -222,10 +226,10 @@ export class MiddlewareRunner {
 
   readonly #waitUntil = (work: Promise<unknown>): void => {
     const { log, waitUntil } = this.#options;
-    const logged = Promise.resolve(work).catch((error) =>
+    const workWithErrorLog = Promise.resolve(work).catch((error) =>
       log.error("a route failed after its response", { error })
     );
-    waitUntil?.(logged);
+    waitUntil?.(workWithErrorLog);
   };
 
   #isForwardedHttps(request: BareRequest): boolean {
@@ -251,8 +255,8 @@ export class MiddlewareRunner {
       throw refusal("invalid_argument", `the parameter ${TYPED_CALL_PARAMETER} is reserved`);
     }
     const mayBeByName = handlers.includes(browserCalls) && router.match(request, routeAt) === undefined;
-    const imitated = mayBeByName ? imitateRouteRequest(request, this.#options) : undefined;
-    if (imitated !== undefined || !wantsSocket(request)) return imitated;
+    const imitatedView = mayBeByName ? imitateRouteRequest(request, this.#options) : undefined;
+    if (imitatedView !== undefined || !wantsSocket(request)) return imitatedView;
     const target = router.match(request, routeAt)?.target;
     return target &&
       socketMiddlewareView(request, target.route?.method ?? "POST", headersWithSocketToken(request.headers));
@@ -277,10 +281,10 @@ export class MiddlewareRunner {
       routeAt: router.routeFinder(),
       call: isClientCall ? call : undefined,
     });
-    handler.finish = async (pending): Promise<Response | undefined> => {
+    handler.finish = async (pendingView): Promise<Response | undefined> => {
       let response: Response | undefined;
       try {
-        response = await pending;
+        response = await pendingView;
         return response &&= handler.end(response);
       } finally {
         if (response === undefined) handler.abandon();

@@ -22,7 +22,7 @@ export class OpenStreams {
     const reader = body.getReader();
     this.#readers.push(reader);
     if (this.#isOver) this.end();
-    return relay(reader, (isComplete) => {
+    return relayStream(reader, (isComplete) => {
       // Fail a stream that was cut off, so that a cache does not mistake it for a complete body.
       if (isComplete && this.#isOver) throw new Error("The response has ended before this stream");
     });
@@ -48,7 +48,7 @@ export class OpenStreams {
       this.end();
       return response;
     }
-    return new Response(relay(response.body.getReader(), () => this.end()), response);
+    return new Response(relayStream(response.body.getReader(), () => this.end()), response);
   }
 
   /** Cancels the streams that are still open. */
@@ -60,7 +60,7 @@ export class OpenStreams {
 }
 
 /** Returns a stream of a reader's bytes, and calls `onEnd` when they end, fail or are canceled. */
-function relay(
+function relayStream(
   reader: ReadableStreamDefaultReader<Uint8Array>,
   onEnd: (isComplete: boolean) => void,
 ): ByteStream {

@@ -40,7 +40,7 @@ interface RequestTrace {
   readonly span: OpenSpan | undefined;
 }
 
-const traces = /* @__PURE__ */ new WeakMap<RouteRequestState, RequestTrace>();
+const tracesByRequest = /* @__PURE__ */ new WeakMap<RouteRequestState, RequestTrace>();
 
 /**
  * Returns the context for a route or a middleware of a site. It has the settings of the process, and the trace and the signal
@@ -55,14 +55,14 @@ const traces = /* @__PURE__ */ new WeakMap<RouteRequestState, RequestTrace>();
  * ```
  */
 export function contextOf(c: { readonly env: unknown; readonly req: object }): Context {
-  const hono = c as HonoContext;
-  const request: RouteRequestState | undefined = hono?.env?.[ROUTE_REQUEST_KEY]?.();
+  const honoContext = c as HonoContext;
+  const request: RouteRequestState | undefined = honoContext?.env?.[ROUTE_REQUEST_KEY]?.();
   if (request?.site.process === undefined) {
     throw new TypeError(
       "contextOf needs a request to a site: pass the application to defineWeb({ app }), and c.env to app.request",
     );
   }
-  const existingTrace = traces.get(request);
+  const existingTrace = tracesByRequest.get(request);
   if (existingTrace === undefined && request.hasResponded) {
     throw new TypeError("Call contextOf before the route returns its response, and keep the result");
   }
@@ -70,15 +70,15 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   const process = request.site.process();
   const { services = [], system: { clock, entropy }, log } = process;
   const service = { name: services[0]?.name ?? "muon.api", ...commonEdition(services), forward: [] };
-  const endpoint = `${hono.req.method} ${appPatternOf(site.app, hono)}`;
-  const { all, ofUser: userMetadata } = metadataOf(hono, request);
+  const endpoint = `${honoContext.req.method} ${appPatternOf(site.app, honoContext)}`;
+  const { all, ofUser: userMetadata } = metadataOf(honoContext, request);
   const trace = existingTrace ??
-    beginTrace(request, process, { service: service.name, endpoint, metadata: all, hono });
+    beginTrace(request, process, { service: service.name, endpoint, metadata: all, hono: honoContext });
   const host = {
     clock,
     entropy,
     log,
-    stopping: hono.env.stopping,
+    stopping: honoContext.env.stopping,
     outgoing: outgoingWithUser(userMetadata, process.outgoing),
   };
   const call = new ServerCall(host, {
@@ -97,7 +97,7 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   });
   joinSpan(call, trace.span);
   if (existingTrace === undefined && process.hasMeshPerRequest) keepMeshOpen(call, request);
-  return Object.assign(call, responseSetters(hono));
+  return Object.assign(call, responseSetters(honoContext));
 }
 
 /**
@@ -105,30 +105,30 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
  * (`ofUser`).
  */
 function metadataOf(
-  hono: HonoContext,
+  honoContext: HonoContext,
   request: RouteRequestState,
 ): Readonly<Record<"all" | "ofUser", Metadata>> {
   const { site: { limits, trustedProxies }, handler } = request;
-  const page = pageOf(hono, request);
+  const page = pageOf(honoContext, request);
   // Drop the user's credentials from a request of a foreign page, because a method would refuse such a request.
   const isForged = page === "foreign" || page === "embedding";
-  const siteMetadata = handler.metadataOf(hono) ?? {};
+  const siteMetadata = handler.metadataOf(honoContext) ?? {};
   const identifiesUser = (key: string): boolean => isCredential(key) || Object.hasOwn(siteMetadata, key);
-  const sentMetadata = new CallHeaders(headersWithCookieToken(hono.req.raw.headers, page)).metadata(
+  const sentMetadata = new CallHeaders(headersWithCookieToken(honoContext.req.raw.headers, page)).metadata(
     limits.maxMetadata,
   );
-  const pairs = [
+  const metadataEntries = [
     ...withoutInternalMetadata(sentMetadata, [
       ...Object.keys(siteMetadata),
       ...trustedProxies ? [] : PROXY_HEADERS,
     ]),
-    ...Object.entries({ ...siteMetadata, [CLIENT_ADDRESS]: getConnInfo(hono).remote.address }),
+    ...Object.entries({ ...siteMetadata, [CLIENT_ADDRESS]: getConnInfo(honoContext).remote.address }),
   ].filter((pair): pair is [string, string] =>
     pair[1] !== undefined && !(isForged && identifiesUser(pair[0]))
   );
   return {
-    all: Metadata.from(pairs),
-    ofUser: Metadata.from(pairs.filter(([key]) => identifiesUser(key) || key === CLIENT_ADDRESS)),
+    all: Metadata.from(metadataEntries),
+    ofUser: Metadata.from(metadataEntries.filter(([key]) => identifiesUser(key) || key === CLIENT_ADDRESS)),
   };
 }
 
@@ -136,17 +136,20 @@ function metadataOf(
  * Determines which kind of page has caused a request. It uses the client's original headers, because a request that the
  * application makes itself may lack them.
  */
-function pageOf(hono: HonoContext, { site, handler: { appRequest: { request } } }: RouteRequestState): Page {
+function pageOf(
+  honoContext: HonoContext,
+  { site, handler: { appRequest: { request } } }: RouteRequestState,
+): Page {
   const headers = pageHeaders(request);
   const page = site.cors.pageOf(request.method, headers);
   return page === "foreign" &&
-      middlewareCorsOf(hono, headers.get("origin"))?.pageOf(request.method, headers) || page;
+      middlewareCorsOf(honoContext, headers.get("origin"))?.pageOf(request.method, headers) || page;
 }
 
 function beginTrace(
   request: RouteRequestState,
   { recorder, system }: RouteProcess,
-  { metadata, hono, ...route }: Pick<Context, "service" | "endpoint" | "metadata"> & {
+  { metadata, hono: honoContext, ...route }: Pick<Context, "service" | "endpoint" | "metadata"> & {
     readonly hono: HonoContext;
   },
 ): RequestTrace {
@@ -165,9 +168,9 @@ function beginTrace(
     )
     : undefined;
   request.onResponse = (status) =>
-    span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` }, hono.error);
+    span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` }, honoContext.error);
   const trace = { span, traceparent: parentTrace ?? span?.traceparent ?? newTraceparent(system.entropy) };
-  traces.set(request, trace);
+  tracesByRequest.set(request, trace);
   return trace;
 }
 
@@ -203,11 +206,15 @@ function keepMeshOpen(call: ServerCall, { handler, execution }: RouteRequestStat
   execution.waitUntil = (work) => call.waitUntil(work);
 }
 
-function responseSetters(hono: HonoContext): Pick<Context, "setHeader" | "setHttpStatus" | "setTrailer"> {
+function responseSetters(
+  honoContext: HonoContext,
+): Pick<Context, "setHeader" | "setHttpStatus" | "setTrailer"> {
   const setHeader = (header: MetadataInit): void => {
     for (const [name, value] of withoutInternalMetadata(withHeaders(Metadata.EMPTY, header))) {
-      const append = name === SET_COOKIE;
-      for (const part of append ? value.split(NEXT_COOKIE) : [value]) hono.header(name, part, { append });
+      const shouldAppend = name === SET_COOKIE;
+      for (const part of shouldAppend ? value.split(NEXT_COOKIE) : [value]) {
+        honoContext.header(name, part, { append: shouldAppend });
+      }
     }
   };
   return {
@@ -215,7 +222,7 @@ function responseSetters(hono: HonoContext): Pick<Context, "setHeader" | "setHtt
     setTrailer: setHeader,
     setHttpStatus(status): void {
       checkStatus(status, "setHttpStatus");
-      hono.status(status as Parameters<HonoContext["status"]>[0]);
+      honoContext.status(status as Parameters<HonoContext["status"]>[0]);
     },
   };
 }

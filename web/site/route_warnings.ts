@@ -43,14 +43,16 @@ export function routeWarnings(
   const nameOf = (method: ExposedMethod): string => `POST ${prefix}${namePathOf(method)}`;
   const routeOf = (method: ExposedMethod, routePrefix: string = prefix): string =>
     `${method.route?.method ?? "POST"} ${withPrefix(routePrefix, method.route?.path ?? namePathOf(method))}`;
-  const routed = methods.filter(({ route }) => route !== undefined).map((method) => ({
+  const routedMethods = methods.filter(({ route }) => route !== undefined).map((method) => ({
     route: routeOf(method),
     name: nameOf(method),
   }));
-  const wildcards = appRoutes.filter((appRoute) => !isMiddleware(appRoute) && appRoute.path.includes("*"));
+  const wildcardRoutes = appRoutes.filter((appRoute) =>
+    !isMiddleware(appRoute) && appRoute.path.includes("*")
+  );
   // Do not warn about a middleware that covers some route. `/users/*` may be meant for routes, and match the method
   // names of the service `users` only by chance.
-  const usedPatterns = new Set(routed.flatMap(({ route }) => middlewareFor(route, appRoutes)));
+  const usedPatterns = new Set(routedMethods.flatMap(({ route }) => middlewareFor(route, appRoutes)));
   const unusedEntries = appRoutes.filter(({ path }) => !usedPatterns.has(path));
   const routeOutsideBasePath = basePath !== "/" && appRoutes.some(isMiddleware)
     ? methods.map((method) => routeOf(method)).find((route) => !isBelow(route, basePath))
@@ -74,8 +76,8 @@ export function routeWarnings(
       pattern: basePath,
       key: OUTSIDE_BASE_PATH_WARNING,
     }],
-    ...routed.flatMap(({ route, name }) => [
-      ...matchingPatterns(route, wildcards).map((pattern) => ({
+    ...routedMethods.flatMap(({ route, name }) => [
+      ...matchingPatterns(route, wildcardRoutes).map((pattern) => ({
         message: HIDDEN_ROUTE_WARNING,
         route,
         pattern,
@@ -99,21 +101,27 @@ function patternsMissingPrefix(
 ): readonly string[] {
   // Also count entries for `ALL` as guards, because a middleware that never calls `next` need not declare that
   // parameter.
-  const guards = appRoutes.filter((appRoute) => appRoute.method === "ALL" || isMiddleware(appRoute));
-  const covering = guards.filter((appRoute) => mayCover(appRoute, route));
+  const middlewareRoutes = appRoutes.filter((appRoute) =>
+    appRoute.method === "ALL" || isMiddleware(appRoute)
+  );
+  const coveringRoutes = middlewareRoutes.filter((appRoute) => mayCover(appRoute, route));
   const hasCounterpart = ({ path, handler }: AppRoute): boolean =>
-    covering.some((appRoute) => appRoute.handler === handler || appRoute.path === withPrefix(prefix, path));
-  return guards.filter((appRoute) => mayCover(appRoute, declared) && !hasCounterpart(appRoute)).map((
-    { path },
-  ) => path);
+    coveringRoutes.some((appRoute) =>
+      appRoute.handler === handler || appRoute.path === withPrefix(prefix, path)
+    );
+  return middlewareRoutes.filter((appRoute) => mayCover(appRoute, declared) && !hasCounterpart(appRoute)).map(
+    (
+      { path },
+    ) => path,
+  );
 }
 
 /** Whether an entry matches some requests of a route, as `/users/root` and `/users/:id{\d+}` do for `/users/:id`. */
 function mayCover(entry: AppRoute, route: string): boolean {
   const path = entry.path.replace(/(?<=:\w+)\{.*?\}(?=[/?]|$)/g, "");
-  const parts = path.split("/");
+  const segments = path.split("/");
   const request = route.split("/").map((part, at) =>
-    part.startsWith(":") && /^[^:*]/.test(parts[at] ?? "") ? parts[at] : part
+    part.startsWith(":") && /^[^:*]/.test(segments[at] ?? "") ? segments[at] : part
   );
   return matchingPatterns(route, [entry]).length +
       matchingPatterns(request.join("/"), [{ ...entry, path }]).length > 0;
@@ -129,7 +137,7 @@ function routeListWarnings(
   // Recognize a CORS middleware by its source text. The only other way to learn what a middleware does would be to call
   // it.
   const corsMiddleware = appRoutes.filter(({ handler }) => /access-control-allow-origin/i.test(`${handler}`));
-  const uncovered = middlewareFor(route, corsMiddleware).length > 0
+  const uncoveredRoutes = middlewareFor(route, corsMiddleware).length > 0
     ? []
     : served.flatMap((entry) => middlewareFor(entry, corsMiddleware));
   return [
@@ -137,7 +145,7 @@ function routeListWarnings(
       message: ROUTE_LIST_HIDDEN_WARNING,
       pattern,
     })),
-    ...uncovered.map((pattern) => ({ message: ROUTE_LIST_CORS_WARNING, pattern })),
+    ...uncoveredRoutes.map((pattern) => ({ message: ROUTE_LIST_CORS_WARNING, pattern })),
   ].map(({ message, pattern }) => ({ message, route, pattern, key: message + pattern }));
 }
 

@@ -44,7 +44,7 @@ export class SharedBody {
 
   /** Returns the request that the middleware passes on, even if a middleware has redefined `raw`. */
   passedOn(request: HonoRequest): Request {
-    this.#replace(this.#withRaw(this.#request, () => request.raw) as Request);
+    this.#replaceRequest(this.#withRaw(this.#request, () => request.raw) as Request);
     return this.#request;
   }
 
@@ -100,8 +100,8 @@ export class SharedBody {
     this.#isClosed = true;
     this.#dropClone();
     // Always access `body`, because Deno closes the connection after a request whose body stream was never accessed.
-    const unread = this.#request.bodyUsed ? null : this.#request.body;
-    if (hasResponded) unread?.cancel().catch(() => {});
+    const unreadBody = this.#request.bodyUsed ? null : this.#request.body;
+    if (hasResponded) unreadBody?.cancel().catch(() => {});
   }
 
   #exposeToMiddleware(): Request {
@@ -113,7 +113,7 @@ export class SharedBody {
     return request;
   }
 
-  #replace(request: Request): void {
+  #replaceRequest(request: Request): void {
     if (request === this.#request) return;
     this.#request = request;
     // Keep the stored bytes if the new request's body is already used: it is then only a wrapper around the request
@@ -130,7 +130,7 @@ export class SharedBody {
   }
 
   /** Returns the object that Hono's body readers use in place of the request. */
-  #readers(): object {
+  #bodyReaders(): object {
     const { headers, bodyUsed } = this.#request;
     const hasOwnReader = this.#clone !== undefined &&
       BODY_READERS.some((name) => Object.hasOwn(this.#request, name));
@@ -160,12 +160,12 @@ export class SharedBody {
   }
 
   #withRaw(raw: object, run: () => unknown): unknown {
-    const before = this.#rawForHono;
+    const previousRaw = this.#rawForHono;
     this.#rawForHono = raw;
     try {
       return run();
     } finally {
-      this.#rawForHono = before;
+      this.#rawForHono = previousRaw;
     }
   }
 
@@ -174,7 +174,7 @@ export class SharedBody {
       return this[SHARED_BODY].#rawForHono ?? this[SHARED_BODY].#exposeToMiddleware();
     },
     set(this: SharingRequest, request: Request): void {
-      this[SHARED_BODY].#replace(request);
+      this[SHARED_BODY].#replaceRequest(request);
     },
   };
 
@@ -182,8 +182,8 @@ export class SharedBody {
   static readonly #PROTOTYPES = new WeakMap<HonoRequest, object>();
 
   static #prototypeFor(base: HonoRequest): object {
-    const cached = SharedBody.#PROTOTYPES.get(base);
-    if (cached !== undefined) return cached;
+    const cachedPrototype = SharedBody.#PROTOTYPES.get(base);
+    if (cachedPrototype !== undefined) return cachedPrototype;
     const prototype = Object.create(base);
     for (const name of RAW_GETTERS) {
       Object.defineProperty(prototype, name, {
@@ -196,7 +196,7 @@ export class SharedBody {
       if (!(name in base)) continue;
       prototype[name] = function (this: SharingRequest, ...args: unknown[]): unknown {
         const body = this[SHARED_BODY];
-        const raw = name === "header" ? body.#request : body.#readers();
+        const raw = name === "header" ? body.#request : body.#bodyReaders();
         return body.#withRaw(raw, () => Reflect.apply(base[name], this, args));
       };
     }

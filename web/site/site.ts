@@ -86,7 +86,7 @@ export class Site {
   readonly #appRoutes: readonly AppRoute[];
   readonly #appPaths: readonly string[];
   readonly #basePath: string;
-  readonly #warned = new Set<string>();
+  readonly #loggedWarnings = new Set<string>();
 
   /** @throws {TypeError} If a route was added to the application after `defineWeb`. */
   constructor(web: WebOptions, options: SiteOptions) {
@@ -171,8 +171,8 @@ export class Site {
     const { router } = this.#settings;
     const app = { routes: this.#appRoutes, basePath: this.#basePath };
     for (const { message, route, pattern, key } of routeWarnings(app, backend.routes.methods, router)) {
-      if (!this.#warned.has(key)) log.warn(message, { route, pattern });
-      this.#warned.add(key);
+      if (!this.#loggedWarnings.has(key)) log.warn(message, { route, pattern });
+      this.#loggedWarnings.add(key);
     }
   }
 
@@ -230,9 +230,9 @@ export class Site {
     if (request.method === "OPTIONS" && requestHeaders.get("access-control-request-method") !== null) {
       return siteResponseOf(dispatcher.answer(request, requestContext));
     }
-    const cors = this.#settings.cors.headers(origin, requestHeaders)!;
+    const corsHeaders = this.#settings.cors.headers(origin, requestHeaders)!;
     return this.#throughMiddleware(request, requestContext)
-      .then((result) => ({ ...result, response: withCors(result.response, cors) }));
+      .then((result) => ({ ...result, response: withCors(result.response, corsHeaders) }));
   }
 
   #throughMiddleware(request: BareRequest, requestContext: SiteRequestContext): Promise<SiteResponse> {

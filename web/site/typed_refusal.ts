@@ -30,28 +30,29 @@ export async function toTypedClientError(
   if (call.stage === "in middleware" && response.status >= 400 && response.headers.has(TYPED_CALL_HEADER)) {
     return response;
   }
-  const code = response.status < 400 ? 401 : response.status;
+  const httpStatus = response.status < 400 ? 401 : response.status;
   // Only a status below 500, or 503, is a certain refusal. After another failure, such as a timeout or a proxy error,
   // the call may still run somewhere.
-  if (call.stage === "in middleware" && (code < 500 || code === 503)) call.stage = "refused";
+  if (call.stage === "in middleware" && (httpStatus < 500 || httpStatus === 503)) call.stage = "refused";
   const notProcessed = call.stage === "in middleware" ? undefined : call.stage === "refused";
   const isText = /^(?:text\/plain|application\/json|$)/.test(response.headers.get("content-type") ?? "") &&
     !response.headers.has("content-encoding");
   const text = isText ? await response.text() : await response.body?.cancel() ?? "";
-  const status = code === 413 ? "resource_exhausted" : statusOf(code);
+  const status = httpStatus === 413 ? "resource_exhausted" : statusOf(httpStatus);
   const reason = text.slice(0, 1_000) || `a middleware has responded with ${response.status}`;
   // Name the request for the routes in the error. The caller did not write this request, and would otherwise look for
   // the cause in the called method.
   const detail = path.endsWith(ROUTES_PATH)
     ? `a middleware has refused GET ${path.slice(0, 200)}: ${reason}`
     : reason;
-  const error = parseMuonError(text) ?? new MuonError(status, detail, { id: "muon.api", code }).toJSON();
+  const error = parseMuonError(text) ??
+    new MuonError(status, detail, { id: "muon.api", code: httpStatus }).toJSON();
   const headers = withoutBodyHeaders(response.headers);
   headers.append("vary", TYPED_CALL_HEADER);
   // Let the client retry after a server failure, so that a page with an open stream waits until a failed login check
   // works again.
-  const repeat = notProcessed !== false && code >= 500 ? "later" : undefined;
-  return Response.json({ ...error, notProcessed, repeat }, { status: code, headers });
+  const repeatHint = notProcessed !== false && httpStatus >= 500 ? "later" : undefined;
+  return Response.json({ ...error, notProcessed, repeat: repeatHint }, { status: httpStatus, headers });
 }
 
 /** Parses a muon error in a response body. A middleware may have called another method, and pass on its error. */

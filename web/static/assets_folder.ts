@@ -11,7 +11,7 @@ import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import type { FileSource } from "./folder.ts";
 
 /** The Worker's binding for its static assets. */
-interface Assets {
+interface AssetsBinding {
   fetch(url: string, init: RequestInit): Promise<Response>;
 }
 
@@ -38,7 +38,7 @@ export function assetsFolder(binding: string): FileSource {
   const advice =
     `staticFiles needs assets with binding: "${binding}", run_worker_first: true and html_handling: "none"`;
   return async (names, { request, environment, path }) => {
-    const assets = environment?.[binding] as Assets | undefined;
+    const assets = environment?.[binding] as AssetsBinding | undefined;
     if (assets === undefined) throw refusal("internal", advice);
     const file = withSingleSlashes(`/${names.join("/")}`);
     const requestedPath = withSingleSlashes(path);
@@ -78,7 +78,7 @@ export function assetsFolder(binding: string): FileSource {
 
 /** Returns the redirect that a rule in `_redirects` defines for a path. */
 async function redirectOf(
-  assets: Assets,
+  assets: AssetsBinding,
   path: string,
   request: BareRequest,
 ): Promise<BareAnswer | undefined> {
@@ -112,7 +112,11 @@ function decodePath(path: string): string {
   }
 }
 
-async function fetchAsset(assets: Assets, names: readonly string[], request: BareRequest): Promise<Response> {
+async function fetchAsset(
+  assets: AssetsBinding,
+  names: readonly string[],
+  request: BareRequest,
+): Promise<Response> {
   const url = new URL(request.url);
   if (isUnderVite()) {
     // Use `encodeURI`, because Vite decodes neither `%40` nor `%24`. Forward the two headers by which Vite tells a

@@ -11,7 +11,7 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { Unrouted } from "../routing/handler.ts";
 
-const ESCAPE = /%[\da-f]{2}/gi;
+const PERCENT_ESCAPE_PATTERN = /%[\da-f]{2}/gi;
 /**
  * Matches the characters that the canonical spelling never percent-encodes. Encoded, they could slip past a guard: Hono
  * does not decode the reserved characters among them, and its first releases decode nothing.
@@ -25,7 +25,7 @@ export function needsCanonicalPath({ isWeb = false, anySpelling = false }: Unrou
 
 /** Returns the canonical spelling of a path, without the percent escapes that would hide a character from a guard. */
 export function canonicalPathOf(path: string): string {
-  return path.replace(ESCAPE, (escape) => {
+  return path.replace(PERCENT_ESCAPE_PATTERN, (escape) => {
     const character = String.fromCharCode(Number.parseInt(escape.slice(1), 16));
     return NEVER_ESCAPED.test(character) ? character : character === "?" ? "%3F" : escape;
   });
@@ -36,7 +36,7 @@ export function redirectTo(
   targetPath: string,
   { request, path }: Pick<Unrouted, "request" | "path">,
 ): BareAnswer {
-  const root = "../".repeat(path.split("/").length - 2) || "./";
+  const relativeRoot = "../".repeat(path.split("/").length - 2) || "./";
   const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
-  return { status: 302, headers: { location: root + targetPath.slice(1) + query }, body: null };
+  return { status: 302, headers: { location: relativeRoot + targetPath.slice(1) + query }, body: null };
 }

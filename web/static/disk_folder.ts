@@ -92,8 +92,8 @@ export function diskFolder(folder: string): FileSource {
   const cachedEtagOf = (file: FileEntry): Promise<string> => {
     // Key the cache by `ctime`, because reproducible builds give every version of a file the same `mtime`.
     const key = `${file.stats.size} ${file.stats.ctimeMs} ${file.path}`;
-    const cached = etags.get(key);
-    if (cached !== undefined) return cached;
+    const cachedEtag = etags.get(key);
+    if (cachedEtag !== undefined) return cachedEtag;
     if (etags.size >= MAX_CACHED_ETAGS) etags.delete(etags.keys().next().value!);
     const etag = etagOf(file);
     etags.set(key, etag);
@@ -106,10 +106,10 @@ export function diskFolder(folder: string): FileSource {
     if (!file?.stats.isFile()) return undefined;
     if (file.isAlias && needsCanonicalPath(unrouted)) {
       const requestedNames = names.filter((name) => name !== "");
-      const listed = await listedNames(root, requestedNames);
-      if (listed === undefined) return undefined;
-      if (listed.some((name, at) => name !== requestedNames[at])) {
-        return redirectTo(canonicalPathOf(`/${listed.map(encodeURIComponent).join("/")}`), unrouted);
+      const namesOnDisk = await listedNames(root, requestedNames);
+      if (namesOnDisk === undefined) return undefined;
+      if (namesOnDisk.some((name, at) => name !== requestedNames[at])) {
+        return redirectTo(canonicalPathOf(`/${namesOnDisk.map(encodeURIComponent).join("/")}`), unrouted);
       }
     }
     const { size } = file.stats;
@@ -162,18 +162,20 @@ async function listedNames(root: string, names: readonly string[]): Promise<read
   const { readdir, realpath } = process.getBuiltinModule("node:fs/promises");
   const { join } = process.getBuiltinModule("node:path");
   const foldCase = (name: string): string => name.normalize().toUpperCase();
-  const listed: string[] = [];
+  const namesOnDisk: string[] = [];
   for (const name of names) {
-    const parent = await realpath(join(root, ...listed));
+    const parent = await realpath(join(root, ...namesOnDisk));
     // List the folder only if `realpath` does not confirm the name, and tolerate a failure. Listing a large folder is
     // slow, and a folder may allow opening its files but not listing them.
     const isListed = await realpath(join(parent, name)) === join(parent, name);
     const entries = isListed ? [name] : await readdir(parent).catch(() => [name]);
-    const found = entries.includes(name) ? name : entries.find((entry) => foldCase(entry) === foldCase(name));
-    if (found === undefined) return undefined;
-    listed.push(found);
+    const matchingName = entries.includes(name)
+      ? name
+      : entries.find((entry) => foldCase(entry) === foldCase(name));
+    if (matchingName === undefined) return undefined;
+    namesOnDisk.push(matchingName);
   }
-  return listed;
+  return namesOnDisk;
 }
 
 /**

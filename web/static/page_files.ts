@@ -52,9 +52,10 @@ export async function pageFile(name: string): Promise<PageFile | undefined> {
 
 /** Rewrites the imports of packages to relative paths, because a browser finds modules by path and not by package name. */
 function rewritePackageImports(text: string, file: string): string {
-  const root = "../".repeat(file.split("/").length - 1) || "./";
+  const relativeRoot = "../".repeat(file.split("/").length - 1) || "./";
   return text.replaceAll(
     /(\bfrom\s*)"([\w/]+)"/g,
-    (statement, from, name) => PACKAGES.includes(name) ? `${from}"${root}packages/${name}.js"` : statement,
+    (statement, from, name) =>
+      PACKAGES.includes(name) ? `${from}"${relativeRoot}packages/${name}.js"` : statement,
   );
 }

@@ -28,7 +28,7 @@ export interface StaticFilesOptions {
   readonly binding?: string | undefined;
 }
 
-const INDEX = "index.html";
+const INDEX_FILE_NAME = "index.html";
 
 /** Vite serves its own modules below these paths, with names such as `.vite` and `virtual:routes`. */
 const VITE_PATH = /^\/(?:@(?:fs|id)|node_modules)\//;
@@ -71,21 +71,23 @@ export function staticFiles(
     (isWorkerd || isNotBuiltYet || fileStatsOf(folder, ...fallbackNames)?.isFile());
   if (fallback !== undefined && !hasFallback) {
     throw new TypeError(
-      `The fallback must be a file in ${folder}, as ${INDEX}: current value is ${JSON.stringify(fallback)}`,
+      `The fallback must be a file in ${folder}, as ${INDEX_FILE_NAME}: current value is ${
+        JSON.stringify(fallback)
+      }`,
     );
   }
-  const files = isWorkerd ? assetsFolder(binding) : diskFolder(folder);
+  const findFile = isWorkerd ? assetsFolder(binding) : diskFolder(folder);
   return withPaths(
     [`GET /* (files of ${folder}${isNotBuiltYet ? ", which is not built yet" : ""})`],
     async (unrouted) => {
       const { request: { method, headers }, upgrade } = unrouted;
       if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
-      const requestedFile = await fileOrCanonicalRedirect(files, unrouted);
+      const requestedFile = await fileOrCanonicalRedirect(findFile, unrouted);
       const takesFallback = requestedFile === undefined && fallbackNames &&
         headers.get("accept")?.includes("text/html");
       // Accept any spelling of the fallback's name, because that name does not come from the request.
       const file = takesFallback
-        ? await files(fallbackNames, { ...unrouted, anySpelling: true })
+        ? await findFile(fallbackNames, { ...unrouted, anySpelling: true })
         : requestedFile;
       if (file === undefined) return undefined;
       const response = withDefaultHeaders(
@@ -116,10 +118,10 @@ async function fileAt(files: FileSource, unrouted: Unrouted): Promise<BareAnswer
   const { path } = unrouted;
   const names = segmentsOf(path);
   if (names === undefined) return undefined;
-  if (path.endsWith("/")) return await files([...names, INDEX], unrouted);
+  if (path.endsWith("/")) return await files([...names, INDEX_FILE_NAME], unrouted);
   const file = await files(names, unrouted);
   if (file !== undefined) return file;
-  const index = await files([...names, INDEX], unrouted);
+  const index = await files([...names, INDEX_FILE_NAME], unrouted);
   // Redirect to the path with a final slash, which the relative links of an index page need.
   if (index !== undefined) {
     return { ...bodilessResponse(index, 302), headers: { location: locationWithSuffix("/", unrouted) } };
@@ -146,8 +148,8 @@ async function fileAt(files: FileSource, unrouted: Unrouted): Promise<BareAnswer
 function segmentsOf(path: string): readonly string[] | undefined {
   try {
     const names = path.split("/").map(decodeURIComponent);
-    const forbidden = isUnderVite() && VITE_PATH.test(path) ? FORBIDDEN_UNDER_VITE : FORBIDDEN_NAME;
-    return names.some((name) => forbidden.test(name)) ? undefined : names;
+    const forbiddenPattern = isUnderVite() && VITE_PATH.test(path) ? FORBIDDEN_UNDER_VITE : FORBIDDEN_NAME;
+    return names.some((name) => forbiddenPattern.test(name)) ? undefined : names;
   } catch {
     return undefined;
   }
