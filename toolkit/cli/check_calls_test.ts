@@ -1,7 +1,7 @@
 /** The incidents that `muon doctor` and the dashboard both find. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 import {
   connect,
   type Context,
@@ -35,7 +35,8 @@ async function openMesh() {
   const finished = async (work) => {
     let isOver = false;
     const result = work.finally(() => isOver = true);
-    while (!isOver) await clock.advance(10);
+    // The command imports modules in real time. Without the pause, a virtual minute would pass during such an import.
+    while (!isOver) await Promise.all([clock.advance(10), setTimeout(2)]);
     return await result;
   };
   const mesh = cleanup.use(await connect(code()));

@@ -43,8 +43,8 @@ export class SeedPort {
   readonly #options: SeedPortOptions;
   #isTakingOver = false;
   /**
-   * Whether a member that is configured for the port has ended. The port then stays reserved for that member, although
-   * a script may get the port by chance until the member is back.
+   * Whether a member that is configured for the port has ended. This member then leaves the port free for its return.
+   * Another process may still open the port meanwhile.
    */
   #isReserved = false;
 
