@@ -260,13 +260,13 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
    * Returns the oldest events of a lane. Events of skipped topics are scanned only once, one page at a time, and later
    * reads start after them.
    */
-  protected override async readPage(query: PageQuery): Promise<readonly OutboxEntry[]> {
+  protected override async page(query: PageQuery): Promise<readonly OutboxEntry[]> {
     const { broker, lane, skip, skippedBrokers } = query;
     const hasSkips = skip.size > 0 || skippedBrokers !== undefined;
     // Do not use the remembered position while any event is left for its service. Such an event returns at its old
     // position, which a read after the remembered position would miss.
     const selectAnyLeftEvent = `SELECT 1 FROM muon_outbox WHERE ${isLeftForServiceSql("refused")} LIMIT 1`;
-    if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.readPage(query);
+    if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.page(query);
     const topics = JSON.stringify([[...skip], skippedBrokers]);
     if (this.#skippedUpTo.get(lane)?.topics !== topics) this.#skippedUpTo.set(lane, { topics, position: 0 });
     const skippedUpTo = this.#skippedUpTo.get(lane)!;
@@ -283,7 +283,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
       );
       hasMoreToSkip = firstWantedIndex < 0 && rows.length === ROWS_PER_STATEMENT;
     }
-    return await super.readPage({ ...query, after: skippedUpTo.position });
+    return await super.page({ ...query, after: skippedUpTo.position });
   }
 
   async forget(before: number, signal: AbortSignal): Promise<void> {

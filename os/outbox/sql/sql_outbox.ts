@@ -249,7 +249,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     const ownBroker = this.#options.brokerName();
     const broker = lane === ANY_BROKER ? ownBroker : lane;
     const aliases = [ownBroker, ...this.#aliases.names].filter((name) => name !== broker);
-    return this.readPage({ broker, aliases, lane: lane === ownBroker ? COMMON_LANE : lane, skip, ...page });
+    return this.page({ broker, aliases, lane: lane === ownBroker ? COMMON_LANE : lane, skip, ...page });
   }
 
   storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
@@ -299,7 +299,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   }
 
   /** Returns the oldest events of a lane. */
-  protected readPage(query: PageQuery): Promise<readonly OutboxEntry[]> {
+  protected page(query: PageQuery): Promise<readonly OutboxEntry[]> {
     return readOldestEntries(this, query);
   }
 
@@ -451,7 +451,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       lease: (_, ms) => this.take(this.#leaseOf(lane), ms),
       release: () => this.free(this.#leaseOf(lane)),
       oldest: (_, skip, page) =>
-        this.readPage({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
+        this.page({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
       settle: (outcome) => {
         if (outcome.published.length > 0) this.#laneFinder.published(lane);
         return this.remove(outcome);
