@@ -7,7 +7,11 @@
  * @module
  */
 
-import { type Announcement, announcementIn, verifiedAnnouncement } from "../../runtime/edge/push_wire.ts";
+import {
+  announcementIn,
+  type SubscriptionAnnouncement,
+  verifiedAnnouncement,
+} from "../../runtime/edge/push_wire.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { type EdgeKey, MAX_PROOF_AGE } from "../../runtime/system/edge_key.ts";
@@ -32,17 +36,17 @@ const savedAnnouncements = kv(
 /** A service on the edge, at one address. */
 export interface EdgeEntry {
   /** The service's latest announcement of its subscriptions. */
-  readonly announcement: Announcement;
+  readonly announcement: SubscriptionAnnouncement;
   /** When the service's record was last seen in the registry, on the monotonic clock. */
   readonly lastListedAt: number;
 }
 
 interface DirectoryEntry extends EdgeEntry {
-  announcement: Announcement;
+  announcement: SubscriptionAnnouncement;
   signed: SignedAnnouncement;
   lastListedAt: number;
   /** The announcement that is saved in the store. */
-  stored?: Announcement;
+  stored?: SubscriptionAnnouncement;
   wake?: { readonly at: number; readonly pause: number } | undefined;
 }
 
@@ -57,7 +61,7 @@ export class EdgeDirectory {
    */
   readonly #registryAnnouncements = new Map<
     string,
-    readonly Promise<{ announcement: Announcement; signed: SignedAnnouncement } | undefined>[]
+    readonly Promise<{ announcement: SubscriptionAnnouncement; signed: SignedAnnouncement } | undefined>[]
   >();
   #isStoreLoaded = false;
   #isStoreFailing = false;
@@ -91,7 +95,7 @@ export class EdgeDirectory {
    * register again.
    */
   async poll(): Promise<
-    { readonly entries: readonly EdgeEntry[]; readonly missing: readonly Announcement[] }
+    { readonly entries: readonly EdgeEntry[]; readonly missing: readonly SubscriptionAnnouncement[] }
   > {
     const { clock } = this.#context.system;
     const results = await Promise.all([...this.#registryAnnouncements.values()].flat());
@@ -101,7 +105,7 @@ export class EdgeDirectory {
         this.#add(result.announcement, result.signed).lastListedAt = now;
       }
     }
-    const missingAnnouncements: Announcement[] = [];
+    const missingAnnouncements: SubscriptionAnnouncement[] = [];
     for (const [name, entry] of this.#entries) {
       const { announcement, wake = { at: now, pause: REREGISTER_BACKOFF.first } } = entry;
       if (clock.wall() > announcement.until + RETENTION_AFTER_EXPIRY) this.#entries.delete(name);
@@ -149,7 +153,7 @@ export class EdgeDirectory {
     }
   }
 
-  #add(announcement: Announcement, signed: SignedAnnouncement): DirectoryEntry {
+  #add(announcement: SubscriptionAnnouncement, signed: SignedAnnouncement): DirectoryEntry {
     const name = `${announcement.service}/${announcement.address}`;
     const entry = this.#entries.get(name) ?? { announcement, signed, lastListedAt: -Infinity };
     if (announcement.time >= entry.announcement.time) Object.assign(entry, { announcement, signed });
@@ -157,7 +161,7 @@ export class EdgeDirectory {
     return entry;
   }
 
-  async #verifyAnnouncement(signed: SignedAnnouncement): Promise<Announcement | undefined> {
+  async #verifyAnnouncement(signed: SignedAnnouncement): Promise<SubscriptionAnnouncement | undefined> {
     const announcement = await verifiedAnnouncement(signed, this.#key);
     return announcement?.namespace === (this.#context.namespace ?? "") ? announcement : undefined;
   }

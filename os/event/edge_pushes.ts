@@ -16,8 +16,8 @@ import { brokerOf } from "../../runtime/broker/routes.ts";
 import { MESSAGES_AWAITING_FORWARD } from "../../runtime/broker/member.ts";
 import {
   type AnnouncedSubscription,
-  type Announcement,
   type PushResponse,
+  type SubscriptionAnnouncement,
   subscriptionName,
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
@@ -185,7 +185,7 @@ class Pusher implements EdgePusher {
     const { entries, missing: missingAnnouncements } = await this.#directory.poll();
     const now = this.#context.system.clock.now();
     const [previousSites, sites] = [this.#sites, this.#sites = new Map<string, EdgeSite>()];
-    const siteOf = (announcement: Announcement): EdgeSite => {
+    const siteOf = (announcement: SubscriptionAnnouncement): EdgeSite => {
       const name = `${announcement.secure} ${announcement.address}`;
       sites.set(
         name,

@@ -5,11 +5,11 @@
  */
 
 import {
-  type Announcement,
   PUSH_ROUTE,
   type PushedEvent,
   type PushRequest,
   type PushResponse,
+  type SubscriptionAnnouncement,
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
@@ -56,7 +56,10 @@ export class EdgeSite {
   #downState: { readonly pause: number; readonly until: number } | undefined;
   #pendingProbe: Promise<boolean> | undefined;
 
-  constructor({ address, secure }: Pick<Announcement, "address" | "secure">, context: EdgeSiteDependencies) {
+  constructor(
+    { address, secure }: Pick<SubscriptionAnnouncement, "address" | "secure">,
+    context: EdgeSiteDependencies,
+  ) {
     this.#context = context;
     this.#address = address;
     this.#url = `${secure ? "https" : "http"}://${address}${PUSH_ROUTE.path}`;

@@ -10,7 +10,7 @@ import { TRACE_PAYLOADS } from "../model/span.ts";
 import { PARENT_TERMINAL } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { STOP_FILE } from "../system/stop_file.ts";
-import { HANDOVER, UNDER_DEV } from "../system/under_dev.ts";
+import { API_HANDOVER_VARIABLE, UNDER_DEV } from "../system/under_dev.ts";
 import { distance } from "../util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
 
@@ -25,7 +25,7 @@ export const COMMAND_VARIABLES: RegExp =
 
 /** The variables that the `muon` command sets for its child processes, apart from the variables that stand for flags. */
 const SET_BY_MUON_COMMAND: readonly string[] = [
-  HANDOVER,
+  API_HANDOVER_VARIABLE,
   PARENT_TERMINAL,
   STOP_FILE,
   TRACE_PAYLOADS,

@@ -30,7 +30,7 @@ export interface AnnouncedSubscription {
 }
 
 /** The subscriptions that one service at one address announces to `muon os`. */
-export interface Announcement {
+export interface SubscriptionAnnouncement {
   /** Name of the service. */
   readonly service: string;
   /** The namespace of the service, or an empty string if it has none. */
@@ -95,7 +95,7 @@ export function subscriptionName({ topic, member, options: { queue } }: Announce
 
 /** Signs an announcement, and returns the node metadata that carries it. */
 export async function signAnnouncement(
-  announcement: Announcement,
+  announcement: SubscriptionAnnouncement,
   key: EdgeKey,
 ): Promise<Record<string, string>> {
   const text = JSON.stringify(announcement, function (this: Record<string, unknown>, name, value) {
@@ -118,7 +118,7 @@ export function announcementIn(
 export async function verifiedAnnouncement(
   metadata: Readonly<Record<string, string>>,
   key: EdgeKey,
-): Promise<Announcement | undefined> {
+): Promise<SubscriptionAnnouncement | undefined> {
   const [text = "", signature = ""] = [metadata[METADATA_KEYS.text], metadata[METADATA_KEYS.signature]];
   if (!await key.verify(`subscriptions ${text}`, signature)) return undefined;
   // Restore `Infinity`, which JSON writes as `null`.

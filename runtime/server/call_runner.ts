@@ -33,7 +33,7 @@ import type { RunningStream, RunningStreams } from "./running_streams.ts";
 import { type Carrier, ServerCall, type ServerCallHost } from "./server_call.ts";
 import type { ServerOptions } from "./server_options.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
-import { sendStream, unencodable } from "./stream_output.ts";
+import { sendStream, unencodableOutputError } from "./stream_output.ts";
 import type { TableEntry } from "./table.ts";
 
 /** Runs the handlers of a server, and counts those that have not ended. */
@@ -168,7 +168,7 @@ export class CallRunner {
         marshal.encodeToSend?.(output) ?? marshal.encode(output);
     } catch (error) {
       return this.#failCall(call, entry, {
-        error: unencodable(entry.definition.name, error),
+        error: unencodableOutputError(entry.definition.name, error),
         started,
         context,
       });

@@ -77,7 +77,7 @@ export async function sendStream(
       try {
         body = marshal.encodeToSend?.(item) ?? marshal.encode(item);
       } catch (error) {
-        throw unencodable(context.endpoint, error);
+        throw unencodableOutputError(context.endpoint, error);
       }
       if (sentItems === 0) context.sendHeader(call);
       const pendingCredit = call.send(body);
@@ -100,7 +100,7 @@ export async function sendStream(
 }
 
 /** Returns the error for an output that the codec cannot encode. */
-export function unencodable(endpoint: string, cause: unknown): MuonError {
+export function unencodableOutputError(endpoint: string, cause: unknown): MuonError {
   return new MuonError("internal", `Cannot encode the output of ${endpoint}: ${messageOf(cause)}`, { cause });
 }
 

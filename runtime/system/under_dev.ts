@@ -14,4 +14,4 @@ export const UNDER_DEV = "MUON_UNDER_DEV";
  * The environment variable that `muon dev` sets for its gateway process. The gateway then prints its status updates as
  * lines, which `muon dev` reads.
  */
-export const HANDOVER = "MUON_API_HANDOVER";
+export const API_HANDOVER_VARIABLE = "MUON_API_HANDOVER";

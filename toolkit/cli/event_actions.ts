@@ -29,7 +29,7 @@ type EventAction<T> = (io: Io, line: CommandLine, options: NodeQueryOptions & T)
 type DeadLetterSelection = LetterQuery & { readonly id: string };
 
 /** Redelivers dead letters. Returns the exit code. */
-export const redeliver: EventAction<DeadLetterSelection> = async (io, line, options) => {
+export const redeliverAction: EventAction<DeadLetterSelection> = async (io, line, options) => {
   const { again, skipped = 0, letters = [], notRemoved = [], ...unchanged } = await redriveDeadLetters(
     line,
     options,
@@ -52,7 +52,7 @@ export const redeliver: EventAction<DeadLetterSelection> = async (io, line, opti
 };
 
 /** Deletes dead letters. Returns the exit code. */
-export const discard: EventAction<DeadLetterSelection> = async (io, line, options) => {
+export const discardAction: EventAction<DeadLetterSelection> = async (io, line, options) => {
   const unreadBrokers = options.id === "all" ? [] : await checkOneTopic(line, options);
   const { removed, ...unchanged } = await discardDeadLetters(line, { ...options, unreadBrokers });
   const isPartial = reportUnchanged(io, unchanged, { ...options, flag: "discard" });
@@ -103,7 +103,7 @@ export const deleteQueue: EventAction<{ readonly queue: string; readonly topic: 
   };
 
 /** Moves the events in outboxes to another broker. Returns the exit code. */
-export const reassign: EventAction<{ readonly from: string; readonly to: string | undefined }> = async (
+export const reassignAction: EventAction<{ readonly from: string; readonly to: string | undefined }> = async (
   io,
   line,
   options,

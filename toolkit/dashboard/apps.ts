@@ -17,7 +17,7 @@ import { goMicroServiceOf } from "../../web/handlers/seed_paths.ts";
 import { exposureOf } from "../../web/routing/exposure.ts";
 import type { GuardOptions } from "../serving/guard.ts";
 import { serveGuarded, type ServerSection } from "../serving/guarded_server.ts";
-import type { Ops } from "../serving/ops.ts";
+import type { ServerMonitoring } from "../serving/ops.ts";
 import { MuonError } from "../../mod.ts";
 
 /** Options of {@link serveWebApps}. `name` and `token` are the same as the dashboard's. */
@@ -31,7 +31,7 @@ export interface WebAppProxyOptions extends Pick<GuardOptions, "name" | "token">
   /** Origins whose pages may call the apps. */
   readonly origins: readonly string[];
   /** Counts the requests. */
-  readonly ops: Ops;
+  readonly ops: ServerMonitoring;
 }
 
 /** The running proxy. Disposing it closes its port. */

@@ -25,7 +25,7 @@ import type { SiteProtocol } from "../../runtime/system/protocol_router.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { OptionError, withOptionErrors } from "../../runtime/config/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
-import type { Ops } from "./ops.ts";
+import type { ServerMonitoring } from "./ops.ts";
 import { ALREADY_LOGGED_ERRORS } from "../../web/gateway/outside_error.ts";
 import { offersTypedSocket } from "../../web/calls/typed_socket.ts";
 import { TYPED_SOCKET } from "../../runtime/model/typed_socket.ts";
@@ -100,7 +100,7 @@ export async function serveGuarded(
       /** Limits for connections, and for the time that a request takes to arrive. @default {LIMITS} */
       readonly limits?: Limits;
       /** Adds the paths for operators, such as `/healthz`, which need no token. Also counts the requests. */
-      readonly ops?: Ops;
+      readonly ops?: ServerMonitoring;
       /** A group of paths that is served with different rules. */
       readonly section?: ServerSection | undefined;
       /** Handles WebSockets that carry text messages. */

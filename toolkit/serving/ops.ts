@@ -41,7 +41,7 @@ export interface OpsOptions {
 }
 
 /** The monitoring of a server. Disposing it closes the port of `--stats_address`. */
-export interface Ops extends AsyncDisposable {
+export interface ServerMonitoring extends AsyncDisposable {
   /**
    * Returns the protocols to mount instead of the server's own: those of the monitoring paths, and the server's
    * protocol with its requests observed.
@@ -65,7 +65,7 @@ export async function openOps(
     readonly flags: { readonly enable_stats?: boolean; readonly stats_address?: string | undefined };
   },
   { mesh, routeOf = () => undefined }: OpsOptions,
-): Promise<Ops> {
+): Promise<ServerMonitoring> {
   const { flags: { enable_stats: enabled = false, stats_address: address }, system, log } = line;
   const telemetry = await registeredTelemetry({ log, platform: system.platform });
   const requestStats = new RequestStats(system.clock);

@@ -36,10 +36,10 @@ export const TRACE_SEED = "muon-trace";
  * Name of the header with the namespaces in which a call may run. Because of the prefix `grpc-`, no server treats the
  * header as metadata.
  */
-export const NAMESPACES = "grpc-muon-namespaces";
+export const NAMESPACES_HEADER_NAME = "grpc-muon-namespaces";
 
 /** Says that this side's messages may be compressed with gzip. */
-export const GZIP: HeaderField = indexedField("grpc-encoding", "gzip");
+export const GZIP_ENCODING_FIELD: HeaderField = indexedField("grpc-encoding", "gzip");
 /** Says that this side accepts messages that are compressed with gzip. */
 export const ACCEPT_GZIP: HeaderField = indexedField("grpc-accept-encoding", "gzip");
 

@@ -16,7 +16,7 @@ import { writeError } from "../mucp/errors.ts";
 import { withProtobufDetails } from "../protobuf_details.ts";
 import type { CallHandler, CallWatcher, IncomingCall } from "../transport.ts";
 import { GRPC_ERROR_ID, type GrpcContext } from "./context.ts";
-import { appendPairs, GZIP, metadataRefusal, withFields } from "./headers.ts";
+import { appendPairs, GZIP_ENCODING_FIELD, metadataRefusal, withFields } from "./headers.ts";
 import {
   type Message,
   MessageIterator,
@@ -288,7 +288,10 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     this.#headersSent = true;
     const { client, format, gzip } = this.head;
     const fields = client === "muon" ? headersForMuonClient : format.plain;
-    this.#stream.writeHeaders(withFields(gzip ? [...fields, GZIP] : fields, this.#header), false);
+    this.#stream.writeHeaders(
+      withFields(gzip ? [...fields, GZIP_ENCODING_FIELD] : fields, this.#header),
+      false,
+    );
   }
 
   #finishCall(trailers: readonly HeaderField[]): void {

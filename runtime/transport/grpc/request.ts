@@ -16,7 +16,7 @@ import {
   ACCEPT_GZIP,
   FIRST_MESSAGE_TIMEOUT,
   INPUT_STREAM,
-  NAMESPACES,
+  NAMESPACES_HEADER_NAME,
   OUTPUT_STREAM,
   OUTPUT_VALUE,
   TRACE_SEED,
@@ -120,7 +120,7 @@ export class GrpcRequest implements RequestHeader {
         case TRACE_SEED:
           if (/^[\da-f]{16}m?$/.test(value)) this.traceSeed = value;
           break;
-        case NAMESPACES:
+        case NAMESPACES_HEADER_NAME:
           this.namespaces = value;
           break;
         case INPUT_STREAM.name:

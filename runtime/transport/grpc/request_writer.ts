@@ -18,10 +18,10 @@ import {
   ACCEPT_GZIP,
   appendPairs,
   FIRST_MESSAGE_TIMEOUT,
-  GZIP,
+  GZIP_ENCODING_FIELD,
   INPUT_STREAM,
   metadataRefusal,
-  NAMESPACES,
+  NAMESPACES_HEADER_NAME,
   USER_AGENT,
 } from "./headers.ts";
 import { formatContentType, formatTimeout, metadataFields } from "./wire.ts";
@@ -92,12 +92,12 @@ export class RequestWriter {
     }
     if (head.namespaces !== undefined) {
       if (this.#namespacesField?.value !== head.namespaces) {
-        this.#namespacesField = indexedField(NAMESPACES, head.namespaces);
+        this.#namespacesField = indexedField(NAMESPACES_HEADER_NAME, head.namespaces);
       }
       fields.push(this.#namespacesField);
     }
     if (hasInputStream) fields.push(INPUT_STREAM);
-    if (head.compression === "gzip") fields.push(GZIP);
+    if (head.compression === "gzip") fields.push(GZIP_ENCODING_FIELD);
     if (ownTrace !== undefined) fields.push({ name: TRACEPARENT, value: ownTrace });
     else if (traceSeed !== undefined) fields.push(traceSeed);
     const { bare } = head.metadata;

@@ -13,12 +13,12 @@ import {
   bytes,
   connectedTestDefinerOf,
   createTestTransport,
+  makeUnaryCall,
   MAX_MESSAGE,
   muonErrorOf,
   readAllMessages,
   requestHeaderOf,
   type TransportSuite,
-  unary,
 } from "./harness.ts";
 import { ifApplicable, notApplicable } from "../not_applicable.ts";
 
@@ -47,12 +47,12 @@ export function testCalls(
     async ({ connection }) => {
       const metadata = Metadata.from({ "x-tenant": "acme", "x-note": "grüß dich" });
       for (let i = 0; i < 3; i++) {
-        const reply = await unary(connection, bytes(i, 2), { endpoint: "Echo.Trail", metadata });
+        const reply = await makeUnaryCall(connection, bytes(i, 2), { endpoint: "Echo.Trail", metadata });
         assert.deepEqual(reply.body, bytes(i, 2));
         assert.equal(reply.trailer.get("x-tenant"), "acme");
         assert.equal(reply.trailer.get("x-note"), "grüß dich");
       }
-      assert.deepEqual((await unary(connection, bytes())).body, bytes());
+      assert.deepEqual((await makeUnaryCall(connection, bytes())).body, bytes());
       assert.equal(connection.inflight, 0);
     },
   );
@@ -64,9 +64,9 @@ export function testCalls(
       for (const body of [bytes(1, 2, 3), new Uint8Array(300_000).fill(1)]) {
         const originalBody = body.slice();
         const replies = await Promise.all([
-          unary(connection, body),
-          unary(connection, body),
-          unary(connection, body),
+          makeUnaryCall(connection, body),
+          makeUnaryCall(connection, body),
+          makeUnaryCall(connection, body),
         ]);
         for (const reply of replies) assert.deepEqual(reply.body, originalBody);
         assert.deepEqual(body, originalBody);
@@ -98,7 +98,7 @@ export function testCalls(
     "an error reaches the caller with its status, code and details",
     echoHandler,
     async ({ connection }) => {
-      const error = await muonErrorOf(unary(connection, bytes(1), { endpoint: "Echo.Fail" }));
+      const error = await muonErrorOf(makeUnaryCall(connection, bytes(1), { endpoint: "Echo.Fail" }));
       assert.equal(error.status, "failed_precondition");
       assert.equal(error.code, 4001);
       assert.equal(error.id, "echo");
@@ -108,7 +108,7 @@ export function testCalls(
       assert.equal(error.answered, true);
       assert.equal(error.where.endpoint, "Echo.Fail");
       const unknownEndpointError = await muonErrorOf(
-        unary(connection, bytes(1), { endpoint: "Echo.Nothing" }),
+        makeUnaryCall(connection, bytes(1), { endpoint: "Echo.Nothing" }),
       );
       assert.deepEqual([
         unknownEndpointError.status,
@@ -123,13 +123,15 @@ export function testCalls(
     echoHandler,
     async ({ connection }) => {
       const largeBody = new Uint8Array(MAX_MESSAGE).map((_, i) => i % 251);
-      assert.deepEqual((await unary(connection, largeBody)).body, largeBody);
-      const error = await muonErrorOf(unary(connection, new Uint8Array(MAX_MESSAGE + 1)));
+      assert.deepEqual((await makeUnaryCall(connection, largeBody)).body, largeBody);
+      const error = await muonErrorOf(makeUnaryCall(connection, new Uint8Array(MAX_MESSAGE + 1)));
       assert.equal(error.status, "resource_exhausted");
       assert.match(error.detail, new RegExp(`${MAX_MESSAGE + 1} bytes.*${MAX_MESSAGE}`));
-      const responseError = await muonErrorOf(unary(connection, bytes(1), { endpoint: "Echo.TooLarge" }));
+      const responseError = await muonErrorOf(
+        makeUnaryCall(connection, bytes(1), { endpoint: "Echo.TooLarge" }),
+      );
       assert.equal(responseError.status, "resource_exhausted");
-      assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
+      assert.deepEqual((await makeUnaryCall(connection, bytes(1))).body, bytes(1));
     },
   );
 
@@ -138,7 +140,9 @@ export function testCalls(
       Array.from(
         { length: concurrentCalls },
         (_, i) =>
-          unary(connection, bytes(i & 255, i >> 8), { endpoint: i % 3 === 0 ? "Echo.Later" : "Echo.Echo" }),
+          makeUnaryCall(connection, bytes(i & 255, i >> 8), {
+            endpoint: i % 3 === 0 ? "Echo.Later" : "Echo.Echo",
+          }),
       ),
     );
     for (const [i, { body }] of replies.entries()) assert.deepEqual(body, bytes(i & 255, i >> 8));
@@ -155,8 +159,8 @@ export function testCalls(
     async ({ connection, back }) => {
       const reverseConnection = await back();
       const [forwardReply, reverseReply] = await Promise.all([
-        unary(connection, bytes(1)),
-        unary(reverseConnection, bytes(2)),
+        makeUnaryCall(connection, bytes(1)),
+        makeUnaryCall(reverseConnection, bytes(2)),
       ]);
       assert.deepEqual([forwardReply.body, reverseReply.body], [bytes(1), bytes(2)]);
     },
@@ -170,7 +174,7 @@ export function testCalls(
       const transport = await createTestTransport(create, resolve);
       const server = await serve(transport, echoHandler);
       const connection = await transport.dial(server.node);
-      const error = await muonErrorOf(unary(await promise, bytes(1)));
+      const error = await muonErrorOf(makeUnaryCall(await promise, bytes(1)));
       assert.deepEqual([error.status, error.notProcessed], ["unimplemented", true]);
       await connection[Symbol.asyncDispose]();
       await server[Symbol.asyncDispose]();

@@ -12,13 +12,13 @@ import {
   bytes,
   connectedTestDefinerOf,
   createTestTransport,
+  makeUnaryCall,
   muonErrorOf,
   readAllMessages,
   requestHeaderOf,
   ResponseSink,
   startUnaryCall,
   type TransportSuite,
-  unary,
 } from "./harness.ts";
 
 /** Defines the tests of cancellation and deadlines. */
@@ -81,7 +81,7 @@ export function testCancellation({ create, serve }: Required<TransportSuite>): v
       // Keep the process alive with a timer. Deadline timers do not keep it alive, and a transport without sockets has
       // nothing else that does.
       const keepAliveTimer = setInterval(() => {}, 1_000);
-      const error = await muonErrorOf(unary(connection, bytes(1), { timeout: 30 }));
+      const error = await muonErrorOf(makeUnaryCall(connection, bytes(1), { timeout: 30 }));
       assert.equal(error.status, "deadline_exceeded");
       assert.equal(connection.inflight, 0);
       assert.equal(

@@ -14,13 +14,13 @@ import {
   bytes,
   connectedTestDefinerOf,
   createTestTransport,
+  makeUnaryCall,
   muonErrorOf,
   nextTick,
   readUint16,
   ResponseSink,
   startUnaryCall,
   type TransportSuite,
-  unary,
 } from "./harness.ts";
 
 /** Defines the tests of draining and closing servers and connections. */
@@ -42,7 +42,7 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     const halfCallCount = Math.min(1_000, concurrentCalls);
     for (let i = 0; i < 2 * halfCallCount; i++) {
       outcomes.push(
-        unary(connection, bytes(i & 255, i >> 8)).then(({ body }) => {
+        makeUnaryCall(connection, bytes(i & 255, i >> 8)).then(({ body }) => {
           assert.deepEqual(body, bytes(i & 255, i >> 8));
           responseCount++;
         }, (error: MuonError) => {
@@ -79,7 +79,7 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
       await fixture.server.drain(AbortSignal.abort());
       await fixture.connection.drain(AbortSignal.abort());
       assert.equal(fixture.connection.accepting, false);
-      assert.equal((await muonErrorOf(unary(fixture.connection, bytes(1)))).notProcessed, true);
+      assert.equal((await muonErrorOf(makeUnaryCall(fixture.connection, bytes(1)))).notProcessed, true);
     },
   );
 
@@ -88,7 +88,7 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     const transport = await createTestTransport(create);
     const server = await serve(transport, (call) => handlerStarted.resolve(call));
     const connection = await transport.dial(server.node);
-    const call = unary(connection, bytes(1));
+    const call = makeUnaryCall(connection, bytes(1));
     const incomingCall = await handlerStarted.promise;
     await server[Symbol.asyncDispose]();
     const error = await muonErrorOf(call);
@@ -97,7 +97,7 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     if (!incomingCall.signal.aborted) await once(incomingCall.signal, "abort");
     assert.equal(incomingCall.over, true);
     assert.equal(connection.accepting, false);
-    assert.equal((await muonErrorOf(unary(connection, bytes(1)))).notProcessed, true);
+    assert.equal((await muonErrorOf(makeUnaryCall(connection, bytes(1)))).notProcessed, true);
     await connection[Symbol.asyncDispose]();
     await connection[Symbol.asyncDispose]();
   });
@@ -108,7 +108,7 @@ export function testClosing({ create, serve, atOnce: concurrentCalls }: Required
     await server[Symbol.asyncDispose]();
     // Make a call after dialing, because a transport without connections notices the missing server only at the first
     // call.
-    const error = await muonErrorOf(transport.dial(server.node).then((to) => unary(to, bytes(1))));
+    const error = await muonErrorOf(transport.dial(server.node).then((to) => makeUnaryCall(to, bytes(1))));
     assert.equal(error.status, "unavailable");
     assert.equal(error.notProcessed, true);
     await assert.rejects(

@@ -210,7 +210,7 @@ export function startUnaryCall(
 }
 
 /** Makes a unary call and returns its response. */
-export function unary(
+export function makeUnaryCall(
   connection: Connection,
   body: Uint8Array,
   overrides: Partial<RequestHeader> = {},

@@ -13,12 +13,12 @@ import {
   bytes,
   closeTransports,
   connectedTestDefinerOf,
+  makeUnaryCall,
   muonErrorOf,
   readAllMessages,
   readUint16,
   requestHeaderOf,
   type TransportSuite,
-  unary,
 } from "./harness.ts";
 
 /**
@@ -45,7 +45,7 @@ export function testMetadata(
       ];
       for (const entries of largestAllowed) {
         const metadata = Metadata.from(entries);
-        const reply = await unary(connection, bytes(1), { endpoint: "Echo.Trail", metadata });
+        const reply = await makeUnaryCall(connection, bytes(1), { endpoint: "Echo.Trail", metadata });
         for (const [key, value] of metadata) assert.equal(reply.trailer.get(key), value, key);
       }
     });
@@ -56,7 +56,7 @@ export function testMetadata(
       async ({ connection }) => {
         const { maxMetadata } = LIMITS;
         const countHandledCalls = () =>
-          unary(connection, bytes(), { endpoint: "Echo.Ran" }).then(({ body }) => readUint16(body!));
+          makeUnaryCall(connection, bytes(), { endpoint: "Echo.Ran" }).then(({ body }) => readUint16(body!));
         const callCountBefore = await countHandledCalls();
         const tooLarge = [
           { "x-much": "x".repeat(maxMetadata - 5) },
@@ -67,7 +67,7 @@ export function testMetadata(
           const metadata = Metadata.from(entries);
           const size = metadata.size > 1 ? `${metadata.size} entries` : `${metadata.byteLength} bytes`;
           const { status, detail, notProcessed } = await muonErrorOf(
-            unary(connection, bytes(1), { metadata }),
+            makeUnaryCall(connection, bytes(1), { metadata }),
           );
           assert.deepEqual([status, notProcessed], ["resource_exhausted", true]);
           assert.ok(detail.includes(`the metadata has ${size}`), detail);
@@ -78,11 +78,11 @@ export function testMetadata(
         }
         assert.equal(await countHandledCalls(), callCountBefore);
         const trailerError = await muonErrorOf(
-          unary(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }),
+          makeUnaryCall(connection, bytes(1), { endpoint: "Echo.TrailTooMuch" }),
         );
         assert.equal(trailerError.status, "resource_exhausted");
         assert.match(trailerError.detail, /the metadata has 20006 bytes/);
-        assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
+        assert.deepEqual((await makeUnaryCall(connection, bytes(1))).body, bytes(1));
       },
     );
   });

@@ -9,13 +9,13 @@ import { echoHandler } from "./echo.ts";
 import {
   bytes,
   connectedTestDefinerOf,
+  makeUnaryCall,
   muonErrorOf,
   nextTick,
   readAllMessages,
   readUint16,
   requestHeaderOf,
   type TransportSuite,
-  unary,
 } from "./harness.ts";
 
 /** Defines the tests of streaming calls. */
@@ -26,7 +26,7 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     "a server stream returns each message, then its trailers",
     echoHandler,
     async ({ connection }) => {
-      const { body, stream } = await unary(connection, bytes(5), { endpoint: "Echo.Count" });
+      const { body, stream } = await makeUnaryCall(connection, bytes(5), { endpoint: "Echo.Count" });
       assert.equal(body, undefined);
       assert.equal(await stream!.streaming, true);
       assert.deepEqual(await readAllMessages(stream!.messages), [[0], [1], [2], [3], [4]]);
@@ -61,7 +61,7 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     "a stream that fails delivers its messages before the error",
     echoHandler,
     async ({ connection }) => {
-      const { stream } = await unary(connection, bytes(3), { endpoint: "Echo.CountFail" });
+      const { stream } = await makeUnaryCall(connection, bytes(3), { endpoint: "Echo.CountFail" });
       const items: number[] = [];
       const error = await muonErrorOf((async () => {
         for await (const item of stream!.messages) items.push(item[0]!);
@@ -91,10 +91,10 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
         extra: { beside: connection, streams: true },
       });
       await extraConnection.greeting;
-      const { stream } = await unary(extraConnection, bytes(2), { endpoint: "Echo.Count" });
+      const { stream } = await makeUnaryCall(extraConnection, bytes(2), { endpoint: "Echo.Count" });
       assert.deepEqual(await readAllMessages(stream!.messages), [[0], [1]]);
       await extraConnection[Symbol.asyncDispose]();
-      assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
+      assert.deepEqual((await makeUnaryCall(connection, bytes(1))).body, bytes(1));
       assert.equal(connection.load ?? 0, 0, "calls that are over take no room");
     },
   );
@@ -104,14 +104,16 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     echoHandler,
     async ({ connection }) => {
       const messageCount = buffered + 1;
-      const { stream } = await unary(connection, bytes(messageCount & 255, messageCount >> 8), {
+      const { stream } = await makeUnaryCall(connection, bytes(messageCount & 255, messageCount >> 8), {
         endpoint: "Echo.Flood",
       });
       const reader = stream!.messages[Symbol.asyncIterator]();
       await reader.next();
-      for (let i = 0; i < 20; i++) assert.deepEqual((await unary(connection, bytes(i))).body, bytes(i));
+      for (let i = 0; i < 20; i++) {
+        assert.deepEqual((await makeUnaryCall(connection, bytes(i))).body, bytes(i));
+      }
       const countSent = async () =>
-        readUint16((await unary(connection, bytes(), { endpoint: "Echo.Flooded" })).body!);
+        readUint16((await makeUnaryCall(connection, bytes(), { endpoint: "Echo.Flooded" })).body!);
       let previousCount = -1;
       for (
         let currentCount = await countSent();

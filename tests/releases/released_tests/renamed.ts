@@ -1464,6 +1464,7 @@ export const RENAMED: Renames = {
   },
   "runtime/server/rechecks.ts": { MAX_UNCHECKED: "MAX_UNCHECKED_TIME" },
   "runtime/server/reply_error.ts": { typeDetails: "attachDetailTypes" },
+  "runtime/server/stream_output.ts": { unencodable: "unencodableOutputError" },
   "runtime/service/backlog.ts": { Count: "CachedCount" },
   "runtime/service/debug_records.ts": { Records: "RestrictedDebugEndpoints" },
   "runtime/service/mesh_warnings.ts": { withOtherBrokers: "servicesWithOtherBrokers" },
@@ -1494,8 +1495,13 @@ export const RENAMED: Renames = {
   "runtime/system/redact.ts": { withoutLogin: "redactAddress" },
   "runtime/system/scopes.ts": { scopeRunner: "createScopeRunner" },
   "runtime/system/system_error.ts": { failedImport: "rethrowImportError" },
+  "runtime/system/under_dev.ts": { HANDOVER: "API_HANDOVER_VARIABLE" },
   "runtime/system/web_messages.ts": { answerBy: "respondWithProtocol" },
   "runtime/transport/grpc/context.ts": { ID: "GRPC_ERROR_ID" },
+  "runtime/transport/grpc/headers.ts": {
+    NAMESPACES: "NAMESPACES_HEADER_NAME",
+    GZIP: "GZIP_ENCODING_FIELD",
+  },
   "runtime/transport/grpc/messages.ts": { PREFIX: "MESSAGE_PREFIX_SIZE" },
   "runtime/transport/http/text_stream.ts": { wantsEventsAlone: "acceptsOnlyServerSentEvents" },
   "runtime/transport/http/vary.ts": { isForEveryone: "isPubliclyCacheable" },
@@ -1525,6 +1531,7 @@ export const RENAMED: Renames = {
     NEWS_MARK: "GATEWAY_MESSAGE_PREFIX",
     newsLine: "gatewayMessageLine",
     WITH_REQUESTS: "HANDOVER_WITH_REQUESTS",
+    HANDOVER: "API_HANDOVER_VARIABLE",
   },
   "toolkit/cli/change_runs.ts": {
     DONE: "ACTION_PAST_TENSE",
@@ -1553,7 +1560,11 @@ export const RENAMED: Renames = {
   "toolkit/cli/dev/supervisor.ts": { NO_SERVICE: "NO_SERVICE_DETAIL" },
   "toolkit/cli/edition_advice.ts": { adviceFor: "editionAdviceFor" },
   "toolkit/cli/errors.ts": { bugOf: "bugFailureOf" },
-  "toolkit/cli/event_actions.ts": { again: "redeliver" },
+  "toolkit/cli/event_actions.ts": {
+    again: "redeliverAction",
+    discard: "discardAction",
+    reassign: "reassignAction",
+  },
   "toolkit/cli/guest.ts": {
     runAsGuest: "runAsRemoteUser",
     writeGuestFailure: "writeRemoteUserFailure",

@@ -15,7 +15,7 @@ import { jsonLine } from "../view/json.ts";
 import { sanitize, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "./flags.ts";
 import { serveApi, type ServeOptions } from "./serve.ts";
-import { gatewayMessageLine, HANDOVER, HANDOVER_WITH_REQUESTS } from "./handover.ts";
+import { API_HANDOVER_VARIABLE, gatewayMessageLine, HANDOVER_WITH_REQUESTS } from "./handover.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN_TIMEOUT = 10_000;
@@ -62,7 +62,7 @@ export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}):
         );
       }
       const { flags } = line;
-      const handoverVariable = line.system.platform.env(HANDOVER);
+      const handoverVariable = line.system.platform.env(API_HANDOVER_VARIABLE);
       const isForDev = handoverVariable !== undefined;
       const claimPort = isForDev ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
       const { onError } = line.options;

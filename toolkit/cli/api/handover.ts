@@ -8,10 +8,10 @@
 import { errorReason } from "../../../runtime/model/errors.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 
-export { HANDOVER } from "../../../runtime/system/under_dev.ts";
+export { API_HANDOVER_VARIABLE } from "../../../runtime/system/under_dev.ts";
 
 /**
- * The value of the variable `HANDOVER` with which `muon dev` also asks for a message about each request. These messages
+ * The value of the variable `API_HANDOVER_VARIABLE` with which `muon dev` also asks for a message about each request. These messages
  * are optional because the `muon dev` of an earlier release could not read them.
  */
 export const HANDOVER_WITH_REQUESTS = "requests";

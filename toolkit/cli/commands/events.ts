@@ -102,10 +102,14 @@ export default defineCommand({
     }
     if (now !== undefined) return await deliverDelayedEvent(io, line, { ...queryOptions, topic, id: now });
     const deadLetterQuery = { ...queryOptions, topic, queue: line.flags.queue };
-    if (again !== undefined) return await actions.redeliver(io, line, { ...deadLetterQuery, id: again });
-    if (discard !== undefined) return await actions.discard(io, line, { ...deadLetterQuery, id: discard });
+    if (again !== undefined) {
+      return await actions.redeliverAction(io, line, { ...deadLetterQuery, id: again });
+    }
+    if (discard !== undefined) {
+      return await actions.discardAction(io, line, { ...deadLetterQuery, id: discard });
+    }
     if (queue !== undefined) return await actions.deleteQueue(io, line, { ...queryOptions, queue, topic });
-    if (from !== undefined) return await actions.reassign(io, line, { ...queryOptions, from, to });
+    if (from !== undefined) return await actions.reassignAction(io, line, { ...queryOptions, from, to });
     const deadLettersPromise = readDeadLetters(line, {
       ...deadLetterQuery,
       most: io.json ? Infinity : MAX_SHOWN_DEAD_LETTERS,

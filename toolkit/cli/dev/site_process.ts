@@ -19,9 +19,9 @@ import { muonRuntimeArguments, muonScriptFor } from "./own_command.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
 import { OWN_RUNTIME, type Runtime, runtimeHint } from "./program.ts";
 import {
+  API_HANDOVER_VARIABLE,
   GATEWAY_MESSAGE_PREFIX,
   type GatewayDevMessage,
-  HANDOVER,
   HANDOVER_WITH_REQUESTS,
 } from "../api/handover.ts";
 
@@ -107,7 +107,7 @@ export class SiteProcess implements AsyncDisposable {
       name in API_FLAGS && value !== undefined
     );
     const child = new ServiceProcess(muonScriptFor(file, runtime), {
-      env: { ...CLEARED_API_VARIABLES, ...env, [HANDOVER]: HANDOVER_WITH_REQUESTS },
+      env: { ...CLEARED_API_VARIABLES, ...env, [API_HANDOVER_VARIABLE]: HANDOVER_WITH_REQUESTS },
       args: ["api", ...apiFlags.map(([name, value]) => `--${name}=${value}`)],
       runtime,
       runtimeArgs: muonRuntimeArguments(file, { runtime, runtimeArgs }),
