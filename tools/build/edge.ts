@@ -37,7 +37,7 @@ export const EDGE_CHUNKS: readonly string[] = [
  */
 export const EDGE_STARTS: readonly (readonly string[])[] = [
   ["edge.js"],
-  ["runtime/edge/system_link.js"],
+  ["runtime/edge/system_client.js"],
   ["runtime/edge/push.js", "runtime/edge/system_broker.js", "runtime/registry/muon/muon.js"],
   ["runtime/edge/jobs.js"],
   ["runtime/tracing/recorder.js"],
