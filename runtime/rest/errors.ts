@@ -33,7 +33,7 @@ const ISSUE_BY_ERROR = new WeakMap<MuonError, Issue>();
  *
  * @example
  * ```ts
- * errorText(new MuonError("not_found", "no user 42", { id: "users" }));
+ * restErrorJson(new MuonError("not_found", "no user 42", { id: "users" }));
  * // {"id":"users","code":404,"detail":"no user 42","status":"not_found"}
  * ```
  */

@@ -69,7 +69,7 @@ export interface RequestParts {
  * @example
  * ```ts
  * const input = { type: "object", properties: { id: { type: "string" }, limit: { type: "integer" } } };
- * inputOf({ input }, { path: { id: "42" }, query: "limit=3" }); // the bytes of {"limit":3,"id":"42"}
+ * restInputOf({ input }, { path: { id: "42" }, query: "limit=3" }); // the bytes of {"limit":3,"id":"42"}
  * ```
  */
 export function restInputOf(

@@ -10,7 +10,7 @@
  *
  * @example
  * ```ts
- * const ring = new Ring<number>(2);
+ * const ring = new RingBuffer<number>(2);
  * for (const item of [1, 2, 3]) ring.add(item);
  * ring.since(0); // [2, 3]
  * ```

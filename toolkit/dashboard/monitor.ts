@@ -57,7 +57,7 @@ const IDLE_STOP_DELAY = 3_000;
  *
  * @example
  * ```ts
- * await using monitor = new Monitor(line);
+ * await using monitor = new MeshMonitor(line);
  * using listening = monitor.listen((update) => console.log(update));
  * ```
  */

@@ -98,7 +98,7 @@ export interface Rate {
  *
  * @example
  * ```ts
- * const calls = new Rates<"from" | "to">();
+ * const calls = new RateAggregator<"from" | "to">();
  * calls.add({ from: "orders", to: "users" }, { requests: 5, errors: 0 }, { node: "1", time: clock.now(), share: 1 });
  * calls.all; // [{ from: "orders", to: "users", rate: 0, errors: 0, count: 0 }]
  * ```

@@ -9,7 +9,7 @@
  *
  * @example
  * ```ts
- * ago(300); // "5m"
+ * formatDuration(300); // "5m"
  * ```
  */
 export function formatDuration(seconds: number): string {

@@ -215,8 +215,8 @@ export async function storedIdOf(
  *
  * @example
  * ```ts
- * nameOf("user.created"); // "user_created"
- * nameOf("user_created"); // "user=5Fcreated"
+ * encodeJetStreamName("user.created"); // "user_created"
+ * encodeJetStreamName("user_created"); // "user=5Fcreated"
  * ```
  */
 export function encodeJetStreamName(text: string): string {
