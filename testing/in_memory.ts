@@ -65,8 +65,8 @@ function sharedSandbox(system: System): System {
 }
 
 /**
- * Returns a sandbox that gives an isolated test its own clock object, which shows the same time. That isolates the
- * test, because all in-memory state is keyed by the clock.
+ * Returns a sandbox that isolates a test by giving it a copy of the clock. The copy shows the original's time, but has
+ * its own in-memory state, because that state is keyed by the clock object.
  */
 function isolatedSandbox(): (system: System) => System {
   const clocks = new Map<Clock, Clock>();

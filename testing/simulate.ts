@@ -31,7 +31,7 @@ const SHOWN_HISTORY_LINES = 20;
  * The pauses before each repetition of a seed whose runs differ, in ms of real time. They give a module that the
  * earlier run imported time to load.
  */
-const REPEAT_PAUSES = [20, 100, 400, 1_000];
+const PAUSES_BEFORE_SEED_RERUN = [20, 100, 400, 1_000];
 
 /** Thrown when the run of a seed fails. `cause` is the error that the {@link World} function threw. */
 export class SimulationError extends Error {
@@ -82,7 +82,7 @@ export async function simulate(world: World, options: SimulateOptions = {}): Pro
   const realSystem = await system();
   const run = (seed: number) => new Simulation(seed, realSystem).run(world, timeout);
   const repeatRun = async (lastResult: SimulationResult) => {
-    for (const pauseMs of REPEAT_PAUSES) {
+    for (const pauseMs of PAUSES_BEFORE_SEED_RERUN) {
       await sleep(realSystem.clock, lastResult.failure === undefined ? pauseMs : Math.max(pauseMs, 400));
       const repeatedResult = await run(lastResult.seed);
       if (repeatedResult.fingerprint === lastResult.fingerprint) {

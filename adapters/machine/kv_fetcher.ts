@@ -20,7 +20,7 @@ const SLOW_REQUEST_THRESHOLD = 4_000;
  * For each address, the time on the monotonic clock until which its requests bypass the connection pool. Bun needs this
  * because it has only one pool.
  */
-const BYPASS_POOL_UNTIL = new Map<string, number>();
+const BYPASS_DEADLINE_BY_ADDRESS = new Map<string, number>();
 
 /** Sends the HTTP requests of one Deno KV client. */
 export interface KvFetcher {
@@ -37,14 +37,16 @@ export function kvFetcher(address: string): KvFetcher {
   };
   const client = deno?.createHttpClient?.({});
   const pendingRequests = new Set<AbortController>();
-  const avoidPool = (): unknown => BYPASS_POOL_UNTIL.set(address, machineClock.now() + POOL_BYPASS_DURATION);
+  const avoidPool = (): unknown =>
+    BYPASS_DEADLINE_BY_ADDRESS.set(address, machineClock.now() + POOL_BYPASS_DURATION);
   let isClosed = false;
   return {
     async fetch(url, init): Promise<Response> {
       // Fail after `close`, because the KV client package keeps retrying some requests for a minute.
       if (isClosed) throw new Error("the client is closed");
       const request = new AbortController();
-      const poolOptions = machineClock.now() < (BYPASS_POOL_UNTIL.get(address) ?? 0) && { keepalive: false };
+      const poolOptions = machineClock.now() < (BYPASS_DEADLINE_BY_ADDRESS.get(address) ?? 0) &&
+        { keepalive: false };
       const timer = machineClock.after(SLOW_REQUEST_THRESHOLD, avoidPool);
       pendingRequests.add(request);
       try {

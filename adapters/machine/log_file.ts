@@ -69,7 +69,7 @@ class LogFile {
   /** The size of the file after the last line that this process wrote completely. */
   #sizeAfterLastLine = 0;
   /** The size of the file when its last line was found to be truncated. */
-  #sizeWhenTruncated = 0;
+  #sizeAtIncompleteLine = 0;
 
   constructor(path: string, report: (line: string) => void) {
     this.#path = path;
@@ -129,7 +129,7 @@ class LogFile {
     const lastByte = Uint8Array.of(NEWLINE);
     readSync(fd, lastByte, 0, 1, size - 1);
     if (lastByte[0] === NEWLINE) return false;
-    if (size === this.#sizeWhenTruncated) return true;
+    if (size === this.#sizeAtIncompleteLine) return true;
     // Wait to see whether the file grows. A file grows page by page during a write, so a line that another process is
     // still writing looks truncated, too.
     const sleepBuffer = new Int32Array(new SharedArrayBuffer(4));
@@ -137,7 +137,7 @@ class LogFile {
       if (fstatSync(fd).size !== size) return false;
       Atomics.wait(sleepBuffer, 0, 0, 1);
     }
-    this.#sizeWhenTruncated = size;
+    this.#sizeAtIncompleteLine = size;
     return true;
   }
 }

@@ -121,7 +121,9 @@ class QueryExecution {
 
   *run(): Generator<void, SearchResult> {
     const plans = this.#query.where.length === 0 ? [] : indexPlansFor(this.#indexes.compound(), this.#query);
-    const exactResult = isExactPlan(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
+    const exactResult = isExactPlan(plans[0], this.#query)
+      ? yield* this.#readByExactPlan(plans[0])
+      : undefined;
     return exactResult ?? (yield* this.#raceAccessPaths(this.#accessPathsFor(plans)));
   }
 
@@ -129,7 +131,7 @@ class QueryExecution {
    * Reads an exact plan, with one statement for each range. Returns `undefined` if there are too many rows to count at
    * once.
    */
-  *#readExactly({ fields, ranges, descending }: IndexPlan): Generator<void, SearchResult | undefined> {
+  *#readByExactPlan({ fields, ranges, descending }: IndexPlan): Generator<void, SearchResult | undefined> {
     const { table, order, limit, bytes, positionsOnly } = this.#query;
     const index = this.#indexes.of(fields.join())!;
     const result: SearchResult = { rows: [], count: 0 };

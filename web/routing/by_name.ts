@@ -26,8 +26,8 @@ export function adaptForCallByName(method: ExposedMethod, caller: NameCaller): E
   const takesWholeInput = method.body !== undefined && (caller === "program" || method.bodyIsValue);
   return {
     ...method,
-    // Ignore the route's statuses and events for a program. It calls the method, not the route, so it must get the
-    // output and never a redirect.
+    // A program calls the method, not the route, so it must get the output and never a redirect. So ignore the route's
+    // `statuses` and `serverSentEvents`.
     ...caller === "program" && { statuses: undefined, serverSentEvents: false },
     ...takesWholeInput && { isWholeInput: (body, decoding) => isWholeInput(body, method, decoding) },
   };

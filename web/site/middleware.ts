@@ -108,8 +108,8 @@ export class MiddlewareRunner {
     routeAt: RouteFinder,
   ): Promise<SiteResponse> {
     const { app, router, log } = this.#options;
-    // Treat every writing request with the header as a typed call, because a middleware may still change its HTTP
-    // method or its path. A proxy's login check, which copies the header, only reads.
+    // Treat a request with `TYPED_CALL_HEADER` as a typed call, because a middleware may still change its HTTP method or
+    // its path. Exclude GET and HEAD, because a proxy's login check copies the header into such a request.
     const isTypedCall = !isGetOrHead(original) && original.headers.get(TYPED_CALL_HEADER) !== null ||
       isFromTypedClient(original);
     // Refuse a stale route before the application runs. The application may meanwhile serve the old path itself, and

@@ -67,8 +67,9 @@ export class RabbitConsumer implements Member, Recipient {
   #isDraining = false;
   #hasWarnedOfKind = false;
   #hasHandedOver = false;
-  /** When the queue is due to be bound again, and the promise of the latest rebinding. */
+  /** When the queue is due to be bound again. */
   #nextBindAt = Infinity;
+  /** The promise of the latest rebinding. */
   #pendingBind: Promise<unknown> | undefined;
   /** The last channel whose end was reported as an error. */
   #reportedFeed: ChannelConsumer | undefined;
