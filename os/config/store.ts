@@ -223,11 +223,11 @@ class KvConfigStore implements ConfigStore {
     options: Parameters<ConfigStore["auditLog"]>[1] = {},
   ): Promise<AuditEntry[]> {
     warnOfNames(options, { names: ["before", "limit"], of: "configStore.auditLog" });
-    const { before: oldValuesByPath, limit = DEFAULT_PAGE_SIZE } = options;
+    const { before, limit = DEFAULT_PAGE_SIZE } = options;
     checkLayerName(name);
     return await this.#auditLog.list({
       prefix: `${name}/`,
-      after: oldValuesByPath === undefined ? undefined : logKey(name, oldValuesByPath),
+      after: before === undefined ? undefined : logKey(name, before),
       limit,
     });
   }

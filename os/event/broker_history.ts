@@ -96,8 +96,8 @@ export class BrokerHistory implements EventHistory {
   ): Promise<EventRecord | undefined> {
     warnOfNames(options, { names: ["signal"], of: "eventHistory.read" });
     const { signal } = options;
-    const { id, ...filterFields } = checked(EVENT_KEY, key, "key");
-    for await (const record of this.#scanEvents(filterFields, { follow: false, signal })) {
+    const { id, ...filter } = checked(EVENT_KEY, key, "key");
+    for await (const record of this.#scanEvents(filter, { follow: false, signal })) {
       if (record.id === id || record.uniqueId === id) return record;
     }
     signal?.throwIfAborted();
@@ -109,20 +109,20 @@ export class BrokerHistory implements EventHistory {
     { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
     warnOfNames(others, { names: ["signal"], of: "eventHistory.search" });
-    const { limit = Infinity, ...filterFields } = checked(EVENT_QUERY, query, "query");
+    const { limit = Infinity, ...filter } = checked(EVENT_QUERY, query, "query");
     let count = 0;
-    for await (const record of this.#findEvents(filterFields, { follow: false, signal })) {
+    for await (const record of this.#findEvents(filter, { follow: false, signal })) {
       yield record;
       if (++count >= limit) return;
     }
   }
 
   async *stream(
-    filterFields: EventFilter | EventSetFilter,
+    filter: EventFilter | EventSetFilter,
     { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
     warnOfNames(others, { names: ["signal"], of: "eventHistory.stream" });
-    yield* this.#findEvents(checked(EVENT_FILTER, filterFields, "filter"), { follow: true, signal });
+    yield* this.#findEvents(checked(EVENT_FILTER, filter, "filter"), { follow: true, signal });
   }
 
   #findEvents(

@@ -38,7 +38,7 @@ export class Routing implements Disposable {
   readonly #tables: Mirror<RouteTable>;
   readonly #loadsMirror: Mirror<{ readonly weights: readonly Weight[]; readonly expires: number }>;
 
-  constructor(context: ResourceContext, start: MirrorStarter = (createMirror) => createMirror.load()) {
+  constructor(context: ResourceContext, start: MirrorStarter = (mirror) => mirror.load()) {
     this.#context = context;
     const createMirror = <T>(bucket: string, parse: (value: unknown) => T) =>
       new Mirror(context, { store: context.use(stores).of(bucket), prefix: `${bucket}/`, parse });

@@ -218,23 +218,21 @@ class QueryExecution {
     }
     const unenforcedConditions = conditionsNotEnforcedBy(plans, where);
     for (
-      const orderFieldCondition of [...unenforcedConditions, ...has].filter((condition) =>
+      const condition of [...unenforcedConditions, ...has].filter((condition) =>
         condition !== paths[0]?.meets
       )
     ) {
       const index = this.#indexes.of(
-        "item" in orderFieldCondition ? `${orderFieldCondition.field}[]` : orderFieldCondition.field,
+        "item" in condition ? `${condition.field}[]` : condition.field,
       );
       if (index === undefined) continue;
-      const ranges = indexRangesOf(orderFieldCondition, false).map((range) =>
+      const ranges = indexRangesOf(condition, false).map((range) =>
         isInKeyOrder && !("first" in range) ? { ...range, after: after?.key } : range
       );
       const isOrdered = isInKeyOrder && ranges.length === 1 && "is" in ranges[0]!;
-      paths.push(path({ index, meets: orderFieldCondition, ordered: isOrdered, ranges }));
+      paths.push(path({ index, meets: condition, ordered: isOrdered, ranges }));
     }
-    const [onlyPath, secondPath] = paths.filter(({ meets: orderFieldCondition }) =>
-      orderFieldCondition !== undefined
-    );
+    const [onlyPath, secondPath] = paths.filter(({ meets }) => meets !== undefined);
     if (
       onlyPath?.meets !== undefined && secondPath === undefined && "in" in onlyPath.meets &&
       isMultiValueCondition(onlyPath.meets)

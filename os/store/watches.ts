@@ -78,7 +78,7 @@ export class WatchRunner {
    *   change.
    */
   async *run(
-    follow: (sessionController: WatchSession) => AsyncIterable<KvChange>,
+    follow: (session: WatchSession) => AsyncIterable<KvChange>,
     { signal: callerSignal }: KvOptions = {},
   ): AsyncGenerator<KvChange, void> {
     const signal = AbortSignal.any([

@@ -47,7 +47,7 @@ export function protoSources(definitions: readonly ServiceDefinition[]): ProtoSo
 
 function printFile({ package: packageName, imports = [], services = [], messages }: FileDeclaration): string {
   const methodNames = new Set(
-    services.flatMap(({ methods: methodNames }) => methodNames.map(({ name }) => name)),
+    services.flatMap(({ methods }) => methods.map(({ name }) => name)),
   );
   const referenceTo: TypeReferenceFormatter = (name) => {
     const short = shortName(name);
@@ -60,8 +60,8 @@ function printFile({ package: packageName, imports = [], services = [], messages
     ['syntax = "proto3";'],
     [`package ${packageName};`],
     imports.map(({ name }) => `import "${name}";`),
-    ...services.map(({ name, methods: methodNames }) =>
-      block(`service ${name}`, methodNames.flatMap((declaration) => methodLines(declaration, referenceTo)))
+    ...services.map(({ name, methods }) =>
+      block(`service ${name}`, methods.flatMap((declaration) => methodLines(declaration, referenceTo)))
     ),
     ...messages.map(({ name, fields }) =>
       block(

@@ -26,7 +26,7 @@ export function sha256(bytes: Uint8Array): Uint8Array {
   view.setBigUint64(padded.length - 8, BigInt(bytes.length) * 8n);
   const state = INITIAL_STATE.slice();
   for (let offset = 0; offset < padded.length; offset += 64) compress(state, view, offset);
-  state.forEach((word, offset) => view.setInt32(4 * offset, word));
+  state.forEach((word, index) => view.setInt32(4 * index, word));
   return padded.slice(0, 32);
 }
 

@@ -77,10 +77,10 @@ export function checkBrokers(records: readonly ServiceRecord[]): readonly Findin
 
 /** Returns a finding for each subscription that cannot receive events, or has a warning. */
 export function checkSubscriptions(answers: readonly NodeResponse<Health>[]): readonly Finding[] {
-  const subscribers = answers.filter(({ record }) =>
+  const subscriberResponses = answers.filter(({ record }) =>
     record.endpoints.some(({ metadata }) => metadata.subscriber === "true")
   );
-  return subscribers.flatMap(({ record, node, value }) => [
+  return subscriberResponses.flatMap(({ record, node, value }) => [
     ...Object.entries(Object(value?.deaf)).map(([subscription, problem]) => ({
       ok: false,
       what: `${record.name} at ${node.address}: its ${subscription} receives no events: ${problem}`,
@@ -125,11 +125,11 @@ export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonl
     const brokerFailureFindings = mergeUnreadBrokers(unreadBrokers, backlog.unreadBrokers ?? []).map((
       { name, error },
     ) => brokerFailure(`the broker ${name}`, error, "its address"));
-    return [...brokerFailureFindings, ...deadLetterFindings, ...backlogFindings].map((findingFactoryOf) => ({
+    return [...brokerFailureFindings, ...deadLetterFindings, ...backlogFindings].map((finding) => ({
       ok: "warn",
       isUrgent: true,
       about: EVENTS_SUBJECT,
-      ...findingFactoryOf,
+      ...finding,
     }));
   } catch (error) {
     signal.throwIfAborted();
@@ -176,10 +176,10 @@ function* queueFindings(
       next: strandedAdvice,
     };
   }
-  for (const state of queues) {
-    const { topic, queue, members, waiting: waitingCount, oldest = now } = state;
+  for (const queueState of queues) {
+    const { topic, queue, members, waiting: waitingCount, oldest = now } = queueState;
     const problemText = `${topic} has ${eventCount(waitingCount)} in the queue ${queue}`;
-    if (stranded?.queues.includes(state)) {
+    if (stranded?.queues.includes(queueState)) {
       yield {
         what: `${problemText} of muon's own broker, although the topic is external`,
         next: strandedAdvice,

@@ -117,9 +117,7 @@ export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: W
   }
   if (
     action === "delete" &&
-    RUN_STATES.some((requiredState) =>
-      requiredState === flags.state && groupOfState(requiredState) === "live"
-    )
+    RUN_STATES.some((state) => state === flags.state && groupOfState(state) === "live")
   ) {
     throw wrongUse(
       "With a filter, delete is only for runs that have ended: done, failed or canceled",

@@ -81,14 +81,14 @@ export class MethodPoller {
     await Promise.all([...this.#polledVersions.values()].map(({ first }) => first.promise));
   }
 
-  #startPolling(record: ServiceRecord, previousVersions: PolledVersion | undefined): PolledVersion {
+  #startPolling(record: ServiceRecord, previousVersion: PolledVersion | undefined): PolledVersion {
     const polledVersion: PolledVersion = {
       record,
       ending: new AbortController(),
       first: Promise.withResolvers(),
-      complete: withDescribedMethods(record, previousVersions?.description),
-      description: previousVersions?.description,
-      hasFailed: previousVersions?.hasFailed ?? false,
+      complete: withDescribedMethods(record, previousVersion?.description),
+      description: previousVersion?.description,
+      hasFailed: previousVersion?.hasFailed ?? false,
     };
     void this.#poll(polledVersion).finally(polledVersion.first.resolve);
     return polledVersion;

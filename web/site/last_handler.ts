@@ -208,12 +208,12 @@ export class LastHandler implements HonoDispatch {
     const error = this.#body?.limitError;
     if (error === undefined || response.status === this.answer?.status) return undefined;
     const refusal = refuseRestRequest({ body: response.body }, error);
-    const dispatchedResponse = this.answer = this.#site.errorAnswer?.(refusal, this.appRequest.request) ??
+    const errorResponse = this.answer = this.#site.errorAnswer?.(refusal, this.appRequest.request) ??
       refusal;
     const headers = withoutBodyHeaders(response.headers);
-    for (const [name, value] of Object.entries(dispatchedResponse.headers)) headers.set(name, value);
-    return new Response(dispatchedResponse.body as BodyInit | null, {
-      status: dispatchedResponse.status,
+    for (const [name, value] of Object.entries(errorResponse.headers)) headers.set(name, value);
+    return new Response(errorResponse.body as BodyInit | null, {
+      status: errorResponse.status,
       headers,
     });
   }

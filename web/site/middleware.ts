@@ -281,10 +281,10 @@ export class MiddlewareRunner {
       routeAt: router.routeFinder(),
       call: isClientCall ? call : undefined,
     });
-    handler.finish = async (pendingView): Promise<Response | undefined> => {
+    handler.finish = async (pendingResponse): Promise<Response | undefined> => {
       let response: Response | undefined;
       try {
-        response = await pendingView;
+        response = await pendingResponse;
         return response &&= handler.end(response);
       } finally {
         if (response === undefined) handler.abandon();

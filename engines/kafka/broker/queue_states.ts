@@ -134,7 +134,7 @@ async function backlogOf(
     if (nextOffset >= end) return { waiting: 0, oldest: Infinity };
     const finishedCount = ranges.filter(({ open }) => open === undefined)
       .reduce(
-        (sum, { from, to: connection }) => sum + Math.max(0, connection - Math.max(from, nextOffset)),
+        (sum, { from, to }) => sum + Math.max(0, to - Math.max(from, nextOffset)),
         0,
       );
     const { records } = await fetchPartition(cluster, { topic, index, next: nextOffset });

@@ -173,8 +173,8 @@ export class MysqlWriter implements OutboxWriter {
    * without waiting, while the connection certainly still runs the caller's transaction.
    */
   #withToken<T>(work: () => Promise<T>): Promise<T> {
-    const runGuarded = async ([tokenInsertion]: [ChangeResult, unknown]): Promise<T> => {
-      const inTransaction = tokenInsertion.inTransaction && await this.#hasTransaction();
+    const runGuarded = async ([insertResult]: [ChangeResult, unknown]): Promise<T> => {
+      const inTransaction = insertResult.inTransaction && await this.#hasTransaction();
       // The call is made for its side effect: it throws if the tables have an unknown format.
       if (!this.#host.hasCheckedTables) await this.#host.missingTables(this.#connection);
       const result = inTransaction ? await work() : undefined;

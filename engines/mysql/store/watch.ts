@@ -92,13 +92,13 @@ export class MysqlWatches {
       for (const key of keysToRead) deadlinesByKey.delete(key);
       for (const remainingKeys = [...keysToRead]; remainingKeys.length > 0;) {
         const keys = remainingKeys.splice(0, LIST_PAGE_ENTRIES);
-        const foundEntries = new Map(
+        const entriesByKey = new Map(
           (await readMatchingEntries(`${KEY_COLUMN} IN (${keys.map(literal).join()})`, keys.length)).map((
             entry,
           ) => [entry.key, entry]),
         );
         for (const key of keys) {
-          const entry = foundEntries.get(key);
+          const entry = entriesByKey.get(key);
           if (entry?.revision === revisionsByKey.get(key)) continue;
           if (entry === undefined) revisionsByKey.delete(key);
           else revisionsByKey.set(key, entry.revision);

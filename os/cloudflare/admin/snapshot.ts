@@ -45,14 +45,14 @@ export interface SnapshotResponse extends SnapshotPage {
  */
 export function readSnapshot(sql: ObjectSql, { after, since }: SnapshotRequest): SnapshotResponse {
   const lacksChanges = since !== undefined && !logReachesBackTo(sql, since);
-  const { changed: changedEntriesByKey = [], stop } = since === undefined || lacksChanges
+  const { changed: changedEntries = [], stop } = since === undefined || lacksChanges
     ? {}
     : readChangedEntries(sql, { after, since });
   if (stop !== undefined) {
-    return { entries: [], more: true, changed: changedEntriesByKey, lacksChanges, since: stop };
+    return { entries: [], more: true, changed: changedEntries, lacksChanges, since: stop };
   }
   const page = sql.list({ prefix: "", after, limit: ADMIN_PAGE_SIZE }, { withTtl: true });
-  return { ...page, changed: changedEntriesByKey, lacksChanges, since: { revision: sql.revision() } };
+  return { ...page, changed: changedEntries, lacksChanges, since: { revision: sql.revision() } };
 }
 
 function logReachesBackTo(sql: ObjectSql, { revision, key }: ChangeLogPosition): boolean {

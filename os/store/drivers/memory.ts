@@ -253,10 +253,10 @@ export class MemoryKv implements Db {
 
   async addUnique({ table, field }: DbField): Promise<void> {
     await this.#loop.next();
-    const { unique: uniqueIndex } = this.#memory;
+    const { unique: uniqueIndexes } = this.#memory;
     const id = `${table}/${field}`;
-    if (!uniqueIndex.has(id)) {
-      uniqueIndex.set(id, new MemoryUniqueIndex({ table, field }, this.#memory.list(`${table}/`)));
+    if (!uniqueIndexes.has(id)) {
+      uniqueIndexes.set(id, new MemoryUniqueIndex({ table, field }, this.#memory.list(`${table}/`)));
     }
   }
 

@@ -145,13 +145,13 @@ async function repairRun(
  * restart has consumed all signals except those that it lists as unread.
  */
 function classifySignals(
-  storedRun: ReadonlyMap<string, StoredSignal>,
+  storedSignals: ReadonlyMap<string, StoredSignal>,
   { facts, entries }: Journal,
 ): Pick<RestoredRun, "signals" | "spent"> {
   const { restart, unread = [] } = facts[0] as JournalStartEntry;
   const signals = new Map<string, Uint8Array>();
   const consumedSignalsByDigest = new Map<string, boolean>();
-  for (const [digest, { value, restarts = Infinity, spentBy }] of storedRun) {
+  for (const [digest, { value, restarts = Infinity, spentBy }] of storedSignals) {
     if (spentBy !== undefined) consumedSignalsByDigest.set(digest, spentBy < entries);
     else if (restarts < (restart?.restarts ?? 0) && !unread.includes(digest)) {
       consumedSignalsByDigest.set(digest, true);

@@ -68,9 +68,9 @@ type Subscriptions = DescribedData["subscriptions"];
  */
 export function dataChanges(old: DescribedData, now: DescribedData): DataChanges {
   const changes: DataChanges = { breaking: [], warnings: [] };
-  for (const [name, oldWorkflow] of Map.groupBy(old.subscriptions, ({ topic }) => topic)) {
+  for (const [name, oldSubscriptions] of Map.groupBy(old.subscriptions, ({ topic }) => topic)) {
     compareTopic(name, {
-      before: oldWorkflow,
+      before: oldSubscriptions,
       after: now.subscriptions.filter(({ topic }) => topic === name),
     }, changes);
   }

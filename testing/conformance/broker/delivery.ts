@@ -104,17 +104,17 @@ export function testDelivery(run: Run): void {
 
   run("every subscription without a queue gets every message", async (harness) => {
     const { here, there, other } = harness;
-    const deliveriesPerQueue = [
+    const deliveriesPerSubscription = [
       await collectDeliveries(here, TOPIC),
       await collectDeliveries(there, TOPIC),
       await collectDeliveries(other, TOPIC),
     ];
-    deliveriesPerQueue.push(await collectDeliveries(there, TOPIC));
+    deliveriesPerSubscription.push(await collectDeliveries(there, TOPIC));
     const { accepted } = await here.publish(TOPIC, messageOf("1"));
     assert.equal(accepted, expectedAccepted(4, harness));
-    await until(harness, () => deliveriesPerQueue.every(({ length }) => length === 1));
+    await until(harness, () => deliveriesPerSubscription.every(({ length }) => length === 1));
     await harness.advance(50);
-    assert.deepEqual(deliveriesPerQueue.map(messageIdsOf), [["1"], ["1"], ["1"], ["1"]]);
+    assert.deepEqual(deliveriesPerSubscription.map(messageIdsOf), [["1"], ["1"], ["1"], ["1"]]);
   });
 
   run("topics are apart", async (harness) => {

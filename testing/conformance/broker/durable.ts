@@ -54,9 +54,9 @@ export function testDurable(run: Run): void {
     for (let i = 0; i < 10; i++) {
       assert.ok((await here.publish(TOPIC, messageOf(`${i}`))).accepted >= 1, "the queue was not counted");
     }
-    const receivedMessages = await collectDeliveries(other, TOPIC, queue);
-    await until(harness, () => receivedMessages.length === 10);
-    assert.deepEqual(sorted(messageIdsOf(receivedMessages)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    const receivedDeliveries = await collectDeliveries(other, TOPIC, queue);
+    await until(harness, () => receivedDeliveries.length === 10);
+    assert.deepEqual(sorted(messageIdsOf(receivedDeliveries)), Array.from({ length: 10 }, (_, i) => `${i}`));
   });
 
   testBacklog(run, 3_000);
@@ -65,7 +65,7 @@ export function testDurable(run: Run): void {
     const { here, there, other } = harness;
     if (!there.can.ordered) notApplicable("the broker keeps no order for a key");
     const keys = ["a", "b", "c"];
-    const receivedMessages: string[] = [];
+    const receivedIds: string[] = [];
     let failureCount = 0;
     const handleDelivery = async ({ message: { id }, attempt }: Delivery) => {
       await new Promise<void>((resolve) => setTimeout(resolve, id.length % 2));
@@ -73,17 +73,17 @@ export function testDurable(run: Run): void {
         failureCount++;
         throw new Error("not yet");
       }
-      receivedMessages.push(id);
+      receivedIds.push(id);
     };
     await there.subscribe(TOPIC, handleDelivery, { queue });
     await other.subscribe(TOPIC, handleDelivery, { queue });
     for (let i = 0; i < 8; i++) {
       for (const key of keys) await here.publish(TOPIC, { ...messageOf(`${key}${i}`), key });
     }
-    await until(harness, () => receivedMessages.length === 24);
+    await until(harness, () => receivedIds.length === 24);
     assert.equal(failureCount, 6);
     for (const key of keys) {
-      const idsOfKey = receivedMessages.filter((id) => id.startsWith(key));
+      const idsOfKey = receivedIds.filter((id) => id.startsWith(key));
       assert.deepEqual(idsOfKey, Array.from({ length: 8 }, (_, i) => `${key}${i}`));
     }
   });
@@ -129,14 +129,14 @@ export function testDurable(run: Run): void {
     // On a partitioned broker, give the events a key, because only events with the same key keep their order.
     const key = there.can.partitioned ? "k" : undefined;
     for (const id of ["1", "2"]) await here.publish(TOPIC, { ...messageOf(id), key });
-    const receivedMessages: string[] = [];
-    const handleDelivery = ({ message }: Delivery) => void receivedMessages.push(message.id);
+    const receivedIds: string[] = [];
+    const handleDelivery = ({ message }: Delivery) => void receivedIds.push(message.id);
     const firstSubscription = await there.subscribe(TOPIC, handleDelivery, { queue, from: "first" });
-    await until(harness, () => receivedMessages.length === 2);
+    await until(harness, () => receivedIds.length === 2);
     await firstSubscription.drain();
     await other.subscribe(TOPIC, handleDelivery, { queue, from: "first" });
     await here.publish(TOPIC, messageOf("3"));
-    await until(harness, () => receivedMessages.length === 3);
-    assert.deepEqual(receivedMessages, ["1", "2", "3"], "it does not begin again");
+    await until(harness, () => receivedIds.length === 3);
+    assert.deepEqual(receivedIds, ["1", "2", "3"], "it does not begin again");
   });
 }

@@ -42,14 +42,14 @@ export function testRedelivery(runAlways: Run): void {
       return failingHandler();
     }, { queue });
     await here.publish(TOPIC, messageOf("1", "whole"));
-    const receivedMessages = await collectDeliveries(other, TOPIC, queue);
+    const receivedDeliveries = await collectDeliveries(other, TOPIC, queue);
     whenJoined.resolve();
-    await until(harness, () => receivedMessages.length === 1);
+    await until(harness, () => receivedDeliveries.length === 1);
     await harness.advance(500);
     // In-memory brokers use up all attempts on one consumer before they try another consumer.
     if (!retriesOnServer(harness)) assert.equal(failureCount, 3);
-    const [{ message, attempt, topic }] = receivedMessages as [Delivery];
-    assert.deepEqual([messageIdsOf(receivedMessages), topic, attempt], [["1"], TOPIC, failureCount + 1]);
+    const [{ message, attempt, topic }] = receivedDeliveries as [Delivery];
+    assert.deepEqual([messageIdsOf(receivedDeliveries), topic, attempt], [["1"], TOPIC, failureCount + 1]);
     assert.equal(text(message.body), "whole");
     assert.deepEqual({ ...message.header }, { ...messageOf("1").header });
     assert.deepEqual(harness.deadLetters(), []);
@@ -59,25 +59,25 @@ export function testRedelivery(runAlways: Run): void {
     "a handler that takes a minute keeps its event, and the others of its queue are not lost",
     async (harness) => {
       const { here, there, other } = harness;
-      const receivedMessages: string[] = [];
+      const receivedIds: string[] = [];
       const releaseHandlers: (() => void)[] = [];
       await there.subscribe(TOPIC, async ({ message }) => {
         await new Promise<void>((resolve) => releaseHandlers.push(resolve));
-        receivedMessages.push(message.id);
+        receivedIds.push(message.id);
       }, { queue, concurrency: 1 });
       await here.publish(TOPIC, messageOf("slow"));
       await until(harness, () => releaseHandlers.length === 1);
-      await other.subscribe(TOPIC, ({ message }) => void receivedMessages.push(message.id), { queue });
+      await other.subscribe(TOPIC, ({ message }) => void receivedIds.push(message.id), { queue });
       const remainingIds = Array.from({ length: 20 }, (_, i) => `${i}`);
       for (const id of remainingIds) await here.publish(TOPIC, messageOf(id));
       await harness.advance(harness.minute ?? 60_000);
-      assert.ok(!receivedMessages.includes("slow"), "another member got an event that was being handled");
+      assert.ok(!receivedIds.includes("slow"), "another member got an event that was being handled");
       await until(harness, () => {
         for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
-        return receivedMessages.length === 21;
+        return receivedIds.length === 21;
       });
       await harness.advance(50);
-      assert.deepEqual(sorted(receivedMessages), sorted(["slow", ...remainingIds]));
+      assert.deepEqual(sorted(receivedIds), sorted(["slow", ...remainingIds]));
     },
   );
 
@@ -118,14 +118,14 @@ export function testRedelivery(runAlways: Run): void {
     await until(harness, () => hasStarted);
     await harness.there.subscribe("second", failingHandler);
     await harness.here.publish("second", messageOf("2"));
-    const receivedMessages = [
+    const receivedDeliveries = [
       await collectDeliveries(harness.other, TOPIC, queue),
       await collectDeliveries(harness.other, "second"),
     ];
     handlerResult.resolve({ deadLetter: "it is for nobody" });
     await until(harness, () => harness.deadLetters().length === 2);
     await harness.advance(100);
-    assert.deepEqual(receivedMessages.flat(), []);
+    assert.deepEqual(receivedDeliveries.flat(), []);
   });
 
   run("a member that drains hands over what it has not begun", async (harness) => {
@@ -137,19 +137,19 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue, concurrency: 2 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => releaseHandlers.length === 2);
-    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    const receivedDeliveries = await collectDeliveries(harness.other, TOPIC, queue);
     let isDrained = false;
     const drainFinished = drainingSubscription.drain().then(() => isDrained = true);
-    await until(harness, () => receivedMessages.length === 8);
+    await until(harness, () => receivedDeliveries.length === 8);
     assert.equal(isDrained, false);
     for (const releaseHandler of releaseHandlers) releaseHandler();
     await drainFinished;
     await harness.advance(50);
     assert.deepEqual(
-      sorted([...handledByFirst, ...messageIdsOf(receivedMessages)]),
+      sorted([...handledByFirst, ...messageIdsOf(receivedDeliveries)]),
       Array.from({ length: 10 }, (_, i) => `${i}`),
     );
-    assert.ok(receivedMessages.every(({ attempt }) => attempt === 1));
+    assert.ok(receivedDeliveries.every(({ attempt }) => attempt === 1));
     assert.deepEqual(harness.deadLetters(), []);
   });
 
@@ -160,11 +160,11 @@ export function testRedelivery(runAlways: Run): void {
     await (await there.subscribe(TOPIC, () => {}, options)).drain();
     const allIds = Array.from({ length: 400 }, (_, i) => `${i}`);
     await Promise.all(allIds.map((id) => here.publish(TOPIC, messageOf(id))));
-    const receivedMessages: string[] = [];
+    const receivedIds: string[] = [];
     for (const targetCount of [40, 80, 120, allIds.length]) {
       const whenTargetReached = Promise.withResolvers<void>();
       const consumer = await there.subscribe(TOPIC, ({ message }) => {
-        if (receivedMessages.push(message.id) >= targetCount) whenTargetReached.resolve();
+        if (receivedIds.push(message.id) >= targetCount) whenTargetReached.resolve();
       }, options);
       let isDrained = false;
       // Drain while acknowledgements are still on their way to the server, which responds to them by sending more
@@ -172,11 +172,11 @@ export function testRedelivery(runAlways: Run): void {
       void whenTargetReached.promise.then(() => consumer.drain()).then(() => isDrained = true);
       await until(
         harness,
-        () => isDrained || receivedMessages.length === allIds.length || harness.deadLetters().length > 0,
+        () => isDrained || receivedIds.length === allIds.length || harness.deadLetters().length > 0,
       );
       assert.deepEqual(harness.deadLetters().map(({ reason }) => reason), []);
     }
-    assert.deepEqual(sorted(receivedMessages), sorted(allIds));
+    assert.deepEqual(sorted(receivedIds), sorted(allIds));
   });
 
   run("a member that drains does not wait to try again: another does", async (harness) => {
@@ -188,12 +188,12 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => failureCount === 1);
-    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    const receivedDeliveries = await collectDeliveries(harness.other, TOPIC, queue);
     let isDrained = false;
     // The drain must not wait for the pending retry, which would take an hour.
     void drainingSubscription.drain().then(() => isDrained = true);
-    await until(harness, () => isDrained && receivedMessages.length === 1);
-    assert.deepEqual([failureCount, receivedMessages[0]!.attempt], [1, 2]);
+    await until(harness, () => isDrained && receivedDeliveries.length === 1);
+    assert.deepEqual([failureCount, receivedDeliveries[0]!.attempt], [1, 2]);
   });
 
   run("a member that is disposed hands over all it has, what is being handled too", async (harness) => {
@@ -204,12 +204,12 @@ export function testRedelivery(runAlways: Run): void {
     }, { queue, concurrency: 3 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => runningCount === 3);
-    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    const receivedDeliveries = await collectDeliveries(harness.other, TOPIC, queue);
     await disposedSubscription[Symbol.asyncDispose]();
-    await until(harness, () => receivedMessages.length === 10);
+    await until(harness, () => receivedDeliveries.length === 10);
     await harness.advance(50);
-    assert.deepEqual(sorted(messageIdsOf(receivedMessages)), Array.from({ length: 10 }, (_, i) => `${i}`));
-    assert.deepEqual(receivedMessages.map(({ attempt }) => attempt).toSorted(), [
+    assert.deepEqual(sorted(messageIdsOf(receivedDeliveries)), Array.from({ length: 10 }, (_, i) => `${i}`));
+    assert.deepEqual(receivedDeliveries.map(({ attempt }) => attempt).toSorted(), [
       1,
       1,
       1,
@@ -229,21 +229,21 @@ export function testRedelivery(runAlways: Run): void {
     await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     await harness.there.subscribe(TOPIC, neverFinish, { queue, concurrency: 1 });
     for (let i = 0; i < 20; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    const receivedMessages = await collectDeliveries(harness.other, TOPIC, queue);
+    const receivedDeliveries = await collectDeliveries(harness.other, TOPIC, queue);
     await harness.there[Symbol.asyncDispose]();
-    await until(harness, () => receivedMessages.length === 20);
-    assert.equal(new Set(messageIdsOf(receivedMessages)).size, 20);
+    await until(harness, () => receivedDeliveries.length === 20);
+    assert.equal(new Set(messageIdsOf(receivedDeliveries)).size, 20);
     assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("members that leave under load, one after the other, lose nothing", async (harness) => {
     const { here, there, other } = harness;
-    const receivedMessages = new Set<string>();
+    const receivedIds = new Set<string>();
     const releaseHandlers: (() => void)[] = [];
     const startConsumer = async (broker: Pick<Broker, "subscribe">) =>
       await broker.subscribe(TOPIC, async ({ message }) => {
         await new Promise<void>((resolve) => releaseHandlers.push(resolve));
-        receivedMessages.add(message.id);
+        receivedIds.add(message.id);
       }, { queue, concurrency: 2 });
     let consumers = [await startConsumer(there), await startConsumer(other)];
     const sentIds: string[] = [];
@@ -264,9 +264,9 @@ export function testRedelivery(runAlways: Run): void {
     }
     await until(harness, () => {
       for (const releaseHandler of releaseHandlers.splice(0)) releaseHandler();
-      return receivedMessages.size >= sentIds.length;
+      return receivedIds.size >= sentIds.length;
     });
-    assert.deepEqual(sorted([...receivedMessages]), sorted(sentIds));
+    assert.deepEqual(sorted([...receivedIds]), sorted(sentIds));
     assert.deepEqual(harness.deadLetters(), []);
     // Allow four attempts, because each of the three disposed consumers may use up an attempt of the same message.
   }, { attempts: 4, capacity: undefined });

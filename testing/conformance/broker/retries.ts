@@ -144,14 +144,14 @@ export function testRetries(run: Run): void {
   });
 
   run("one message that fails does not hold up the others", async (harness) => {
-    const receivedDeliveries: string[] = [];
+    const receivedIds: string[] = [];
     await harness.there.subscribe(TOPIC, ({ message }) => {
       if (message.id === "0") throw new Error("no disk");
-      receivedDeliveries.push(message.id);
+      receivedIds.push(message.id);
     }, { concurrency: 1 });
     for (let i = 0; i < 5; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    await until(harness, () => receivedDeliveries.length === 4);
-    assert.deepEqual(sorted(receivedDeliveries), ["1", "2", "3", "4"]);
+    await until(harness, () => receivedIds.length === 4);
+    assert.deepEqual(sorted(receivedIds), ["1", "2", "3", "4"]);
     await until(harness, () => harness.deadLetters().length === 1);
   });
 }

@@ -40,8 +40,8 @@ export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "r
 }
 
 /** Returns whether the gateway serves every method, which it does if neither `--api_web` nor `--expose` is set. */
-function servesEveryMethod({ api_web: siteProcess, expose }: ApiCommandLine["flags"]): boolean {
-  return siteProcess === undefined && expose === undefined;
+function servesEveryMethod({ api_web: sitePath, expose }: ApiCommandLine["flags"]): boolean {
+  return sitePath === undefined && expose === undefined;
 }
 
 /** Starts the servers. */

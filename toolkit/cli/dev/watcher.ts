@@ -97,7 +97,7 @@ export class Watcher implements Disposable {
 async function readScope({ files, folders }: WatchScope): Promise<SourceStats> {
   const sources = await Promise.all(folders.map((folder) => readSources(folder, [])));
   const otherStats = await readFileStats(
-    files.filter((file) => !sources.some((existingFileEntries) => existingFileEntries.has(file))),
+    files.filter((file) => !sources.some((statsByFile) => statsByFile.has(file))),
   );
-  return new Map([...sources, otherStats].flatMap((existingFileEntries) => [...existingFileEntries]));
+  return new Map([...sources, otherStats].flatMap((statsByFile) => [...statsByFile]));
 }
