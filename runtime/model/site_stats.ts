@@ -59,12 +59,12 @@ export class SiteStats {
   report(): SiteReport {
     const now = this.#clock.now();
     const { ok, error } = this.results;
-    const recentCalls = this.#recentOfMethods.totals(now)?.requests ?? 0;
+    const recentCallCount = this.#recentOfMethods.totals(now)?.requests ?? 0;
     return {
       requests: ok + error,
       errors: error,
       recent: this.#recentWithoutMethod.totals(now),
-      recentCalls,
+      recentCalls: recentCallCount,
     };
   }
 }

@@ -179,12 +179,12 @@ export interface OpenSpan {
  */
 export function withinSpan(metadata: Metadata, { traceparent, propagated }: OpenSpan): Metadata {
   const baggage = metadata.get("baggage");
-  const withPropagated = propagated === undefined
+  const propagatedMetadata = propagated === undefined
     ? metadata
     : withoutOldB3(metadata, propagated).with(propagated).with(baggage ? { baggage } : {});
-  return withPropagated.has(TRACEPARENT)
-    ? withPropagated.with({ [TRACEPARENT]: traceparent })
-    : withPropagated.traced({ traceparent });
+  return propagatedMetadata.has(TRACEPARENT)
+    ? propagatedMetadata.with({ [TRACEPARENT]: traceparent })
+    : propagatedMetadata.traced({ traceparent });
 }
 
 /**

@@ -34,7 +34,7 @@ const ZERO_PARENT_ID = "0".repeat(16);
  * The last `traceparent` that was found valid. It is cached because a traced call validates the same value several
  * times.
  */
-let lastValid: string | undefined;
+let lastValidTraceparent: string | undefined;
 
 /**
  * Returns the trace id of a `traceparent`; `undefined` if it is missing or malformed.
@@ -46,9 +46,9 @@ let lastValid: string | undefined;
  */
 export function traceIdOf(traceparent: string | undefined): string | undefined {
   if (traceparent === undefined) return undefined;
-  if (traceparent === lastValid) return traceparent.slice(3, 35);
+  if (traceparent === lastValidTraceparent) return traceparent.slice(3, 35);
   const [, version, id, extraFields] = TRACEPARENT_PATTERN.exec(traceparent) ?? [];
-  if (extraFields === "") lastValid = traceparent;
+  if (extraFields === "") lastValidTraceparent = traceparent;
   return extraFields === "" || version !== "00" ? id : undefined;
 }
 
@@ -79,14 +79,14 @@ export function writeTrace(trace: Traced, into: Uint8Array): void {
 
 /** Copies a binary trace context. Returns whether it is valid, which means that neither of its ids is all zeros. */
 export function copyTrace(from: Uint8Array, at: number, into: Uint8Array): boolean {
-  let trace = 0;
-  let parent = 0;
+  let traceIdBits = 0;
+  let parentIdBits = 0;
   for (let i = 0; i < TRACE_BYTES; i++) {
     const byte = into[i] = from[at + i]!;
-    if (i < 16) trace |= byte;
-    else if (i < 24) parent |= byte;
+    if (i < 16) traceIdBits |= byte;
+    else if (i < 24) parentIdBits |= byte;
   }
-  return trace !== 0 && parent !== 0;
+  return traceIdBits !== 0 && parentIdBits !== 0;
 }
 
 /** Reads a binary trace context as a `traceparent`. Returns `undefined` if one of its ids is all zeros. */
@@ -95,7 +95,7 @@ export function readTrace(bytes: Uint8Array, at: number): string | undefined {
   const traceId = hex.slice(0, 32);
   const parentId = hex.slice(32, 48);
   if (traceId === ZERO_TRACE_ID || parentId === ZERO_PARENT_ID) return undefined;
-  return lastValid = `00-${traceId}-${parentId}-${hex.slice(48)}`;
+  return lastValidTraceparent = `00-${traceId}-${parentId}-${hex.slice(48)}`;
 }
 
 /**
@@ -180,8 +180,9 @@ export function callTraceparent(seed: string, stream: number): string {
 export function traceOfEvent(
   { id, header }: { readonly id: string; readonly header: Readonly<Record<string, string>> },
 ): string | undefined {
-  const name = Object.keys(header).find((key) => key.toLowerCase() === TRACEPARENT);
-  return traceIdOf(name === undefined ? undefined : header[name]) ?? traceIdOf(eventTraceparent(id));
+  const headerName = Object.keys(header).find((key) => key.toLowerCase() === TRACEPARENT);
+  return traceIdOf(headerName === undefined ? undefined : header[headerName]) ??
+    traceIdOf(eventTraceparent(id));
 }
 
 /** Writes the value of {@link callTraceparent} in binary. */
@@ -189,8 +190,8 @@ export function writeCallTrace(seed: string, stream: number, into: Uint8Array): 
   const firstSeedWord = wordOf(seed, 0);
   const secondSeedWord = wordOf(seed, 8);
   const isMixed = seed.endsWith(MIXED);
-  const lowWord = isMixed ? mix(stream ^ secondSeedWord) : stream;
-  const highWord = isMixed ? mix(stream / 2 ** 32 ^ firstSeedWord ^ lowWord) : stream / 2 ** 32;
+  const lowWord = isMixed ? mixBits(stream ^ secondSeedWord) : stream;
+  const highWord = isMixed ? mixBits(stream / 2 ** 32 ^ firstSeedWord ^ lowWord) : stream / 2 ** 32;
   writeWord(firstSeedWord, into, 0);
   writeWord(secondSeedWord, into, 4);
   writeWord(highWord, into, 8);
@@ -201,7 +202,7 @@ export function writeCallTrace(seed: string, stream: number, into: Uint8Array): 
 }
 
 /** MurmurHash3's finalizer. It maps 32-bit values one to one, so no two calls of a connection get the same trace id. */
-function mix(word: number): number {
+function mixBits(word: number): number {
   word = Math.imul(word ^ word >>> 16, 0x85ebca6b);
   word = Math.imul(word ^ word >>> 13, 0xc2b2ae35);
   return word ^ word >>> 16;

@@ -189,13 +189,13 @@ export function definePlugin<const K extends PluginKind, const F extends OwnFlag
   const problem = pluginProblem(definition);
   if (problem !== undefined) throw new TypeError(`definePlugin: ${problem}`);
   const { name, flags = {} as F } = definition;
-  const plugin = (settings: PluginSettings<F> = {}): ConfiguredPlugin<K> => {
+  const configurePlugin = (settings: PluginSettings<F> = {}): ConfiguredPlugin<K> => {
     checkSettings(settings, { name, flags });
-    return { plugin: plugin as unknown as PluginDefinition<K>, settings };
+    return { plugin: configurePlugin as unknown as PluginDefinition<K>, settings };
   };
   // Use `defineProperty`, because the `name` of a function is read-only.
-  Object.defineProperty(plugin, "name", { value: name });
-  return Object.assign(plugin, {
+  Object.defineProperty(configurePlugin, "name", { value: name });
+  return Object.assign(configurePlugin, {
     kind: definition.kind,
     flags,
     ...(definition.takesAddress === undefined ? {} : { takesAddress: definition.takesAddress }),

@@ -33,9 +33,9 @@ export function checkAbilities(
 ): void {
   const { name, subscriptions } = definition;
   const { plugins, origins } = setup;
-  const refuse = (reason: string, ability: keyof BrokerAbilities) => {
+  const refuseMissingAbility = (reason: string, ability: keyof BrokerAbilities) => {
     const capablePlugins = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
-    const alternatives = suggestBrokersWith(
+    const brokerSuggestion = suggestBrokersWith(
       ability,
       capablePlugins.map((plugin) => plugin.name),
       setup.broker,
@@ -43,7 +43,7 @@ export function checkAbilities(
     // Name the setting of the registry, too, because the registry determines the default broker.
     throw origins.wrong(
       ["broker", "registry"],
-      `Cannot subscribe "${name}": ${reason}. All processes need the same broker, also those that only publish${alternatives}`,
+      `Cannot subscribe "${name}": ${reason}. All processes need the same broker, also those that only publish${brokerSuggestion}`,
     );
   };
   for (const subscription of subscriptions) {
@@ -52,29 +52,38 @@ export function checkAbilities(
     // Check only for an explicit `false`. A broker in plain JavaScript may have no `can`, which is harmless here: it
     // throws its own error, and no event is lost.
     if (isPattern(topic) && broker.can?.wildcard === false && !mayAcceptPattern(broker)) {
-      refuse(patternRefusal(topic, broker.name), "wildcard");
+      refuseMissingAbility(patternRefusal(topic, broker.name), "wildcard");
     }
     if (durable === true && broker.can?.durable !== true && !broker.can?.simulatesDurable) {
       const [cause, remedy] = subscription.durable
         ? ["has durable: true", "leave it out"]
         : ["has a queue, which the edition makes durable", "write durable: false"];
-      refuse(
+      refuseMissingAbility(
         `"${topic}" ${cause}, and the ${broker.name} broker does not keep events for subscribers that are not running. ` +
           `Choose a broker that does, or ${remedy}`,
         "durable",
       );
     }
     if (from !== undefined && from !== "new" && broker.can?.replay !== true) {
-      refuse(`"${topic}" has the option from, and the ${broker.name} broker does not keep events`, "replay");
+      refuseMissingAbility(
+        `"${topic}" has the option from, and the ${broker.name} broker does not keep events`,
+        "replay",
+      );
     }
     if ([setup.process, { interceptors }].some(postponesEvents) && broker.can?.postpone !== true) {
-      refuse(postponeRefusal(topic, broker.name), "postpone");
+      refuseMissingAbility(postponeRefusal(topic, broker.name), "postpone");
     }
     if ((retry?.attempts ?? 1) > 1 && broker.can?.ack === false) {
-      refuse(`"${topic}" has the option retry, and the ${broker.name} broker delivers an event once`, "ack");
+      refuseMissingAbility(
+        `"${topic}" has the option retry, and the ${broker.name} broker delivers an event once`,
+        "ack",
+      );
     }
     if ((retry?.backoff ?? 0) > 0 && broker.can?.delay === false) {
-      refuse(`"${topic}" has retry.backoff, and the ${broker.name} broker delivers again at once`, "delay");
+      refuseMissingAbility(
+        `"${topic}" has retry.backoff, and the ${broker.name} broker delivers again at once`,
+        "delay",
+      );
     }
   }
 }

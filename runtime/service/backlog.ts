@@ -60,12 +60,12 @@ export class CachedCount<T> {
     const onEnd = (result: T | undefined): void => {
       if (this.#currentCount !== count) return;
       const now = this.#clock.now();
-      const cacheTime = result === undefined
+      const cacheDuration = result === undefined
         ? 0
         : Math.min(COUNT_CACHE_TIME.most, COUNT_CACHE_TIME.times * (now - beganAt));
       this.#isCounting = false;
       this.#lastResult = result;
-      count.stale = now + Math.max(COUNT_CACHE_TIME.least, cacheTime);
+      count.stale = now + Math.max(COUNT_CACHE_TIME.least, cacheDuration);
     };
     const count = this.#currentCount = {
       began: beganAt,
@@ -118,7 +118,7 @@ export class Backlog {
   /** The outboxes that have been unable to publish for a while, each with the reason. */
   get stalled(): Readonly<Record<string, string>> {
     return Object.fromEntries(
-      this.#relays.flatMap(([name, reason]) => reason === undefined ? [] : [[name, reason]]),
+      this.#relayStates.flatMap(([name, reason]) => reason === undefined ? [] : [[name, reason]]),
     );
   }
 
@@ -134,69 +134,73 @@ export class Backlog {
     ]);
     const ofUsedTopics = <T extends { readonly topic: string }>(all: readonly T[] = []) =>
       all.filter(({ topic }) => topics.has(topic));
-    const inMemory = localBacklog.queues.filter(({ topic }) =>
+    const inMemoryQueues = localBacklog.queues.filter(({ topic }) =>
       brokerOf(this.#mesh.broker, topic).queues === undefined
     );
-    const queues = [...inMemory, ...ofUsedTopics(brokerBacklog?.queues)];
+    const queues = [...inMemoryQueues, ...ofUsedTopics(brokerBacklog?.queues)];
     const now = this.#clock.wall();
     const ageOf = (time: number | undefined) => Math.max(0, Math.round(now - (time ?? now))) / 1_000;
-    const queueGauge = gaugeWriter(queues, ({ topic, queue }) => ({ topic, queue }));
+    const writeQueueGauge = gaugeWriter(queues, ({ topic, queue }) => ({ topic, queue }));
     const readableOutboxes = localBacklog.outboxes.filter(({ problem }) => problem === undefined);
     // Merge the outboxes of all stores under one name, because the URL of a store must not be shown to everyone who
     // reads the metrics.
     const byName = [...Map.groupBy(readableOutboxes, ({ name }) => name)].map(([name, all]) => (
       { name, lanes: all.flatMap(({ lanes }) => lanes), refused: sum(all, ({ refused }) => refused) }
     ));
-    const outboxGauge = gaugeWriter(byName, ({ name }) => ({ outbox: name }));
-    const sources = [
+    const writeOutboxGauge = gaugeWriter(byName, ({ name }) => ({ outbox: name }));
+    const sourceStatuses = [
       ...canQueryBroker ? [{ source: "broker", up: brokerBacklog !== undefined }] : [],
       ...localBacklog.outboxes.length > 0
         ? [{ source: "outbox", up: readableOutboxes.length === localBacklog.outboxes.length }]
         : [],
     ];
     return [
-      queueGauge(
+      writeQueueGauge(
         "muon_queue_waiting_events",
         "Events that a queue has not handled.",
         ({ waiting }) => waiting,
       ),
-      queueGauge(
+      writeQueueGauge(
         "muon_queue_oldest_event_age_seconds",
         "Age of the oldest of them.",
         ({ oldest }) => ageOf(oldest),
       ),
-      queueGauge("muon_queue_members", "Subscriptions that receive from a queue.", ({ members }) => members),
+      writeQueueGauge(
+        "muon_queue_members",
+        "Subscriptions that receive from a queue.",
+        ({ members }) => members,
+      ),
       gaugeWriter(ofUsedTopics(brokerBacklog?.scheduled), ({ topic }) => ({ topic }))(
         "muon_scheduled_events",
         "Events that the broker keeps for later.",
         ({ count }) => count,
       ),
-      outboxGauge(
+      writeOutboxGauge(
         "muon_outbox_waiting_events",
         "Events in an outbox that are due.",
         ({ lanes }) => sum(lanes, ({ waiting }) => waiting),
       ),
-      outboxGauge(
+      writeOutboxGauge(
         "muon_outbox_oldest_event_age_seconds",
         "For how long the oldest of them has been due.",
         ({ lanes }) => Math.max(0, ...lanes.flatMap(({ oldest, next }) => [ageOf(oldest), ageOf(next)])),
       ),
-      outboxGauge(
+      writeOutboxGauge(
         "muon_outbox_scheduled_events",
         "Events that an outbox keeps for later.",
         ({ lanes }) => sum(lanes, ({ scheduled }) => scheduled),
       ),
-      outboxGauge(
+      writeOutboxGauge(
         "muon_outbox_refused_events",
         "Events in an outbox that cannot be published.",
         ({ refused }) => refused,
       ),
-      gaugeWriter(this.#relays, ([name]) => ({ outbox: name }))(
+      gaugeWriter(this.#relayStates, ([name]) => ({ outbox: name }))(
         "muon_relay_stalled",
         "1 if this process has long been unable to publish the events of an outbox.",
         ([, reason]) => Number(reason !== undefined),
       ),
-      gaugeWriter(sources, ({ source }) => ({ source }))(
+      gaugeWriter(sourceStatuses, ({ source }) => ({ source }))(
         "muon_backlog_readable",
         "1 if the waiting events could be counted.",
         ({ up }) => Number(up),
@@ -218,7 +222,7 @@ export class Backlog {
     return [...new Set(Array.from(this.#topics, (topic) => brokerOf(this.#mesh.broker, topic)))];
   }
 
-  get #relays(): readonly (readonly [name: string, stalled: string | undefined])[] {
+  get #relayStates(): readonly (readonly [name: string, stalled: string | undefined])[] {
     return this.#hasOutboxes ? [...this.#mesh.use(outboxes).relays] : [];
   }
 

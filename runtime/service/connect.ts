@@ -78,10 +78,13 @@ export async function openMesh(
   for (const warning of warnings) components.log.warn(warning);
   warnOfMisspelt(setup.settings.variables, components.log);
   await warnOfProject(system.platform, { options, settings: setup.settings, log: components.log });
-  const renewal = options.tls === undefined || readTls === undefined
+  const tlsRenewals = options.tls === undefined || readTls === undefined
     ? []
     : [renewTls({ system, log: components.log, origins, tls: options.tls, read: readTls })];
-  const mesh = new MeshCore({ ...components, resources, owned: [...renewal, ...components.owned] }, options);
+  const mesh = new MeshCore(
+    { ...components, resources, owned: [...tlsRenewals, ...components.owned] },
+    options,
+  );
   try {
     await waitForServices(options, { mesh, clock: system.clock, log: components.log });
     return mesh;

@@ -87,8 +87,8 @@ export class RestrictedDebugEndpoints implements DebugRecords {
 
   recent(request: RecentRequest, signal: AbortSignal): AsyncIterable<Recent> {
     const { recorder } = this.#options;
-    const recent = recorder.recent(request, signal);
-    return request.payloads && recorder.payloads ? recorder.payloads.addedTo(recent) : recent;
+    const recentRecords = recorder.recent(request, signal);
+    return request.payloads && recorder.payloads ? recorder.payloads.addedTo(recentRecords) : recentRecords;
   }
 
   explain(request: ExplainRequest): Promise<Decision> {
@@ -149,8 +149,8 @@ export class RestrictedDebugEndpoints implements DebugRecords {
    */
   #localDeadLetters(): DeadLetters | undefined {
     const { broker } = this.#options.mesh;
-    const inMemory = allBrokersOf(broker).filter(({ can }) => !can.durable);
-    if (inMemory.length > 0) return deadLettersOfBrokers(broker, inMemory);
+    const inMemoryBrokers = allBrokersOf(broker).filter(({ can }) => !can.durable);
+    if (inMemoryBrokers.length > 0) return deadLettersOfBrokers(broker, inMemoryBrokers);
     throw new MuonError(
       "failed_precondition",
       `Its broker keeps the dead letters: read them with --broker ${broker.name}`,

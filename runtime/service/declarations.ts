@@ -89,21 +89,21 @@ export function subscribedOf(
   handler: unknown,
   options: SubscribeToOptions & RecordOptions,
 ): Subscribed {
-  const name = typeof topic === "string" ? topic : topic?.name;
-  checkTopicName(name);
+  const topicName = typeof topic === "string" ? topic : topic?.name;
+  checkTopicName(topicName);
   if (typeof handler !== "function") {
     throw new TypeError(
-      `The handler of topic "${name}" must be a function: current value is ${String(handler)}`,
+      `The handler of topic "${topicName}" must be a function: current value is ${String(handler)}`,
     );
   }
   checkNames(options, { names: Object.keys(SUBSCRIBE_OPTIONS), of: "subscribe" });
   const problem = deliveryProblem(options) ?? timeoutProblem(options.timeout) ??
     interceptorsProblem(options) ??
     (typeof topic === "string" ? schemaProblem(options, "input") : schemaProblem(topic, "schema"));
-  if (problem !== undefined) throw new TypeError(`subscribe to "${name}": ${problem}`);
+  if (problem !== undefined) throw new TypeError(`subscribe to "${topicName}": ${problem}`);
   const { queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } =
     options;
   const inputSchema = typeof topic === "string" ? options.input : topic.schema;
   const deliveryOptions = { queue, everyNode, timeout, durable, concurrency, retry, from };
-  return { topic: name, handler, input: inputSchema, ...deliveryOptions, tombstones, raw, interceptors };
+  return { topic: topicName, handler, input: inputSchema, ...deliveryOptions, tombstones, raw, interceptors };
 }

@@ -62,7 +62,7 @@ export class FetchDoor {
   /** Responds to a request. */
   async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
     if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
-    const peer = { address: this.#addressIn(options) };
+    const peer = { address: this.#clientAddressOf(options) };
     // Record the host, because a cache must include it in its keys: a middleware of the other server may distinguish
     // tenants by host.
     setDestination(peer, { url: request.url, host: request.headers.get("host") });
@@ -91,7 +91,7 @@ export class FetchDoor {
     }
   }
 
-  #addressIn(options: FetchOptions | undefined): string {
+  #clientAddressOf(options: FetchOptions | undefined): string {
     const address = options?.clientAddress;
     if (typeof address === "string") return address;
     if (!this.#hasWarned) {

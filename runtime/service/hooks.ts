@@ -21,7 +21,7 @@ export async function runStartHooks(
     readonly signal: AbortSignal;
   },
 ): Promise<void> {
-  for (const hook of listOf(options[hookName])) {
+  for (const hook of toHookList(options[hookName])) {
     signal.throwIfAborted();
     await hook(service);
   }
@@ -37,7 +37,7 @@ export async function runStopHooks<S>(
     readonly errors: unknown[];
   },
 ): Promise<void> {
-  for (const hook of listOf(options[hookName])) {
+  for (const hook of toHookList(options[hookName])) {
     try {
       await until(deadline.signal, Promise.resolve(hook(service)));
     } catch (error) {
@@ -52,7 +52,7 @@ export async function runStopHooks<S>(
   }
 }
 
-function listOf<S>(hooks: Hooks<S>): readonly HookOf<S>[] {
+function toHookList<S>(hooks: Hooks<S>): readonly HookOf<S>[] {
   if (hooks === undefined) return [];
   return typeof hooks === "function" ? [hooks] : hooks;
 }

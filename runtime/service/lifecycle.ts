@@ -43,7 +43,7 @@ export interface LifecycleOptions {
 /** Starts a service once, and stops it once. */
 export class Lifecycle {
   readonly #options: LifecycleOptions;
-  readonly #cancelStart = new AbortController();
+  readonly #startAbortController = new AbortController();
   readonly #whenEnded = Promise.withResolvers<void>();
   #state: State = "idle";
   #runtime: ServiceRuntime | undefined;
@@ -51,9 +51,9 @@ export class Lifecycle {
   #effectiveOptions: ServiceOptions = {};
   #startPromise: Promise<void> | undefined;
   /** Set while the `afterStart` hooks run. The service is registered by then, and can be stopped. */
-  #afterStart: Promise<void> | undefined;
+  #afterStartPromise: Promise<void> | undefined;
   #stopPromise: Promise<void> | undefined;
-  #unreadVariables: Disposable | undefined;
+  #unreadVariablesReport: Disposable | undefined;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
@@ -80,7 +80,7 @@ export class Lifecycle {
 
   /** Whether a stop has canceled the start. */
   get isHalted(): boolean {
-    return this.#cancelStart.signal.aborted;
+    return this.#startAbortController.signal.aborted;
   }
 
   /** Resolves when the service has stopped. Rejects with the errors of the stop. */
@@ -137,7 +137,7 @@ export class Lifecycle {
     const { parts: partsOptions, warnings } = startOptions(declared, { system, settings });
     const { options, origins, tls, handled } = partsOptions;
 
-    const cancelSignal = this.#cancelStart.signal;
+    const cancelSignal = this.#startAbortController.signal;
     const components = await assembler.assemble(options, {
       system,
       service: handled[0]?.definition.name,
@@ -201,19 +201,19 @@ export class Lifecycle {
       // Look for misspelt variables only now, because the resources in `uses` have read their settings by this point.
       warnOfMisspelt(settings.variables, log);
     }
-    this.#unreadVariables = listUnreadLater(settings.variables, { log, clock: system.clock });
+    this.#unreadVariablesReport = listUnreadLater(settings.variables, { log, clock: system.clock });
     this.#state = "running";
     try {
-      // Start the hooks in a microtask, so that `#afterStart` is already set if a hook stops the service.
-      const afterStartPromise = this.#afterStart = Promise.resolve().then(() =>
+      // Start the hooks in a microtask, so that `#afterStartPromise` is already set if a hook stops the service.
+      const afterStartPromise = this.#afterStartPromise = Promise.resolve().then(() =>
         runStartHooks("afterStart", { service, options, signal: cancelSignal })
       );
       await phases.do("afterStart", () => until(cancelSignal, afterStartPromise));
       cancelSignal.throwIfAborted();
-      this.#afterStart = undefined;
+      this.#afterStartPromise = undefined;
     } catch (error) {
-      if (cancelSignal.aborted) throw error; // Leave `#afterStart` set, because `#stop` waits for the hooks.
-      this.#afterStart = undefined;
+      if (cancelSignal.aborted) throw error; // Leave `#afterStartPromise` set, because `#stop` waits for the hooks.
+      this.#afterStartPromise = undefined;
       await this.stop().catch((cleanupError) => log.warn("failed while stopping", { error: cleanupError }));
       throw error;
     }
@@ -236,8 +236,8 @@ export class Lifecycle {
   }
 
   async #stop(): Promise<void> {
-    if (this.#state === "starting" || this.#afterStart !== undefined) {
-      this.#cancelStart.abort(
+    if (this.#state === "starting" || this.#afterStartPromise !== undefined) {
+      this.#startAbortController.abort(
         new MuonError("canceled", "The service was stopped while it started", { id: "muon.service" }),
       );
       await this.#startPromise?.catch(() => {});
@@ -251,7 +251,7 @@ export class Lifecycle {
     const options = this.#effectiveOptions;
     const { service } = this.#options;
     const { log, system } = runtime.components;
-    this.#unreadVariables?.[Symbol.dispose]();
+    this.#unreadVariablesReport?.[Symbol.dispose]();
     runtime.beginStop();
     const stopTimeout = options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
     // Let queued calls start before `beforeStop` runs: the node has already accepted them, and they need what
@@ -263,13 +263,13 @@ export class Lifecycle {
       phases.do(hookName, () => runStopHooks(hookName, { service, options, deadline, errors }));
 
     using deadline = deadlineIn(system.clock, stopTimeout);
-    if (this.#afterStart !== undefined) {
+    if (this.#afterStartPromise !== undefined) {
       // Let `afterStart` finish opening things before `beforeStop` closes them. `afterStart` gets half of
       // `stopTimeout`.
       using halfDeadline = deadlineIn(system.clock, stopTimeout / 2);
-      await until(halfDeadline.signal, this.#afterStart).catch((error) => {
+      await until(halfDeadline.signal, this.#afterStartPromise).catch((error) => {
         if (error === halfDeadline.signal.reason) log.warn("stopping while a hook of afterStart is not done");
-        else if (error !== this.#cancelStart.signal.reason) errors.push(error);
+        else if (error !== this.#startAbortController.signal.reason) errors.push(error);
       });
     }
     await runHooks("beforeStop", deadline);

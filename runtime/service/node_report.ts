@@ -32,7 +32,7 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
       unready(options.ops === false ? { ...readinessOf(parts), checks: {} } : readinessOf(parts)),
     unready: () => parts.readiness.failing,
     isReady: async () => await parts.readiness.probe() && blockingSubscriptionProblems(parts).length === 0,
-    work: (service) => workOf(parts, service),
+    work: (service) => sharedWorkOf(parts, service),
     routes: () => parts.ports.appRoutes,
     interceptors: options.interceptors,
     editionRows: (service) => openRowsOf(service, handled, options),
@@ -127,7 +127,7 @@ function blockingSubscriptionProblems(
  * Returns the keys of the queues and jobs that this node can take over from other nodes. The list is empty unless this
  * node is ready.
  */
-function workOf(
+function sharedWorkOf(
   { how: runtimeOptions, readiness, subscriptions }: ServiceParts,
   service: string,
 ): readonly string[] {

@@ -27,9 +27,13 @@ export function queueSchemas(
   const subscriptions = handled.flatMap(({ definition }) =>
     definition.name === service ? definition.subscriptions : []
   );
-  const withSchemas = subscriptions.filter(({ queue, input }) => queue !== undefined && input !== undefined);
-  if (withSchemas.length === 0) return {};
-  const schemas = withSchemas.map(({ topic, input }) => [topic, jsonSchema(input, "input").schema]);
+  const subscriptionsWithSchemas = subscriptions.filter(({ queue, input }) =>
+    queue !== undefined && input !== undefined
+  );
+  if (subscriptionsWithSchemas.length === 0) return {};
+  const schemas = subscriptionsWithSchemas.map((
+    { topic, input },
+  ) => [topic, jsonSchema(input, "input").schema]);
   return { muon_event_schemas: schemaHash({ input: { schemas } }) };
 }
 

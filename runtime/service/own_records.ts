@@ -49,15 +49,15 @@ export class OwnRecords {
   /** Renews the records. It is set once the registry has accepted them. */
   registration: Registration | undefined;
   readonly #runtimeOptions: ServiceRuntimeOptions;
-  readonly #failingChecks: () => string | undefined;
+  readonly #getFailingChecks: () => string | undefined;
   /** The failing checks with which the registered records are marked. */
-  #markedUnready: string | undefined;
+  #markedFailingChecks: string | undefined;
   #inProcessRecords: readonly ServiceRecord[] | undefined;
 
   /** @param failingChecks Returns the names of the checks that currently fail. */
   constructor(runtimeOptions: ServiceRuntimeOptions, failingChecks: () => string | undefined) {
     this.#runtimeOptions = runtimeOptions;
-    this.#failingChecks = failingChecks;
+    this.#getFailingChecks = failingChecks;
   }
 
   /**
@@ -107,7 +107,7 @@ export class OwnRecords {
     );
     const registration = new Registration({
       registry,
-      records: this.#markRecords(),
+      records: this.#recordsWithReadiness(),
       ...timesOf(options),
       clock,
       random,
@@ -136,13 +136,13 @@ export class OwnRecords {
 
   /** Updates the records in the registry if the node's readiness has changed. */
   update(): void {
-    if (this.registration === undefined || this.#failingChecks() === this.#markedUnready) return;
-    this.registration.update(this.#markRecords());
+    if (this.registration === undefined || this.#getFailingChecks() === this.#markedFailingChecks) return;
+    this.registration.update(this.#recordsWithReadiness());
   }
 
-  #markRecords(): readonly ServiceRecord[] {
-    this.#markedUnready = this.#failingChecks();
-    return this.records.map((record) => withUnready(record, this.#markedUnready));
+  #recordsWithReadiness(): readonly ServiceRecord[] {
+    this.#markedFailingChecks = this.#getFailingChecks();
+    return this.records.map((record) => withUnready(record, this.#markedFailingChecks));
   }
 }
 

@@ -149,11 +149,11 @@ export class Ports {
     const { platform } = system;
     const { transports, broker: { protocol: brokerProtocol }, log } = components;
     if (options.web !== undefined || routes.length > 0) this.siteStats = new SiteStats(system.clock);
-    const switchedOff: Protocol[] = [];
+    const disabledProtocols: Protocol[] = [];
     for (const transport of transports) {
       const protocol = transport.protocol?.(accept);
       if (protocol?.name === "grpc" && !servesGrpc(this.#options.how)) {
-        switchedOff.push(withoutStreams(protocol));
+        disabledProtocols.push(withoutStreams(protocol));
       } else if (protocol !== undefined) this.#protocols.push(protocol);
       else if (transport.listen !== undefined) {
         const listener = await until(signal, transport.listen(accept), dispose);
@@ -166,11 +166,11 @@ export class Ports {
     const http2 = this.#protocols.filter(needsHttp2);
     const mountedProtocols = [
       brokerProtocol ?? [],
-      switchedOff,
+      disabledProtocols,
       http2,
       this.#protocols.filter((candidate) => !needsHttp2(candidate)),
     ].flat();
-    let app: RoutesProtocol | undefined;
+    let appProtocol: RoutesProtocol | undefined;
     if (onlySite !== undefined) {
       if (mountedProtocols.length > 0 || routes.length > 0) {
         throw new StartError(
@@ -183,7 +183,7 @@ export class Ports {
       const declaredRoutes = open === undefined
         ? undefined
         : await this.#declaredRoutes(isLoopback(open.hostname));
-      app = routes.length === 0 ? undefined : await createRoutes(routes, {
+      appProtocol = routes.length === 0 ? undefined : await createRoutes(routes, {
         log,
         stopping,
         before: [mountedProtocols, declaredRoutes ?? []].flat(),
@@ -191,10 +191,13 @@ export class Ports {
         stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
       });
-      this.appRoutes = app?.paths ?? [];
-      if (app !== undefined) mountedProtocols.push(app);
+      this.appRoutes = appProtocol?.paths ?? [];
+      if (appProtocol !== undefined) mountedProtocols.push(appProtocol);
       if (open !== undefined) {
-        await this.listenPublic(signal, this.#publicProtocols(declaredRoutes, app, { hasProbe: true }));
+        await this.listenPublic(
+          signal,
+          this.#publicProtocols(declaredRoutes, appProtocol, { hasProbe: true }),
+        );
       }
       const serve = platform.serve({
         ...listen,
@@ -213,11 +216,11 @@ export class Ports {
       this.#host = await until(signal, serve, dispose);
       closeLater(this.#host);
       if ((this.#host as RuntimeHost).hasServeAddress) log.warn(EXPOSED_PORT_WARNING);
-      for (const protocol of mountedProtocols.flatMap((candidate) => routesFirst(candidate, app))) {
+      for (const protocol of mountedProtocols.flatMap((candidate) => routesFirst(candidate, appProtocol))) {
         this.#host.mount(protocol);
       }
     }
-    if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor(app);
+    if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor(appProtocol);
     const listenAddress = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
     this.#address = options.advertise ??
       (listenAddress === undefined ? undefined : advertisedAddress(listenAddress, { platform, log }));

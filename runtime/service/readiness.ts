@@ -70,7 +70,7 @@ export class Readiness {
    */
   readonly #runInOwnContext: RunInContext;
   #failureReasonsByCheck: Readonly<Record<string, string>> | undefined;
-  #passesNeeded = 0;
+  #remainingPassCount = 0;
   #wasReady = false;
   #hadWork = true;
   #lastWorkAt = 0;
@@ -113,16 +113,16 @@ export class Readiness {
    */
   async start(signal: AbortSignal): Promise<void> {
     const { clock, platform } = this.#options.system;
-    const round = this.check();
-    const timedOut = Promise.withResolvers<void>();
+    const pendingRound = this.check();
+    const whenTimedOut = Promise.withResolvers<void>();
     // Unlike the timeout of a check, this timer keeps the process alive.
-    const timer = clock.after(2 * (this.#options.timeout ?? CHECK_TIMEOUT), timedOut.resolve, {
+    const timer = clock.after(2 * (this.#options.timeout ?? CHECK_TIMEOUT), whenTimedOut.resolve, {
       background: false,
     });
     // On a virtual clock, stop waiting at the end of this tick: the clock stands still while a test awaits the start,
     // so a check that hangs would never time out.
-    if (clock.virtual) platform.endOfTurn(timedOut.resolve);
-    await until(signal, Promise.race([round, timedOut.promise])).finally(() => timer.cancel());
+    if (clock.virtual) platform.endOfTurn(whenTimedOut.resolve);
+    await until(signal, Promise.race([pendingRound, whenTimedOut.promise])).finally(() => timer.cancel());
   }
 
   /** Runs the checks now, and from then on in the background. Never rejects. */
@@ -171,10 +171,10 @@ export class Readiness {
     if (hasFailed) this.#recordFailure(failingChecks);
     else this.#recordPass();
     const isSavingCosts = this.#failureReasonsByCheck === undefined && savesStatements(clock);
-    const pause = isSavingCosts ? COST_SAVING_INTERVAL : this.#nextPause();
-    this.#isIdle = !isSavingCosts && pause > CHECK_INTERVAL.ready;
+    const nextCheckDelay = isSavingCosts ? COST_SAVING_INTERVAL : this.#nextCheckDelay();
+    this.#isIdle = !isSavingCosts && nextCheckDelay > CHECK_INTERVAL.ready;
     const isRecovering = !hasFailed && this.#failureReasonsByCheck !== undefined;
-    this.#timer = clock.after(pause, () => void this.check(), { routine: !isRecovering });
+    this.#timer = clock.after(nextCheckDelay, () => void this.check(), { routine: !isRecovering });
     checked();
   }
 
@@ -188,19 +188,19 @@ export class Readiness {
       });
     }
     this.#failureReasonsByCheck = failing;
-    this.#passesNeeded = this.#wasReady ? PASSES_TO_RECOVER : 1;
+    this.#remainingPassCount = this.#wasReady ? PASSES_TO_RECOVER : 1;
   }
 
   #recordPass(): void {
     if (this.#failureReasonsByCheck !== undefined) {
-      if (--this.#passesNeeded > 0) return;
+      if (--this.#remainingPassCount > 0) return;
       this.#options.log.info("this node is ready");
     }
     this.#failureReasonsByCheck = undefined;
     this.#wasReady = true;
   }
 
-  #nextPause(): number {
+  #nextCheckDelay(): number {
     const { system: { clock }, seesAllWork } = this.#options;
     if (this.#hadWork || !seesAllWork || this.#failureReasonsByCheck !== undefined) {
       this.#lastWorkAt = clock.now();

@@ -22,11 +22,11 @@ export function respondInOwnContext(
   platform: ContextPlatform,
 ): Response | Promise<Response> {
   return captureContext(platform)(() => {
-    const valuesBefore = platform.contextValues?.() ?? [];
+    const contextValuesBefore = platform.contextValues?.() ?? [];
     const pendingResponse = respond();
-    const valuesAfter = platform.contextValues?.() ?? [];
-    const isUnchanged = valuesBefore.length === valuesAfter.length &&
-      valuesBefore.every((value, index) => Object.is(value, valuesAfter[index]));
+    const contextValuesAfter = platform.contextValues?.() ?? [];
+    const isUnchanged = contextValuesBefore.length === contextValuesAfter.length &&
+      contextValuesBefore.every((value, index) => Object.is(value, contextValuesAfter[index]));
     if (isUnchanged) return pendingResponse;
     const run = captureContext(platform);
     return Promise.resolve(pendingResponse).then((response) =>

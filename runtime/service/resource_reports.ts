@@ -42,12 +42,15 @@ export async function reportResources(
     selectedResources.slice(0, REPORT_LIMITS.resources).map(async (resource): Promise<ResourceReport> => {
       // Collect the details even if the check fails, because they may explain the failure, for example by showing the
       // resource's address.
-      const [checkResult, facts] = await Promise.allSettled([
+      const [checkResult, factsResult] = await Promise.allSettled([
         until(deadline.signal, resources.check(resource)),
         until(deadline.signal, factsOf(resource, resources)),
       ]);
-      const report = { name: resource.name, facts: facts.status === "fulfilled" ? facts.value : [] };
-      const rejectedResult = [checkResult, facts].find((result) => result.status === "rejected");
+      const report = {
+        name: resource.name,
+        facts: factsResult.status === "fulfilled" ? factsResult.value : [],
+      };
+      const rejectedResult = [checkResult, factsResult].find((result) => result.status === "rejected");
       if (rejectedResult === undefined) return report;
       const isTimeout = deadline.signal.aborted && rejectedResult.reason === deadline.signal.reason;
       return {
@@ -75,6 +78,8 @@ async function factsOf(resource: AnyResource, resources: Resources): Promise<rea
 }
 
 function redactAndTruncate(value: unknown): string {
-  const text = redact(textOf(value));
-  return text.length <= REPORT_LIMITS.characters ? text : `${text.slice(0, REPORT_LIMITS.characters)}…`;
+  const redactedText = redact(textOf(value));
+  return redactedText.length <= REPORT_LIMITS.characters
+    ? redactedText
+    : `${redactedText.slice(0, REPORT_LIMITS.characters)}…`;
 }

@@ -88,7 +88,7 @@ export async function takenByOthers(
     const isComplete = (): boolean => serviceWork.every((item) => takenWork.has(item));
     const whenCompleted = Promise.withResolvers<void>();
     const queryPeer = async (peer: Candidate): Promise<void> => {
-      for (const item of await takenBy(peer, serviceWork, access)) takenWork.add(item);
+      for (const item of await workTakenByPeer(peer, serviceWork, access)) takenWork.add(item);
       if (isComplete()) whenCompleted.resolve();
     };
     for (let offset = 0; offset < peers.length && !isComplete(); offset += CONCURRENT_PEER_QUERIES) {
@@ -119,7 +119,7 @@ async function peersOf(service: string, { components }: PeerAccess): Promise<rea
 }
 
 /** Returns the part of the given work that a node takes. Rejects if the node does not respond like a muon node. */
-async function takenBy(
+async function workTakenByPeer(
   peer: Candidate,
   serviceWork: readonly SharedWork[],
   { mesh }: PeerAccess,

@@ -37,8 +37,8 @@ export class StoredQueues {
   /** Adds a queue, and subscribes to it unless it is left to another node. The caller must close the subscription. */
   async add(queue: StoredQueue, subscribe: () => Promise<Subscription>): Promise<Subscription> {
     const subscription = new PausableSubscription(subscribe);
-    const leftWork = await this.#leftToOthers([queue.work]);
-    if (leftWork.has(queue.work)) this.#log.info(PAUSED_MESSAGE, queue.labels);
+    const workLeftToOthers = await this.#leftToOthers([queue.work]);
+    if (workLeftToOthers.has(queue.work)) this.#log.info(PAUSED_MESSAGE, queue.labels);
     else await subscription.resume();
     this.#subscriptionsByQueue.set(queue, subscription);
     void subscription.closed.then(() => this.#subscriptionsByQueue.delete(queue));
@@ -50,10 +50,10 @@ export class StoredQueues {
     if (this.#isUpdating || this.#subscriptionsByQueue.size === 0) return;
     this.#isUpdating = true;
     const queues = [...this.#subscriptionsByQueue];
-    const leftWork = await this.#leftToOthers(queues.map(([{ work }]) => work));
+    const workLeftToOthers = await this.#leftToOthers(queues.map(([{ work }]) => work));
     // Ignore a failure to resume: the subscription reports it as its problem, and the next update tries again.
     await Promise.allSettled(queues.map(async ([{ work, labels }, subscription]) => {
-      if (leftWork.has(work)) {
+      if (workLeftToOthers.has(work)) {
         if (!subscription.paused) this.#log.info(PAUSED_MESSAGE, labels);
         subscription.pause();
       } else if (subscription.paused) {

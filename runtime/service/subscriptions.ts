@@ -93,16 +93,16 @@ export class Subscriptions {
 
   /** The subscriptions that cannot receive events, by name, each with the reason. The result may be shown to any caller. */
   get problems(): Readonly<Record<string, string>> {
-    return Object.fromEntries(this.#openSubscriptions.flatMap((entry) => {
-      const problem = problemOf(entry);
-      return problem === undefined ? [] : [[nameOf(entry), problem]];
+    return Object.fromEntries(this.#openSubscriptions.flatMap((openSubscription) => {
+      const problem = problemOf(openSubscription);
+      return problem === undefined ? [] : [[nameOf(openSubscription), problem]];
     }));
   }
 
   /** The warnings that an operator must act on, by the name of the subscription. The result may be shown to any caller. */
   get warnings(): Readonly<Record<string, string>> {
     const byName = Map.groupBy(
-      this.#openSubscriptions.filter((entry) => warningsOf(entry).length > 0),
+      this.#openSubscriptions.filter((openSubscription) => warningsOf(openSubscription).length > 0),
       nameOf,
     );
     return Object.fromEntries(
@@ -112,20 +112,25 @@ export class Subscriptions {
 
   /** Returns the number of warnings of a subscription. */
   countWarnings(stats: SubscriptionStats): number {
-    return this.#openSubscriptions.filter((entry) => entry.stats === stats).flatMap(warningsOf).length;
+    return this.#openSubscriptions.filter((openSubscription) => openSubscription.stats === stats).flatMap(
+      warningsOf,
+    ).length;
   }
 
   /** Whether a subscription can receive events. */
   receives(stats: SubscriptionStats): boolean {
-    const entries = this.#openSubscriptions.filter((candidate) => candidate.stats === stats);
-    return entries.length > 0 && entries.every((candidate) => problemOf(candidate) === undefined);
+    const matchingSubscriptions = this.#openSubscriptions.filter((candidate) => candidate.stats === stats);
+    return matchingSubscriptions.length > 0 &&
+      matchingSubscriptions.every((candidate) => problemOf(candidate) === undefined);
   }
 
   /** The stored queues from which this node currently takes events. */
   get work(): readonly SharedWork[] {
-    return this.#openSubscriptions.flatMap((entry) => {
-      const isPaused = entry.made instanceof PausableSubscription && entry.made.paused;
-      return entry.work === undefined || isPaused || problemOf(entry) !== undefined ? [] : [entry.work];
+    return this.#openSubscriptions.flatMap((openSubscription) => {
+      const isPaused = openSubscription.made instanceof PausableSubscription && openSubscription.made.paused;
+      return openSubscription.work === undefined || isPaused || problemOf(openSubscription) !== undefined
+        ? []
+        : [openSubscription.work];
     });
   }
 
@@ -157,8 +162,8 @@ export class Subscriptions {
       entropy: system.entropy,
       stopping,
     };
-    const queues = new Map<string, string>();
-    const noteKey = keyedTopicsWatcher(log);
+    const serviceByQueueKey = new Map<string, string>();
+    const recordKeyedTopic = keyedTopicsWatcher(log);
     // Prepare all subscriptions first, so that an invalid subscription throws before any queue is joined.
     const queueJoiners = Array.from(
       groupMethodsByQueue(handled),
@@ -166,7 +171,7 @@ export class Subscriptions {
         const { definition } = methods[0]!;
         const sharedOptions = mergeSubscriptionOptions(methods.map(({ subscription }) => subscription));
         const { topic, queue } = sharedOptions;
-        const otherService = queues.get(`${topic} ${queue}`);
+        const otherService = serviceByQueueKey.get(`${topic} ${queue}`);
         if (queue !== undefined && otherService !== undefined) {
           log.warn("two services share a queue, so each gets only some of its events", {
             topic,
@@ -174,7 +179,7 @@ export class Subscriptions {
             services: `${otherService}, ${definition.name}`,
           });
         }
-        queues.set(`${topic} ${queue}`, definition.name);
+        serviceByQueueKey.set(`${topic} ${queue}`, definition.name);
         const stats = this.#statsFor(definition, sharedOptions);
         const othersMayRead = queue === undefined
           ? undefined
@@ -199,17 +204,17 @@ export class Subscriptions {
           });
           return scoped(components.inScope, handler);
         });
-        const handleAll = combineHandlers(handlers, run);
+        const combinedHandler = combineHandlers(handlers, run);
         const { can } = brokerOf(broker, topic);
-        const handle = can.postpone ? handleAll : withoutPostponing(handleAll, log);
+        const handleDelivery = can.postpone ? combinedHandler : withoutPostponing(combinedHandler, log);
         const subscribe = (): Promise<Subscription> =>
           broker.subscribe(
             topic,
             (delivery) => {
-              if (queue !== undefined) noteKey(queue, delivery);
+              if (queue !== undefined) recordKeyedTopic(queue, delivery);
               // Run the handler in the service's own async context, because the broker may deliver inside the context of
               // another event or of the publisher.
-              return this.#trackHandler(run(handle, delivery));
+              return this.#trackHandler(run(handleDelivery, delivery));
             },
             deliveryOptionsOf(sharedOptions, options.eventRetry),
           );
@@ -232,13 +237,13 @@ export class Subscriptions {
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
-  #watchSubscription(entry: OpenSubscription): void {
-    const { made } = entry;
-    this.#openSubscriptions.push(entry);
-    this.#logWarnings(entry);
+  #watchSubscription(openSubscription: OpenSubscription): void {
+    const { made } = openSubscription;
+    this.#openSubscriptions.push(openSubscription);
+    this.#logWarnings(openSubscription);
     if ("problem" in made || "warnings" in made) this.#timer ??= this.#schedulePoll();
     Promise.resolve(made.closed).catch((error: Error) => error).then((reason) => {
-      entry.ended = reason;
+      openSubscription.ended = reason;
       this.#logProblems();
     });
   }
@@ -264,35 +269,37 @@ export class Subscriptions {
 
   #logProblems(): void {
     const { log } = this.#options.how.components;
-    for (const entry of this.#openSubscriptions) {
-      const [problem, { labels }] = [problemOf(entry), entry.stats];
-      if (problem !== undefined && !entry.logged) {
+    for (const openSubscription of this.#openSubscriptions) {
+      const [problem, { labels }] = [problemOf(openSubscription), openSubscription.stats];
+      if (problem !== undefined && !openSubscription.logged) {
         log.error("a subscription receives no events", { ...labels, problem });
       }
-      if (problem === undefined && entry.logged) log.info("a subscription receives events again", labels);
-      entry.logged = problem !== undefined;
-      this.#logWarnings(entry);
+      if (problem === undefined && openSubscription.logged) {
+        log.info("a subscription receives events again", labels);
+      }
+      openSubscription.logged = problem !== undefined;
+      this.#logWarnings(openSubscription);
     }
   }
 
-  #logWarnings(entry: OpenSubscription): void {
+  #logWarnings(openSubscription: OpenSubscription): void {
     const { log } = this.#options.how.components;
-    const { warned = [], stats: { labels } } = entry;
-    const warnings = warningsOf(entry);
+    const { warned = [], stats: { labels } } = openSubscription;
+    const warnings = warningsOf(openSubscription);
     for (const warning of warnings) {
       if (!warned.includes(warning)) log.warn("a subscription needs attention", { ...labels, warning });
     }
     if (warned.length > 0 && warnings.length === 0) log.info("a subscription is in order again", labels);
-    entry.warned = warnings;
+    openSubscription.warned = warnings;
   }
 
   /** Tracks an event handler while it is running. */
   #trackHandler(handling: Promise<DeliveryResult>): Promise<DeliveryResult> {
-    const untrack = (): void => void this.#runningHandlers.delete(handling);
+    const untrackHandler = (): void => void this.#runningHandlers.delete(handling);
     this.#runningHandlers.add(handling);
     this.#options.how.system.clock.track?.(handling);
     this.#options.readiness.noteWork();
-    handling.then(untrack, untrack);
+    handling.then(untrackHandler, untrackHandler);
     return handling;
   }
 

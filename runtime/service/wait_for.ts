@@ -88,13 +88,13 @@ export async function waitForServices(
 ): Promise<void> {
   if (waitFor.length === 0) return;
   const { mesh, clock, log, signal } = dependencies;
-  const names = [...new Set(waitFor)];
+  const serviceNames = [...new Set(waitFor)];
   const errorsByMissingService = new Map<string, MuonError | undefined>(
-    names.map((name): [string, undefined] => [name, undefined]),
+    serviceNames.map((name): [string, undefined] => [name, undefined]),
   );
   const deadline = clock.now() + waitTimeout;
   const waitForService = async (service: string) => {
-    for (let pause = RETRY_DELAY.first;; pause = Math.min(2 * pause, RETRY_DELAY.longest)) {
+    for (let retryDelay = RETRY_DELAY.first;; retryDelay = Math.min(2 * retryDelay, RETRY_DELAY.longest)) {
       const timeout = Math.min(CALL_POLICY.timeout, Math.max(1, deadline - clock.now()));
       const error = await failureOf(mesh.health(service, {
         timeout,
@@ -111,15 +111,15 @@ export async function waitForServices(
       }
       const remainingTime = deadline - clock.now();
       if (remainingTime <= 0) return;
-      await sleep(clock, Math.min(pause, remainingTime), { signal });
+      await sleep(clock, Math.min(retryDelay, remainingTime), { signal });
     }
     errorsByMissingService.delete(service);
   };
   const phases = new Phases({ clock, log });
   await phases.do(
     "found services",
-    () => Promise.all(names.map(waitForService)),
-    `services: ${names.join(", ")}`,
+    () => Promise.all(serviceNames.map(waitForService)),
+    `services: ${serviceNames.join(", ")}`,
   );
   if (errorsByMissingService.size > 0) {
     throw missingServicesError(errorsByMissingService, { mesh, waitTimeout });

@@ -13,7 +13,7 @@ import type { Platform } from "../system/platform.ts";
 import { type Attributes, SpanConventions } from "./span_conventions.ts";
 
 /** The part of `@opentelemetry/api` that muon uses. */
-interface Api {
+interface OpenTelemetryApi {
   readonly ROOT_CONTEXT: object;
   readonly context: {
     active(): object;
@@ -107,7 +107,7 @@ export interface TelemetryOptions {
 
 /** Creates spans through OpenTelemetry's API. */
 export class OpenTelemetry {
-  readonly #api: Api;
+  readonly #api: OpenTelemetryApi;
   readonly #conventions: SpanConventions;
   readonly #hasScopes: boolean;
   /**
@@ -117,7 +117,7 @@ export class OpenTelemetry {
   readonly #startupSpan: ApiSpan | undefined;
 
   constructor(
-    api: Api,
+    api: OpenTelemetryApi,
     conventions: SpanConventions,
     { hasScopes = false, startsInRequest = false }: TelemetryOptions = {},
   ) {
@@ -135,7 +135,7 @@ export class OpenTelemetry {
     },
   ): Promise<OpenTelemetry | undefined> {
     try {
-      const api = await loadPackage<Api>("@opentelemetry/api", {
+      const api = await loadPackage<OpenTelemetryApi>("@opentelemetry/api", {
         neededBy: "OpenTelemetry",
         load: async () => {
           try {
@@ -160,17 +160,17 @@ export class OpenTelemetry {
   start(spanStart: SpanStart, carried: CarriedTrace): TelemetrySpan {
     const { context, trace } = this.#api;
     const { name, attributes } = this.#conventions.begin(spanStart);
-    const startIn = (parent: object): ApiSpan =>
+    const startSpanUnder = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS[spanStart.kind], attributes }, parent);
     const isIncoming = spanStart.kind === "server" || spanStart.kind === "consumer";
     const extractedKeys: string[] = [];
     const parentContext = this.#parentOf(carried, {
       arrives: isIncoming,
-      startIn,
+      startIn: startSpanUnder,
       read: extractedKeys,
       isInRequest: spanStart.isInRequest,
     });
-    const span = startIn(parentContext);
+    const span = startSpanUnder(parentContext);
     const spanContext = trace.setSpan(parentContext, span);
     const { traceId, spanId, traceFlags } = span.spanContext();
     return {
@@ -204,10 +204,14 @@ export class OpenTelemetry {
     carried: CarriedTrace,
   ): RequestSpan {
     const { context, trace } = this.#api;
-    const startIn = (parent: object): ApiSpan =>
+    const startSpanUnder = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: SPAN_KINDS.server, attributes }, parent);
-    const parentContext = this.#parentOf(carried, { arrives: true, startIn, isInRequest: true });
-    const span = startIn(parentContext);
+    const parentContext = this.#parentOf(carried, {
+      arrives: true,
+      startIn: startSpanUnder,
+      isInRequest: true,
+    });
+    const span = startSpanUnder(parentContext);
     return {
       within: (work) => context.with(trace.setSpan(parentContext, span), work),
       end(finalAttributes, errorType) {
@@ -223,7 +227,7 @@ export class OpenTelemetry {
   /** Returns the parent context for a new span. The metadata keys that the propagator reads are appended to `read`. */
   #parentOf(
     { traceparent, metadata = Metadata.EMPTY }: CarriedTrace,
-    { arrives: isIncoming, startIn, read, isInRequest }: {
+    { arrives: isIncoming, startIn: startSpanUnder, read, isInRequest }: {
       readonly isInRequest?: boolean | undefined;
       readonly arrives: boolean;
       readonly startIn: (parent: object) => ApiSpan;
@@ -255,7 +259,7 @@ export class OpenTelemetry {
     // ended, and so never exported.
     const traceFlags = hasSamplingDecision
       ? ids.traceFlags
-      : startIn(extractedContext).spanContext().traceFlags & 1;
+      : startSpanUnder(extractedContext).spanContext().traceFlags & 1;
     const traceState = headers.tracestate ? this.#api.createTraceState?.(headers.tracestate) : undefined;
     return trace.setSpanContext(extractedContext, { ...ids, traceFlags, traceState, isRemote: isIncoming });
   }

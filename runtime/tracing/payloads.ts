@@ -32,33 +32,33 @@ export class Payloads implements PayloadRecorder {
   readonly #payloadsBySpan = new Map<string, CallPayload>();
 
   tap(codec: ValueCodec, endpoint: string): PayloadTap {
-    const texts = emptyTexts();
+    const payloadTexts = emptyPayloadTexts();
     const redactsStrings = isSecret(endpoint) || LOGIN_METHOD_PATTERN.test(endpoint);
     const redactIfNeeded = (value: unknown): unknown =>
       redactsStrings && typeof value === "string" ? REDACTED : value;
     return {
       decode(bytes) {
         const value = codec.decode(bytes);
-        texts.input.add(redactIfNeeded(value));
+        payloadTexts.input.add(redactIfNeeded(value));
         return value;
       },
       encode(value) {
-        texts.output.add(redactIfNeeded(value));
+        payloadTexts.output.add(redactIfNeeded(value));
         return codec.encode(value);
       },
-      keepFor: (span) => this.#store(span, texts),
+      keepFor: (span) => this.#store(span, payloadTexts),
     };
   }
 
   add(span: OpenSpan, side: "input" | "output", value: unknown): void {
-    const texts = this.#payloadsBySpan.get(idOf(span)) ?? emptyTexts();
-    texts[side].add(value);
-    this.#store(span, texts);
+    const payloadTexts = this.#payloadsBySpan.get(spanIdOf(span)) ?? emptyPayloadTexts();
+    payloadTexts[side].add(value);
+    this.#store(span, payloadTexts);
   }
 
   addAccount(span: OpenSpan, id: string): void {
-    const texts = this.#payloadsBySpan.get(idOf(span));
-    if (texts !== undefined) texts.account = id.slice(0, MAX_ACCOUNT_LENGTH);
+    const payloadTexts = this.#payloadsBySpan.get(spanIdOf(span));
+    if (payloadTexts !== undefined) payloadTexts.account = id.slice(0, MAX_ACCOUNT_LENGTH);
   }
 
   /** Adds the payloads to the spans in a stream of `Debug.Recent`. */
@@ -76,9 +76,9 @@ export class Payloads implements PayloadRecorder {
   }
 
   #withPayload(span: Span): Span {
-    const texts = this.#payloadsBySpan.get(span.id ?? "");
-    if (texts === undefined) return span;
-    const { input, output, account } = texts;
+    const payloadTexts = this.#payloadsBySpan.get(span.id ?? "");
+    if (payloadTexts === undefined) return span;
+    const { input, output, account } = payloadTexts;
     return {
       ...span,
       payload: { input: { ...input }, output: { ...output } },
@@ -86,18 +86,18 @@ export class Payloads implements PayloadRecorder {
     };
   }
 
-  #store(span: OpenSpan, texts: CallPayload): void {
-    this.#payloadsBySpan.set(idOf(span), texts);
+  #store(span: OpenSpan, payloadTexts: CallPayload): void {
+    this.#payloadsBySpan.set(spanIdOf(span), payloadTexts);
     if (this.#payloadsBySpan.size > MAX_PAYLOADS) {
       this.#payloadsBySpan.delete(this.#payloadsBySpan.keys().next().value!);
     }
   }
 }
 
-function emptyTexts(): CallPayload {
+function emptyPayloadTexts(): CallPayload {
   return { input: new PayloadText(MAX_PAYLOAD_LENGTH), output: new PayloadText(MAX_PAYLOAD_LENGTH) };
 }
 
-function idOf({ traceparent }: OpenSpan): string {
+function spanIdOf({ traceparent }: OpenSpan): string {
   return traceparent.slice(36, 52);
 }

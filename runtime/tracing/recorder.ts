@@ -76,7 +76,7 @@ export class Recorder implements SpanRecorder {
   readonly slow = SLOW_THRESHOLD;
   readonly payloads: Payloads | undefined;
   readonly #system: RecorderSystem;
-  readonly #rings = {
+  readonly #ringBuffers = {
     calls: new RingBuffer<Span>(CAPACITY.calls),
     spans: new RingBuffer<Span | EndedSpan>(CAPACITY.spans),
     /** The log lines, stored as JSON because their field values may change later. */
@@ -187,21 +187,21 @@ export class Recorder implements SpanRecorder {
       if ((spanEnd !== undefined && "status" in spanEnd) || span.ms > SLOW_THRESHOLD) {
         return this.add(toSpan(span));
       }
-      this.#rings.spans.add(span);
+      this.#ringBuffers.spans.add(span);
       this.#wakeWaitingStreams();
     };
   }
 
   /** Stores a span that has ended, in this process or in a service on the edge. */
   add(span: Span): void {
-    if (span.id !== undefined) this.#rings.spans.add(span);
-    if (span.status !== "ok" || span.ms > SLOW_THRESHOLD) this.#rings.calls.add(span);
+    if (span.id !== undefined) this.#ringBuffers.spans.add(span);
+    if (span.status !== "ok" || span.ms > SLOW_THRESHOLD) this.#ringBuffers.calls.add(span);
     this.#wakeWaitingStreams();
   }
 
   /** Returns the spans and calls that were recorded since this method was last called. */
   take(): readonly Span[] {
-    const { spans, calls } = this.#rings;
+    const { spans, calls } = this.#ringBuffers;
     const takenSpans = new Set([
       ...spans.since(this.#takenCounts.spans).map(toSpan),
       ...calls.since(this.#takenCounts.calls),
@@ -214,7 +214,7 @@ export class Recorder implements SpanRecorder {
     { ms, grpc: _, isInRequest: __, ...call }: SpanStart & SpanEnd & { readonly ms: number },
     traceparent: string | undefined,
   ): void {
-    this.#rings.calls.add({
+    this.#ringBuffers.calls.add({
       status: "ok",
       ...withRedactedDetail(call),
       trace: traceIdOf(traceparent) ?? "",
@@ -230,14 +230,14 @@ export class Recorder implements SpanRecorder {
     const normalizedLine = typeof line.message === "string"
       ? line
       : { ...line, message: messageText(line.message) };
-    const text = jsonLine(normalizedLine, { now: () => this.#system.clock.wall() });
-    this.#rings.lines.add(text.length > MAX_LENGTH.line ? shortenedLine(text) : text);
+    const lineJson = jsonLine(normalizedLine, { now: () => this.#system.clock.wall() });
+    this.#ringBuffers.lines.add(lineJson.length > MAX_LENGTH.line ? shortenedLine(lineJson) : lineJson);
     this.#wakeWaitingStreams();
   }
 
   /** Records a request to the site of this process. */
   request(request: RecordedRequest): void {
-    this.#rings.requests.add(request);
+    this.#ringBuffers.requests.add(request);
     this.#wakeWaitingStreams();
   }
 
@@ -257,7 +257,7 @@ export class Recorder implements SpanRecorder {
     }: RecentRequest,
     signal: AbortSignal,
   ): AsyncGenerator<Recent, void> {
-    const { calls, spans, lines, requests } = this.#rings;
+    const { calls, spans, lines, requests } = this.#ringBuffers;
     const firstIndexOf = (ring: RingBuffer<unknown>) => Math.max(0, ring.added - latest);
     const seenCounts = {
       calls: firstIndexOf(calls),
@@ -265,24 +265,26 @@ export class Recorder implements SpanRecorder {
       lines: firstIndexOf(lines),
       requests: firstIndexOf(requests),
     };
-    const takeNew = <T>(kind: keyof typeof seenCounts, ring: RingBuffer<T>): readonly T[] => {
+    const takeNewRecords = <T>(kind: keyof typeof seenCounts, ring: RingBuffer<T>): readonly T[] => {
       const items = (kind === "requests" ? payloads : what.includes(kind))
         ? ring.since(seenCounts[kind])
         : [];
       seenCounts[kind] = ring.added;
       return items;
     };
-    const ofTrace = (item: Span | RecordedLine | RecordedRequest) =>
+    const belongsToTrace = (item: Span | RecordedLine | RecordedRequest) =>
       trace === undefined || item.trace === trace;
     let isFirst = true;
     for (;;) {
       this.#whenChanged ??= Promise.withResolvers();
       const { promise } = this.#whenChanged;
       const newRecords = {
-        calls: takeNew("calls", calls).filter(ofTrace),
-        spans: takeNew("spans", spans).map(toSpan).filter(ofTrace),
-        lines: takeNew("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(ofTrace),
-        requests: takeNew("requests", requests).filter(ofTrace),
+        calls: takeNewRecords("calls", calls).filter(belongsToTrace),
+        spans: takeNewRecords("spans", spans).map(toSpan).filter(belongsToTrace),
+        lines: takeNewRecords("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(
+          belongsToTrace,
+        ),
+        requests: takeNewRecords("requests", requests).filter(belongsToTrace),
       };
       const maxCount = Math.max(...Object.values(newRecords).map(({ length }) => length));
       // Send the first item at once, even if it is empty, because the caller's timeout runs until the first item
@@ -346,14 +348,14 @@ export class Recorder implements SpanRecorder {
  * trace in 100 costs 10 % of the CPU time of small calls.
  */
 function sampleRateOf(platform: RecorderSystem["platform"], hasPayloads: boolean): number {
-  const sampler = platform.env("OTEL_TRACES_SAMPLER")?.trim().toLowerCase().replace(/^parentbased_/, "");
-  if (sampler === "always_on" || sampler === "always_off") return sampler === "always_on" ? 1 : 0;
+  const samplerName = platform.env("OTEL_TRACES_SAMPLER")?.trim().toLowerCase().replace(/^parentbased_/, "");
+  if (samplerName === "always_on" || samplerName === "always_off") return samplerName === "always_on" ? 1 : 0;
   const samplerArgument = platform.env("OTEL_TRACES_SAMPLER_ARG");
   const sampleRate = samplerArgument === undefined || samplerArgument.trim() === ""
     ? NaN
     : Number(samplerArgument);
   if (sampleRate >= 0 && sampleRate <= 1) return sampleRate;
-  return sampler === "traceidratio" || platform.isTerminal || hasPayloads ? 1 : 0;
+  return samplerName === "traceidratio" || platform.isTerminal || hasPayloads ? 1 : 0;
 }
 
 function toSpan(span: Span | EndedSpan): Span {

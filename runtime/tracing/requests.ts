@@ -27,7 +27,7 @@ export class RequestRecorder {
    * The details of the requests in progress, by their `Peer`, which is the only value that reaches the entry point
    * through any middleware.
    */
-  readonly #inProgress = new WeakMap<Peer, RequestDetails>();
+  readonly #detailsByPeer = new WeakMap<Peer, RequestDetails>();
 
   /** @param keep Is called with the record of each request when its response begins. */
   constructor(system: Pick<System, "clock" | "entropy">, keep: (request: RecordedRequest) => void) {
@@ -52,7 +52,7 @@ export class RequestRecorder {
     const httpMethod = truncate(request.method);
     const path = truncate((request.path ?? pathOfUrl(request.url)).split(/[?#]/, 1)[0]!);
     const details: RequestDetails = {};
-    this.#inProgress.set(peer, details);
+    this.#detailsByPeer.set(peer, details);
     let status = 500;
     try {
       const result = await respond();
@@ -76,7 +76,7 @@ export class RequestRecorder {
    * several.
    */
   isFor(peer: Peer, service: string, member: string): void {
-    const details = this.#inProgress.get(peer);
+    const details = this.#detailsByPeer.get(peer);
     if (details === undefined || details.service !== undefined) return;
     Object.assign(details, { service: truncate(service), member: truncate(member) });
   }
@@ -90,7 +90,7 @@ export class RequestRecorder {
     peer: Peer,
     { account, traceparent }: { readonly account: string | undefined; readonly traceparent: string | null },
   ): string | undefined {
-    const details = this.#inProgress.get(peer);
+    const details = this.#detailsByPeer.get(peer);
     if (details === undefined) return undefined;
     if (account !== undefined) details.account ??= truncate(account);
     const sentTraceparent = validTraceparent(traceparent ?? undefined);

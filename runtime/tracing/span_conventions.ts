@@ -59,12 +59,12 @@ export class SpanConventions {
         },
       };
     }
-    const name = grpc?.method ?? `${service}/${endpoint}`;
+    const methodName = grpc?.method ?? `${service}/${endpoint}`;
     const system = grpc === undefined ? "muon" : "grpc";
-    const method = grpc === undefined ? endpoint : name.slice(name.lastIndexOf("/") + 1);
+    const method = grpc === undefined ? endpoint : methodName.slice(methodName.lastIndexOf("/") + 1);
     const attributes: Record<string, string | number> = {
       "rpc.system.name": system,
-      "rpc.method": this.#isMethodQualified ? name : method,
+      "rpc.method": this.#isMethodQualified ? methodName : method,
       // Use the service's name as the address, because it stands for all nodes of the service.
       "server.address": service,
     };
@@ -80,9 +80,11 @@ export class SpanConventions {
     }
     if (this.#hasOldAttributes) {
       attributes["rpc.system"] = system;
-      attributes["rpc.service"] = grpc === undefined ? service : name.slice(0, name.lastIndexOf("/"));
+      attributes["rpc.service"] = grpc === undefined
+        ? service
+        : methodName.slice(0, methodName.lastIndexOf("/"));
     }
-    return { name, attributes };
+    return { name: methodName, attributes };
   }
 
   /** Returns the attributes that are known when a span ends. `error` is set if the span has failed. */
@@ -93,13 +95,18 @@ export class SpanConventions {
     readonly attributes: Attributes;
     readonly error?: { readonly name: string; readonly message: string };
   } {
-    const code = status === "canceled" ? "CANCELLED" : status.toUpperCase();
+    const statusCodeName = status === "canceled" ? "CANCELLED" : status.toUpperCase();
     const isCall = !store && (kind === "client" || kind === "server");
-    const attributes: Record<string, string | number> = isCall ? { "rpc.response.status_code": code } : {};
+    const attributes: Record<string, string | number> = isCall
+      ? { "rpc.response.status_code": statusCodeName }
+      : {};
     if (grpc !== undefined && this.#hasOldAttributes) {
       attributes["rpc.grpc.status_code"] = status === "ok" ? 0 : STATUSES.indexOf(status) + 1;
     }
     if (status === "ok" || (kind === "server" && !SERVER_FAULT_STATUSES.has(status))) return { attributes };
-    return { attributes: { ...attributes, "error.type": code }, error: { name: status, message: detail } };
+    return {
+      attributes: { ...attributes, "error.type": statusCodeName },
+      error: { name: status, message: detail },
+    };
   }
 }

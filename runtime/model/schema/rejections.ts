@@ -58,14 +58,14 @@ let startingValidation: Validation | undefined;
  * directly.
  */
 export function runSchema<Result>(schema: Validator<Result>, value: unknown): Result {
-  const standard = schema["~standard"];
-  if (standard.vendor !== "zod") return standard.validate(value);
+  const standardSchemaProps = schema["~standard"];
+  if (standardSchemaProps.vendor !== "zod") return standardSchemaProps.validate(value);
   if (!preparedSchemas.has(schema)) prepareSchema(schema);
-  if (!isZod(schema)) return standard.validate(value);
+  if (!isZod(schema)) return standardSchemaProps.validate(value);
   const outerValidation = startingValidation;
   const validation: Validation = startingValidation = {};
   try {
-    const result = standard.validate(value);
+    const result = standardSchemaProps.validate(value);
     const { failure } = validation;
     return failure === undefined ? result : Promise.race([failure.promise, result]) as Result;
   } finally {
@@ -95,13 +95,13 @@ function patchPart(schema: ZodSchema): void {
   if (!hasInnerSchemas(schema)) return;
   const { run } = zod;
   let isEntered = false;
-  const enter: ZodRun = (payload, context) => {
+  const runAfterPatchingInner: ZodRun = (payload, context) => {
     if (!isEntered) { for (const innerSchema of innerSchemasOf(schema)) patchPart(innerSchema); }
     isEntered = true;
-    if (zod.run === enter) zod.run = run;
+    if (zod.run === runAfterPatchingInner) zod.run = run;
     return run(payload, context);
   };
-  zod.run = enter;
+  zod.run = runAfterPatchingInner;
 }
 
 function mayAwait({ _zod: { def } }: ZodSchema): boolean {
@@ -148,16 +148,18 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
     const result = run(payload, context);
     return isNativePromise(result) ? (result.catch(ignore), neverSettles()) : result;
   }
-  const failure = context[FAILURE_KEY] as Validation["failure"];
-  if (failure === undefined) return run(payload, context);
-  const fail = (error: unknown): Promise<never> => (failure.reject(error), neverSettles());
+  const failureResolvers = context[FAILURE_KEY] as Validation["failure"];
+  if (failureResolvers === undefined) return run(payload, context);
+  const rejectValidation = (
+    error: unknown,
+  ): Promise<never> => (failureResolvers.reject(error), neverSettles());
   try {
     const result = run(payload, context);
-    return isNativePromise(result) ? result.catch(fail) : result;
+    return isNativePromise(result) ? result.catch(rejectValidation) : result;
   } catch (error) {
     // Rethrow symbols, because `runBounded` throws a symbol to end a loop.
     if (typeof error === "symbol") throw error;
-    return fail(error);
+    return rejectValidation(error);
   }
 }
 
@@ -169,21 +171,21 @@ function patchZod3(schema: unknown): boolean {
   const depthsBySchema = new Map([[schema, 0]]);
   for (const [part, depth] of depthsBySchema) {
     if (depthsBySchema.size > SCHEMA_SIZE_LIMITS.parts || depth > SCHEMA_SIZE_LIMITS.depth) return false;
-    const def = definitionOfZod3(part);
-    if (def === undefined || visitedObjects.has(def)) continue;
-    visitedObjects.add(def);
-    for (const name of ["refinement", "transform"]) markHandled(def.effect ?? {}, name);
-    const { getter } = def;
-    if (def.typeName === "ZodLazy") {
-      def.getter = (): unknown => {
+    const definition = definitionOfZod3(part);
+    if (definition === undefined || visitedObjects.has(definition)) continue;
+    visitedObjects.add(definition);
+    for (const name of ["refinement", "transform"]) markHandled(definition.effect ?? {}, name);
+    const { getter } = definition;
+    if (definition.typeName === "ZodLazy") {
+      definition.getter = (): unknown => {
         const innerSchema = getter!();
         // Remove the patch from the getter of an infinite schema. Otherwise each validation would create thousands of
         // parts.
-        if (!patchZod3(innerSchema)) def.getter = getter;
+        if (!patchZod3(innerSchema)) definition.getter = getter;
         return innerSchema;
       };
     }
-    for (const innerSchema of innerOfZod3(def)) {
+    for (const innerSchema of innerOfZod3(definition)) {
       if (!depthsBySchema.has(innerSchema)) depthsBySchema.set(innerSchema, depth + 1);
     }
   }
@@ -191,8 +193,8 @@ function patchZod3(schema: unknown): boolean {
 }
 
 function definitionOfZod3(schema: unknown): Zod3Definition | undefined {
-  const def = Object(schema)._def;
-  return typeof def?.typeName === "string" ? def : undefined;
+  const definition = Object(schema)._def;
+  return typeof definition?.typeName === "string" ? definition : undefined;
 }
 
 function innerOfZod3(def: Zod3Definition): unknown[] {
@@ -210,13 +212,13 @@ function innerOfZod3(def: Zod3Definition): unknown[] {
 function markHandled(holder: object, name: string): void {
   const originalFunction = Reflect.get(holder, name);
   if (typeof originalFunction !== "function" || guardedObjects.has(originalFunction)) return;
-  function handled(this: unknown, value: unknown, context: unknown): unknown {
+  function callWithHandledRejection(this: unknown, value: unknown, context: unknown): unknown {
     const result = originalFunction.call(this, value, context);
     if (isNativePromise(result)) result.catch(ignore);
     return result;
   }
-  guardedObjects.add(handled);
-  Reflect.set(holder, name, handled);
+  guardedObjects.add(callWithHandledRejection);
+  Reflect.set(holder, name, callWithHandledRejection);
 }
 
 /**

@@ -95,18 +95,18 @@ function fieldsMissedByQueries(comparison: SchemaComparison, root: SchemaPair): 
 /** Whether the new schema may convert the old values of a field, so that a read returns another value than is stored. */
 function isRetyped(comparison: SchemaComparison, field: SchemaPair, convertsRow: boolean): boolean {
   if (isUnchanged(field)) return false;
-  const members = comparison.membersOf(field.to, "to");
-  if (mayConvert(field.to) || members.some(mayConvert)) return true;
+  const newUnionMembers = comparison.membersOf(field.to, "to");
+  if (mayConvert(field.to) || newUnionMembers.some(mayConvert)) return true;
   if (comparison.run(field.from, field.to).length > 0) return convertsRow;
   const oldKinds = [...comparison.membersOf(field.from, "from").map(kindOf), "null", undefined];
-  return members.some((member) => !oldKinds.includes(kindOf(member)));
+  return newUnionMembers.some((member) => !oldKinds.includes(kindOf(member)));
 }
 
 /** Returns a warning for each field whose data the new schema erases, or may look for under another name. */
 function lostFields(comparison: SchemaComparison, root: SchemaPair): string[] {
-  const losses: string[] = [];
+  const lossWarnings: string[] = [];
   const schemaPairs = [{ ...root, path: "value" }];
-  const visit = (path: string, from: unknown, to: unknown): void => {
+  const enqueuePair = (path: string, from: unknown, to: unknown): void => {
     const isVisited = schemaPairs.some((pair) => pair.from === from && pair.to === to);
     if (!isVisited && schemaPairs.length < MAX_PAIRS && Object.keys(Object(from)).length > 0) {
       schemaPairs.push({ path, from, to });
@@ -115,29 +115,29 @@ function lostFields(comparison: SchemaComparison, root: SchemaPair): string[] {
   for (const { path, from, to } of schemaPairs) {
     const itemSchemaOf = (schema: unknown, side: keyof SchemaPair): unknown =>
       comparison.membersOf(schema, side).find((member) => kindOf(member) === "array")?.items;
-    visit(`${path}[]`, itemSchemaOf(from, "from"), itemSchemaOf(to, "to"));
+    enqueuePair(`${path}[]`, itemSchemaOf(from, "from"), itemSchemaOf(to, "to"));
     for (const { old, reader } of matchObjectTypes(comparison, { from, to })) {
       const [oldProperties, newProperties] = [propertiesOf(old), propertiesOf(reader)];
-      const dropsOthers = newProperties.additional !== false && !newProperties.keepsOthers;
+      const dropsUnknownFields = newProperties.additional !== false && !newProperties.keepsOthers;
       const addedNames = Object.keys(newProperties.properties).filter((name) =>
         !Object.hasOwn(oldProperties.properties, name)
       );
       for (const [name, schema] of Object.entries(oldProperties.properties)) {
         if (Object.hasOwn(newProperties.properties, name)) {
-          visit(`${path}.${name}`, schema, newProperties.properties[name]);
-        } else if (dropsOthers) losses.push(`the next update may erase ${path}.${name}`);
+          enqueuePair(`${path}.${name}`, schema, newProperties.properties[name]);
+        } else if (dropsUnknownFields) lossWarnings.push(`the next update may erase ${path}.${name}`);
         else if (newProperties.keepsOthers && addedNames.length > 0) {
-          losses.push(
+          lossWarnings.push(
             `if ${path}.${name} is renamed to ${addedNames.join(" or ")}, old values lack the new field`,
           );
         }
       }
-      if (oldProperties.keepsOthers && dropsOthers) {
-        losses.push(`the next update may erase each unknown field of ${path}`);
-      } else visit(`${path}.*`, oldProperties.additional, newProperties.additional);
+      if (oldProperties.keepsOthers && dropsUnknownFields) {
+        lossWarnings.push(`the next update may erase each unknown field of ${path}`);
+      } else enqueuePair(`${path}.*`, oldProperties.additional, newProperties.additional);
     }
   }
-  return losses.map((loss) =>
+  return lossWarnings.map((loss) =>
     `${loss}. To keep its data, write both fields, and run rewrite after the deploy`
   );
 }

@@ -61,7 +61,7 @@ export class SchemaComparison {
   /**
    * Results by pair of schemas. A pair that is still being compared counts as compatible, so that recursive types end.
    */
-  readonly #results = new Map<unknown, Map<unknown, readonly SchemaDifference[]>>();
+  readonly #differencesBySchemaPair = new Map<unknown, Map<unknown, readonly SchemaDifference[]>>();
   readonly #resolvedSchemas = new Map<unknown, JsonSchemaObject>();
   #comparisonsLeft = MAX_COMPARISONS;
   #depth = 0;
@@ -85,7 +85,7 @@ export class SchemaComparison {
 
   /** Returns why a value of `from` may not fit `to`; an empty list if every value fits. */
   run(from: unknown = this.#senderRoot, to: unknown = this.#receiverRoot): readonly SchemaDifference[] {
-    return this.#compare(from, to);
+    return this.#compareSchemas(from, to);
   }
 
   /**
@@ -96,11 +96,11 @@ export class SchemaComparison {
     return this.#unionMembersOf(part, side === "from" ? this.#senderRoot : this.#receiverRoot);
   }
 
-  #compare(sent: unknown, accepted: unknown): readonly SchemaDifference[] {
+  #compareSchemas(sent: unknown, accepted: unknown): readonly SchemaDifference[] {
     const from = this.#resolveSchema(sent, this.#senderRoot);
     const to = this.#resolveSchema(accepted, this.#receiverRoot);
-    let resultsForSender = this.#results.get(from);
-    if (resultsForSender === undefined) this.#results.set(from, resultsForSender = new Map());
+    let resultsForSender = this.#differencesBySchemaPair.get(from);
+    if (resultsForSender === undefined) this.#differencesBySchemaPair.set(from, resultsForSender = new Map());
     let differences = resultsForSender.get(to);
     if (differences !== undefined) return differences;
     resultsForSender.set(to, NO_DIFFERENCES);
@@ -131,25 +131,31 @@ export class SchemaComparison {
     const differences: SchemaDifference[] = [];
     for (const sentType of from) {
       if (kindOf(sentType) === "never") continue;
-      const ofType = to.filter((accepted) => kindOf(accepted) === kindOf(sentType));
+      const acceptedTypesOfSameKind = to.filter((accepted) => kindOf(accepted) === kindOf(sentType));
       const literals = literalsOf(sentType);
       if (literals !== undefined) {
         const unacceptedLiterals = literals.filter((literal) =>
-          !ofType.some((accepted) => includesLiteral(accepted, literal))
+          !acceptedTypesOfSameKind.some((accepted) => includesLiteral(accepted, literal))
         );
         if (unacceptedLiterals.length === 0) continue;
-        if (ofType.length === 0 && sentType.type !== "null") {
+        if (acceptedTypesOfSameKind.length === 0 && sentType.type !== "null") {
           differences.push(this.#unexpectedType(sentType, from, to));
         } else {differences.push(this.#unexpectedValue(
             unacceptedLiterals.map((literal) => JSON.stringify(literal)).join(" or "),
           ));}
         continue;
       }
-      const candidates = ofType.filter((accepted) => literalsOf(accepted) === undefined);
-      const reasons = candidates.map((accepted) => this.#compareSameType(sentType, accepted));
-      if (reasons.some((found) => found.length === 0)) continue;
+      const nonLiteralTypes = acceptedTypesOfSameKind.filter((accepted) =>
+        literalsOf(accepted) === undefined
+      );
+      const differencesPerCandidate = nonLiteralTypes.map((accepted) =>
+        this.#compareSameType(sentType, accepted)
+      );
+      if (differencesPerCandidate.some((found) => found.length === 0)) continue;
       // In a union of tagged objects, report only differences from the members that have the same tag.
-      const withSameTag = reasons.filter((_, i) => !hasOtherTag(sentType, candidates[i]!));
+      const withSameTag = differencesPerCandidate.filter((_, i) =>
+        !hasOtherTag(sentType, nonLiteralTypes[i]!)
+      );
       if (withSameTag.length === 0) differences.push(this.#unexpectedType(sentType, from, to));
       else {differences.push(...withSameTag.reduce((shortest, candidate) =>
           candidate.length < shortest.length ? candidate : shortest
@@ -170,14 +176,18 @@ export class SchemaComparison {
     from: readonly JsonSchemaObject[],
     to: readonly JsonSchemaObject[],
   ): SchemaDifference {
-    const names = [...new Set(to.map(nameOf))];
-    const name = nameOf(sent);
+    const acceptedTypeNames = [...new Set(to.map(typeNameOf))];
+    const sentTypeName = typeNameOf(sent);
     if (from.length > 1 || to.length > 1) {
-      return this.#unexpectedValue(names.includes(name) ? `this ${name}` : name);
+      return this.#unexpectedValue(
+        acceptedTypeNames.includes(sentTypeName) ? `this ${sentTypeName}` : sentTypeName,
+      );
     }
     return {
       path: "",
-      reason: this.#isInput ? `is ${names[0]} now, not ${name}` : `is ${name} now, not ${names[0]}`,
+      reason: this.#isInput
+        ? `is ${acceptedTypeNames[0]} now, not ${sentTypeName}`
+        : `is ${sentTypeName} now, not ${acceptedTypeNames[0]}`,
     };
   }
 
@@ -216,7 +226,7 @@ export class SchemaComparison {
         ? accepted.properties[name]
         : accepted.additional;
       if (acceptedField !== false) {
-        differences.push(...withPathPrefix(name, this.#compare(schema, acceptedField)));
+        differences.push(...withPathPrefix(name, this.#compareSchemas(schema, acceptedField)));
       } else if (this.#isInput) differences.push({ path: name, reason: "is no longer accepted" });
     }
     const { additional } = sent;
@@ -227,10 +237,10 @@ export class SchemaComparison {
     // that a later version can add fields.
     for (const [name, schema] of isLoose ? [] : Object.entries(accepted.properties)) {
       if (Object.hasOwn(sent.properties, name) || differences.some(({ path }) => path === name)) continue;
-      differences.push(...withPathPrefix(name, this.#compare(additional, schema)));
+      differences.push(...withPathPrefix(name, this.#compareSchemas(additional, schema)));
     }
     if (accepted.additional !== false) {
-      differences.push(...withPathPrefix("*", this.#compare(additional, accepted.additional)));
+      differences.push(...withPathPrefix("*", this.#compareSchemas(additional, accepted.additional)));
     } else if (this.#isInput) {
       differences.push({ path: "*", reason: "is no longer accepted: only named fields are" });
     }
@@ -248,42 +258,42 @@ export class SchemaComparison {
       if (sentItem === false) {
         differences.push({ path, reason: this.#isInput ? "is a new required item" : "is gone" });
       } else if (acceptedItem !== false) {
-        differences.push(...withPathPrefix(path, this.#compare(sentItem, acceptedItem)));
+        differences.push(...withPathPrefix(path, this.#compareSchemas(sentItem, acceptedItem)));
       } else if (this.#isInput) {
         differences.push({ path, reason: "is no longer accepted" });
       }
     }
     if (from.items !== false && to.items !== false) {
-      differences.push(...withPathPrefix("[]", this.#compare(from.items, to.items)));
+      differences.push(...withPathPrefix("[]", this.#compareSchemas(from.items, to.items)));
     }
     return differences;
   }
 
   /** Returns the members of a union, or the schema itself. Literals of the same type are merged into one `enum`. */
   #unionMembersOf(schema: unknown, root: JsonSchemaObject, depth = 0): readonly JsonSchemaObject[] {
-    const resolved = this.#resolveSchema(schema, root);
-    const union = resolved.anyOf ?? resolved.oneOf;
+    const resolvedSchema = this.#resolveSchema(schema, root);
+    const union = resolvedSchema.anyOf ?? resolvedSchema.oneOf;
     const members = Array.isArray(union)
       ? depth > MAX_DEPTH
         ? [{}]
         : union.flatMap((candidate) => this.#unionMembersOf(candidate, root, depth + 1))
-      : Array.isArray(resolved.type)
-      ? resolved.type.map((type) => ({ ...resolved, type }))
+      : Array.isArray(resolvedSchema.type)
+      ? resolvedSchema.type.map((type) => ({ ...resolvedSchema, type }))
       // Do not use the `x-type` of bytes, because older nodes describe bytes as any value.
       : [
-        typeof resolved["x-type"] === "string" && resolved["x-type"] !== "Uint8Array"
-          ? { ...resolved, type: resolved["x-type"] }
-          : resolved,
+        typeof resolvedSchema["x-type"] === "string" && resolvedSchema["x-type"] !== "Uint8Array"
+          ? { ...resolvedSchema, type: resolvedSchema["x-type"] }
+          : resolvedSchema,
       ];
     if (members.length === 1) return members;
-    const literals = new Map<string, Map<string, unknown>>();
+    const literalsByType = new Map<string, Map<string, unknown>>();
     for (const literal of members.flatMap((member) => literalsOf(member) ?? [])) {
       const type = typeOfValue(literal);
-      literals.set(type, (literals.get(type) ?? new Map()).set(JSON.stringify(literal), literal));
+      literalsByType.set(type, (literalsByType.get(type) ?? new Map()).set(JSON.stringify(literal), literal));
     }
     return [
       ...members.filter((member) => literalsOf(member) === undefined),
-      ...[...literals].map(([type, values]) => ({ type, enum: [...values.values()] })),
+      ...[...literalsByType].map(([type, values]) => ({ type, enum: [...values.values()] })),
     ];
   }
 
@@ -291,23 +301,23 @@ export class SchemaComparison {
   #resolveSchema(schema: unknown, root: JsonSchemaObject): JsonSchemaObject {
     if (schema === false) return NO_VALUE_SCHEMA;
     if (!isObject(schema)) return {};
-    const cached = this.#resolvedSchemas.get(schema);
-    if (cached !== undefined) return cached;
+    const cachedSchema = this.#resolvedSchemas.get(schema);
+    if (cachedSchema !== undefined) return cachedSchema;
     this.#resolvedSchemas.set(schema, {});
     const { $ref, allOf, ...rest } = schema;
-    const parts = [
+    const schemasToMerge = [
       ...typeof $ref === "string" ? [this.#resolveSchema(resolveReference(root, $ref), root)] : [],
       ...asArray(allOf).map((candidate) => this.#resolveSchema(candidate, root)),
     ];
-    if (Object.keys(rest).length > 0) parts.unshift(rest);
+    if (Object.keys(rest).length > 0) schemasToMerge.unshift(rest);
     // Keep the same object for the same schema: recursive types are recognized by object identity.
-    const resolved = $ref === undefined && allOf === undefined
+    const resolvedSchema = $ref === undefined && allOf === undefined
       ? schema
-      : parts.length === 0
+      : schemasToMerge.length === 0
       ? {}
-      : parts.reduce(mergeAllOf);
-    this.#resolvedSchemas.set(schema, resolved);
-    return resolved;
+      : schemasToMerge.reduce(mergeAllOf);
+    this.#resolvedSchemas.set(schema, resolvedSchema);
+    return resolvedSchema;
   }
 }
 
@@ -327,39 +337,44 @@ function resolveReference(root: JsonSchemaObject, reference: string): unknown {
 
 /** Merges two schemas of an `allOf`. */
 function mergeAllOf(a: JsonSchemaObject, b: JsonSchemaObject): JsonSchemaObject {
-  const merged: Record<string, unknown> = { ...a, ...b };
+  const mergedSchema: Record<string, unknown> = { ...a, ...b };
   if (a.properties !== undefined && b.properties !== undefined) {
     const properties: Record<string, unknown> = { ...a.properties as object };
     for (const [name, schema] of Object.entries(b.properties as object)) {
       properties[name] = Object.hasOwn(properties, name) ? { allOf: [properties[name], schema] } : schema;
     }
-    merged.properties = properties;
+    mergedSchema.properties = properties;
     // Remove `additionalProperties`: each schema lists only its own fields, so this keyword would forbid the fields of
     // the other schema.
-    delete merged.additionalProperties;
+    delete mergedSchema.additionalProperties;
   }
   if (a.required !== undefined && b.required !== undefined) {
-    merged.required = [...asArray(a.required), ...asArray(b.required)];
+    mergedSchema.required = [...asArray(a.required), ...asArray(b.required)];
   }
-  return merged;
+  return mergedSchema;
 }
 
 /** Returns the fields of an object's schema. */
 export function propertiesOf(schema: JsonSchemaObject): Properties {
-  const required = new Set(asArray(schema.required) as string[]);
+  const requiredNames = new Set(asArray(schema.required) as string[]);
   const properties = isObject(schema.properties) ? schema.properties : {};
-  const additional = schema.additionalProperties === false
+  const additionalProperties = schema.additionalProperties === false
     ? false
     : isObject(schema.additionalProperties)
     ? schema.additionalProperties
     : {};
   const keys = isObject(schema.propertyNames) ? asArray(schema.propertyNames.enum) as string[] : [];
   if (keys.length === 0) {
-    return { properties, required, additional, keepsOthers: Boolean(schema.additionalProperties) };
+    return {
+      properties,
+      required: requiredNames,
+      additional: additionalProperties,
+      keepsOthers: Boolean(schema.additionalProperties),
+    };
   }
   // A record with a fixed set of keys is an object with these fields.
-  const fields = Object.fromEntries(keys.map((key) => [key, additional]));
-  return { properties: { ...fields, ...properties }, required, additional: false };
+  const fields = Object.fromEntries(keys.map((key) => [key, additionalProperties]));
+  return { properties: { ...fields, ...properties }, required: requiredNames, additional: false };
 }
 
 /** Whether two objects have different tags: a field whose literal values have nothing in common. */
@@ -425,19 +440,21 @@ const RANGES: readonly Range[] = [
  * maximum. `at` is multiplied by `sign`, so that a higher `at` is always narrower.
  */
 function boundOf(schema: JsonSchemaObject, { of }: Range, sign: 1 | -1): { at: number; excluded: boolean } {
-  const name = `${sign > 0 ? "min" : "max"}${of}`;
-  const inclusiveBound = schema[name];
-  const excluded = schema[`exclusive${name[0]!.toUpperCase()}${name.slice(1)}`];
+  const keyword = `${sign > 0 ? "min" : "max"}${of}`;
+  const inclusiveBound = schema[keyword];
+  const exclusiveBound = schema[`exclusive${keyword[0]!.toUpperCase()}${keyword.slice(1)}`];
   // Ignore what zod always adds: the limits of safe integers, and the length of a tuple.
   const isRealBound = (end: unknown): end is number =>
     typeof end === "number" && Math.abs(end) < Number.MAX_SAFE_INTEGER &&
     !(of === "Items" && schema.prefixItems);
-  const at = isRealBound(inclusiveBound) ? sign * inclusiveBound : -Infinity;
-  if (!isRealBound(excluded) || sign * excluded < at) return { at, excluded: false };
+  const signedBound = isRealBound(inclusiveBound) ? sign * inclusiveBound : -Infinity;
+  if (!isRealBound(exclusiveBound) || sign * exclusiveBound < signedBound) {
+    return { at: signedBound, excluded: false };
+  }
   // For integers, above 0 means at least 1.
   return schema.type === "integer"
-    ? { at: Math.max(at, sign * excluded + 1), excluded: false }
-    : { at: sign * excluded, excluded: true };
+    ? { at: Math.max(signedBound, sign * exclusiveBound + 1), excluded: false }
+    : { at: sign * exclusiveBound, excluded: true };
 }
 
 /** The values of a `const`, `enum` or `null` schema; `undefined` for any other schema. */
@@ -471,7 +488,7 @@ function typeOfValue(value: unknown): string {
   return value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
 }
 
-function nameOf(schema: JsonSchemaObject): string {
+function typeNameOf(schema: JsonSchemaObject): string {
   const literals = literalsOf(schema);
   if (literals !== undefined) return literals.map((literal) => JSON.stringify(literal)).join(" | ");
   return typeof schema.type === "string" ? schema.type : kindOf(schema) ?? "unknown";

@@ -18,8 +18,8 @@ const ANNOTATING_OPTIONS: typeof LENIENT = {
   ...LENIENT,
   override(context) {
     LENIENT.override(context);
-    const accepts = acceptedBy(context.zodSchema._zod.def);
-    if (accepts !== undefined) context.jsonSchema["x-accepts"] = accepts;
+    const acceptanceDifference = acceptanceDifferenceOf(context.zodSchema._zod.def);
+    if (acceptanceDifference !== undefined) context.jsonSchema["x-accepts"] = acceptanceDifference;
     // Mark a default that is missing from the JSON Schema: zod leaves out the default of a transform.
     if (context.zodSchema._zod.def.type === "default" && !("default" in context.jsonSchema)) {
       context.jsonSchema["x-default"] = true;
@@ -40,7 +40,9 @@ export function storedSchema(schema: AnySchema | undefined): Record<string, unkn
  * Returns whether a zod part may accept more or less than its JSON Schema shows. In zod, `preprocess` is a pipe that
  * begins with a transform, and `transform` is a pipe that ends with a transform.
  */
-function acceptedBy({ type, coerce, in: first, out: last }: ZodDefinition): "more" | "less" | undefined {
+function acceptanceDifferenceOf(
+  { type, coerce, in: first, out: last }: ZodDefinition,
+): "more" | "less" | undefined {
   if (coerce || type === "catch" || first?._zod.def.type === "transform") return "more";
   return type === "pipe" && last?._zod.def.type !== "transform" ? "less" : undefined;
 }

@@ -41,21 +41,23 @@ const ACTIONS_SHOWN_IN_JSON_SCHEMA = /^(?:string|(?:min_|max_)?length|non_empty|
  * own hook, that hook runs, too.
  */
 export function markingChecks(vendor: string, options?: Json): Json | undefined {
-  const name = HOOK_NAME_BY_VENDOR[vendor];
-  if (name === undefined) return options;
+  const hookName = HOOK_NAME_BY_VENDOR[vendor];
+  if (hookName === undefined) return options;
   const hook = (part: HookContext): unknown => {
     markChecks(part);
-    return (options?.[name] as ((part: HookContext) => unknown) | undefined)?.(part);
+    return (options?.[hookName] as ((part: HookContext) => unknown) | undefined)?.(part);
   };
-  return { ...options, [name]: hook };
+  return { ...options, [hookName]: hook };
 }
 
 function markChecks({ zodSchema, valibotSchema, jsonSchema: { anyOf } }: HookContext): void {
   if (!Array.isArray(anyOf) || !anyOf.some(({ type }) => type === "number" || type === "integer")) return;
-  const checked = zodSchema?._zod.def.options?.map(hasZodCheck) ??
+  const hasCheckByOption = zodSchema?._zod.def.options?.map(hasZodCheck) ??
     valibotSchema?.options?.map(hasValibotCheck);
   for (const [index, member] of anyOf.entries()) {
-    if (checked?.[index] && member.type === "string") anyOf[index] = { ...member, "x-checked": true };
+    if (hasCheckByOption?.[index] && member.type === "string") {
+      anyOf[index] = { ...member, "x-checked": true };
+    }
   }
 }
 

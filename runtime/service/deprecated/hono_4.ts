@@ -36,9 +36,9 @@ export async function keepHono4Members<E extends Env>(app: Hono<E>): Promise<voi
 }
 
 function addToApplication<E extends Env>(app: Hono<E>, replacements: Replacements): Hono<E> {
-  const basePath = app.basePath.bind(app);
+  const originalBasePath = app.basePath.bind(app);
   return Object.assign(app, {
-    basePath: (path: string) => addToApplication(basePath(path), replacements),
+    basePath: (path: string) => addToApplication(originalBasePath(path), replacements),
     mount: (path: string, ...application: unknown[]) =>
       app.all(path.replace(/\/?$/, "/*"), replacements.mount(...application)),
     fire: () =>
@@ -55,7 +55,7 @@ function addToApplication<E extends Env>(app: Hono<E>, replacements: Replacement
  */
 function addToRequests<E extends Env>(app: Hono<E>, { routePath, matchedRoutes }: Replacements): void {
   const { router, notFound } = app;
-  const withMembers = (context: Context): Context => {
+  const addRemovedMembers = (context: Context): Context => {
     if (!Reflect.has(context.req, "routePath")) {
       Object.defineProperties(context.req, {
         routePath: { get: () => routePath(context) },
@@ -64,13 +64,13 @@ function addToRequests<E extends Env>(app: Hono<E>, { routePath, matchedRoutes }
     }
     return context;
   };
-  app.notFound = (handler) => notFound((context) => handler(withMembers(context)));
+  app.notFound = (handler) => notFound((context) => handler(addRemovedMembers(context)));
   app.router = {
     get name() {
       return router.name;
     },
     add: (method, path, [handler, route]) =>
-      router.add(method, path, [(context, next) => handler(withMembers(context), next), route]),
+      router.add(method, path, [(context, next) => handler(addRemovedMembers(context), next), route]),
     match: (method, path) => router.match(method, path),
   };
 }

@@ -34,7 +34,8 @@ export function meshOptionsForWorker(
     transport: definePlugin({
       kind: "transport",
       name: "cloudflare",
-      create: ({ system, limits, tls }) => withProofs(createHttpTransport({ system, limits, tls }), worker),
+      create: ({ system, limits, tls }) =>
+        withAdminProofs(createHttpTransport({ system, limits, tls }), worker),
     })(),
     broker: definePlugin({
       kind: "broker",
@@ -46,8 +47,8 @@ export function meshOptionsForWorker(
 }
 
 function addressOf({ url }: WorkerConnection): { readonly address: string; readonly secure: boolean } {
-  const secure = url.protocol === "https:";
-  return { address: `${url.hostname}:${url.port || (secure ? 443 : 80)}`, secure };
+  const isSecure = url.protocol === "https:";
+  return { address: `${url.hostname}:${url.port || (isSecure ? 443 : 80)}`, secure: isSecure };
 }
 
 function workerRegistryBackend(worker: WorkerConnection): FollowedBackend {
@@ -68,7 +69,7 @@ function workerRegistryBackend(worker: WorkerConnection): FollowedBackend {
  * Wraps a transport so that it adds the proof of the admin secret only to calls to the Worker. A call may name any
  * address, and no other server may see the proof.
  */
-function withProofs(http: Transport, worker: WorkerConnection): Transport {
+function withAdminProofs(http: Transport, worker: WorkerConnection): Transport {
   const { address, secure } = addressOf(worker);
   return {
     ...http,
