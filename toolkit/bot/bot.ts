@@ -120,10 +120,12 @@ export class Bot {
   async #showHelp(io: Io): Promise<void> {
     const { line, exposure, confirm } = this.#remoteUser;
     const mayChange = this.#remoteUser.changes || confirm !== undefined;
-    const rows: (readonly [string, string])[] = [];
+    const usageRows: (readonly [string, string])[] = [];
     for (const { name, load } of COMMANDS.filter(({ remote }) => remote)) {
       const { default: command } = await load();
-      if (mayChange || command.changes !== true) rows.push([`${name} ${command.usage}`, command.summary]);
+      if (mayChange || command.changes !== true) {
+        usageRows.push([`${name} ${command.usage}`, command.summary]);
+      }
     }
     const services = await this.#listServices(io);
     for (const service of services.filter(({ name }) => !name.startsWith(this.#prefix))) {
@@ -132,11 +134,11 @@ export class Bot {
           exposure.allows(service, method) && (mayChange || method.metadata.readOnly === "true")
         );
       if (methods.length > 0) {
-        rows.push([`${service.name} METHOD [INPUT]`, `Calls ${methods.map(memberOf).join(", ")}`]);
+        usageRows.push([`${service.name} METHOD [INPUT]`, `Calls ${methods.map(memberOf).join(", ")}`]);
       }
     }
     const mesh = await line.mesh();
-    rows.push(
+    usageRows.push(
       ...await Promise.all((mayChange ? this.#serviceCommandNames(services) : []).map(async (name) => {
         const helpCall = mesh.call(this.#prefix + name, "Command.Help", {}, { signal: io.signal });
         const { usage = name, description = "" } = objectOrEmpty(
@@ -145,8 +147,10 @@ export class Bot {
         return [String(usage), String(description)] as const;
       })),
     );
-    const usageWidth = Math.max(...rows.map(([usage]) => usage.length));
-    for (const [usage, summary] of rows) io.out(`${sanitize(`${usage.padEnd(usageWidth)}  ${summary}`)}\n`);
+    const usageWidth = Math.max(...usageRows.map(([usage]) => usage.length));
+    for (const [usage, summary] of usageRows) {
+      io.out(`${sanitize(`${usage.padEnd(usageWidth)}  ${summary}`)}\n`);
+    }
   }
 
   async #listServices({ signal }: Io): Promise<readonly KnownService[]> {

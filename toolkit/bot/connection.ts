@@ -106,22 +106,22 @@ export class JsonSocket implements Disposable {
     this.#context = context;
     // Use the `ws` package, because the standard WebSocket cannot send pings.
     const socket = this.#socket = new WebSocket(url, { maxPayload: LIMITS.maxMessage });
-    const received = this.received = new PushIterator<Json>({ signal: context.signal });
+    const receivedMessages = this.received = new PushIterator<Json>({ signal: context.signal });
     let isAlive = false;
     socket.on("pong", () => isAlive = true);
     socket.on("message", (data) => {
       isAlive = true;
       try {
-        received.push(objectOrEmpty(JSON.parse(String(data))));
+        receivedMessages.push(objectOrEmpty(JSON.parse(String(data))));
       } catch {
-        received.end(new Error("the server sent a message that is not JSON"));
+        receivedMessages.end(new Error("the server sent a message that is not JSON"));
       }
     });
     // Replace the original error, because its message may contain the URL, which holds a secret.
-    socket.on("error", () => received.end(new Error("the connection failed")));
+    socket.on("error", () => receivedMessages.end(new Error("the connection failed")));
     socket.on("close", (code) => {
       this.closeCode = code;
-      received.end();
+      receivedMessages.end();
     });
     this.every(PING_INTERVAL, () => {
       if (!isAlive) throw new Error("the server does not respond");

@@ -25,20 +25,23 @@ export async function runShell(
 ): Promise<number> {
   const stdin = io.input();
   const isInteractive = io.terminal && "isTTY" in stdin && stdin.isTTY === true;
-  let currentCommand: AbortController | undefined;
-  const lines = isInteractive ? promptForLines(line, () => currentCommand) : linesOf(stdin);
+  let commandAbortController: AbortController | undefined;
+  const lines = isInteractive ? promptForLines(line, () => commandAbortController) : linesOf(stdin);
   if (isInteractive) io.out("Type help for the commands. Tab completes, Ctrl-D ends.\n");
   const refuseInput = () => {
     throw wrongUse("The shell reads its commands from stdin", "write the input after the method");
   };
   let highestExitCode = 0;
-  for await (const text of iterateUntil(lines, io.signal)) {
-    if (/^\s*(?:exit|quit)\s*$/.test(text)) break;
-    if (/^\s*(?:#|$)/.test(text)) continue;
-    currentCommand = new AbortController();
-    const signal = AbortSignal.any([io.signal, currentCommand.signal]);
-    highestExitCode = Math.max(highestExitCode, await bot.run(text, { ...io, signal, input: refuseInput }));
-    currentCommand = undefined;
+  for await (const inputLine of iterateUntil(lines, io.signal)) {
+    if (/^\s*(?:exit|quit)\s*$/.test(inputLine)) break;
+    if (/^\s*(?:#|$)/.test(inputLine)) continue;
+    commandAbortController = new AbortController();
+    const signal = AbortSignal.any([io.signal, commandAbortController.signal]);
+    highestExitCode = Math.max(
+      highestExitCode,
+      await bot.run(inputLine, { ...io, signal, input: refuseInput }),
+    );
+    commandAbortController = undefined;
   }
   return isInteractive ? 0 : highestExitCode;
 }
@@ -51,8 +54,8 @@ async function* promptForLines(
     input: process.stdin,
     output: process.stdout,
     prompt: "muon> ",
-    completer(text: string, done: (error: null, result: [string[], string]) => void) {
-      const words = text.trimStart().split(/\s+/);
+    completer(inputLine: string, done: (error: null, result: [string[], string]) => void) {
+      const words = inputLine.trimStart().split(/\s+/);
       void completionCandidates(commandLine, words).catch(() => []).then((found) =>
         done(null, [found.map((word) => `${word.split("\t", 1)[0]} `), words.at(-1)!])
       );
@@ -67,8 +70,8 @@ async function* promptForLines(
   });
   try {
     readline.prompt();
-    for await (const text of readline) {
-      yield text;
+    for await (const inputLine of readline) {
+      yield inputLine;
       if (!isClosed) readline.prompt();
     }
   } finally {

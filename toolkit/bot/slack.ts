@@ -42,7 +42,7 @@ export function slack(
   { token, appToken, url }: SlackOptions,
   context: ChatAdapterContext,
 ): ChatAdapter<SlackMessage> {
-  const seenMessages = new Set<string>();
+  const seenMessageKeys = new Set<string>();
 
   async function callApi(method: string, body: Json = {}): Promise<Json> {
     const needsAppToken = method.startsWith("apps.");
@@ -73,9 +73,9 @@ export function slack(
       const event = objectOrEmpty(objectOrEmpty(payload).event);
       const message = messageOf(event, String(botUserId));
       const key = `${event.channel} ${event.ts}`;
-      if (message === undefined || seenMessages.has(key)) continue;
-      if (seenMessages.add(key).size > MAX_SEEN_MESSAGES) {
-        seenMessages.delete(seenMessages.values().next().value!);
+      if (message === undefined || seenMessageKeys.has(key)) continue;
+      if (seenMessageKeys.add(key).size > MAX_SEEN_MESSAGES) {
+        seenMessageKeys.delete(seenMessageKeys.values().next().value!);
       }
       yield message;
     }
@@ -105,12 +105,12 @@ function messageOf(event: Json, botUserId: string): SlackMessage | undefined {
   const isDirect = type === "message" && channel_type === "im";
   const [mention = "", mentionedUserId] = /^\s*<@(\w+)(?:\|[^>]*)?>:?/.exec(text) ?? [];
   if (!isDirect && !(type === "app_mention" && mentionedUserId === botUserId)) return undefined;
-  const thread = thread_ts ?? (isDirect ? undefined : ts);
+  const threadTimestamp = thread_ts ?? (isDirect ? undefined : ts);
   return {
     user,
     text: plainText(text.slice(mention.length)),
     channel: String(channel),
-    thread: thread?.toString(),
+    thread: threadTimestamp?.toString(),
   };
 }
 

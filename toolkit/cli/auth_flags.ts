@@ -113,7 +113,7 @@ function optionsOf(
   { flags, log, system, setting }: CommandLine,
   { server, mesh }: Pick<AuthorizeByOptions, "mesh"> & { readonly server: ServerName },
 ): AuthorizeByOptions {
-  const stringFlag = (name: string) => flags[`${server}_${name}`] as string | undefined;
+  const readStringFlag = (name: string) => flags[`${server}_${name}`] as string | undefined;
   const usesRules = flags[`${server}_rules`] === true;
   return {
     mesh,
@@ -122,7 +122,7 @@ function optionsOf(
     setting,
     server,
     rules: usesRules,
-    audience: stringFlag("audience"),
-    issuer: stringFlag("issuer"),
+    audience: readStringFlag("audience"),
+    issuer: readStringFlag("issuer"),
   };
 }

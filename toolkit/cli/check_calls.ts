@@ -41,10 +41,10 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
   const { share, least } = snapshot.watching === undefined
     ? REFUSAL_THRESHOLDS.once
     : REFUSAL_THRESHOLDS.watching;
-  return groupsOf(snapshot, "calls").flatMap((rows): Finding | [] => {
-    const { name, answer: { record } } = rows[0]!;
-    const { requests, refused, slow } = sumOfTotals(rows);
-    const failureFinding = failureFindingOf(rows, { survey: snapshot, noun: "calls" });
+  return counterGroupsOf(snapshot, "calls").flatMap((nodeCounters): Finding | [] => {
+    const { name, answer: { record } } = nodeCounters[0]!;
+    const { requests, refused, slow } = sumOfTotals(nodeCounters);
+    const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "calls" });
     const isRefusing = refused >= Math.max(least, share * requests);
     if (
       failureFinding === undefined && !isRefusing &&
@@ -73,12 +73,17 @@ export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
  * a page.
  */
 export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
-  const rows = snapshot.answers.flatMap((answer): NodeCounters | [] => {
-    const site = answer.value?.site;
-    if (site === undefined) return [];
-    return { ...site.recent, requests: site.recent.requests + site.recentCalls, answer, name: "site" };
+  const nodeCounters = snapshot.answers.flatMap((answer): NodeCounters | [] => {
+    const siteStats = answer.value?.site;
+    if (siteStats === undefined) return [];
+    return {
+      ...siteStats.recent,
+      requests: siteStats.recent.requests + siteStats.recentCalls,
+      answer,
+      name: "site",
+    };
   });
-  return [...Map.groupBy(rows, ({ answer }) => answer.record.name)].flatMap(([service, group]) => {
+  return [...Map.groupBy(nodeCounters, ({ answer }) => answer.record.name)].flatMap(([service, group]) => {
     const failureFinding = failureFindingOf(group, { survey: snapshot, noun: "requests" });
     return failureFinding === undefined ? [] : {
       ...failureFinding,
@@ -91,9 +96,9 @@ export function checkSites(snapshot: MeshSnapshot): readonly Finding[] {
 
 /** Returns a finding for each subscription whose handler fails. */
 export function checkDeliveries(snapshot: MeshSnapshot): readonly Finding[] {
-  return groupsOf(snapshot, "events").flatMap((rows): Finding | [] => {
-    const { name, answer: { record } } = rows[0]!;
-    const failureFinding = failureFindingOf(rows, { survey: snapshot, noun: "deliveries" });
+  return counterGroupsOf(snapshot, "events").flatMap((nodeCounters): Finding | [] => {
+    const { name, answer: { record } } = nodeCounters[0]!;
+    const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "deliveries" });
     return failureFinding === undefined ? [] : {
       ...failureFinding,
       what: `${record.name} on ${name}: ${failureFinding.what}`,
@@ -118,23 +123,23 @@ export function checkMissingServices({ registered, answers, watching }: MeshSnap
       countFailedCalls(value, service) > countFailedCalls(watching?.earlier.get(node.id), service)
     ).map(({ service, from = record.name }) => ({ service, from }))
   );
-  return Array.from(Map.groupBy(failingCalls, ({ service }) => service), ([service, rows]) => ({
+  return Array.from(Map.groupBy(failingCalls, ({ service }) => service), ([service, nodeCounters]) => ({
     ok: "warn",
     isUrgent: true,
     what: `${service} has no node, and calls of ${
-      [...new Set(rows.map(({ from }) => from))].join(", ")
+      [...new Set(nodeCounters.map(({ from }) => from))].join(", ")
     } to it have failed`,
     next: "start it, or compare the names: muon list",
-    about: { kind: "service", service: rows[0]!.from },
+    about: { kind: "service", service: nodeCounters[0]!.from },
   }));
 }
 
 /** Groups the counters of all nodes by method or subscription. The groups with the most errors come first. */
-function groupsOf(
+function counterGroupsOf(
   { answers, watching }: MeshSnapshot,
   kind: "calls" | "events",
 ): readonly (readonly NodeCounters[])[] {
-  const rows = answers.flatMap((answer): NodeCounters[] =>
+  const nodeCounters = answers.flatMap((answer): NodeCounters[] =>
     answer.value === undefined
       ? []
       : recentActivityOf(answer.value, watching?.earlier.get(answer.node.id))[kind].map((row) => ({
@@ -142,55 +147,59 @@ function groupsOf(
         answer,
       }))
   );
-  return [...Map.groupBy(rows, ({ answer, name }) => `${answer.record.name} ${name}`).values()]
+  return [...Map.groupBy(nodeCounters, ({ answer, name }) => `${answer.record.name} ${name}`).values()]
     .map((group) => ({ group, errors: sumOfTotals(group).errors }))
     .sort((a, b) => b.errors - a.errors)
     .map(({ group }) => group);
 }
 
 /**
- * Returns a finding if too many of the calls, requests or deliveries in `rows` fail. If only some nodes or versions
+ * Returns a finding if too many of the calls, requests or deliveries in `nodeCounters` fail. If only some nodes or versions
  * fail, the finding names them.
  */
 function failureFindingOf(
-  rows: readonly NodeCounters[],
+  nodeCounters: readonly NodeCounters[],
   { survey: snapshot, noun }: { readonly survey: MeshSnapshot; readonly noun: string },
 ): Finding | undefined {
   const failureRateOf = ({ errors, requests }: RecentTotals): number => errors / Math.max(1, requests);
-  const worstRate = Math.max(...rows.map(failureRateOf));
+  const worstRate = Math.max(...nodeCounters.map(failureRateOf));
   if (worstRate < MIN_FAILURE_RATE) return undefined;
   // A node of an earlier release reports only totals since its start, and no counts for the last minute.
   const isRecent = snapshot.watching !== undefined ||
-    rows.every(({ answer }) => answer.value!.recent !== undefined);
+    nodeCounters.every(({ answer }) => answer.value!.recent !== undefined);
   const periodText = isRecent ? " in the last minute" : "";
-  const failureText = ({ errors, requests, timeouts }: RecentTotals): string =>
+  const describeFailures = ({ errors, requests, timeouts }: RecentTotals): string =>
     `${errors} of ${requests} ${noun} ${
       timeouts === errors ? "timed out" : timeouts > 0 ? `failed or timed out` : "failed"
     }${periodText}`;
-  const badRows = rows.filter((row) => failureRateOf(row) > worstRate / BAD_NODE_FACTOR);
-  const goodRows = rows.filter((row) => !badRows.includes(row));
-  const [badTotals, goodTotals, allTotals] = [sumOfTotals(badRows), sumOfTotals(goodRows), sumOfTotals(rows)];
+  const badNodeCounters = nodeCounters.filter((row) => failureRateOf(row) > worstRate / BAD_NODE_FACTOR);
+  const goodNodeCounters = nodeCounters.filter((row) => !badNodeCounters.includes(row));
+  const [badTotals, goodTotals, allTotals] = [
+    sumOfTotals(badNodeCounters),
+    sumOfTotals(goodNodeCounters),
+    sumOfTotals(nodeCounters),
+  ];
   const baseFinding = { ok: "warn", isUrgent: true } as const;
   // Report bad nodes regardless of the overall failure rate: callers avoid a bad node, so its failures can be a tiny
   // fraction of all calls.
   if (isRecent && goodTotals.requests * failureRateOf(badTotals) >= BAD_NODE_FACTOR) {
     return {
       ...baseFinding,
-      what: `${failureText(badTotals)} ${
-        describeBadNodes(badRows, { good: goodRows, survey: snapshot })
+      what: `${describeFailures(badTotals)} ${
+        describeBadNodes(badNodeCounters, { good: goodNodeCounters, survey: snapshot })
       }, and ${goodTotals.errors} of ${goodTotals.requests} elsewhere`,
-      next: `muon logs ${rows[0]!.answer.record.name} --level warn`,
+      next: `muon logs ${nodeCounters[0]!.answer.record.name} --level warn`,
     };
   }
   return failureRateOf(allTotals) < MIN_FAILURE_RATE
     ? undefined
-    : { ...baseFinding, what: failureText(allTotals), next: "muon trace" };
+    : { ...baseFinding, what: describeFailures(allTotals), next: "muon trace" };
 }
 
 /** Returns a text that names the failing nodes. It also names their version if no healthy node runs that version. */
 function describeBadNodes(
   bad: readonly NodeCounters[],
-  { good: goodRows, survey: snapshot }: {
+  { good: goodNodeCounters, survey: snapshot }: {
     readonly good: readonly NodeCounters[];
     readonly survey: MeshSnapshot;
   },
@@ -199,9 +208,9 @@ function describeBadNodes(
   const nodes = [
     ...new Set(bad.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
   ];
-  const onNodes = nodes.length === 1 ? `on the node ${nodes[0]}` : `on ${nodes.length} nodes`;
-  if (!goodRows.some(({ answer }) => versions.has(answer.record.version))) {
-    return `in version ${[...versions].join(" and ")}, ${onNodes}`;
+  const nodesPhrase = nodes.length === 1 ? `on the node ${nodes[0]}` : `on ${nodes.length} nodes`;
+  if (!goodNodeCounters.some(({ answer }) => versions.has(answer.record.version))) {
+    return `in version ${[...versions].join(" and ")}, ${nodesPhrase}`;
   }
-  return nodes.length === 1 ? onNodes : `${onNodes}, such as ${nodes[0]}`;
+  return nodes.length === 1 ? nodesPhrase : `${nodesPhrase}, such as ${nodes[0]}`;
 }

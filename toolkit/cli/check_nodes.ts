@@ -71,8 +71,11 @@ export async function checkHealth(
 ): Promise<readonly Finding[]> {
   const respondingRecords = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
   // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
-  const health = await healthOfNodes(line, respondingRecords, { signal, runsChecks: watching === undefined });
-  const unreadyFindings = health.flatMap(({ record, node, failing }): Finding | [] =>
+  const nodeHealthResults = await healthOfNodes(line, respondingRecords, {
+    signal,
+    runsChecks: watching === undefined,
+  });
+  const unreadyFindings = nodeHealthResults.flatMap(({ record, node, failing }): Finding | [] =>
     failing === undefined ? [] : {
       ok: false,
       what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${
@@ -82,7 +85,7 @@ export async function checkHealth(
       about: { kind: "service", service: record.name },
     }
   );
-  return [...unreadyFindings, ...checkSubscriptions(health), ...checkRelays(health)];
+  return [...unreadyFindings, ...checkSubscriptions(nodeHealthResults), ...checkRelays(nodeHealthResults)];
 }
 
 /**

@@ -74,10 +74,10 @@ function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser[
   const authResource = resources.find(({ name }) =>
     name === authenticator.name || name === authenticatorWithRules.name
   );
-  const factValue = (wanted: string): string | undefined =>
+  const factValueOf = (wanted: string): string | undefined =>
     authResource?.facts.find(({ name }) => name === wanted)?.value;
-  if (splitUrl(factValue("issuer") ?? "").name !== "store") return undefined;
-  const url = factValue("store");
+  if (splitUrl(factValueOf("issuer") ?? "").name !== "store") return undefined;
+  const url = factValueOf("store");
   // Nodes of earlier releases do not report the store.
   return url === undefined ? storeInMetadata(node) : storeKindOf(url);
 }
@@ -90,8 +90,8 @@ function storeInMetadata(node: Node): KeyUser["store"] {
 function storeOfCommand(line: CommandLine): KeyUser["store"] {
   if (line.setting("kv") === undefined) return undefined;
   try {
-    const urls = parseStoreUrls({ setting: (name: string) => line.setting(name)! }, "kv");
-    const url = urls.get(AUTH_BUCKET) ?? urls.get("");
+    const storeUrls = parseStoreUrls({ setting: (name: string) => line.setting(name)! }, "kv");
+    const url = storeUrls.get(AUTH_BUCKET) ?? storeUrls.get("");
     return url === undefined ? undefined : storeKindOf(url);
   } catch {
     // Ignore an invalid `--kv` here, because `checkRules` reports it.

@@ -96,22 +96,22 @@ async function retryFindingsOf(
   }`;
   for (const { id, account: starter, isOwned } of runs) {
     const account = isOwned ? starter : undefined;
-    const details = await nodes.ask(target, { action: "show", id, account }).catch((error) =>
+    const runDetails = await nodes.ask(target, { action: "show", id, account }).catch((error) =>
       MuonError.from(error)
     );
-    if (details instanceof MuonError) {
-      if (isUnreachable(details)) break;
+    if (runDetails instanceof MuonError) {
+      if (isUnreachable(runDetails)) break;
       continue;
     }
-    const task = details.tasks.find(({ outcome, failures }) =>
+    const retryingTask = runDetails.tasks.find(({ outcome, failures }) =>
       outcome === "open" && failures >= MIN_FAILED_ATTEMPTS
     );
-    if (task === undefined) continue;
+    if (retryingTask === undefined) continue;
     return [{
       ok: "warn",
       isUrgent: true,
-      what: `${problemText}; ${taskLabelOf(task)} has failed ${task.failures} times`,
-      cause: task.reason,
+      what: `${problemText}; ${taskLabelOf(retryingTask)} has failed ${retryingTask.failures} times`,
+      cause: retryingTask.reason,
       next: showCommand(service, { workflow, id, account }),
     }];
   }
@@ -124,12 +124,12 @@ async function retryFindingsOf(
  */
 function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted } = overview;
-  const name = `${service} ${workflow}`;
+  const workflowLabel = `${service} ${workflow}`;
   if (uncounted !== undefined) {
     yield {
       ok: "warn",
-      what: `the failed runs of ${name} are not counted: ${uncounted}`,
-      next: `muon workflows ${name} --state failed`,
+      what: `the failed runs of ${workflowLabel} are not counted: ${uncounted}`,
+      next: `muon workflows ${workflowLabel} --state failed`,
     };
   }
   const alarmingGroups = failures.filter(({ isFault, recent, count }) =>
@@ -138,7 +138,7 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   for (const group of alarmingGroups) {
     yield {
       ok: "warn",
-      what: `${name} has ${runsText(group.count, "failed")}${causeText(group)}`,
+      what: `${workflowLabel} has ${runsText(group.count, "failed")}${causeText(group)}`,
       next: `after the fix: ${retryCommand(overview, group)}`,
     };
   }
@@ -148,7 +148,7 @@ function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
   const countedRunsText = runsText(otherFailedCount, alarmingGroups.length === 0 ? "failed" : "other failed");
   yield {
     ok: true,
-    what: `${name} has ${hasMoreFailed ? "at least " : ""}${countedRunsText}${
+    what: `${workflowLabel} has ${hasMoreFailed ? "at least " : ""}${countedRunsText}${
       largestOtherGroup === undefined
         ? ""
         : `${largestOtherGroup.count < otherFailedCount ? `, ${largestOtherGroup.count} of them` : ""}${
@@ -170,20 +170,23 @@ function* problemsOf(
   { service, workflow, version, blocked = 0, overdue = 0, newer = 0, error }: WorkflowOverview,
   blockedBy: string | undefined,
 ): Iterable<Omit<Finding, "ok">> {
-  const name = `${service} ${workflow}`;
+  const workflowLabel = `${service} ${workflow}`;
   if (error !== undefined) {
-    yield { what: `the runs of ${name} cannot be read: ${error}`, next: `muon workflows ${name}` };
+    yield {
+      what: `the runs of ${workflowLabel} cannot be read: ${error}`,
+      next: `muon workflows ${workflowLabel}`,
+    };
   }
   if (blocked > 0) {
     yield {
-      what: `${name} has ${countText(blocked)} blocked ${blocked === 1 ? "run" : "runs"}`,
+      what: `${workflowLabel} has ${countText(blocked)} blocked ${blocked === 1 ? "run" : "runs"}`,
       cause: blockedBy,
-      next: `muon workflows ${name} --state blocked`,
+      next: `muon workflows ${workflowLabel} --state blocked`,
     };
   }
   if (newer > 0) {
     yield {
-      what: `${name} has ${countText(newer)} ${
+      what: `${workflowLabel} has ${countText(newer)} ${
         newer === 1 ? "run that waits" : "runs that wait"
       } for a version above ${version}`,
       next: "deploy the newer code again: a node leaves the runs of a higher version alone",
@@ -191,7 +194,7 @@ function* problemsOf(
   }
   if (overdue > MAX_OVERDUE_TIME) {
     yield {
-      what: `${name} has a run that has been due for ${formatDuration(overdue / 1_000)}`,
+      what: `${workflowLabel} has a run that has been due for ${formatDuration(overdue / 1_000)}`,
       next: "look at the log of its nodes, start more of them, or raise the workflow's concurrency",
     };
   }

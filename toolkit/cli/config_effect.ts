@@ -130,11 +130,11 @@ async function queryEffects(
       const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
         resourceName,
       ]);
-      const reports = resources.filter(({ name }) => name === resourceName);
-      const facts = reports.flatMap(({ facts }) => facts);
+      const resourceReports = resources.filter(({ name }) => name === resourceName);
+      const facts = resourceReports.flatMap(({ facts }) => facts);
       const waitedMs = clock.now() - startedAt;
       const nodeEffects = facts.length === 0
-        ? [{ what: `does not show its settings${reasonText(error ?? reports[0]?.problem)}` }]
+        ? [{ what: `does not show its settings${reasonText(error ?? resourceReports[0]?.problem)}` }]
         : effectsOf(facts, { change, waited: waitedMs, service: record.name });
       if (nodeEffects !== undefined) {
         return nodeEffects.map((effect) => ({ ...effect, service: record.name, node: node.id }));
@@ -156,7 +156,7 @@ function effectsOf(
     readonly service: string;
   },
 ): readonly ChangeEffect[] | undefined {
-  const source = `kv ${CONFIG_BUCKET}/${change.layer}`;
+  const layerSourceLabel = `kv ${CONFIG_BUCKET}/${change.layer}`;
   const versions = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
   const prefix = versionNote(change.layer, "");
   const version = versions?.find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
@@ -166,10 +166,10 @@ function effectsOf(
   if (version === undefined ? waitedMs < UNCONFIRMED_READ_DELAY : Number(version) < change.version) {
     return waitedMs < READ_WAIT.most ? undefined : [{ what: "has not read the change yet", next: advice }];
   }
-  const ignoredFact = facts.find(({ name, note }) => name === IGNORED_FACT && note === source);
+  const ignoredFact = facts.find(({ name, note }) => name === IGNORED_FACT && note === layerSourceLabel);
   const settingFacts = facts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
   const isFromStore = ({ note }: ResourceFacts[number]): boolean =>
-    note === source || note?.startsWith(`${source},`) === true;
+    note === layerSourceLabel || note?.startsWith(`${layerSourceLabel},`) === true;
   if (
     versions === undefined && change.layer.includes("@") && ignoredFact === undefined &&
     !settingFacts.some(isFromStore)

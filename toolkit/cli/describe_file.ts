@@ -47,18 +47,18 @@ export async function describeFile<T>(file: string, options: DescribeOptions): P
   const runtimeOptions = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
   const initialRuntime = await firstRuntime(resolve(file), runtimeOptions);
   try {
-    return await describeOn<T>(initialRuntime, file, options);
+    return await describeOnRuntime<T>(initialRuntime, file, options);
   } catch (error) {
     const hasCrashed = Object(error).status === "failed_precondition";
     const fallbackRuntime = hasCrashed
       ? await nextRuntime(resolve(file), { ...runtimeOptions, failed: initialRuntime })
       : undefined;
     if (fallbackRuntime === undefined) throw error;
-    return await describeOn<T>(fallbackRuntime, file, options);
+    return await describeOnRuntime<T>(fallbackRuntime, file, options);
   }
 }
 
-async function describeOn<T>(
+async function describeOnRuntime<T>(
   runtime: Runtime,
   file: string,
   { flag, signal, timeout = 0, clock, isWorker }: DescribeOptions,

@@ -38,14 +38,14 @@ export async function describedServices(
   line: CommandLine<typeof COMMON_FLAGS>,
 ): Promise<readonly DescribedRecord[]> {
   const { signal } = io;
-  const describeRunning = async (name?: string) => {
+  const describeRunningServices = async (name?: string) => {
     const registry = await line.registry();
     const records = name === undefined
       ? (await allServices(registry, signal)).flatMap((service) => service.records)
       : await findService(registry, name, signal);
     return await Promise.all(records.map((record) => describeRecord(line, record, signal)));
   };
-  if (line.words.length === 0) return await describeRunning();
+  if (line.words.length === 0) return await describeRunningServices();
   const options = {
     flag: "--describe",
     signal,
@@ -55,7 +55,7 @@ export async function describedServices(
   const describedRecords: DescribedRecord[] = [];
   for (const word of new Set(line.words)) {
     describedRecords.push(
-      ...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunning(word)),
+      ...await (namesFile(io, word) ? servicesOfFile(word, options) : describeRunningServices(word)),
     );
   }
   return describedRecords;

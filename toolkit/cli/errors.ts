@@ -45,14 +45,19 @@ export function failureOf(thrown: unknown, command?: CommandFlags): Failure | un
   if (thrown instanceof UsageError) {
     return {
       detail: thrown.message.replace(/ See --help$/, ""),
-      next: helpFor(thrown, command),
+      next: helpCommandFor(thrown, command),
       exitCode: 2,
       status: "invalid_argument",
     };
   }
   if (thrown instanceof StartError) {
     if (thrown.cause instanceof UsageError) return failureOf(thrown.cause, command);
-    return { detail: thrown.message, next: helpFor(thrown, command), exitCode: 1, status: "unavailable" };
+    return {
+      detail: thrown.message,
+      next: helpCommandFor(thrown, command),
+      exitCode: 1,
+      status: "unavailable",
+    };
   }
   if (!(thrown instanceof MuonError)) return undefined;
   // Unwrap a `CommandError`, because a call wraps any error of its input stream.
@@ -72,7 +77,7 @@ export function bugFailureOf(thrown: unknown): Failure {
 }
 
 /** Returns the help command that documents the flag that an error message mentions. */
-function helpFor(error: Error, command: CommandFlags | undefined): string {
+function helpCommandFor(error: Error, command: CommandFlags | undefined): string {
   const flag = /--(\w+)/.exec(error.message)?.[1] ?? "";
   if (flag === "worker" && errorReason(error) === "unknown_flag") {
     return `only ${WORKER_COMMANDS.join(", ")} take --worker`;
@@ -136,8 +141,8 @@ export function writeFailure(io: Io, { detail: rawDetail, next, status = "intern
     return io.err(`${jsonLine({ ...fields, next })}\n`);
   }
   const { red, dim } = styleOf(io);
-  const lines = withDeclaredError(detail, error).split("\n").map(sanitize).join("\n       ");
-  io.err(`${red("error")}  ${lines}\n${dim(`    → ${sanitize(next)}`)}\n`);
+  const detailText = withDeclaredError(detail, error).split("\n").map(sanitize).join("\n       ");
+  io.err(`${red("error")}  ${detailText}\n${dim(`    → ${sanitize(next)}`)}\n`);
 }
 
 /** Adds the name, the status and the data to the text of a declared error. */

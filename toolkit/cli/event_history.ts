@@ -39,8 +39,10 @@ export async function printEvents(
     throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help events");
   }
   if (after === "") throw wrongUse("--after is empty", "take a position from muon events TOPIC --json");
-  const pattern = line.words.find((word) => /[*>]/.test(word));
-  if (pattern !== undefined) throw wrongUse(`${pattern} is a pattern: name each topic`, "muon events");
+  const wildcardTopic = line.words.find((word) => /[*>]/.test(word));
+  if (wildcardTopic !== undefined) {
+    throw wrongUse(`${wildcardTopic} is a pattern: name each topic`, "muon events");
+  }
   const mesh = await line.mesh();
   const configuredHistory = mesh.use(eventHistory);
   const readTopic =
@@ -51,7 +53,7 @@ export async function printEvents(
     : configuredHistory;
   const filter = {
     topics: line.words.flatMap((word) => word.split(",")),
-    since: since === undefined ? 0 : Math.max(0, timeOf(since, line.system.clock.wall())),
+    since: since === undefined ? 0 : Math.max(0, parseSinceTime(since, line.system.clock.wall())),
     ...after !== undefined && { after },
     ...trace !== undefined && { root: trace },
   };
@@ -77,7 +79,7 @@ export async function printEvents(
 }
 
 /** Returns the time that `--since` means, in ms since the epoch. */
-function timeOf(since: string, now: number): number {
+function parseSinceTime(since: string, now: number): number {
   if (!/^\d{4}-/.test(since)) return now - (parseValue("period", [since], "--since") as number);
   const timestamp = /^\d{4}-\d\d-\d\d(T|$)/.test(since) ? Date.parse(since) : NaN;
   if (!Number.isNaN(timestamp)) return timestamp;

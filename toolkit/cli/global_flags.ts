@@ -48,8 +48,8 @@ const UNUSED_FLAG_REASONS: ReadonlyMap<string, string> = new Map(Object.entries(
  * global flag.
  */
 export function globalTakesValue(flag: string): boolean | undefined {
-  const name = nameOf(flag);
-  return UNUSED_FLAG_REASONS.has(name) ? !name.startsWith("enable_") : undefined;
+  const flagName = flagNameOf(flag);
+  return UNUSED_FLAG_REASONS.has(flagName) ? !flagName.startsWith("enable_") : undefined;
 }
 
 /**
@@ -66,7 +66,7 @@ export function withoutUnusedFlags(
   const notes = new Set<string>();
   for (let index = 0; index < remainingArgs.length && remainingArgs[index] !== "--"; index++) {
     const word = remainingArgs[index]!;
-    const name = nameOf(word);
+    const name = flagNameOf(word);
     if (!UNUSED_FLAG_REASONS.has(name) || command.flags.includes(name)) continue;
     if (name === "proxy_address") {
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
@@ -84,19 +84,19 @@ export function withoutUnusedFlags(
  * reported, because they are probably meant for another program.
  */
 export function unusedVariables(platform: Pick<Platform, "env">, command: CommandFlags): readonly string[] {
-  const name = "proxy_address";
-  return command.flags.includes(name) ? [] : ["MUON_PROXY_ADDRESS", "MICRO_PROXY_ADDRESS"]
+  const flagName = "proxy_address";
+  return command.flags.includes(flagName) ? [] : ["MUON_PROXY_ADDRESS", "MICRO_PROXY_ADDRESS"]
     .filter((variable) => platform.env(variable))
-    .map((variable) => noEffectNotice(variable, { name, command }));
+    .map((variable) => noEffectNotice(variable, { name: flagName, command }));
 }
 
 function noEffectNotice(
   flagAsWritten: string,
-  { name, command }: { readonly name: string; readonly command: CommandFlags },
+  { name: flagName, command }: { readonly name: string; readonly command: CommandFlags },
 ): string {
-  return `${flagAsWritten} has no effect on muon ${command.name}: ${UNUSED_FLAG_REASONS.get(name)}`;
+  return `${flagAsWritten} has no effect on muon ${command.name}: ${UNUSED_FLAG_REASONS.get(flagName)}`;
 }
 
-function nameOf(word: string): string {
+function flagNameOf(word: string): string {
   return /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_") ?? "";
 }

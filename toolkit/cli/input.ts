@@ -65,7 +65,7 @@ export async function* readItems(
   options: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): AsyncIterable<unknown> {
   const [firstWord = "-"] = words;
-  if (firstWord === "-") return yield* readLines(options.io);
+  if (firstWord === "-") return yield* readJsonLines(options.io);
   const input = await readInput(words, firstWord.startsWith("[") ? { io: options.io } : options);
   if (Array.isArray(input)) yield* input;
   else yield input;
@@ -120,7 +120,7 @@ async function* inputLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<st
   yield partialLine + decodeChunk();
 }
 
-async function* readLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
+async function* readJsonLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
   let lineNumber = 0;
   for await (const line of inputLines(io.input())) {
     lineNumber++;
@@ -197,14 +197,14 @@ function parseJsonInput(
  * @throws {CommandError} If the input is too large for a message, or is neither UTF-8 nor UTF-16.
  */
 export async function readAllText(chunks: AsyncIterable<Uint8Array>, name = "stdin"): Promise<string> {
-  const parts: Uint8Array[] = [];
+  const byteChunks: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of chunks) {
     if ((size += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(name);
-    parts.push(chunk);
+    byteChunks.push(chunk);
   }
   try {
-    return fileText(Buffer.concat(parts));
+    return fileText(Buffer.concat(byteChunks));
   } catch (cause) {
     throw unreadableError(name, (cause as Error).message);
   }

@@ -38,7 +38,7 @@ export async function main(args: readonly string[], baseIo: Io, options: MainOpt
 async function runCommand(args: readonly string[], io: Io, options: MainOptions): Promise<number> {
   const { entry, rest, word } = splitCommand(args);
   if (entry === undefined) {
-    if (word !== undefined) throw unknownCommand(word);
+    if (word !== undefined) throw unknownCommandError(word);
     if (hasFlag(args, "--version") || hasFlag(args, "-v")) {
       return await run(findCommand("version")!, [], io, options);
     }
@@ -77,8 +77,10 @@ function splitCommand(
     if (word === "registry" && findCommand(remainingArgs[index] ?? "") !== undefined) {
       return { entry: findCommand(remainingArgs[index]!)!, rest: remainingArgs.toSpliced(index, 1) };
     }
-    const entry = findCommand(word);
-    return entry === undefined ? { word, rest: remainingArgs } : { entry, rest: remainingArgs };
+    const commandEntry = findCommand(word);
+    return commandEntry === undefined
+      ? { word, rest: remainingArgs }
+      : { entry: commandEntry, rest: remainingArgs };
   }
   return { rest: args };
 }
@@ -95,7 +97,7 @@ function hasValue(flag: string, rest: readonly string[]): boolean {
     (!isCommand(rest[0]) && !rest[0]?.startsWith("-") && rest.some((word) => isCommand(word)));
 }
 
-function unknownCommand(word: string): Error {
+function unknownCommandError(word: string): Error {
   const commandNames = COMMANDS.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
   const suggestion = nearest(word, commandNames);
   return wrongUse(

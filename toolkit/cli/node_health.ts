@@ -35,10 +35,10 @@ export async function healthOfNodes(
     endpoint: "Debug.Ready",
     signal: options.signal,
   });
-  const failingNow = new Map(readyResponses.map(({ node, value }) => [node, value?.failing]));
+  const failingChecksByNode = new Map(readyResponses.map(({ node, value }) => [node, value?.failing]));
   return responses.map((response) => {
     const { unready, deaf, warnings } = response.value ?? {};
-    const failingChecks = [unready, failingNow.get(response.node)].filter(isObject)
+    const failingChecks = [unready, failingChecksByNode.get(response.node)].filter(isObject)
       .flatMap((checks) => Object.entries(checks))
       // Leave out the subscriptions that have a problem or a warning: `Debug.Ready` lists them too, but they are
       // reported separately.

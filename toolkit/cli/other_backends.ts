@@ -35,7 +35,7 @@ export async function warnOfOtherBrokers(io: Io, line: CommonCommandLine): Promi
   const broker = await line.broker().catch((): undefined => undefined);
   if (broker === undefined) return;
   const { name } = broker;
-  await withRecords(io, line, (records) => {
+  await runCheckOnRecords(io, line, (records) => {
     for (const [otherBackend, services] of servicesWithOtherBrokers(records, name)) {
       writeNote(
         io,
@@ -54,13 +54,13 @@ export async function warnOfOtherStores(
   line: CommonCommandLine,
   { config, url }: { readonly config: string; readonly url: string },
 ): Promise<ReadonlySet<string>> {
-  const commandStore = storeName(url);
-  if (commandStore === undefined) return new Set();
+  const commandStoreName = storeName(url);
+  if (commandStoreName === undefined) return new Set();
   const servicesByStore = new Map<string, Set<string>>();
-  await withRecords(io, line, (records, signal) =>
+  await runCheckOnRecords(io, line, (records, signal) =>
     Promise.all(
       records.filter(hasMuonNodes).map(async (record) => {
-        const store = await otherStoreOf(line, record, { config, own: commandStore, signal });
+        const store = await otherStoreOf(line, record, { config, own: commandStoreName, signal });
         if (store === undefined) return;
         servicesByStore.set(store, (servicesByStore.get(store) ?? new Set<string>()).add(record.name));
       }),
@@ -68,7 +68,7 @@ export async function warnOfOtherStores(
   for (const [otherBackend, services] of servicesByStore) {
     writeNote(
       io,
-      `This command uses the store ${commandStore}, but these services use ${otherBackend}: ${
+      `This command uses the store ${commandStoreName}, but these services use ${otherBackend}: ${
         [...services].sort().join(", ")
       }`,
       "to change their settings, run it with the same MUON_KV or --kv as the services",
@@ -84,7 +84,7 @@ export async function warnOfOtherStores(
 async function otherStoreOf(
   line: CommonCommandLine,
   record: ServiceRecord,
-  { config, own: commandStore, signal }: {
+  { config, own: commandStoreName, signal }: {
     readonly config: string;
     readonly own: string;
     readonly signal: AbortSignal;
@@ -95,7 +95,7 @@ async function otherStoreOf(
   const report = resources.find(({ name }) => name === resourceName);
   const url = report?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
   if (url !== undefined && storeName(url) !== DEFAULT_STORE) {
-    return storeName(url) === commandStore ? undefined : storeName(url);
+    return storeName(url) === commandStoreName ? undefined : storeName(url);
   }
   // Fall back to the nodes' metadata, which identifies a default file. Nodes of other users and of earlier releases do
   // not report their store.
@@ -106,7 +106,7 @@ async function otherStoreOf(
   const storeFiles = record.nodes.flatMap(({ metadata }): string | string[] =>
     metadata.muon_local_store ?? []
   );
-  if (commandStore !== DEFAULT_STORE) return storeFiles.length > 0 ? DEFAULT_STORE : undefined;
+  if (commandStoreName !== DEFAULT_STORE) return storeFiles.length > 0 ? DEFAULT_STORE : undefined;
   if (storeFiles.length === 0) return url === undefined ? "another store" : undefined;
   return storeFiles.includes(localStoreId(line.system.platform))
     ? undefined
@@ -128,7 +128,7 @@ function storeName(url: string): string | undefined {
 }
 
 /** Runs a check on the records of all services. If the check fails or takes too long, it is silently abandoned. */
-async function withRecords(
+async function runCheckOnRecords(
   io: Io,
   line: CommonCommandLine,
   check: (records: readonly ServiceRecord[], signal: AbortSignal) => unknown,

@@ -28,7 +28,7 @@ export const VENDOR_FOLDER = "./vendor/muon";
  * @returns `undefined` if muon runs as a single binary, which has no package.
  */
 export async function shareOwnPackage(project: string): Promise<OwnPackage | undefined> {
-  const ownPackage = await findPackage();
+  const ownPackage = await findOwnPackage();
   if (ownPackage === undefined) return undefined;
   if (import.meta.url.endsWith(".ts")) {
     return { path: relative(project, ownPackage.home).replaceAll(sep, "/"), isClone: true };
@@ -70,7 +70,7 @@ export async function useFullDeclarationNames(project: string): Promise<void> {
   }
 }
 
-async function findPackage(): Promise<{ readonly home: string; readonly manifest: object } | undefined> {
+async function findOwnPackage(): Promise<{ readonly home: string; readonly manifest: object } | undefined> {
   for (
     let folder = dirname(fileURLToPath(import.meta.url));
     folder !== dirname(folder);

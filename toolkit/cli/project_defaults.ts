@@ -37,25 +37,25 @@ export async function withProjectFlags(
   const knownFlags = [
     ...Object.keys(command.flags),
     ...command.serviceFlags,
-    ...Object.keys(FLAGS).filter((name) => FLAGS[name]!.mesh),
+    ...Object.keys(FLAGS).filter((flagName) => FLAGS[flagName]!.mesh),
   ];
-  const givenFlags = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
+  const commandLineFlags = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
     .map((word) => /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_"));
   const addedArgs: string[] = [];
   const notes: string[] = [];
-  for (const [key, value] of Object.entries(await sectionOf(command.name))) {
-    const name = key.replaceAll("-", "_");
-    const variableNames = command.withoutVariables.includes(name)
+  for (const [key, value] of Object.entries(await projectSectionOf(command.name))) {
+    const flagName = key.replaceAll("-", "_");
+    const variableNames = command.withoutVariables.includes(flagName)
       ? []
-      : [variableOf(name), `MICRO_${name.toUpperCase()}`];
+      : [variableOf(flagName), `MICRO_${flagName.toUpperCase()}`];
     if (
-      name === FILES_KEY || value === null || givenFlags.includes(name) ||
+      flagName === FILES_KEY || value === null || commandLineFlags.includes(flagName) ||
       variableNames.some((variable) => process.env[variable])
     ) continue;
-    if (!knownFlags.includes(name)) {
+    if (!knownFlags.includes(flagName)) {
       notes.push(
         `"${command.name}.${key}" in ${PROJECT_FILE} is no flag of muon ${command.name}${
-          didYouMean(name, [FILES_KEY, ...knownFlags])
+          didYouMean(flagName, [FILES_KEY, ...knownFlags])
         }`,
       );
       continue;
@@ -65,8 +65,8 @@ export async function withProjectFlags(
       : [value].flat();
     // Join a list with commas for a command's own string flag. For muon's general flags, repeat the flag for each
     // value.
-    const flagValues = command.flags[name]?.type === "string" ? [values.join(",")] : values;
-    addedArgs.push(...flagValues.map((text) => `--${name}=${text}`));
+    const flagValues = command.flags[flagName]?.type === "string" ? [values.join(",")] : values;
+    addedArgs.push(...flagValues.map((text) => `--${flagName}=${text}`));
   }
   return { args: [...addedArgs, ...args], notes };
 }
@@ -77,12 +77,12 @@ export async function withProjectFlags(
  * @throws {UsageError} If `files` is not a list of strings, or the file is not valid JSON.
  */
 export async function projectFiles(command: string): Promise<readonly string[]> {
-  const files = (await sectionOf(command))[FILES_KEY] ?? [];
+  const files = (await projectSectionOf(command))[FILES_KEY] ?? [];
   if (Array.isArray(files) && files.every((file) => typeof file === "string")) return files;
   throw new UsageError(`"${command}.${FILES_KEY}" in ${PROJECT_FILE} must be a list, as ["main.ts"]`);
 }
 
-async function sectionOf(command: string): Promise<Readonly<Record<string, unknown>>> {
+async function projectSectionOf(command: string): Promise<Readonly<Record<string, unknown>>> {
   const section = await projectEntry(PROJECT_FILE, command);
   return isObject(section) ? section as Record<string, unknown> : {};
 }

@@ -23,7 +23,7 @@ export interface NewProject {
 /** Returns the text of a project's README. */
 export function readmeOf(name: string, project: NewProject): string {
   const { template: { install, muon, test, dev }, runtime, sections } = project;
-  const entry = dev === undefined ? "" : runtime === "deno" ? " deploy.ts" : " worker.ts";
+  const entryFileArgument = dev === undefined ? "" : runtime === "deno" ? " deploy.ts" : " worker.ts";
   const needsEnvFlag = dev === undefined && runtime !== "bun";
   return `# ${name}
 
@@ -44,8 +44,8 @@ Run the first command for each release, and commit its file. Run the second
 command in CI. It fails if the code would break a caller or stored data.
 
 \`\`\`sh
-${muon} check${entry} --save services.json
-${muon} check${entry} --against services.json
+${muon} check${entryFileArgument} --save services.json
+${muon} check${entryFileArgument} --against services.json
 \`\`\`
 
 ## Update muon

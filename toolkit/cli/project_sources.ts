@@ -34,10 +34,11 @@ export function withParentheses(before: string, argument: string): string {
 
 /** Derives a project's namespace from the name of its service. The services `shop.orders` and `shop.users` share `shop`. */
 export function namespaceOf(name: string): string {
-  const word = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
-  return [word, `app-${word}`].map((candidate) => candidate.slice(0, 32).replace(/-+$/, "")).find(
-    isNamespace,
-  )!;
+  const firstSegment = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
+  return [firstSegment, `app-${firstSegment}`].map((candidate) => candidate.slice(0, 32).replace(/-+$/, ""))
+    .find(
+      isNamespace,
+    )!;
 }
 
 /** Returns the name of a service's class, and the source text of its option `handler` if the service needs that option. */
@@ -45,11 +46,11 @@ export function classNamesOf(name: string): { readonly type: string; readonly ha
   const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
   const pascalCaseName = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
   // Prefix a name with `The` if it is not a valid class name, or if it clashes with another name in the generated file.
-  const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascalCaseName)
+  const className = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascalCaseName)
     ? `The${pascalCaseName}`
     : pascalCaseName;
   const handlerOptions = /^\d|^Debug$/.test(pascalCaseName) ? [`handler: "The${pascalCaseName}"`] : [];
-  return { type, handler: handlerOptions };
+  return { type: className, handler: handlerOptions };
 }
 
 /**

@@ -93,11 +93,11 @@ export async function runAsRemoteUser(
     },
   };
   try {
-    const entry = findCommand(name);
-    if (entry?.remote !== true) {
+    const commandEntry = findCommand(name);
+    if (commandEntry?.remote !== true) {
       throw wrongUse(`The command ${name} cannot run here`, "run it without --proxy_address");
     }
-    const { default: command } = await entry.load();
+    const { default: command } = await commandEntry.load();
     await using line = remoteUser.line.nested(commandArgs, {
       flags: { ...COMMON_FLAGS, ...command.flags },
       service: remoteUser.service ?? {},
@@ -106,7 +106,7 @@ export async function runAsRemoteUser(
     checkCommonFlags(flags);
     const { changes = false } = command;
     if (typeof changes === "function" ? changes(flags, line.words) : changes) {
-      checkChangeAllowed(remoteUser, `muon ${entry.name}`);
+      checkChangeAllowed(remoteUser, `muon ${commandEntry.name}`);
     }
     const reservedKey = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL_METADATA_KEY.test(key));
     if (reservedKey !== undefined) {

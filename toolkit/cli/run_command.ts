@@ -58,7 +58,7 @@ export async function run(
   const { default: command } = await entry.load();
   const { name, remote = false } = entry;
   const { serviceFlags = [], logLevel = "error", withoutVariables = [] } = command;
-  const ownVariables = {
+  const ownVariableMatcher = {
     test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !withoutVariables.includes(flag),
   };
   const commandFlags = { ...COMMON_FLAGS, ...command.flags };
@@ -86,7 +86,7 @@ export async function run(
     {
       flags,
       serviceFlags,
-      ownVariables,
+      ownVariables: ownVariableMatcher,
       timeoutFlag,
       // Retry a failed first request to a Worker only for `muon store`. The other commands report at once that the
       // Worker is down.
@@ -146,9 +146,9 @@ export async function withCommandLine<F extends OwnFlags>(
     throw error;
   } finally {
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const closeTimeout = new Promise<void>((resolve) => timer = setTimeout(resolve, CLOSE_TIMEOUT));
+    const whenCloseTimesOut = new Promise<void>((resolve) => timer = setTimeout(resolve, CLOSE_TIMEOUT));
     // Ignore errors while closing, because they do not affect the command's result.
-    await Promise.race([Promise.resolve(line[Symbol.asyncDispose]()).catch(() => {}), closeTimeout]);
+    await Promise.race([Promise.resolve(line[Symbol.asyncDispose]()).catch(() => {}), whenCloseTimesOut]);
     clearTimeout(timer);
   }
 }

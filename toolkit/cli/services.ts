@@ -201,8 +201,13 @@ export function noSuchMethod(records: readonly ServiceRecord[], word: string): C
 function unlistedMethod({ name: service, nodes }: ServiceRecord, word: string): EndpointRecord | undefined {
   const isMember = /^\w+$/.test(word) && nodes.some(({ metadata }) => metadata.muon === "connect");
   if (!isMember && !/^\w+\.\w+$/.test(word)) return undefined;
-  const name = isMember ? endpointOf(service, word) : word;
-  return { name, request: null, response: null, metadata: { member: memberOfEndpoint(name) } };
+  const endpointName = isMember ? endpointOf(service, word) : word;
+  return {
+    name: endpointName,
+    request: null,
+    response: null,
+    metadata: { member: memberOfEndpoint(endpointName) },
+  };
 }
 
 /** Returns the usual name of an endpoint on a typed client: `hello` for `Greeter.Hello`. */

@@ -68,7 +68,7 @@ export async function printEntry(
   chosen: ChosenStores,
 ): Promise<0> {
   await checked(() => fullKeyOf(name, key), `muon store find ${name}`);
-  const entry = await (await tableOf(name, chosen)).entry(key);
+  const entry = await (await openTable(name, chosen)).entry(key);
   if (entry === undefined) {
     throw new CommandError(`${name} has no entry ${key}`, {
       status: "not_found",
@@ -89,7 +89,7 @@ export async function printRows(
   const query = (/^\w+:?=/.test(words[0] ?? "") ? { where: input } : input ?? {}) as AnyQuery;
   compileQuery(name, query);
   const { limit = DEFAULT_ROW_LIMIT, ...search } = query;
-  const bucket = await tableOf(name, chosen);
+  const bucket = await openTable(name, chosen);
   // Use `list` if the query has no conditions, because a store that cannot search can still list a bucket.
   const rows: AsyncIterable<Entry<unknown>> = Object.keys(search).length === 0
     ? bucket.list()
@@ -128,15 +128,15 @@ async function withDateFields(
   bucket: TableCore,
   { name, query }: { readonly name: string; readonly query: AnyQuery },
 ): Promise<TableCore> {
-  const dateCandidates = new Set<string>();
+  const possibleDateFields = new Set<string>();
   compileQuery(name, query, {
     mayBeDate: () => false,
-    isDate: (field) => (dateCandidates.add(field), false),
+    isDate: (field) => (possibleDateFields.add(field), false),
   });
   const properties: Record<string, unknown> = {};
-  for (const field of dateCandidates) {
-    const where = { [field]: { from: "0000", to: "9999-13" } };
-    for await (const { value } of bucket.find({ where, limit: 1 })) {
+  for (const field of possibleDateFields) {
+    const dateRangeFilter = { [field]: { from: "0000", to: "9999-13" } };
+    for await (const { value } of bucket.find({ where: dateRangeFilter, limit: 1 })) {
       if (isStoredDate(Object(value)[field])) properties[field] = { "x-type": "Date" };
     }
   }
@@ -150,7 +150,7 @@ async function withDateFields(
  * Opens a table or bucket by name. The command knows no declarations, so it looks for the name in the store of `--db`,
  * and then in the store of `--kv`.
  */
-async function tableOf(name: string, { mesh, opened, namespace }: ChosenStores): Promise<TableCore> {
+async function openTable(name: string, { mesh, opened, namespace }: ChosenStores): Promise<TableCore> {
   await checked(() => checkName("bucket", name), BUCKETS_COMMAND);
   if (/^muon\./i.test(name)) {
     throw wrongUse(
@@ -158,10 +158,10 @@ async function tableOf(name: string, { mesh, opened, namespace }: ChosenStores):
       "muon config, muon events and muon workflows show such data",
     );
   }
-  const searched = new Set<string>();
+  const searchedUrls = new Set<string>();
   for (const storeSet of [mesh.use(databases), mesh.use(stores)]) {
     const { url, isCreated, canList } = await opened.inspect(storeSet.urlOf(name), namespace);
-    searched.add(url);
+    searchedUrls.add(url);
     if (!isCreated) continue;
     const store = storeSet.of(name);
     store.leaveEvents();
@@ -175,7 +175,7 @@ async function tableOf(name: string, { mesh, opened, namespace }: ChosenStores):
       locks: store,
     });
   }
-  throw new CommandError(`${name} has no entries in ${[...searched].join(" or ")}`, {
+  throw new CommandError(`${name} has no entries in ${[...searchedUrls].join(" or ")}`, {
     status: "not_found",
     next: BUCKETS_COMMAND,
   });

@@ -26,12 +26,12 @@ export async function runOrWatch(
 ): Promise<number> {
   if (!line.flags.watch) return await render(io);
   for (let round = 0;; round++) {
-    let text = "";
-    await render({ ...io, out: (part) => text += part });
+    let renderedText = "";
+    await render({ ...io, out: (part) => renderedText += part });
     io.signal.throwIfAborted();
-    if (io.json) io.out(text);
-    else if (io.terminal) io.out(`\x1b[H\x1b[2J${text}`);
-    else io.out(round === 0 ? text : `\n${text}`);
+    if (io.json) io.out(renderedText);
+    else if (io.terminal) io.out(`\x1b[H\x1b[2J${renderedText}`);
+    else io.out(round === 0 ? renderedText : `\n${renderedText}`);
     await sleep(line.system.clock, REFRESH_INTERVAL, { signal: io.signal });
   }
 }

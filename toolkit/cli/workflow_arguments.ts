@@ -102,11 +102,11 @@ export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: W
   if (flags.account !== undefined && workflow === undefined) {
     throw wrongUse("--account needs a service and a workflow", HELP_COMMAND);
   }
-  const changesMany = isBulk(action) && id === undefined;
-  const emptyFlag = (["step", "group", "account", ...changesMany ? CRITERIA_FLAGS : []] as const)
+  const changesManyRuns = isBulk(action) && id === undefined;
+  const emptyFlag = (["step", "group", "account", ...changesManyRuns ? CRITERIA_FLAGS : []] as const)
     .find((name) => flags[name] === "");
   if (emptyFlag !== undefined) throw wrongUse(`--${emptyFlag} is empty`, "give it a value, or leave it out");
-  if (!changesMany) return;
+  if (!changesManyRuns) return;
   const givenPagingFlag = PAGING_FLAGS.find(isGiven);
   if (givenPagingFlag !== undefined) {
     throw wrongUse(`--${givenPagingFlag} is only for lists: an action takes all runs that fit`, HELP_COMMAND);

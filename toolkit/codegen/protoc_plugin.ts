@@ -51,21 +51,21 @@ function generateFiles(schema: Schema, target: "ts" | "js" | "dts"): void {
     const generatedFile = schema.generateFile(`${file.name}_muon.${target === "dts" ? "d.ts" : target}`);
     generatedFile.preamble(file);
     for (const service of file.services) {
-      const name = exportName(service);
+      const serviceExportName = exportName(service);
       const serviceDescriptor = generatedFile.importSchema(service);
       generatedFile.print(generatedFile.jsDoc(service));
       if (target === "dts") {
-        const type = generatedFile.import("ProtoService", "@muon/muon/protobuf", true);
+        const protoServiceType = generatedFile.import("ProtoService", "@muon/muon/protobuf", true);
         generatedFile.print(
-          generatedFile.export("declare const", name),
+          generatedFile.export("declare const", serviceExportName),
           ": ",
-          type,
+          protoServiceType,
           "<typeof ",
           serviceDescriptor,
           ".method>;",
         );
       } else {generatedFile.print(
-          generatedFile.export("const", name),
+          generatedFile.export("const", serviceExportName),
           " = ",
           generatedFile.import("proto", "@muon/muon/protobuf"),
           "(",

@@ -45,13 +45,16 @@ export function interfaceName(service: string): string {
  * ```
  */
 export function generateTypesFile(services: readonly ServiceTypes[]): string {
-  const names = new TypeNameAllocator();
-  const interfaces = services.map((service) => ({ service, name: names.take(interfaceName(service.name)) }));
+  const nameAllocator = new TypeNameAllocator();
+  const interfaces = services.map((service) => ({
+    service,
+    name: nameAllocator.take(interfaceName(service.name)),
+  }));
   const usageComments = interfaces.slice(0, 1).map(({ service, name }) =>
     `//   mesh.client<${name}>(${jsonLine(service.name)})\n`
   );
   const interfaceTexts = interfaces.map(({ service, name }) =>
-    interfaceText(service, new SchemaTypeWriter(name, names))
+    interfaceText(service, new SchemaTypeWriter(name, nameAllocator))
   );
   return `// Types of services, written by muon types.\n${usageComments.join("")}\n${
     interfaceTexts.join("\n")
@@ -81,35 +84,37 @@ function methodText(
     readonly types: SchemaTypeWriter;
   },
 ): string {
-  const member = metadata.member ?? name;
+  const memberName = metadata.member ?? name;
   const kind = description?.kind ?? metadata.kind;
   const takesNothing = description === undefined ? request === null : isVoid(description, "input");
   const returnsNothing = description === undefined ? response === null : isVoid(description, "output");
-  const inputType = types.write(description?.input ?? schemaOfValueRecord(request), `${member}Input`);
+  const inputType = types.write(description?.input ?? schemaOfValueRecord(request), `${memberName}Input`);
   // Without an output schema, a method may return anything. Use `any`, because `unknown` is not assignable where a
   // caller expects `void`.
   const outputType = description?.output === null
     ? "any"
     : returnsNothing
     ? "void"
-    : types.write(description?.output ?? schemaOfValueRecord(response), `${member}Output`) +
+    : types.write(description?.output ?? schemaOfValueRecord(response), `${memberName}Output`) +
       (description?.outputOptional === true ? " | undefined" : "");
   const isStream = kind === "server" || kind === "bidi" || kind === undefined && metadata.stream === "true";
-  const parameter = kind === "client" || kind === "bidi"
+  const inputParameterText = kind === "client" || kind === "bidi"
     ? `input: ${types.names.global("AsyncIterable")}<${inputType}>`
     : takesNothing
     ? ""
     : `input${description?.inputOptional === true ? "?" : ""}: ${inputType}`;
   const errorMembers = Object.entries(description?.errors ?? {}).map(([type, { data }]) =>
-    `${memberKey(type)}: ${data === null ? "undefined" : types.write(data, `${member}${pascalCase(type)}`)}`
+    `${memberKey(type)}: ${
+      data === null ? "undefined" : types.write(data, `${memberName}${pascalCase(type)}`)
+    }`
   );
   // Declare the errors in the same shape as the type `Throws`, which the generated file cannot import.
-  const parameters = errorMembers.length === 0
-    ? parameter
-    : `${parameter || "input?: void"}, ctx?: { "~declares"?: ${membersText(errorMembers, "  ")} }`;
-  const text = description?.description;
-  return (text === undefined ? "" : `  /** ${sanitizeComment(text)} */\n`) +
-    `  ${memberKey(member)}(${parameters}): ${
+  const parametersText = errorMembers.length === 0
+    ? inputParameterText
+    : `${inputParameterText || "input?: void"}, ctx?: { "~declares"?: ${membersText(errorMembers, "  ")} }`;
+  const descriptionText = description?.description;
+  return (descriptionText === undefined ? "" : `  /** ${sanitizeComment(descriptionText)} */\n`) +
+    `  ${memberKey(memberName)}(${parametersText}): ${
       types.names.global(isStream ? "AsyncIterable" : "Promise")
     }<${outputType}>;\n`;
 }
@@ -218,8 +223,10 @@ function asOperand({ text, operator }: TypeText): string {
 
 /** Returns the type that a schema has without its references, unions and intersections. */
 function baseTypeOf(schema: Schema, context: TypeContext): TypeText {
-  const values = "const" in schema ? [schema.const] : schema.enum;
-  if (Array.isArray(values)) return joinTypes(values.map((value) => ({ text: jsonLine(value) })), "|");
+  const literalValues = "const" in schema ? [schema.const] : schema.enum;
+  if (Array.isArray(literalValues)) {
+    return joinTypes(literalValues.map((value) => ({ text: jsonLine(value) })), "|");
+  }
   const { type, "x-type": native } = schema;
   if (Array.isArray(type)) {
     return joinTypes(type.map((type) => baseTypeOf({ ...schema, type }, context)), "|");
@@ -273,16 +280,18 @@ function objectType(schema: Schema, context: TypeContext): TypeText {
     return { text: `${names.global("Record")}<string, ${additionalType}>` };
   }
   // Use an index signature instead of `Record`, because a type alias cannot refer to itself through `Record`.
-  const index = `[key: string]: ${additionalType}`;
-  if (lines.length === 0) return { text: membersText([index], indent) };
+  const indexSignature = `[key: string]: ${additionalType}`;
+  if (lines.length === 0) return { text: membersText([indexSignature], indent) };
   if (hasFixedKeys || !isObject(additional)) return { text: membersText(lines, indent) };
-  if (additionalType === "unknown") return { text: membersText([...lines, index], indent) };
-  return joinTypes([lines, [index]].map((members) => ({ text: membersText(members, indent) })), "&");
+  if (additionalType === "unknown") return { text: membersText([...lines, indexSignature], indent) };
+  return joinTypes([lines, [indexSignature]].map((members) => ({ text: membersText(members, indent) })), "&");
 }
 
 function membersText(members: readonly string[], indent: string): string {
-  const line = `{ ${members.join("; ")} }`;
-  if (line.length <= MAX_INLINE_TYPE_LENGTH && !line.includes("\n")) return line;
+  const singleLineText = `{ ${members.join("; ")} }`;
+  if (singleLineText.length <= MAX_INLINE_TYPE_LENGTH && !singleLineText.includes("\n")) {
+    return singleLineText;
+  }
   return `{\n${members.map((text) => `${indent}  ${text};\n`).join("")}${indent}}`;
 }
 

@@ -66,8 +66,9 @@ export async function serveWebApps(line: CommandLine, options: WebAppProxyOption
     log,
   });
   const handler: GatewayHandler = async (unrouted) => {
-    const admit = async (name: string) => withoutToken(await unrouted.admit(name), { ...unrouted, token });
-    const response = await proxyToApp({ ...unrouted, admit });
+    const admitRequest = async (name: string) =>
+      withoutToken(await unrouted.admit(name), { ...unrouted, token });
+    const response = await proxyToApp({ ...unrouted, admit: admitRequest });
     if (response !== undefined) return { ...response, headers: { ...APP_HEADERS, ...response.headers } };
     const service = goMicroServiceOf(unrouted.path, namespace).slice(0, 200);
     const detail = service.endsWith(".")
@@ -155,13 +156,14 @@ function withoutToken(
   forwarding: Passed,
   { request: { headers }, token }: Pick<Unrouted, "request"> & { readonly token: string | undefined },
 ): Passed {
-  const cookie = headers.get("cookie")?.split(/; */).filter((pair) => !pair.startsWith("muon_web_")).join(
-    "; ",
-  );
+  const remainingCookies = headers.get("cookie")?.split(/; */).filter((pair) => !pair.startsWith("muon_web_"))
+    .join(
+      "; ",
+    );
   const hasDashboardToken = token !== undefined && headers.get("authorization")?.endsWith(` ${token}`);
   return {
     ...forwarding,
     without: [...forwarding.without, "cookie", ...hasDashboardToken ? ["authorization"] : []],
-    added: { ...forwarding.added, ...cookie && { cookie } },
+    added: { ...forwarding.added, ...remainingCookies && { cookie: remainingCookies } },
   };
 }

@@ -61,7 +61,7 @@ export async function streamTestCall(
   // Mark the trace as sampled, so that all services record their spans and the page can show the trace.
   const metadata = { traceparent: `00-${traceId}-${toHex(randomBytes(8))}-01` };
   const { clock } = line.system;
-  const clientDisconnect = new AbortController();
+  const disconnectController = new AbortController();
 
   async function* run(): AsyncGenerator<CallEvent> {
     const startedAt = clock.now();
@@ -79,7 +79,7 @@ export async function streamTestCall(
           ? tokenCallOptions(mesh, service as string)
           : { credentials: () => ({ authorization: `Bearer ${bearerToken}` }) },
         metadata,
-        signal: AbortSignal.any([signal, clientDisconnect.signal]),
+        signal: AbortSignal.any([signal, disconnectController.signal]),
         explain: (decision) => void decisions.push(decision),
       });
       for await (const value of call) {
@@ -106,7 +106,7 @@ export async function streamTestCall(
       else controller.enqueue(encoder.encode(`${jsonLine(value)}\n`));
     },
     cancel() {
-      clientDisconnect.abort();
+      disconnectController.abort();
     },
   });
   return new Response(body, {

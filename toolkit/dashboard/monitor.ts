@@ -72,7 +72,7 @@ export class MeshMonitor implements AsyncDisposable {
   readonly #listeners = new Set<(update: string) => void>();
   /** The latest value of each field of {@link Update} that was sent to the pages, and its JSON text. */
   #sentFields = new Map<string, { readonly part: unknown; readonly text: string }>();
-  #history: Readonly<Record<string, Point>>[] = [];
+  #pointHistory: Readonly<Record<string, Point>>[] = [];
   /** When the last poll ended, in ms on the monotonic clock. 0 before the first poll. */
   #lastPolledAt = 0;
   /** The log lines that have not been sent to the pages yet. `#sentLines` holds those that have been sent. */
@@ -89,7 +89,7 @@ export class MeshMonitor implements AsyncDisposable {
     letters: Promise.resolve({ latest: [], topics: [] }),
     backlog: Promise.resolve({ ...NO_BACKLOG, unread: [] }),
   };
-  #findings: LiveFindings;
+  #liveFindings: LiveFindings;
   /**
    * The IDs of the nodes that refused to show their backlog. They are not queried again, because they would log each
    * refused request.
@@ -98,8 +98,8 @@ export class MeshMonitor implements AsyncDisposable {
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
   #pointAggregator = new PointAggregator();
-  #traffic = new TrafficAggregator();
-  #traces = new TraceStore();
+  #trafficAggregator = new TrafficAggregator();
+  #traceStore = new TraceStore();
   #stopController: AbortController | undefined;
   #idleStopTimer: Timer | undefined;
   #pollingPromise: Promise<void> = Promise.resolve();
@@ -111,7 +111,7 @@ export class MeshMonitor implements AsyncDisposable {
   constructor(line: CommandLine, requests: RequestStore = new RequestStore()) {
     this.requests = requests;
     this.#line = line as CommandLineWithTimeout;
-    this.#findings = new LiveFindings(line.system.clock);
+    this.#liveFindings = new LiveFindings(line.system.clock);
     this.descriptions = new ServiceDescriptionCache(line);
   }
 
@@ -123,7 +123,7 @@ export class MeshMonitor implements AsyncDisposable {
   listen(listener: (update: string) => void): Disposable {
     this.#idleStopTimer?.cancel();
     if (this.#stopController === undefined) this.#startPolling();
-    else if (this.#lastPolledAt > 0) listener(this.#fullUpdate());
+    else if (this.#lastPolledAt > 0) listener(this.#fullUpdateJson());
     this.#listeners.add(listener);
     return {
       [Symbol.dispose]: () => {
@@ -164,12 +164,12 @@ export class MeshMonitor implements AsyncDisposable {
     this.#resetCollectedData();
     const registry = await this.#line.registry();
     await using cachedRegistry = createCachedRegistry({ registry, system: this.#line.system });
-    const recordings = new RecordingStreams(this.#line, {
+    const recordingStreams = new RecordingStreams(this.#line, {
       signal,
       to: {
         span: (trace, span) => {
-          this.#traces.add(trace, span);
-          this.#traffic.trace(span);
+          this.#traceStore.add(trace, span);
+          this.#trafficAggregator.trace(span);
           this.requests.addAccount({ ...span, trace });
         },
         request: (request) => this.requests.add(request),
@@ -180,7 +180,7 @@ export class MeshMonitor implements AsyncDisposable {
     for (let round = 0; !signal.aborted; round++) {
       const startedAt = clock.now();
       try {
-        await this.#poll(cachedRegistry, { signal, round, recordings });
+        await this.#poll(cachedRegistry, { signal, round, recordings: recordingStreams });
       } catch (error) {
         if (signal.aborted) return;
         const failure = redactedError(error);
@@ -203,18 +203,18 @@ export class MeshMonitor implements AsyncDisposable {
     this.#lastPolledAt = 0;
     this.#nodesDenyingBacklog.clear();
     this.#sentFields = new Map();
-    this.#history = [];
+    this.#pointHistory = [];
     this.#unsentLines = [];
     this.#sentLines = [];
-    this.#findings = new LiveFindings(this.#line.system.clock);
+    this.#liveFindings = new LiveFindings(this.#line.system.clock);
     this.#pointAggregator = new PointAggregator();
-    this.#traffic = new TrafficAggregator();
-    this.#traces = new TraceStore();
+    this.#trafficAggregator = new TrafficAggregator();
+    this.#traceStore = new TraceStore();
   }
 
   async #poll(
     registry: CachedRegistry,
-    { signal, round, recordings }: {
+    { signal, round, recordings: recordingStreams }: {
       readonly signal: AbortSignal;
       readonly round: number;
       readonly recordings: RecordingStreams;
@@ -241,10 +241,10 @@ export class MeshMonitor implements AsyncDisposable {
       this.#records = records;
       this.#services = serviceViewsOf(records);
     }
-    const nodes = nodeViewsOf(registeredNodes, responses, this.#findings.earlier);
+    const nodes = nodeViewsOf(registeredNodes, responses, this.#liveFindings.earlier);
     const ids = new Map(nodes.map(({ short }, at) => [registeredNodes[at]!.node, short]));
-    recordings.followOnly(responses.filter(({ value }) => value !== undefined), ids);
-    const topics = this.#traffic.topics(records, this.descriptions);
+    recordingStreams.followOnly(responses.filter(({ value }) => value !== undefined), ids);
+    const topics = this.#trafficAggregator.topics(records, this.descriptions);
     if (round % DEAD_LETTER_READ_POLLS.every === 0) {
       // Read even if the count is unchanged, because the client of an external broker may not know that the number of
       // dead letters has changed.
@@ -254,7 +254,7 @@ export class MeshMonitor implements AsyncDisposable {
     }
     if (this.#backlog.stale <= clock.now()) void this.#readBacklog(polledNodes, signal);
     const muonResponses = responses.filter(({ record }) => hasProtocol(record));
-    const findings = this.#findings.refresh({
+    const findings = this.#liveFindings.refresh({
       line: this.#line,
       registry,
       registered: records.filter(hasProtocol),
@@ -267,7 +267,7 @@ export class MeshMonitor implements AsyncDisposable {
       signal,
     }, this.#latestReads);
     const points = this.#pointAggregator.take();
-    this.#history = [...this.#history, points].slice(-HISTORY_POINTS);
+    this.#pointHistory = [...this.#pointHistory, points].slice(-HISTORY_POINTS);
     this.#sendUpdate({
       time: clock.wall(),
       registry: { name: registry.name, away: Math.round(registry.away / POLL_INTERVAL) * POLL_INTERVAL },
@@ -277,12 +277,12 @@ export class MeshMonitor implements AsyncDisposable {
         ? { asked: polledNodes.length, of: registeredNodes.length }
         : null,
       points,
-      edges: this.#traffic.edges(topics),
+      edges: this.#trafficAggregator.edges(topics),
       topics,
       letters: this.#deadLetters.views,
       backlog: this.#backlog.view,
       findings,
-      traces: this.#traces.take(),
+      traces: this.#traceStore.take(),
       lines: this.#unsentLines.splice(0).sort((a, b) => a.time < b.time ? -1 : 1),
     });
   }
@@ -335,17 +335,17 @@ export class MeshMonitor implements AsyncDisposable {
       nodes: [node],
     }));
     this.#latestReads.backlog = readBacklog(this.#line, { records, signal });
-    const view = await this.#latestReads.backlog.then(
-      ({ unread, unreadBrokers: _, stranded: _stranded, ...view }) => {
+    const backlogView = await this.#latestReads.backlog.then(
+      ({ unread, unreadBrokers: _, stranded: _stranded, ...backlogView }) => {
         for (const { node, error } of unread) {
           if (error.status === "permission_denied") this.#nodesDenyingBacklog.add(node.id);
         }
-        return view;
+        return backlogView;
       },
       () => null,
     );
-    const pauseMs = view === null ? 0 : (clock.now() - startedAt) / BACKLOG_READ_LIMITS.share;
-    this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG_READ_LIMITS.every, pauseMs) };
+    const pauseMs = backlogView === null ? 0 : (clock.now() - startedAt) / BACKLOG_READ_LIMITS.share;
+    this.#backlog = { view: backlogView, stale: clock.now() + Math.max(BACKLOG_READ_LIMITS.every, pauseMs) };
   }
 
   async #fetchNodeStats(
@@ -395,8 +395,8 @@ export class MeshMonitor implements AsyncDisposable {
         const options = { to: ["", name], seconds: elapsedSeconds, buckets: [], share: sampleScale };
         this.#pointAggregator.add(`${node.id} site`, { ...stats.site, latency: [] }, options);
       }
-      const deliveries: EndpointCounts = { ...sumCounts(stats.handled), latency: [] };
-      this.#pointAggregator.add(`${node.id} events`, deliveries, {
+      const deliveryCounts: EndpointCounts = { ...sumCounts(stats.handled), latency: [] };
+      this.#pointAggregator.add(`${node.id} events`, deliveryCounts, {
         to: [" events", `${name} events`],
         seconds: elapsedSeconds,
         buckets: [],
@@ -404,7 +404,7 @@ export class MeshMonitor implements AsyncDisposable {
       });
       // Count the outgoing calls of a process only once, because the services in one process share those counters.
       const processKey = processOf(response);
-      this.#traffic.add(response, stats, {
+      this.#trafficAggregator.add(response, stats, {
         time: now,
         share: sampleScale,
         shared: seenProcesses.has(processKey),
@@ -422,21 +422,21 @@ export class MeshMonitor implements AsyncDisposable {
     for (const [name, part] of Object.entries(parts)) {
       const previousField = this.#sentFields.get(name);
       if (previousField?.part === part) continue;
-      const text = JSON.stringify(part);
-      this.#sentFields.set(name, { part, text });
-      if (previousField?.text !== text) changedFields[name] = text;
+      const fieldJson = JSON.stringify(part);
+      this.#sentFields.set(name, { part, text: fieldJson });
+      if (previousField?.text !== fieldJson) changedFields[name] = fieldJson;
     }
-    const update = joinAsJsonObject(changedFields);
-    for (const listener of this.#listeners) listener(update);
+    const updateJson = joinAsJsonObject(changedFields);
+    for (const listener of this.#listeners) listener(updateJson);
   }
 
   /** Returns an update with all fields, as JSON, for a page that has just been opened. */
-  #fullUpdate(): string {
+  #fullUpdateJson(): string {
     return joinAsJsonObject({
       ...Object.fromEntries(Array.from(this.#sentFields, ([name, { text }]) => [name, text])),
       time: String(this.#line.system.clock.wall()),
-      history: JSON.stringify(this.#history),
-      traces: JSON.stringify(this.#traces.latest),
+      history: JSON.stringify(this.#pointHistory),
+      traces: JSON.stringify(this.#traceStore.latest),
       lines: JSON.stringify(this.#sentLines),
     });
   }

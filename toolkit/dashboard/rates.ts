@@ -45,19 +45,21 @@ export class PointAggregator {
     readonly buckets: readonly number[];
     readonly share: number;
   }): void {
-    const before = this.#previousCounts.get(counterId);
+    const previousCounts = this.#previousCounts.get(counterId);
     this.#previousCounts.set(counterId, counts);
     this.#seenCounters.add(counterId);
     if (options.buckets.length > 0) this.#buckets = options.buckets;
-    if (before === undefined) return;
-    const factor = options.share / options.seconds;
-    const latency = counts.latency.map((count, at) => counterIncrease(count, before.latency[at] ?? 0));
+    if (previousCounts === undefined) return;
+    const rateFactor = options.share / options.seconds;
+    const latencyCounts = counts.latency.map((count, at) =>
+      counterIncrease(count, previousCounts.latency[at] ?? 0)
+    );
     for (const key of options.to) {
       let sum = this.#currentSums.get(key);
       if (sum === undefined) this.#currentSums.set(key, sum = { rate: 0, errors: 0, latency: [] });
-      sum.rate += counterIncrease(counts.requests, before.requests) * factor;
-      sum.errors += counterIncrease(counts.errors, before.errors) * factor;
-      for (const [at, count] of latency.entries()) sum.latency[at] = (sum.latency[at] ?? 0) + count;
+      sum.rate += counterIncrease(counts.requests, previousCounts.requests) * rateFactor;
+      sum.errors += counterIncrease(counts.errors, previousCounts.errors) * rateFactor;
+      for (const [at, count] of latencyCounts.entries()) sum.latency[at] = (sum.latency[at] ?? 0) + count;
     }
   }
 
@@ -109,7 +111,7 @@ export class RateAggregator<N extends string> {
     { readonly time: number; readonly requests: number; readonly errors: number }[]
   >();
   #currentSums = new Map<string, Readonly<Record<N, string>> & Rate>();
-  #time = -Infinity;
+  #pollTime = -Infinity;
 
   /**
    * Adds one reading of a counter.
@@ -128,7 +130,7 @@ export class RateAggregator<N extends string> {
       readonly share: number;
     },
   ): void {
-    if (time !== this.#time) this.#beginPoll(time);
+    if (time !== this.#pollTime) this.#beginPoll(time);
     const key = Object.values(names).join(" ");
     const counterKey = `${node} ${key}`;
     let readings = this.#readingsByCounter.get(counterKey) ??
@@ -138,12 +140,12 @@ export class RateAggregator<N extends string> {
     readings = [...readings, { time, requests, errors }].slice(-WINDOW_POLLS - 1);
     this.#readingsByCounter.set(counterKey, readings);
     const [oldestReading] = readings;
-    const factor = time > oldestReading!.time ? share * 1_000 / (time - oldestReading!.time) : 0;
+    const rateFactor = time > oldestReading!.time ? share * 1_000 / (time - oldestReading!.time) : 0;
     const { rate, errors: failing, count } = this.#currentSums.get(key) ?? { rate: 0, errors: 0, count: 0 };
     this.#currentSums.set(key, {
       ...names,
-      rate: rate + (requests - oldestReading!.requests) * factor,
-      errors: failing + (errors - oldestReading!.errors) * factor,
+      rate: rate + (requests - oldestReading!.requests) * rateFactor,
+      errors: failing + (errors - oldestReading!.errors) * rateFactor,
       count: count + (requests - oldestReading!.requests) * share,
     });
   }
@@ -155,9 +157,9 @@ export class RateAggregator<N extends string> {
 
   #beginPoll(time: number): void {
     for (const [key, readings] of this.#readingsByCounter) {
-      if (readings.at(-1)!.time < this.#time) this.#readingsByCounter.delete(key);
+      if (readings.at(-1)!.time < this.#pollTime) this.#readingsByCounter.delete(key);
     }
-    this.#time = time;
+    this.#pollTime = time;
     this.#currentSums = new Map();
   }
 }

@@ -115,12 +115,12 @@ function lineOf(
   line: Readonly<Record<string, unknown>>,
   { record, name }: { readonly record: ServiceRecord; readonly name: string },
 ): Line {
-  const text = (value: unknown) => typeof value === "string" ? value : JSON.stringify(value) ?? "";
+  const toText = (value: unknown) => typeof value === "string" ? value : JSON.stringify(value) ?? "";
   const otherFields = Object.entries(line).filter(([key]) => !STANDARD_LOG_FIELDS.has(key));
   return {
-    time: text(line.time),
-    level: text(line.level),
-    message: text(line.message),
+    time: toText(line.time),
+    level: toText(line.level),
+    message: toText(line.message),
     service: typeof line.service === "string" ? line.service : record.name,
     node: name,
     fields: formatLogFields(otherFields),

@@ -68,7 +68,7 @@ type RouteHandler = (request: Request, url: URL) => Response | Promise<Response>
 export function createDashboardHandler(
   { line, monitor }: WebServerOptions,
 ): (request: Request) => Promise<Response> {
-  const routes: Readonly<Record<string, RouteHandler>> = {
+  const handlersByRoute: Readonly<Record<string, RouteHandler>> = {
     "GET /-/live": (request) => streamUpdates(monitor, request.signal),
     "GET /-/service": async (_, url) =>
       jsonResponse(await monitor.descriptions.of(url.searchParams.get("name") ?? "")),
@@ -147,8 +147,8 @@ export function createDashboardHandler(
     const { pathname } = url;
     const method = request.method === "HEAD" ? "GET" : request.method;
     try {
-      const route = routes[`${method} ${pathname}`];
-      if (route !== undefined) return await route(request, url);
+      const routeHandler = handlersByRoute[`${method} ${pathname}`];
+      if (routeHandler !== undefined) return await routeHandler(request, url);
       const file = method === "GET"
         ? await pageFile(pathname === "/" ? "index.html" : pathname.slice(1))
         : undefined;

@@ -82,7 +82,7 @@ export function readStats(value: unknown): NodeStatistics {
       }];
     },
   );
-  const rows = <K extends string>(raw: unknown, names: readonly K[]) =>
+  const readRows = <K extends string>(raw: unknown, names: readonly K[]) =>
     asList(raw).map(objectOrEmpty).flatMap((row) => {
       const fieldEntries = names.map((name): [K, unknown] => [name, row[name]]);
       if (fieldEntries.some(([, asText]) => typeof asText !== "string")) return [];
@@ -106,11 +106,11 @@ export function readStats(value: unknown): NodeStatistics {
     inflight: asCount(stats.inflight),
     buckets: asList(stats.buckets).map(asCount),
     endpoints: new Map(endpoints),
-    calls: rows(asList(traffic.calls).flatMap(splitBySender), ["service", "endpoint"]),
-    published: rows(asList(traffic.published).flatMap(withoutRelayedEvents).flatMap(splitBySender), [
+    calls: readRows(asList(traffic.calls).flatMap(splitBySender), ["service", "endpoint"]),
+    published: readRows(asList(traffic.published).flatMap(withoutRelayedEvents).flatMap(splitBySender), [
       "topic",
     ]),
-    handled: rows(traffic.handled, ["service", "topic", "queue"]),
+    handled: readRows(traffic.handled, ["service", "topic", "queue"]),
   };
 }
 
@@ -136,12 +136,12 @@ function readSite(site: Readonly<Record<string, unknown>>): NonNullable<NodeStat
 function readRecent(
   { calls, events, jobs, ignoredConfigs, unsharedFiles }: Readonly<Record<string, unknown>>,
 ): RecentActivity {
-  const totals = (raw: unknown, key: string): NamedTotals[] =>
+  const readNamedTotals = (raw: unknown, key: string): NamedTotals[] =>
     asList(raw).map(objectOrEmpty).map((row) => ({ name: asText(row[key]), ...readTotals(row) }))
       .filter(({ requests }) => requests > 0);
   return {
-    calls: totals(calls, "endpoint"),
-    events: totals(events, "topic"),
+    calls: readNamedTotals(calls, "endpoint"),
+    events: readNamedTotals(events, "topic"),
     jobs: asList(jobs).map(objectOrEmpty).map(({ method, name, time, status }) => (
       { method: asText(method), name: asText(name), time: asCount(time), status: asText(status) || "ok" }
     )),
@@ -198,12 +198,12 @@ function withoutRelayedEvents(row: unknown): readonly unknown[] {
 /** Splits a row of traffic by sender: one row for each other service in the process, and one for the remainder. */
 function splitBySender(row: unknown): readonly unknown[] {
   const { shares: raw, mistakes, ...whole } = objectOrEmpty(row);
-  const shares = asList(raw).map(objectOrEmpty);
-  if (shares.length === 0) return [row];
+  const senderRows = asList(raw).map(objectOrEmpty);
+  if (senderRows.length === 0) return [row];
   const remainderOf = (of: "requests" | "errors") =>
-    shares.reduce((remainder, share) => remainder - asCount(share[of]), asCount(whole[of]));
+    senderRows.reduce((remainder, share) => remainder - asCount(share[of]), asCount(whole[of]));
   return [
-    ...shares.map(({ from, requests, errors }) => ({ ...whole, from, requests, errors })),
+    ...senderRows.map(({ from, requests, errors }) => ({ ...whole, from, requests, errors })),
     ...remainderOf("requests") > 0
       ? [{ ...whole, mistakes, requests: remainderOf("requests"), errors: remainderOf("errors") }]
       : [],

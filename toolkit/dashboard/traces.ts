@@ -20,10 +20,10 @@ const MAX_NEW_TRACES_PER_POLL = { failed: 10, slow: 5, latest: 10 } as const;
 /** Stores the latest traces, and selects those that are sent to the pages. */
 export class TraceStore {
   readonly #spansByTrace = new Map<string, SpanView[]>();
-  #changedIds = new Set<string>();
+  #changedTraceIds = new Set<string>();
   /** The traces that have not been sent to the pages yet, with the number of polls that each has waited. */
   readonly #pendingTraces = new Map<string, number>();
-  readonly #sentIds = new Set<string>();
+  readonly #sentTraceIds = new Set<string>();
   #anonymousTraceCount = 0;
   /**
    * The start of the latest evicted trace, in ms since the epoch. Spans that began up to then start no new trace,
@@ -47,7 +47,7 @@ export class TraceStore {
     // Prefer the copy with the payload. The span of a failed call arrives twice, and only one copy has the payload.
     else if (existingIndex >= 0 && span.hasPayload) spans[existingIndex] = span;
     else return;
-    this.#changedIds.add(id);
+    this.#changedTraceIds.add(id);
     if (this.#spansByTrace.size > MAX_TRACES * 1.25) this.#evictOldest();
   }
 
@@ -56,7 +56,7 @@ export class TraceStore {
    * new ones.
    */
   take(): readonly Trace[] {
-    const updatedIds = [...this.#changedIds].filter((id) => this.#sentIds.has(id));
+    const updatedIds = [...this.#changedTraceIds].filter((id) => this.#sentTraceIds.has(id));
     const newIds: string[] = [];
     for (const [id, pollsWaited] of this.#pendingTraces) {
       if (pollsWaited < MAX_WAIT_POLLS && !hasRootSpan(this.#spansByTrace.get(id)!)) {
@@ -66,13 +66,13 @@ export class TraceStore {
         newIds.unshift(id);
       }
     }
-    for (const id of this.#changedIds) {
+    for (const id of this.#changedTraceIds) {
       // Hold a new trace until the next poll, because each process sends its spans at a different time.
-      if (!this.#sentIds.has(id) && !newIds.includes(id) && !this.#pendingTraces.has(id)) {
+      if (!this.#sentTraceIds.has(id) && !newIds.includes(id) && !this.#pendingTraces.has(id)) {
         this.#pendingTraces.set(id, 0);
       }
     }
-    this.#changedIds = new Set();
+    this.#changedTraceIds = new Set();
     const failedIds = newIds.filter((id) =>
       this.#spansByTrace.get(id)!.some(({ status }) => status !== "ok")
     );
@@ -87,13 +87,13 @@ export class TraceStore {
         INITIAL_TRACE_COUNT,
       ),
     ];
-    for (const id of chosenIds) this.#sentIds.add(id);
+    for (const id of chosenIds) this.#sentTraceIds.add(id);
     return [...new Set([...updatedIds, ...chosenIds])].map((id) => this.#traceOf(id));
   }
 
   /** The latest traces that were sent to the pages. A newly opened page receives these. */
   get latest(): readonly Trace[] {
-    return [...this.#sentIds].slice(-INITIAL_TRACE_COUNT).map((id) => this.#traceOf(id));
+    return [...this.#sentTraceIds].slice(-INITIAL_TRACE_COUNT).map((id) => this.#traceOf(id));
   }
 
   #traceOf(id: string): Trace {
@@ -105,16 +105,17 @@ export class TraceStore {
   }
 
   #evictOldest(): void {
-    const startOf = (spans: readonly SpanView[]) => Math.min(...spans.map(({ start }) => start));
-    const sortedTraces = [...this.#spansByTrace].map(([id, spans]) => ({ id, start: startOf(spans) })).sort((
-      a,
-      b,
-    ) => a.start - b.start);
+    const startTimeOf = (spans: readonly SpanView[]) => Math.min(...spans.map(({ start }) => start));
+    const sortedTraces = [...this.#spansByTrace].map(([id, spans]) => ({ id, start: startTimeOf(spans) }))
+      .sort((
+        a,
+        b,
+      ) => a.start - b.start);
     for (const { id, start } of sortedTraces.slice(0, -MAX_TRACES)) {
       this.#spansByTrace.delete(id);
-      this.#changedIds.delete(id);
+      this.#changedTraceIds.delete(id);
       this.#pendingTraces.delete(id);
-      this.#sentIds.delete(id);
+      this.#sentTraceIds.delete(id);
       this.#evictedUntil = start;
     }
   }

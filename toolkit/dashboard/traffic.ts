@@ -39,7 +39,7 @@ export class TrafficAggregator {
     string,
     { readonly from: string; readonly to: string; readonly isTopic: boolean }
   >();
-  #time = 0;
+  #pollTime = 0;
 
   /**
    * Adds the statistics of one node.
@@ -53,9 +53,11 @@ export class TrafficAggregator {
     { endpoints, calls, published, handled, site }: NodeStatistics,
     { shared, ...options }: { readonly time: number; readonly share: number; readonly shared: boolean },
   ): void {
-    if (options.time !== this.#time) {
-      for (const [each, time] of this.#lastPolledAt) if (time < this.#time) this.#lastPolledAt.delete(each);
-      this.#time = options.time;
+    if (options.time !== this.#pollTime) {
+      for (const [each, time] of this.#lastPolledAt) {
+        if (time < this.#pollTime) this.#lastPolledAt.delete(each);
+      }
+      this.#pollTime = options.time;
     }
     const reading = { ...options, node, before: this.#lastPolledAt.get(node) };
     this.#lastPolledAt.set(node, options.time);
@@ -144,8 +146,8 @@ export class TrafficAggregator {
 
   /** Returns the edges of the service map: calls and events between services, and calls from outside. */
   edges(topics: readonly TopicView[]): readonly Edge[] {
-    const calls = this.#callRates.all.filter(({ from, to }) => from !== to);
-    const callsByCallee = Map.groupBy(calls, ({ to }) => to);
+    const callRates = this.#callRates.all.filter(({ from, to }) => from !== to);
+    const callsByCallee = Map.groupBy(callRates, ({ to }) => to);
     const outsideEdges = this.#inboundRates.all.flatMap(({ to, ...all }): Edge[] => {
       const from = callsByCallee.get(to) ?? [];
       const sum = (of: "rate" | "count") => from.reduce((sum, call) => sum + call[of], 0);
@@ -173,7 +175,7 @@ export class TrafficAggregator {
     );
     const tracedEdges = this.#uncountedConnections(false).filter(({ from, to }) => from !== to)
       .map(({ from, to }): Edge => ({ from, to, rate: 0, errors: 0 }));
-    return [...outsideEdges, ...calls, ...tracedEdges, ...events].map((
+    return [...outsideEdges, ...callRates, ...tracedEdges, ...events].map((
       { from, to, topic, rate, errors }: Edge,
     ) => ({
       from,

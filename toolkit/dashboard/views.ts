@@ -80,7 +80,7 @@ export function nodeViewsOf(
       ? "plain"
       : "down";
     const failingChecks = state === "down" ? undefined : stats?.unready ?? node.metadata[UNREADY];
-    const labels = Object.entries(node.metadata).filter(([key, value]) =>
+    const customMetadataEntries = Object.entries(node.metadata).filter(([key, value]) =>
       !BUILT_IN_METADATA_KEYS.has(key) && record.metadata[key] !== value
     );
     return {
@@ -89,7 +89,7 @@ export function nodeViewsOf(
       id: node.id,
       short: shortIdsByNode.get(node)!,
       address: node.address,
-      labels: Object.fromEntries(labels),
+      labels: Object.fromEntries(customMetadataEntries),
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
       ...(failingChecks === undefined ? {} : { unready: failingChecks }),

@@ -105,38 +105,39 @@ export async function readBacklog(
         id: `muon.${component}`,
       });
     });
-  const [{ results: storedBacklogs, unreadBrokers }, nodes, kvOutboxes, leftInDefaultBroker] = await Promise
-    .all([
-      queryBrokers(line, brokersForTopic(broker, topic), {
-        ask: countOnBroker,
-        signal: options.signal,
-        timeout: patience,
-      }),
-      queryEachProcess(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
-      withDeadline("kv", withKvOutboxes(line, (open) => open.states())).catch((error): OutboxState[] => [
-        { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
-      ]),
-      // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
-      withDeadline("broker", eventsLeftInDefaultBroker(line, broker)).catch(() => undefined),
-    ]);
-  for (const { node, error } of nodes.unread) {
+  const [{ results: storedBacklogs, unreadBrokers }, nodeBacklogs, kvOutboxes, leftInDefaultBroker] =
+    await Promise
+      .all([
+        queryBrokers(line, brokersForTopic(broker, topic), {
+          ask: countOnBroker,
+          signal: options.signal,
+          timeout: patience,
+        }),
+        queryEachProcess(line, { ...options, records, endpoint: "Debug.Backlog", read: asBacklog }),
+        withDeadline("kv", withKvOutboxes(line, (open) => open.states())).catch((error): OutboxState[] => [
+          { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
+        ]),
+        // Ignore errors: the leftover events are only a hint, and the file may belong to another program.
+        withDeadline("broker", eventsLeftInDefaultBroker(line, broker)).catch(() => undefined),
+      ]);
+  for (const { node, error } of nodeBacklogs.unread) {
     if (lacksEndpoint(error)) NODES_WITHOUT_BACKLOG_ENDPOINT.set(line, nodesWithoutEndpoint.add(node.id));
   }
   // Outboxes are deduplicated by name below, because all nodes of a service, and all users of a store, report the same
   // outbox.
-  const outboxStates = [...nodes.results.flatMap(({ outboxes }) => outboxes), ...kvOutboxes ?? []]
+  const outboxStates = [...nodeBacklogs.results.flatMap(({ outboxes }) => outboxes), ...kvOutboxes ?? []]
     .map(({ store, name, ...state }) => ({ name: store === undefined ? name : `kv ${store}`, ...state }))
     .filter(({ lanes, refused, problem, stranded }) =>
       lanes.length > 0 || refused > 0 || problem !== undefined || stranded !== undefined
     );
-  const inMemory = nodes.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
+  const inMemoryQueues = nodeBacklogs.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
     !durableBrokers.includes(brokerOf(broker, topic))
   );
   const stranded = storedBacklogs.find(({ stranded }) =>
     stranded?.queues.length || stranded?.scheduled.length
   )
     ?.stranded;
-  const queues = [...storedBacklogs.flatMap(({ queues }) => queues), ...sumOfQueues(inMemory)];
+  const queues = [...storedBacklogs.flatMap(({ queues }) => queues), ...sumOfQueues(inMemoryQueues)];
   return {
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
       .sort((a, b) => a.topic.localeCompare(b.topic) || a.queue.localeCompare(b.queue)),
@@ -146,7 +147,7 @@ export async function readBacklog(
     ...stranded && { stranded },
     ...unreadBrokers.length > 0 && { unreadBrokers },
     // Do not report the nodes of earlier releases, which lack the endpoint.
-    unread: nodes.unread.filter(({ error }) => !lacksEndpoint(error)),
+    unread: nodeBacklogs.unread.filter(({ error }) => !lacksEndpoint(error)),
   };
 }
 

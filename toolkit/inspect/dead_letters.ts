@@ -75,13 +75,16 @@ export async function readDeadLetters(
     input: { only: query },
     read: (list: LetterList) => sanitizeList(list, query),
   });
-  const byTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
+  const countsByTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
   const latestDeadLetters = results.flatMap(({ latest: latestDeadLetters }) => latestDeadLetters);
   return {
     latest: results.length === 1
       ? latestDeadLetters.slice(-most)
       : latestDeadLetters.sort((a, b) => a.time - b.time).slice(-most),
-    topics: [...byTopic].map(([topic, parts]) => ({ topic, count: sum(parts.map(({ count }) => count)) })),
+    topics: [...countsByTopic].map(([topic, parts]) => ({
+      topic,
+      count: sum(parts.map(({ count }) => count)),
+    })),
     ...missing,
   };
 }
@@ -92,12 +95,15 @@ export async function redriveDeadLetters(
   options: DeadLetterSelection & { readonly id: string },
 ): Promise<Redriven & UnreachedDeadLetters> {
   await assertSupportsDeadLetters(line);
-  const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
+  const skippedQueues: SkippedQueues = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await applyToDeadLetterStores<Redriven, Redriven>(line, options, {
     stored: async (letters, broker) =>
-      await redriveLetters(letters, await deadLetterFilterFor(line, broker, { ...options, leftOut })),
+      await redriveLetters(
+        letters,
+        await deadLetterFilterFor(line, broker, { ...options, leftOut: skippedQueues }),
+      ),
     endpoint: "Debug.Redrive",
-    input: inputOf(options),
+    input: endpointInputOf(options),
     read: sanitizeRedriveResult,
   });
   return {
@@ -105,7 +111,7 @@ export async function redriveDeadLetters(
     skipped: sum(results.map(({ skipped = 0 }) => skipped)),
     letters: results.flatMap(({ letters = [] }) => letters),
     notRemoved: results.flatMap(({ notRemoved = [] }) => notRemoved),
-    ...unchangedOf(missing, leftOut),
+    ...unchangedOf(missing, skippedQueues),
   };
 }
 
@@ -115,15 +121,18 @@ export async function discardDeadLetters(
   options: DeadLetterSelection & { readonly id: string },
 ): Promise<{ readonly removed: number } & UnreachedDeadLetters> {
   await assertSupportsDeadLetters(line);
-  const leftOut: SkippedQueues = { queues: new Set(), unread: new Set() };
+  const skippedQueues: SkippedQueues = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await applyToDeadLetterStores(line, options, {
     stored: async (letters, broker) =>
-      await removeDeadLetters(letters, await deadLetterFilterFor(line, broker, { ...options, leftOut })),
+      await removeDeadLetters(
+        letters,
+        await deadLetterFilterFor(line, broker, { ...options, leftOut: skippedQueues }),
+      ),
     endpoint: "Debug.Discard",
-    input: inputOf(options),
+    input: endpointInputOf(options),
     read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
   });
-  return { removed: sum(results), ...unchangedOf(missing, leftOut) };
+  return { removed: sum(results), ...unchangedOf(missing, skippedQueues) };
 }
 
 /** The queues that a change has skipped, and the nodes that did not respond and might be consumers of those queues. */
@@ -132,9 +141,12 @@ interface SkippedQueues {
   readonly unread: Set<NodeReadFailure>;
 }
 
-function unchangedOf({ unread, unreadBrokers }: UnreadSources, leftOut: SkippedQueues): UnreachedDeadLetters {
-  const byNode = new Map([...unread, ...leftOut.unread].map((item) => [item.node.id, item]));
-  return { unread: [...byNode.values()], unreadBrokers, otherQueues: leftOut.queues };
+function unchangedOf(
+  { unread, unreadBrokers }: UnreadSources,
+  skippedQueues: SkippedQueues,
+): UnreachedDeadLetters {
+  const unreadByNodeId = new Map([...unread, ...skippedQueues.unread].map((item) => [item.node.id, item]));
+  return { unread: [...unreadByNodeId.values()], unreadBrokers, otherQueues: skippedQueues.queues };
 }
 
 /**
@@ -144,7 +156,7 @@ function unchangedOf({ unread, unreadBrokers }: UnreadSources, leftOut: SkippedQ
 async function deadLetterFilterFor(
   line: ChangeDependencies,
   broker: Broker,
-  { leftOut, ...options }: DeadLetterSelection & { readonly leftOut: SkippedQueues },
+  { leftOut: skippedQueues, ...options }: DeadLetterSelection & { readonly leftOut: SkippedQueues },
 ): Promise<DeadLetterFilter> {
   const query = queryOf(options);
   const isShared = broker instanceof ExternalBroker && broker.connected!.namespace === undefined;
@@ -154,8 +166,8 @@ async function deadLetterFilterFor(
     ...query,
     admits(letter) {
       if (isOwn(letter)) return true;
-      leftOut.queues.add(letter.queue ?? "");
-      for (const node of unread) leftOut.unread.add(node);
+      skippedQueues.queues.add(letter.queue ?? "");
+      for (const node of unread) skippedQueues.unread.add(node);
       return false;
     },
   };
@@ -169,7 +181,7 @@ function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
  * Returns the input for a node's endpoint. Uses the old format if the query has only an `id`, because a node of an
  * earlier release knows only that field and refuses an input without it.
  */
-function inputOf(query: LetterQuery): object {
+function endpointInputOf(query: LetterQuery): object {
   return (query.topic ?? query.queue) === undefined ? { id: query.id } : { only: queryOf(query) };
 }
 

@@ -133,14 +133,18 @@ export class WorkflowOperatorClient {
     const nodeAccess = { caller: await this.#line.caller(), system, timeout };
     // Omit the fields without a value, because a node refuses any field that it does not know, even an empty one.
     const fields = Object.entries({ ...request, workflow }).filter(([, value]) => value !== undefined);
-    const call = { endpoint: "Debug.Workflows", input: Object.fromEntries(fields), signal: this.#signal };
+    const callRequest = {
+      endpoint: "Debug.Workflows",
+      input: Object.fromEntries(fields),
+      signal: this.#signal,
+    };
     const candidateNodes = registeredNodesOf(records).filter(({ node }) => !isOnEdge(node));
     const rankOf = ({ node }: RegisteredNode): number => this.#lastFailureByNode.get(node.id) ?? 0;
     const failures: MuonError[] = [];
     let hasOldNode = false;
     for (const candidateNode of candidateNodes.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
-        return await joinResponseMessages<A>(streamAsOwner(nodeAccess, candidateNode, call));
+        return await joinResponseMessages<A>(streamAsOwner(nodeAccess, candidateNode, callRequest));
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
@@ -160,7 +164,7 @@ export class WorkflowOperatorClient {
   /** Returns the summary of each workflow of some services. */
   async overview(records: readonly ServiceRecord[]): Promise<WorkflowOverview[]> {
     return await Promise.all((await this.#findWorkflows(records)).map(async (target) => {
-      const summary = await this.#summarize(target);
+      const summary = await this.#summarizeWorkflow(target);
       return summary.error === undefined ? { ...summary, ...await this.#countFailures(target) } : summary;
     }));
   }
@@ -207,7 +211,7 @@ export class WorkflowOperatorClient {
    * Queries each version of the service, and returns the summary of the newest workflow version. Only the newest code
    * can tell that no node is able to execute a run.
    */
-  async #summarize({ records, ...names }: DeployedWorkflow): Promise<WorkflowOverview> {
+  async #summarizeWorkflow({ records, ...names }: DeployedWorkflow): Promise<WorkflowOverview> {
     const summaries = await Promise.all(
       [...Map.groupBy(records, ({ version }) => version).values()].map(
         async (ofVersion): Promise<WorkflowOverview> => {

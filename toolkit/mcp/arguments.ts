@@ -53,8 +53,8 @@ export function toolArgumentsOf(
 ): ToolArguments {
   const originalSchema = described?.input ?? schemaOfValueRecord(endpoint.request);
   const restoreNativeTypes = (value: unknown) => withNativeTypes(Shape.of(originalSchema), value);
-  const root = makeNestable(originalSchema);
-  const { $defs, ...input } = root;
+  const rootSchema = makeNestable(originalSchema);
+  const { $defs, ...input } = rootSchema;
   const asObjectSchema = (schema: Schema) => ({
     ...schema,
     type: "object",
@@ -74,8 +74,8 @@ export function toolArgumentsOf(
   if (described?.input && isVoid(described, "input")) {
     return { schema: asObjectSchema({ properties: {} }), inputOf: () => undefined };
   }
-  const resolvedSchema = resolveSchemaRefs(input, root);
-  const fields = Object.keys(resolvedSchema).length === 0 ? ANY_FIELDS : fieldsOf(resolvedSchema, root);
+  const resolvedSchema = resolveSchemaRefs(input, rootSchema);
+  const fields = Object.keys(resolvedSchema).length === 0 ? ANY_FIELDS : fieldsOf(resolvedSchema, rootSchema);
   if (
     fields === undefined || ![...fields.properties.keys()].every((name) => VALID_ARGUMENT_NAME.test(name))
   ) {
@@ -88,7 +88,7 @@ export function toolArgumentsOf(
   const isUnknown = fields === ANY_FIELDS && described?.notes?.some((note) => note.startsWith("input: "));
   const description = [
     resolvedSchema.description,
-    alternativesOf(resolvedSchema, root),
+    alternativesOf(resolvedSchema, rootSchema),
     isUnknown && NOT_DESCRIBED_NOTICE,
   ].filter(
     Boolean,
@@ -140,8 +140,8 @@ function alternativesOf(schema: Schema, root: Schema): string {
     { properties, required },
   ) =>
     Array.from(properties, ([name, field]) => {
-      const value = isObject(field) && "const" in field ? `=${JSON.stringify(field.const)}` : "";
-      return `${name}${required.has(name) ? "" : "?"}${value}`;
+      const constantSuffix = isObject(field) && "const" in field ? `=${JSON.stringify(field.const)}` : "";
+      return `${name}${required.has(name) ? "" : "?"}${constantSuffix}`;
     }).join(", ")
   );
   return fieldSets.length < 2

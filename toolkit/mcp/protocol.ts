@@ -154,38 +154,38 @@ export class McpServer {
     const { method } = message;
     const id = typeof message.id === "bigint" ? Number(message.id) : message.id;
     const parameters = isObject(message.params) ? message.params : {};
-    const keyOf = (id: unknown) => jsonLine([session, id]);
+    const requestKeyOf = (id: unknown) => jsonLine([session, id]);
     if (id === undefined || id === null) {
       if (method !== "notifications/cancelled") return undefined;
-      this.#runningRequests.get(keyOf(parameters.requestId))?.abort();
+      this.#runningRequests.get(requestKeyOf(parameters.requestId))?.abort();
       this.#subscriptionIds?.delete(parameters.requestId);
       return undefined;
     }
     const request = { id, method, parameters };
     const controller = new AbortController();
-    this.#runningRequests.set(keyOf(id), controller);
+    this.#runningRequests.set(requestKeyOf(id), controller);
     const combinedSignal = signal === undefined
       ? controller.signal
       : AbortSignal.any([signal, controller.signal]);
     try {
-      if (versionOf(request) === undefined) return await this.#respond(request, combinedSignal);
+      if (protocolVersionOf(request) === undefined) return await this.#respond(request, combinedSignal);
       return refusalOf(request, headers) ?? await this.#respondStateless(request, combinedSignal);
     } catch (error) {
       // The client has cancelled the request, and waits for no response.
       if (combinedSignal.aborted) return undefined;
       return errorResponse(id, JSON_RPC_ERROR_CODES.internal, errorForOutside(error, "muon.mcp").detail);
     } finally {
-      this.#runningRequests.delete(keyOf(id));
+      this.#runningRequests.delete(requestKeyOf(id));
     }
   }
 
   async #respond({ id, method, parameters }: McpRequest, signal: AbortSignal): Promise<McpMessage> {
-    const result = (value: object) => ({ jsonrpc: "2.0", id, result: value });
+    const resultResponse = (value: object) => ({ jsonrpc: "2.0", id, result: value });
     switch (method) {
       case "initialize": {
         const { protocolVersion } = parameters;
         this.#subscriptionIds = undefined;
-        return result({
+        return resultResponse({
           protocolVersion: HANDSHAKE_VERSIONS.find((version) => version === protocolVersion) ??
             HANDSHAKE_VERSIONS[0],
           capabilities: { tools: { listChanged: this.#sendsNotifications } },
@@ -194,15 +194,17 @@ export class McpServer {
         });
       }
       case "ping":
-        return result({});
+        return resultResponse({});
       case "tools/list":
-        return result({ tools: await this.#tools.list() });
+        return resultResponse({ tools: await this.#tools.list() });
       case "tools/call": {
         const { name, arguments: toolArguments } = parameters;
         if (typeof name !== "string") {
           return errorResponse(id, JSON_RPC_ERROR_CODES.parameters, "A call needs the name of a tool");
         }
-        return result(await this.#tools.call(name, isObject(toolArguments) ? toolArguments : {}, signal));
+        return resultResponse(
+          await this.#tools.call(name, isObject(toolArguments) ? toolArguments : {}, signal),
+        );
       }
       default:
         return errorResponse(id, JSON_RPC_ERROR_CODES.method, `This server has no ${method}`);
@@ -246,7 +248,7 @@ export class McpServer {
 }
 
 /** Returns the protocol version that a request names. Only requests of {@link STATELESS_VERSION} and later name one. */
-function versionOf({ parameters }: McpRequest): unknown {
+function protocolVersionOf({ parameters }: McpRequest): unknown {
   return Object(parameters._meta)[`${META_PREFIX}protocolVersion`];
 }
 
@@ -256,7 +258,7 @@ function versionOf({ parameters }: McpRequest): unknown {
  */
 function refusalOf(request: McpRequest, headers: Sender["headers"]): McpMessage | undefined {
   const { id, method, parameters } = request;
-  const version = versionOf(request);
+  const version = protocolVersionOf(request);
   if (version !== STATELESS_VERSION) {
     const errorData = { supported: [STATELESS_VERSION, ...HANDSHAKE_VERSIONS], requested: String(version) };
     return {

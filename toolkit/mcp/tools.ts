@@ -149,17 +149,17 @@ export class MeshTools {
       if (name === FIND_TOOL.name) return searchTools(methods, String(args.query ?? ""));
       if (name === CALL_TOOL.name) {
         const { name: innerName, arguments: innerArgs } = args;
-        return await this.#run(methods, {
+        return await this.#runTool(methods, {
           name: String(innerName),
           given: isObject(innerArgs) ? innerArgs : {},
           signal,
         });
       }
     }
-    return await this.#run(methods, { name, given: args, signal });
+    return await this.#runTool(methods, { name, given: args, signal });
   }
 
-  async #run(
+  async #runTool(
     methods: readonly ToolMethod[],
     { name, given, signal }: { readonly name: string; readonly given: Schema; readonly signal: AbortSignal },
   ): Promise<ToolResult> {
@@ -221,7 +221,7 @@ export class MeshTools {
     signal: AbortSignal,
     maxResult: number,
   ): Promise<{ readonly items: readonly string[]; readonly ended: boolean }> {
-    const items: string[] = [];
+    const resultTexts: string[] = [];
     let length = 0;
     let isStopped = false;
     const stop = () => {
@@ -233,18 +233,20 @@ export class MeshTools {
     let timer: { cancel(): void } | undefined;
     try {
       for await (const item of call) {
-        if (items.length === MAX_STREAM_ITEMS) return { items, ended: false };
+        if (resultTexts.length === MAX_STREAM_ITEMS) return { items: resultTexts, ended: false };
         // Start the stream's time limit at the first value. Until then, the client's own timeout applies.
         timer ??= this.#options.clock.after(STREAM_READ_TIME, stop);
         const text = textOf(item);
         length += text.length;
-        items.push(text);
-        if (length > maxResult) return { items, ended: false };
+        resultTexts.push(text);
+        if (length > maxResult) return { items: resultTexts, ended: false };
       }
-      return { items, ended: true };
+      return { items: resultTexts, ended: true };
     } catch (error) {
-      if ((isStopped && items.length > 0 || items.length === MAX_STREAM_ITEMS) && !signal.aborted) {
-        return { items, ended: false };
+      if (
+        (isStopped && resultTexts.length > 0 || resultTexts.length === MAX_STREAM_ITEMS) && !signal.aborted
+      ) {
+        return { items: resultTexts, ended: false };
       }
       throw error;
     } finally {
@@ -278,12 +280,16 @@ export class MeshTools {
     );
     const pendingToolMethods = methods.map(async ({ record, endpoint }) => {
       const description = await catalog.describe(record);
-      return { record, endpoint, found: description?.endpoints.find(({ name }) => name === endpoint.name) };
+      return {
+        record,
+        endpoint,
+        found: description?.endpoints.find(({ name }) => name === endpoint.name),
+      };
     });
     return (await Promise.all(pendingToolMethods)).map(({ record, endpoint, found }) => {
       const member = endpoint.metadata.member ?? endpoint.name;
-      const name = uniqueName(`${record.name}_${member}`.replaceAll(/[^\w-]/g, "_"), takenNames);
-      return methodOf({ name, service: record.name, member, endpoint, found });
+      const toolName = uniqueName(`${record.name}_${member}`.replaceAll(/[^\w-]/g, "_"), takenNames);
+      return methodOf({ name: toolName, service: record.name, member, endpoint, found });
     });
   }
 }
@@ -334,8 +340,8 @@ function uniqueName(wanted: string, taken: Set<string>): string {
 function searchTools(methods: readonly ToolMethod[], query: string): ToolResult {
   const words = query.toLowerCase().split(/[^\p{L}\p{N}]+/u).filter((word) => word !== "");
   const scoredTools = methods.map(({ tool }) => {
-    const text = `${tool.title} ${tool.description}`.toLowerCase();
-    return { tool, score: words.filter((word) => text.includes(word)).length };
+    const searchableText = `${tool.title} ${tool.description}`.toLowerCase();
+    return { tool, score: words.filter((word) => searchableText.includes(word)).length };
   });
   const bestMatches = scoredTools.filter(({ score }) => score > 0).sort((a, b) => b.score - a.score).slice(
     0,

@@ -100,7 +100,7 @@ export interface GuardedRequest {
  */
 export class Guard {
   readonly #hostNames: ReadonlySet<string>;
-  readonly #cors: Cors;
+  readonly #corsPolicy: Cors;
   readonly #checksOrigins: boolean;
   readonly #allowedContentTypes: ReadonlySet<string>;
   readonly #token: string | undefined;
@@ -144,7 +144,7 @@ export class Guard {
     this.#handlesPreflights = preflights;
     this.#hasCorsFlag = origins !== undefined;
     this.#hostNames = new Set(hosts.map((name) => name.toLowerCase()));
-    this.#cors = new Cors({ origins: origins ?? [], hosts });
+    this.#corsPolicy = new Cors({ origins: origins ?? [], hosts });
     this.#checksOrigins = door === undefined;
     this.#allowedContentTypes = new Set(types);
     this.#token = token;
@@ -158,14 +158,18 @@ export class Guard {
     const { method, headers } = request;
     const host = hostOf(request);
     if (host === undefined || !this.#isOwnHost(host)) {
-      const name = host?.hostname ?? "";
+      const hostName = host?.hostname ?? "";
       return refusalResponse(
         "permission_denied",
-        `this server has another name than ${JSON.stringify(name.slice(0, 200))}: open it by its address, ` +
+        `this server has another name than ${
+          JSON.stringify(hostName.slice(0, 200))
+        }: open it by its address, ` +
           `or allow the name with --${this.#name}_host`,
       );
     }
-    const pageVerdict = this.#checksOrigins ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
+    const pageVerdict = this.#checksOrigins
+      ? this.#corsPolicy.pageOf(method, pageHeaders(request))
+      : undefined;
     if ((pageVerdict === "foreign" && !this.#isProxiedPage(headers)) || pageVerdict === "embedding") {
       const pageOrigin = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ??
         "another site";
@@ -179,8 +183,8 @@ export class Guard {
       );
     }
     const isWrite = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
-    const type = headers.get("content-type")?.split(";", 1)[0]?.trim().toLowerCase();
-    if (isWrite && !this.#allowedContentTypes.has("*") && !this.#allowedContentTypes.has(type ?? "")) {
+    const contentType = headers.get("content-type")?.split(";", 1)[0]?.trim().toLowerCase();
+    if (isWrite && !this.#allowedContentTypes.has("*") && !this.#allowedContentTypes.has(contentType ?? "")) {
       return refusalResponse(
         "invalid_argument",
         `a ${method} request must have the content-type ${[...this.#allowedContentTypes].join(" or ")}`,
@@ -218,7 +222,7 @@ export class Guard {
   /** Returns the header that lets an allowed page embed the response, such as an image or a video. */
   #embeddingHeaders(request: GuardedRequest | undefined): Readonly<Record<string, string>> | undefined {
     const isEmbedded = (request?.method === "GET" || request?.method === "HEAD") &&
-      this.#cors.pageOf(request.method, pageHeaders(request)) === "allowed";
+      this.#corsPolicy.pageOf(request.method, pageHeaders(request)) === "allowed";
     return isEmbedded ? { "cross-origin-resource-policy": "cross-origin" } : undefined;
   }
 
@@ -238,7 +242,7 @@ export class Guard {
    */
   #isOwnHost({ host, hostname }: URL): boolean {
     const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
-    if (!this.#isLocal || !isAddress) return this.#servesAnyHost || this.#cors.isOwnHost(host);
+    if (!this.#isLocal || !isAddress) return this.#servesAnyHost || this.#corsPolicy.isOwnHost(host);
     return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#hostNames.has(hostname);
   }
 
@@ -263,11 +267,11 @@ export class Guard {
   ): Response | undefined {
     // Put the port in the cookie's name, because browsers send a host's cookies to all of its ports.
     const cookieName = `muon_${this.#name}_${host.port}`;
-    const value = encodeURIComponent(token);
+    const cookieValue = encodeURIComponent(token);
     const bearerToken = headers.get("authorization")?.match(/^Bearer (.+)$/i)?.[1];
     const cookies = headers.get("cookie")?.split("; ") ?? [];
     if (bearerToken !== undefined && secretsEqual(bearerToken, token)) return undefined;
-    if (cookies.some((each) => secretsEqual(each, `${cookieName}=${value}`))) return undefined;
+    if (cookies.some((each) => secretsEqual(each, `${cookieName}=${cookieValue}`))) return undefined;
     const { pathname, searchParams, protocol } = new URL(url);
     const queryToken = method === "GET" ? searchParams.get("token") : null;
     if (queryToken !== null && secretsEqual(queryToken, token)) {
@@ -280,7 +284,7 @@ export class Guard {
         headers: {
           location: isRelative ? "./" : pathname.replace(/^\/+/, "/"),
           "set-cookie":
-            `${cookieName}=${value}; ${
+            `${cookieName}=${cookieValue}; ${
               isRelative ? "" : "Path=/; "
             }HttpOnly; SameSite=Lax; Max-Age=${TOKEN_COOKIE_MAX_AGE}` +
             (protocol === "https:" ? "; Secure" : ""),

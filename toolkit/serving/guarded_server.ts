@@ -210,10 +210,10 @@ function guardedProtocol(
   const refusalOf = (request: BareRequest): Response | undefined => {
     const refusalResponse = guard.refuse(request);
     const { method } = request;
-    const ready = refusalResponse && isReadinessProbe({ method, path: pathOf(request) })
+    const isProbeReady = refusalResponse && isReadinessProbe({ method, path: pathOf(request) })
       ? isReady?.()
       : undefined;
-    return ready === undefined ? refusalResponse : responseOf(readinessResponse(method, ready));
+    return isProbeReady === undefined ? refusalResponse : responseOf(readinessResponse(method, isProbeReady));
   };
   const withGuard = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
     const refusalResponse = refusalOf(request);

@@ -93,7 +93,7 @@ export async function openOps(
     matches: (head) => isReadOf(["/healthz"], head) && hasNoUserRoute(head),
     fetch: respond,
   };
-  const localStats: Protocol = {
+  const localStatsProtocol: Protocol = {
     name: "ops",
     matches: (head) => isReadOf(STATS_PATHS, head) && hasNoUserRoute(head),
     fetch: (request, peer) => isLocal(request, peer) ? respond(request) : new Response(null, { status: 404 }),
@@ -107,7 +107,7 @@ export async function openOps(
         protocol = withRequestObserver(protocol, requestStats.count, routeOf);
       }
       return enabled && host === undefined
-        ? [healthProtocol, localStats, protocol]
+        ? [healthProtocol, localStatsProtocol, protocol]
         : [healthProtocol, protocol];
     },
     [Symbol.asyncDispose]: async () => await host?.[Symbol.asyncDispose](),

@@ -50,26 +50,26 @@ export class RequestStats {
 
   /** Returns the numbers in Prometheus' text format. */
   metrics(): string {
-    const routes = [...this.#statsByRoute.values()];
+    const routeStats = [...this.#statsByRoute.values()];
     return [
       counter(
         { name: "muon_http_requests_total", help: "Requests that got a response, by its HTTP status." },
-        routes.flatMap(({ route, codes }) =>
+        routeStats.flatMap(({ route, codes }) =>
           [...codes].map(([code, value]) => ({ labels: { route, code: String(code) }, value }))
         ),
       ),
       histogram(
         { name: "muon_http_request_duration_seconds", help: "Time until the headers of the response." },
-        routes.map(({ route, latency }) => ({ labels: { route }, latency })),
+        routeStats.map(({ route, latency }) => ({ labels: { route }, latency })),
       ),
     ].join("");
   }
 
   /** Returns the body of `/stats`. */
   toJSON(): object {
-    const routes = [...this.#statsByRoute.values()].map((
+    const routeEntries = [...this.#statsByRoute.values()].map((
       { route, codes },
     ) => [route, Object.fromEntries(codes)]);
-    return { started: this.#startedAt, requests: Object.fromEntries(routes) };
+    return { started: this.#startedAt, requests: Object.fromEntries(routeEntries) };
   }
 }

@@ -52,10 +52,10 @@ export async function serveRegistryRequest(
   { registry, query }: RegistryQuery,
 ): Promise<BareAnswer> {
   if (request.method === "GET") {
-    const name = query.get("service");
-    const records = name === null
+    const serviceName = query.get("service");
+    const records = serviceName === null
       ? (await allServices(registry)).flatMap(({ records }) => records)
-      : await findService(registry, name);
+      : await findService(registry, serviceName);
     return { status: 200, headers: { "content-type": "application/json" }, body: JSON.stringify(records) };
   }
   const record = checkedRecord(JSON_CODEC.decode(await readBody(request, READ_BODY_OPTIONS)));

@@ -30,13 +30,13 @@ export function endpointsFromOpenApi(document: unknown, service: string): Servic
     const { requestBody, responses, summary, description = summary, ...extensions } = objectOrEmpty(post);
     const inputSchema = bodySchema(requestBody, document);
     const outputSchema = bodySchema(objectOrEmpty(responses)["200"], document);
-    const readOnly = extensions["x-muon-read-only"] === true;
+    const isReadOnly = extensions["x-muon-read-only"] === true;
     return [{
       name: route.endpoint,
       member: memberOfEndpoint(route.endpoint),
       kind: "unary" as const,
-      readOnly,
-      idempotent: readOnly || extensions["x-muon-idempotent"] === true,
+      readOnly: isReadOnly,
+      idempotent: isReadOnly || extensions["x-muon-idempotent"] === true,
       ...(typeof description === "string" ? { description } : {}),
       ...(inputSchema === undefined ? {} : { input: inputSchema }),
       ...(outputSchema === undefined ? {} : { output: outputSchema }),
@@ -77,13 +77,13 @@ function extractSchema({ $ref, ...schema }: Json, document: unknown): Json {
   const namesByReference = new Map<string, string>();
   const $defs: Record<string, unknown> = {};
   const addDefinition = (reference: string): string => {
-    let name = namesByReference.get(reference);
-    if (name === undefined) {
-      name = reference.replace("#/components/schemas/", "").replaceAll(/[^\w.-]/g, "_");
-      namesByReference.set(reference, name);
-      $defs[name] = copySchema(resolveReference(reference, document));
+    let definitionName = namesByReference.get(reference);
+    if (definitionName === undefined) {
+      definitionName = reference.replace("#/components/schemas/", "").replaceAll(/[^\w.-]/g, "_");
+      namesByReference.set(reference, definitionName);
+      $defs[definitionName] = copySchema(resolveReference(reference, document));
     }
-    return `#/$defs/${name}`;
+    return `#/$defs/${definitionName}`;
   };
   const copySchema = (jsonSchema: Json): Json =>
     mapSchema(jsonSchema, ({ nullable, ...rest }) => {

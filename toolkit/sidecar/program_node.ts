@@ -83,7 +83,7 @@ export class ProgramNode implements AsyncDisposable {
     const checks: ServiceOverrides["checks"] = Object.keys(subscriptions).length === 0
       ? {}
       : { program: () => !this.#isUnhealthy };
-    const attemptInterceptors = [countingCalls(this.#program)];
+    const attemptInterceptors = [callCountingInterceptor(this.#program)];
     const service = await this.#line.service({ ...options, name, registry, checks, attemptInterceptors });
     if (endpoints.length > 0) {
       const methods = endpoints.map(({ name: endpoint, member }) => [
@@ -185,17 +185,17 @@ export class ProgramNode implements AsyncDisposable {
 }
 
 /** Returns an interceptor that counts the sidecar's calls to its own program in the workload. */
-function countingCalls({ url, address, workload }: ProgramDescription): Interceptor {
+function callCountingInterceptor({ url, address, workload }: ProgramDescription): Interceptor {
   const addresses = [address, url.slice("http://".length)];
   return (next) => (call) => {
     if (call.node === undefined || !addresses.includes(call.node.address)) return next(call);
     const request = workload.begin();
-    const output = (async () => await next(call))();
-    output.then(
+    const pendingOutput = (async () => await next(call))();
+    pendingOutput.then(
       () => request.end({ answered: true }),
       (error) => request.end({ answered: MuonError.from(error).answered }),
     );
-    return output;
+    return pendingOutput;
   };
 }
 

@@ -80,7 +80,7 @@ interface EventTarget extends RestTarget {
 }
 
 /** One client of the sidecar, and its permissions. */
-interface Client {
+interface SidecarClient {
   readonly guest: RemoteUser;
   /** The request headers that are not copied into the call's metadata. */
   readonly without: readonly string[];
@@ -165,9 +165,10 @@ export class SidecarServer {
 
   /** Whether a WebSocket can be opened at a path. */
   takesSocket(path: string): boolean {
-    const [name] = path.split("?", 1);
+    const [pathWithoutQuery] = path.split("?", 1);
     const { guest, identify } = this.#options;
-    return name === "/registry" || name === "/broker" && (guest.changes || identify !== undefined);
+    return pathWithoutQuery === "/registry" ||
+      pathWithoutQuery === "/broker" && (guest.changes || identify !== undefined);
   }
 
   /** Serves a WebSocket. */
@@ -218,7 +219,7 @@ export class SidecarServer {
     };
   }
 
-  async #clientOf(header: (name: string) => string | null): Promise<Client> {
+  async #clientOf(header: (name: string) => string | null): Promise<SidecarClient> {
     const { identify, secrets } = this.#options;
     if (identify === undefined) return { guest: this.#remoteUserOf(undefined), without: secrets, check() {} };
     const { caller, current } = await identifyAndRemember(identify, header);
@@ -230,17 +231,17 @@ export class SidecarServer {
         ...remoteUser,
         exposure: exposureFor(caller, remoteUser.exposure),
         metadata,
-        calls: (called) => checkedCalls.push(called),
+        calls: (calledMethod) => checkedCalls.push(calledMethod),
       },
       without: caller.account.secrets ?? [],
       check(name, method = { name: "", request: null, response: null, metadata: {} }) {
-        const called = { record: { name }, method };
-        checkCaller(caller, called);
-        checkedCalls.push(called);
+        const calledMethod = { record: { name }, method };
+        checkCaller(caller, calledMethod);
+        checkedCalls.push(calledMethod);
       },
       async recheck() {
         const currentCaller = await current();
-        for (const called of checkedCalls) checkCaller(currentCaller, called);
+        for (const calledMethod of checkedCalls) checkCaller(currentCaller, calledMethod);
       },
     };
   }
@@ -305,7 +306,7 @@ export class SidecarServer {
     request: Request,
     { peer, client, service, endpoint, input, address }: RpcRequest & {
       readonly peer: Peer;
-      readonly client: Client;
+      readonly client: SidecarClient;
     },
   ): Promise<BareAnswer> {
     const { catalog, guest, service: { registry } } = this.#options;
@@ -373,10 +374,10 @@ export class SidecarServer {
   }
 }
 
-function checkCaller(caller: Caller, called: Called): void {
-  const refusal = caller.refusal(called);
+function checkCaller(caller: Caller, calledMethod: Called): void {
+  const refusal = caller.refusal(calledMethod);
   if (refusal !== undefined) throw refusal;
-  if (called.record.name === SIDECAR_ACCESS_NAME) checkSidecarAccess(caller);
+  if (calledMethod.record.name === SIDECAR_ACCESS_NAME) checkSidecarAccess(caller);
 }
 
 /**

@@ -38,7 +38,7 @@ export interface BackupOptions {
 
 /** Generates a backup, and passes it to `write` in chunks. Returns the number of entries. */
 export async function streamBackup(
-  write: (lines: string) => Promise<void> | void,
+  write: (bufferedLines: string) => Promise<void> | void,
   source: TransferSource,
   options: BackupOptions,
 ): Promise<number> {
@@ -49,25 +49,25 @@ export async function streamBackup(
   const formatFields = isPartial(selection)
     ? { muon_backup: PARTIAL_BACKUP_FORMAT, selection }
     : { muon_backup: 1 };
-  let lines = `${JSON.stringify({ ...formatFields, store, time: new Date(time) })}\n`;
+  let bufferedLines = `${JSON.stringify({ ...formatFields, store, time: new Date(time) })}\n`;
   const flushLines = async () => {
-    hash.update(lines);
-    await write(lines);
-    lines = "";
+    hash.update(bufferedLines);
+    await write(bufferedLines);
+    bufferedLines = "";
   };
-  let entries = 0;
+  let entryCount = 0;
   for await (const entry of source.entries()) {
-    lines += lineOf(entry);
-    options.progress(++entries);
-    if (lines.length >= CHUNK_SIZE) await flushLines();
+    bufferedLines += lineOf(entry);
+    options.progress(++entryCount);
+    if (bufferedLines.length >= CHUNK_SIZE) await flushLines();
   }
   const uniqueFields = await source.unique?.() ?? [];
   // Write the unique fields on a line of their own. An earlier release skips that line, and still restores the rows.
-  if (uniqueFields.length > 0) lines += `${JSON.stringify({ unique: uniqueFields })}\n`;
-  lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
+  if (uniqueFields.length > 0) bufferedLines += `${JSON.stringify({ unique: uniqueFields })}\n`;
+  bufferedLines += `${JSON.stringify({ entries: entryCount, revision: await source.revision() })}\n`;
   await flushLines();
   await write(`${JSON.stringify({ sha256: toHex(hash.digest()) })}\n`);
-  return entries;
+  return entryCount;
 }
 
 /**
@@ -98,7 +98,7 @@ export async function writeBackup(
   using _removal = removeOnInterruption(options.signal, temporaryPath);
   const file = await open(temporaryPath, "wx", 0o600).catch(throwWriteError);
   try {
-    const entries = await streamBackup(
+    const entryCount = await streamBackup(
       (lines) => file.appendFile(lines).catch(throwWriteError),
       source,
       options,
@@ -107,7 +107,7 @@ export async function writeBackup(
     // Close the file first, because Windows may refuse to rename an open file.
     await file.close().catch(throwWriteError);
     await rename(temporaryPath, targetPath).catch(throwWriteError);
-    return entries;
+    return entryCount;
   } finally {
     await file.close();
     await rm(temporaryPath, { force: true });

@@ -64,7 +64,7 @@ export function sourceWithSelection(
         }
       }
       if (isChecked) return;
-      await checkNames(selection, bucketGroups, options);
+      await checkBucketNames(selection, bucketGroups, options);
       if (isEmpty && !options.allowsEmpty) {
         throw preconditionError("--except leaves out all entries. Correct the names, or add --force");
       }
@@ -74,40 +74,44 @@ export function sourceWithSelection(
   };
 }
 
-async function checkNames(
+async function checkBucketNames(
   { buckets, except }: BucketSelection,
   bucketGroups: ReadonlySet<string>,
   options: SourceSelectionOptions,
 ): Promise<void> {
   const { allowsEmpty, groupsOfTarget, note } = options;
   const notInSource = (name: string): string =>
-    `The source has no entries in ${name}. Its buckets are: ${listOf(bucketGroups)}`;
-  const refuse = (problem: string): void => {
+    `The source has no entries in ${name}. Its buckets are: ${bucketListText(bucketGroups)}`;
+  const refuseSelection = (problem: string): void => {
     if (!allowsEmpty) throw preconditionError(`${problem}. Correct the name, or add --force`);
     note(problem);
   };
-  for (const name of missingIn(bucketGroups, buckets)) refuse(notInSource(name));
+  for (const name of namesMissingIn(bucketGroups, buckets)) refuseSelection(notInSource(name));
 
-  const unknownNames = missingIn(bucketGroups, except).filter((name) => name !== INTERNAL_BUCKETS_PATTERN);
+  const unknownNames = namesMissingIn(bucketGroups, except).filter((name) =>
+    name !== INTERNAL_BUCKETS_PATTERN
+  );
   if (groupsOfTarget === undefined) {
     // Only warn when writing a backup. An extra bucket in a backup destroys nothing, and the backup must not fail
     // because an excluded bucket happens to be empty.
     for (const name of unknownNames) note(notInSource(name));
   } else if (unknownNames.length > 0) {
     const allGroups = new Set([...bucketGroups, ...await groupsOfTarget()]);
-    for (const name of missingIn(allGroups, unknownNames)) {
-      refuse(
-        `Neither the source nor the target has entries in ${name}. Their buckets are: ${listOf(allGroups)}`,
+    for (const name of namesMissingIn(allGroups, unknownNames)) {
+      refuseSelection(
+        `Neither the source nor the target has entries in ${name}. Their buckets are: ${
+          bucketListText(allGroups)
+        }`,
       );
     }
   }
 }
 
-function missingIn(bucketGroups: ReadonlySet<string>, names: readonly string[]): string[] {
+function namesMissingIn(bucketGroups: ReadonlySet<string>, names: readonly string[]): string[] {
   return names.filter((name) => ![...bucketGroups].some((group) => matchesBucketGroup(name, group)));
 }
 
-function listOf(bucketGroups: ReadonlySet<string>): string {
+function bucketListText(bucketGroups: ReadonlySet<string>): string {
   const namesText = [...bucketGroups].sort().slice(0, MAX_LISTED_BUCKETS).join(", ") || "none";
   return bucketGroups.size > MAX_LISTED_BUCKETS ? `${namesText}, …` : namesText;
 }

@@ -92,9 +92,11 @@ export function isStoreUrl(word: string): boolean {
 }
 
 function kindOf(url: string, namespace: string): StoreKind {
-  const name = url.split(":", 1)[0]!;
+  const scheme = url.split(":", 1)[0]!;
   return {
-    ...Object.hasOwn(DB.builtIn, name) && !Object.hasOwn(KV_STORE_KIND.builtIn, name) ? DB : KV_STORE_KIND,
+    ...Object.hasOwn(DB.builtIn, scheme) && !Object.hasOwn(KV_STORE_KIND.builtIn, scheme)
+      ? DB
+      : KV_STORE_KIND,
     namespace,
   };
 }

@@ -56,12 +56,12 @@ export async function temporaryFolder(
   signal: AbortSignal,
 ): Promise<AsyncDisposable & { readonly path: string }> {
   const path = await mkdtemp(join(tmpdir(), "muon-restore-"));
-  const removal = removeOnInterruption(signal, path);
+  const removalOnInterruption = removeOnInterruption(signal, path);
   return {
     path,
     async [Symbol.asyncDispose]() {
       await rm(path, { recursive: true, force: true });
-      removal[Symbol.dispose]();
+      removalOnInterruption[Symbol.dispose]();
     },
   };
 }

@@ -37,11 +37,11 @@ export function restore(
 ): Promise<TransferResult> {
   const liveStore = liveStoreOf(target.kv);
   return liveStore === undefined
-    ? writeAll(source, target, options)
+    ? writeAllEntries(source, target, options)
     : restoreLive(source, { ...target, live: liveStore }, options);
 }
 
-async function writeAll(
+async function writeAllEntries(
   source: TransferSource,
   target: TargetStore,
   options: TransferOptions,
@@ -137,7 +137,7 @@ async function restoreLive(
     // Delete the leftovers of earlier attempts first, because rows that the source no longer has could fail the check
     // of unique fields.
     if (hasLeftovers) await lockOutServices();
-    const result = await writeAll(source, target, {
+    const result = await writeAllEntries(source, target, {
       ...options,
       existing: existing === "refuse" ? "overwrite" : existing,
       async beforeWrites() {

@@ -64,12 +64,12 @@ async function writeFiles(
   folder: string,
   { system: { clock }, progress }: SnapshotContext,
 ): Promise<Pick<Snapshot, "lacksChanges" | "entries">> {
-  const files = { pages: join(folder, "pages.jsonl"), changes: join(folder, "changes.jsonl") };
+  const filePaths = { pages: join(folder, "pages.jsonl"), changes: join(folder, "changes.jsonl") };
   const writeEntries = (path: string, entries: () => AsyncIterable<TransferEntry>): Promise<number> =>
     writeBackup(path, { entries, revision: () => Promise.resolve(0) }, {
       store: "",
       time: 0,
-      progress: path === files.pages ? progress : () => {},
+      progress: path === filePaths.pages ? progress : () => {},
     });
   const bufferedChanges = new Map<string, TransferEntry>();
   let bytes = 0;
@@ -77,13 +77,13 @@ async function writeFiles(
   let lacksChanges = false;
   const readChanges = (): AsyncIterable<TransferEntry> =>
     mergeSortedEntries(
-      hasChangesFile ? backupSource(files.changes).entries() : [],
+      hasChangesFile ? backupSource(filePaths.changes).entries() : [],
       [...bufferedChanges.values()].sort((a, b) => byUtf8(a.key, b.key)),
     );
-  await writeEntries(files.pages, async function* () {
+  await writeEntries(filePaths.pages, async function* () {
     for await (const page of pages) {
       const now = clock.wall();
-      const toCopied = ({ key, value, revision, ttl }: KvDumped): TransferEntry => ({
+      const toTransferEntry = ({ key, value, revision, ttl }: KvDumped): TransferEntry => ({
         key,
         value,
         revision,
@@ -92,23 +92,23 @@ async function writeFiles(
       lacksChanges ||= page.lacksChanges;
       for (const entry of page.changed) {
         // Copy the value, because it may be a view that would keep the whole response in memory.
-        bufferedChanges.set(entry.key, toCopied({ ...entry, value: new Uint8Array(entry.value) }));
+        bufferedChanges.set(entry.key, toTransferEntry({ ...entry, value: new Uint8Array(entry.value) }));
         bytes += entry.key.length + entry.value.length + CHANGE_BUFFER.overhead;
       }
       if (bytes >= CHANGE_BUFFER.bytes) {
-        await writeEntries(files.changes, readChanges);
+        await writeEntries(filePaths.changes, readChanges);
         hasChangesFile = true;
         bufferedChanges.clear();
         bytes = 0;
       }
-      yield* page.entries.map(toCopied);
+      yield* page.entries.map(toTransferEntry);
     }
   });
   const snapshotTime = clock.wall();
   return {
     lacksChanges,
     async *entries() {
-      for await (const entry of mergeSortedEntries(backupSource(files.pages).entries(), readChanges())) {
+      for await (const entry of mergeSortedEntries(backupSource(filePaths.pages).entries(), readChanges())) {
         if ((entry.expires ?? Infinity) > snapshotTime) yield entry;
       }
     },

@@ -221,7 +221,7 @@ export async function hasEntries(store: OpenStore, context: TransferContext): Pr
   return await firstKey(store, context, isData) !== undefined;
 }
 
-/** Returns the buckets in which a store has entries, under the names by which they are selected. */
+/** Returns the bucket groups in which a store has entries. Users select buckets by the names of these groups. */
 export async function bucketGroupsIn(
   store: OpenStore,
   context: TransferContext,
@@ -229,7 +229,7 @@ export async function bucketGroupsIn(
   return new Set((await countEntriesByBucket(store, context)).keys());
 }
 
-/** Returns the number of entries in each bucket of a store, under the names by which buckets are selected. */
+/** Returns the number of entries in each bucket group of a store, by the name with which users select the group. */
 export function countEntriesByBucket(
   { kv }: OpenStore,
   context: TransferContext,

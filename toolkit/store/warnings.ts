@@ -27,7 +27,7 @@ export function withWarnings(
   source: TransferSource,
   destination: Destination,
 ): TransferSource & { warnings(): string[] } {
-  const brokers = new Set<string>();
+  const brokerNames = new Set<string>();
   let hasSigningKey = false;
   return {
     ...source,
@@ -36,23 +36,23 @@ export function withWarnings(
         const { key } = entry;
         hasSigningKey ||= key === SECRETS_PREFIX + SIGNING_KEY;
         if (key.startsWith(OUTBOX_PREFIXES.lanes) || key.startsWith(OUTBOX_PREFIXES.later)) {
-          brokers.add(brokerOfKey(key));
+          brokerNames.add(brokerOfKey(key));
         }
         yield entry;
       }
     },
     warnings() {
       const { namespace = destination.namespace } = source.origin?.() ?? {};
-      const otherBrokers = [...brokers].filter((broker) => broker !== destination.broker);
+      const otherBrokerNames = [...brokerNames].filter((broker) => broker !== destination.broker);
       return [
-        ...hasSigningKey && namespace !== destination.namespace ? [keyWarning(namespace)] : [],
-        ...otherBrokers.map((broker) => eventWarning(broker, destination)),
+        ...hasSigningKey && namespace !== destination.namespace ? [signingKeyWarning(namespace)] : [],
+        ...otherBrokerNames.map((broker) => eventWarning(broker, destination)),
       ];
     },
   };
 }
 
-function keyWarning(namespace: string): string {
+function signingKeyWarning(namespace: string): string {
   const sourceDescription = namespace === "" ? "a store without a namespace" : `the namespace ${namespace}`;
   return `The entries include the signing key of ${sourceDescription}, so the services there accept the tokens that are issued here. ` +
     `Unless the application moves, write to an empty store with --except ${AUTH_BUCKET}`;

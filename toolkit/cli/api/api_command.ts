@@ -66,8 +66,8 @@ export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}):
       const isForDev = handoverVariable !== undefined;
       const claimPort = isForDev ? () => io.out(gatewayMessageLine({ state: "loaded" })) : undefined;
       const { onError } = line.options;
-      await using errorReports = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
-      await using api = await serveApi({ ...line, log: errorReports?.log ?? line.log }, {
+      await using errorReporter = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
+      await using api = await serveApi({ ...line, log: errorReporter?.log ?? line.log }, {
         web,
         withScope,
         claimPort,
@@ -88,7 +88,7 @@ export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}):
       for (const name of missingServices) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      const timeAfterDrain = (errorReports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
+      const timeAfterDrain = (errorReporter === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
       io.endWithin?.(DRAIN_TIMEOUT + timeAfterDrain + 1_000);
       if (isForDev) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
       else printRoutes(io, { url: api.url, gateway, isWaiting: missingServices.length > 0 });
@@ -108,26 +108,26 @@ function printRoutes(
     readonly isWaiting: boolean;
   },
 ): void {
-  const lines = routeLinesOf(routes);
-  if (io.json) return io.out(`${jsonLine({ url, routes: lines, paths })}\n`);
+  const routeLines = routeLinesOf(routes);
+  if (io.json) return io.out(`${jsonLine({ url, routes: routeLines, paths })}\n`);
   const { bold, dim } = styleOf(io);
   io.out(`muon api on ${bold(url)}\n`);
-  if (lines.length === 0 && !isWaiting) {
+  if (routeLines.length === 0 && !isWaiting) {
     io.out(
       '  No method is served yet. Give one a route, as @Method({ http: "GET /users/:id" }),\n' +
         "  or name what to serve:  muon api --expose SERVICE\n",
     );
   }
-  const pathWidth = Math.max(...lines.map(({ path }) => path.length));
-  for (const { method, path, service, methods, stream, by } of lines) {
-    const notes = [stream ? "stream" : "", by].filter((note) => note !== "").join("  ");
+  const pathWidth = Math.max(...routeLines.map(({ path }) => path.length));
+  for (const { method, path, service, methods, stream, by } of routeLines) {
+    const notesText = [stream ? "stream" : "", by].filter((note) => note !== "").join("  ");
     io.out(
       `  ${method.padEnd(7)}${sanitize(path).padEnd(pathWidth)}  ${sanitize(service)} ${
         sanitize(methods.join(" "))
-      }${notes === "" ? "" : `  ${dim(notes)}`}\n`,
+      }${notesText === "" ? "" : `  ${dim(notesText)}`}\n`,
     );
   }
-  const printedPaths = lines.flatMap(({ method, path, methods }) =>
+  const printedPaths = routeLines.flatMap(({ method, path, methods }) =>
     methods.map((member) => `${method} ${path.replace("…", member)}`)
   );
   for (const otherPath of paths.filter((path) => !printedPaths.includes(path))) {

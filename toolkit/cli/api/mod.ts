@@ -55,9 +55,9 @@ export async function runGateway(
     names: { ...MESH_OPTIONS, withScope: true, afterStop: true },
   });
   const { stopTimeout } = SERVICE_DEFAULTS;
-  let startedLine: Pick<CommandLine, "log" | "system"> | undefined;
-  const onStarted = (line: typeof startedLine): number => {
-    startedLine = line;
+  let startedCommandLine: Pick<CommandLine, "log" | "system"> | undefined;
+  const onStarted = (line: typeof startedCommandLine): number => {
+    startedCommandLine = line;
     return afterStop === undefined ? 0 : stopTimeout;
   };
   const [replacedController, whenEnded] = [new AbortController(), Promise.withResolvers<void>()];
@@ -71,7 +71,7 @@ export async function runGateway(
   // Keep the process alive with a timer. Watching a registry does not do that, so Node would exit while the gateway
   // waits.
   setInterval(() => {}, 2 ** 30);
-  const entry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
+  const commandEntry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
   const runOptions = { code: meshOptions, ...meshOptions.system && { system: meshOptions.system } };
   const hotRun: HotRun = {
     evaluation: runGateway,
@@ -88,17 +88,17 @@ export async function runGateway(
   // process.
   const sigintListener = reloadsInPlace ? currentSystem.platform.onSignal("SIGINT", () => {}) : undefined;
   if (reloadsInPlace) await replaceEarlierRuns(currentSystem, hotRun);
-  const exitCode = await run(entry, args, io, runOptions).catch((error) => reportFailure(io, error));
+  const exitCode = await run(commandEntry, args, io, runOptions).catch((error) => reportFailure(io, error));
   const errors: unknown[] = [];
-  if (startedLine !== undefined) {
-    using deadline = deadlineIn(startedLine.system.clock, stopTimeout);
+  if (startedCommandLine !== undefined) {
+    using deadline = deadlineIn(startedCommandLine.system.clock, stopTimeout);
     await runStopHooks("afterStop", {
       service: undefined as never,
       options: { afterStop },
       deadline,
       errors,
     });
-    for (const error of errors) startedLine.log.error("afterStop has failed", { error });
+    for (const error of errors) startedCommandLine.log.error("afterStop has failed", { error });
   }
   sigintListener?.[Symbol.dispose]();
   whenEnded.resolve();

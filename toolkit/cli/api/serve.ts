@@ -105,17 +105,18 @@ async function startGateway(
       "muon help api",
     );
   }
-  const givenLimits = { ...line.options.limits, ...numbersIn(flags.api_limits) };
+  const configuredLimits = { ...line.options.limits, ...parseNumberAssignments(flags.api_limits) };
   const limits = await checked(
-    () => limitsOf(givenLimits),
+    () => limitsOf(configuredLimits),
     "--api_limits maxFields=1000,bodyTimeout=30000",
   );
   const mesh: Mesh = await line.mesh({
     limits: meshLimits(limits, line.options.limits),
     ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
   });
-  const web = flags.api_web === undefined ? webFromCode : await loadWeb(flags.api_web, platform);
-  const siteOptions = web && await checked(() => webOptionsOf(web), "export default defineWeb({ … })");
+  const webDefinition = flags.api_web === undefined ? webFromCode : await loadWeb(flags.api_web, platform);
+  const siteOptions = webDefinition &&
+    await checked(() => webOptionsOf(webDefinition), "export default defineWeb({ … })");
   const hosts = [
     ...listOf(flags.api_host),
     ...siteOptions?.hosts ?? [],
@@ -130,12 +131,12 @@ async function startGateway(
     () => staticHandlers(flags.api_static, flags.api_static_fallback),
     "--api_static dist --api_static_fallback index.html",
   );
-  const handlers: GatewayHandler[] = web === undefined
+  const handlers: GatewayHandler[] = webDefinition === undefined
     ? [exposedMethods, ...files, openApiDocument, docsPage, typedCalls]
     : [...files];
   if (flags.enable_rpc) handlers.unshift(rpc);
   const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
-  const goMicroHandlers = await handlerNamed(name, {
+  const goMicroHandlers = await handlersForName(name, {
     mesh,
     clock,
     namespace,
@@ -150,7 +151,7 @@ async function startGateway(
   const gateway = await checked(
     async () =>
       await openGateway({
-        web,
+        web: webDefinition,
         mesh,
         expose: exposePatterns ?? "",
         expect: listOf(flags.api_expect),
@@ -187,24 +188,24 @@ async function startGateway(
     };
     checkNativeServer(siteNeeds.native, {
       runtime: platform.runtime,
-      limits: givenLimits,
+      limits: configuredLimits,
       others: otherFeatures,
     });
   }
   // Use `here`, so that the scope opens inside the request's own async context, which may hold the span of a tracer.
-  const inScope = withScope && createScopeRunner(withScope, { platform, log: line.log }).here;
-  const routeOf = createRouteNamer(gateway, {
+  const runInScope = withScope && createScopeRunner(withScope, { platform, log: line.log }).here;
+  const routeNameOf = createRouteNamer(gateway, {
     proxies: isProxy,
     namespace,
     app: siteOptions?.app,
     prefix: siteOptions?.prefix,
   });
-  const opsEndpoints = await openOps(line, { mesh, routeOf });
+  const opsEndpoints = await openOps(line, { mesh, routeOf: routeNameOf });
   opened.push(opsEndpoints);
   const startListening = (): Promise<GuardedServer> =>
     serveGuarded(line, {
       name: "api",
-      door: web === undefined ? "gateway" : "web",
+      door: webDefinition === undefined ? "gateway" : "web",
       address,
       hosts,
       servesAnyHost: siteOptions?.hosts?.includes("*"),
@@ -214,16 +215,16 @@ async function startGateway(
       limits,
       authFlag: isPrivate ? null : "--api_auth",
       authenticates: !isPrivate && flags.api_auth !== undefined,
-      fetch: scoped(inScope, gateway.respond),
+      fetch: scoped(runInScope, gateway.respond),
       // Leave out the lightweight `answer` path if a proxy handler is used: a proxy needs the real URL of a `Request`,
       // and its `Response` gets all headers of the guard.
-      ...!isProxy && { answer: scoped(inScope, gateway.answer) },
-      ...(isProxy || siteOptions) && { upgrade: scoped(inScope, gateway.upgrade) },
+      ...!isProxy && { answer: scoped(runInScope, gateway.answer) },
+      ...(isProxy || siteOptions) && { upgrade: scoped(runInScope, gateway.upgrade) },
       hasApp: false,
       ...siteNeeds,
       sockets: gateway,
       hasTypedSockets: true,
-      isReady: () => routeOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
+      isReady: () => routeNameOf("GET", READINESS_PATH) === undefined ? gateway.isReady() : undefined,
       ops: opsEndpoints,
     });
   claimPort?.();
@@ -273,7 +274,7 @@ function meshLimits(requestLimits: Limits, given: Partial<Limits> | undefined): 
 }
 
 /** Parses a list such as `a=1,b=2`. A value that is not a number stays a string, so that the error message can show it. */
-function numbersIn(list: string | undefined): Readonly<Record<string, unknown>> {
+function parseNumberAssignments(list: string | undefined): Readonly<Record<string, unknown>> {
   return Object.fromEntries(
     listOf(list).map((pair) => {
       const [name = "", value = ""] = pair.split("=");
@@ -283,7 +284,7 @@ function numbersIn(list: string | undefined): Readonly<Record<string, unknown>> 
 }
 
 /** Returns the Go Micro handlers that a value of `--api_handler` selects. */
-async function handlerNamed(
+async function handlersForName(
   name: string,
   { mesh, clock, namespace, topics, expose, line: { options, log } }: {
     readonly line: Pick<CommandLine, "options" | "log">;

@@ -113,7 +113,7 @@ async function createInput(
     if (/^[!-~]+$/.test(token)) return token;
     throw wrongUse(`The input ${name} needs a valid --${flag}`, `set MUON_${flag.toUpperCase()}`);
   };
-  const urlOf = (flag: "slack_url" | "discord_url"): string => {
+  const readUrlFlag = (flag: "slack_url" | "discord_url"): string => {
     if (/^https?:$/.test(URL.parse(flags[flag])?.protocol ?? "")) return flags[flag];
     throw wrongUse(`--${flag} must be an HTTP URL`, `--${flag} ${FLAGS[flag].default}`);
   };
@@ -121,12 +121,12 @@ async function createInput(
     const options = {
       token: requireToken("slack_token"),
       appToken: requireToken("slack_app_token"),
-      url: urlOf("slack_url"),
+      url: readUrlFlag("slack_url"),
     };
     return (await import("../../bot/slack.ts")).slack(options, context);
   }
   if (name === "discord") {
-    const options = { token: requireToken("discord_token"), url: urlOf("discord_url") };
+    const options = { token: requireToken("discord_token"), url: readUrlFlag("discord_url") };
     return (await import("../../bot/discord.ts")).discord(options, context);
   }
   if (!/^(?:[./]|[a-z]:[\\/])/i.test(name)) {
@@ -134,8 +134,8 @@ async function createInput(
   }
   try {
     const module = await system.platform.importModule?.(name);
-    const input = typeof module?.default === "function" ? await module.default(context) : undefined;
-    if (typeof input?.messages === "function" && typeof input.reply === "function") return input;
+    const chatInput = typeof module?.default === "function" ? await module.default(context) : undefined;
+    if (typeof chatInput?.messages === "function" && typeof chatInput.reply === "function") return chatInput;
     throw new Error(module === undefined ? "there is no such file" : "it does not export an input");
   } catch (error) {
     throw wrongUse(

@@ -95,10 +95,10 @@ export default defineCommand({
     const sentMetadata = { ...metadata, ...io.guest?.metadata };
     // Read the routes only if several versions are running. Routes only choose among versions, so most calls need no
     // store.
-    const weights = records.length > 1 && node === undefined
+    const routeWeights = records.length > 1 && node === undefined
       ? await routeWeightsOf(io, { mesh, service, sent: sentMetadata })
       : [];
-    let decision: Decision | undefined;
+    let routingDecision: Decision | undefined;
     const { clock } = line.system;
     const startedAt = clock.now();
     const start = () =>
@@ -110,8 +110,8 @@ export default defineCommand({
           : pinToNodeOptions(findNode(records, node))),
         ...(timeout === undefined ? {} : { timeout }),
         metadata: sentMetadata,
-        ...(weights.length === 0 ? {} : { weights }),
-        ...(why ? { explain: (nodeDecision: Decision) => void (decision = nodeDecision) } : {}),
+        ...(routeWeights.length === 0 ? {} : { weights: routeWeights }),
+        ...(why ? { explain: (nodeDecision: Decision) => void (routingDecision = nodeDecision) } : {}),
         credentials: mesh.use(osCredentials),
         signal: io.signal,
       });
@@ -128,14 +128,14 @@ export default defineCommand({
         if (++outputCount >= first) break;
       }
     } finally {
-      if (why && decision !== undefined) {
+      if (why && routingDecision !== undefined) {
         const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${outputCount} ${
           outputCount === 1 ? "answer" : "answers"
         }`;
         io.err(
           io.json
-            ? `${jsonLine(decision)}\n`
-            : `${styleOf(io).dim(timingText)}\n${formatDecision(decision)}\n`,
+            ? `${jsonLine(routingDecision)}\n`
+            : `${styleOf(io).dim(timingText)}\n${formatDecision(routingDecision)}\n`,
         );
       }
     }
@@ -185,8 +185,8 @@ async function* mapAsync(
  */
 function unknownFields(input: unknown, fields: readonly string[]): readonly string[] {
   if (typeof input !== "object" || input === null || Array.isArray(input)) return [];
-  const camelCase = (key: string) => key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase());
-  return Object.keys(input).filter((key) => !fields.includes(key) && !fields.includes(camelCase(key)));
+  const toCamelCase = (key: string) => key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase());
+  return Object.keys(input).filter((key) => !fields.includes(key) && !fields.includes(toCamelCase(key)));
 }
 
 /**

@@ -155,8 +155,11 @@ async function pairsWithSaved(
       };
     }
     // Prefer the service with the same version, because a project may run two versions of a service side by side.
-    const sameVersion = versions.filter((service) => service.version === version);
-    return (sameVersion.length > 0 ? sameVersion : versions).map((after) => ({ before, after }));
+    const servicesOfSameVersion = versions.filter((service) => service.version === version);
+    return (servicesOfSameVersion.length > 0 ? servicesOfSameVersion : versions).map((after) => ({
+      before,
+      after,
+    }));
   });
   return {
     pairs: versionPairs,
@@ -206,7 +209,7 @@ async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly stri
   for (const newVersion of services) {
     const records = await registry.getService(newVersion.name, { signal: io.signal });
     if (records.length === 0) unpairedServices.push(newVersion);
-    for (const [index, before] of (await describeAll(io, line, records)).entries()) {
+    for (const [index, before] of (await describeRecords(io, line, records)).entries()) {
       const isShared = registeredNodesOf([records[index]!]).some((location) =>
         sharedProcesses.has(processKey(location))
       );
@@ -232,12 +235,12 @@ function withOwnBuckets({ before, after }: VersionPair): ServiceDescription {
 }
 
 async function pairsOfService(io: Io, line: CheckCommandLine, name: string): Promise<Comparison> {
-  const versions = await describeAll(io, line, await findService(await line.registry(), name, io.signal));
+  const versions = await describeRecords(io, line, await findService(await line.registry(), name, io.signal));
   const versionPairs = versions.slice(1).map((after, index) => ({ before: versions[index]!, after }));
   return { pairs: versionPairs, alone: versions.length === 1 ? versions : [], checked: versions.slice(-1) };
 }
 
-async function describeAll(
+async function describeRecords(
   io: Io,
   line: CheckCommandLine,
   records: readonly ServiceRecord[],
@@ -275,10 +278,10 @@ async function withCallers(
   findings: readonly Finding[],
 ): Promise<readonly Finding[]> {
   if (findings.length === 0) return [];
-  const callers = await callersOf(io, line);
+  const callersByEndpoint = await callersOf(io, line);
   return findings.map((finding) => ({
     ...finding,
-    callers: callers.get(`${finding.service} ${finding.endpoint}`) ?? [],
+    callers: callersByEndpoint.get(`${finding.service} ${finding.endpoint}`) ?? [],
   }));
 }
 
@@ -382,20 +385,23 @@ function uncomparableValues({ before, after }: VersionPair): ReadonlySet<string>
  */
 async function callersOf(io: Io, line: CheckCommandLine): Promise<ReadonlyMap<string, readonly string[]>> {
   const records = (await allServices(await line.registry(), io.signal)).flatMap((service) => service.records);
-  const callers = new Map<string, Set<string>>();
+  const callersByEndpoint = new Map<string, Set<string>>();
   for (
     const { record, value } of await callEachNode<Stats>(line, records, {
       endpoint: "Debug.Stats",
       signal: io.signal,
     })
   ) {
-    const calls = readStats(value).calls.filter(({ from }) => from === undefined);
-    for (const { service, endpoint } of calls) {
+    const outgoingCallStats = readStats(value).calls.filter(({ from }) => from === undefined);
+    for (const { service, endpoint } of outgoingCallStats) {
       const key = `${service} ${endpoint}`;
-      callers.set(key, (callers.get(key) ?? new Set()).add(`${record.name} ${record.version}`));
+      callersByEndpoint.set(
+        key,
+        (callersByEndpoint.get(key) ?? new Set()).add(`${record.name} ${record.version}`),
+      );
     }
   }
-  return new Map([...callers].map(([key, names]) => [key, [...names].sort()]));
+  return new Map([...callersByEndpoint].map(([key, names]) => [key, [...names].sort()]));
 }
 
 function printReport(

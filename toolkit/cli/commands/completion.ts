@@ -83,16 +83,16 @@ export async function completionCandidates(
 ): Promise<readonly string[]> {
   const lastWord = unquoteWord(words.at(-1) ?? "");
   const earlierWords = words.slice(0, -1).filter((word) => !word.startsWith("-"));
-  const [name, ...commandArgs] = earlierWords;
-  const entry = findCommand(name ?? "");
-  const command = entry === undefined ? undefined : (await entry.load()).default;
+  const [commandName, ...commandArgs] = earlierWords;
+  const commandEntry = findCommand(commandName ?? "");
+  const command = commandEntry === undefined ? undefined : (await commandEntry.load()).default;
   if (lastWord.startsWith("-")) {
     const flags = { ...command?.flags, ...COMMON_FLAGS };
     return Object.entries(flags).map(([flag, { help }]) => `--${flag}\t${help}`).filter((flag) =>
       flag.startsWith(lastWord)
     );
   }
-  const argumentKind: ArgumentKind | undefined = name === undefined
+  const argumentKind: ArgumentKind | undefined = commandName === undefined
     ? "command"
     : command?.words[commandArgs.length];
   const completions = argumentKind === undefined

@@ -69,7 +69,7 @@ export default defineCommand({
       if (action === undefined) {
         return printConfigs(
           io,
-          await allPages<StoredConfig>((last) =>
+          await fetchAllPages<StoredConfig>((last) =>
             store.search({ limit: PAGE_SIZE, ...last && { after: last.name } })
           ),
         );
@@ -77,7 +77,7 @@ export default defineCommand({
       if (name === undefined) {
         throw wrongUse("Write an action and the name of a config", "muon config get shop");
       }
-      if (action === "log" && words.length === 0) return await printLog(io, store, name);
+      if (action === "log" && words.length === 0) return await printAuditLog(io, store, name);
       if (action === "get" && words.length === 0 && name !== givenName) {
         const environmentConfig = await store.read(name);
         return printConfigs(io, [
@@ -117,13 +117,13 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
   readonly options: ChangeOptions;
 }): Promise<{ readonly config: StoredConfig; readonly paths: readonly string[] }> {
   if (action === "set" && words.length > 0) {
-    const patch = await valuesOf(words, io);
-    return { config: await store.update(name, patch, options), paths: [...leaves(patch).keys()] };
+    const configPatch = await parseSettingValues(words, io);
+    return { config: await store.update(name, configPatch, options), paths: [...leaves(configPatch).keys()] };
   }
   if (action === "unset" && words.length > 0) {
     const { values } = await store.read(name);
-    const patch = words.reduce<Tree>((all, path) => {
-      const keys = keysOf(values, path);
+    const configPatch = words.reduce<Tree>((all, path) => {
+      const keys = splitPathIntoKeys(values, path);
       if (keys === undefined) {
         throw wrongUse(
           `The store has no setting ${path} for ${name}`,
@@ -132,14 +132,17 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
       }
       return merge(all, treeOf(keys, null));
     }, {});
-    return { config: await store.update(name, patch, options), paths: words };
+    return { config: await store.update(name, configPatch, options), paths: words };
   }
   if (action === "rollback" && /^\d{1,9}$/.test(words.join(" "))) {
     const leavesBefore = leaves((await store.read(name)).values);
     const config = await store.rollback(name, Number(words[0]), options);
     const leavesAfter = leaves(config.values);
-    const paths = [...new Set([...leavesBefore.keys(), ...leavesAfter.keys()])];
-    return { config, paths: paths.filter((path) => !isEqual(leavesBefore.get(path), leavesAfter.get(path))) };
+    const settingPaths = [...new Set([...leavesBefore.keys(), ...leavesAfter.keys()])];
+    return {
+      config,
+      paths: settingPaths.filter((path) => !isEqual(leavesBefore.get(path), leavesAfter.get(path))),
+    };
   }
   throw wrongUse(
     "Write get NAME, set NAME PATH=VALUE, unset NAME PATH, log NAME, or rollback NAME VERSION",
@@ -147,7 +150,7 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
   );
 }
 
-async function valuesOf(words: readonly string[], io: Io): Promise<Tree> {
+async function parseSettingValues(words: readonly string[], io: Io): Promise<Tree> {
   const assignmentMatches = words.map((word) => /^([^\s{@:=]+):?=(.*)$/s.exec(word));
   if (!assignmentMatches.every((pair) => pair !== null)) {
     return toStorable(await readInput(words, { io })) as Tree;
@@ -173,20 +176,20 @@ function toStorable(value: unknown): unknown {
  * Splits a dotted path into the keys that exist in a tree. A plain split would not work, because a key may itself
  * contain dots, as a service name does.
  */
-function keysOf(tree: unknown, path: string): string[] | undefined {
+function splitPathIntoKeys(tree: unknown, path: string): string[] | undefined {
   if (typeof tree !== "object" || tree === null || Array.isArray(tree)) return undefined;
   for (const [key, inner] of Object.entries(tree)) {
     const remainingKeys = path === key
       ? []
       : path.startsWith(`${key}.`)
-      ? keysOf(inner, path.slice(key.length + 1))
+      ? splitPathIntoKeys(inner, path.slice(key.length + 1))
       : undefined;
     if (remainingKeys !== undefined) return [key, ...remainingKeys];
   }
   return undefined;
 }
 
-async function allPages<T>(fetchPage: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
+async function fetchAllPages<T>(fetchPage: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
   for (const allItems: T[] = [];;) {
     const page = await fetchPage(allItems.at(-1));
     allItems.push(...page);
@@ -208,8 +211,8 @@ function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
   io.out(rows.length === 0 ? "No settings in the store\n" : table(columns, rows, { io }));
 }
 
-async function printLog(io: Io, store: ConfigStore, name: string): Promise<void> {
-  const changes = await allPages<AuditEntry>((last) =>
+async function printAuditLog(io: Io, store: ConfigStore, name: string): Promise<void> {
+  const changes = await fetchAllPages<AuditEntry>((last) =>
     store.auditLog(name, { limit: PAGE_SIZE, ...last && { before: last.version } })
   );
   if (io.json) return changes.forEach((entry) => io.out(`${jsonLine(entry)}\n`));

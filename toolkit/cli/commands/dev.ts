@@ -105,15 +105,15 @@ export default defineCommand({
     for (let changedFiles: readonly string[] = [];;) {
       try {
         if (changedFiles.length === 0) changedFiles = await watcher.next(io.signal);
-        const entries = await findEntries(entryPaths, warnOnce);
+        const entryFiles = await findEntries(entryPaths, warnOnce);
         const affectedEntries = await workspace.affected(
           changedFiles,
-          entries.concat(site?.file ?? []),
+          entryFiles.concat(site?.file ?? []),
           site?.file,
         );
         changedFiles = [];
         lastWarning = undefined;
-        for (const file of supervisor.files) if (!entries.includes(file)) supervisor.stop(file);
+        for (const file of supervisor.files) if (!entryFiles.includes(file)) supervisor.stop(file);
         // Do not await the restarts, so that a start that hangs does not delay the handling of the next saved file.
         for (const file of affectedEntries) {
           void (file === site?.file ? site.start() : supervisor.replace(file));
@@ -151,33 +151,35 @@ function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess
     );
   }
   const { green, red, yellow } = styleOf(io);
-  const name = sanitize(file);
+  const fileLabel = sanitize(file);
   if (event.event === "waiting") {
     const statusText = `is not ready (${sanitize(event.unready)}); the old process keeps running`;
-    return io.out(`${yellow("waiting")}  ${name}  ${statusText}\n`);
+    return io.out(`${yellow("waiting")}  ${fileLabel}  ${statusText}\n`);
   }
   if (event.event === "ready" && event.unready !== undefined) {
     return io.out(
-      `${yellow("started")}  ${name}  in ${event.ms} ms, but is not ready (${sanitize(event.unready)})\n`,
+      `${yellow("started")}  ${fileLabel}  in ${event.ms} ms, but is not ready (${
+        sanitize(event.unready)
+      })\n`,
     );
   }
   if (event.event === "ready") {
     return io.out(
-      `${green("ready")}  ${name}  in ${event.ms} ms${event.runtime ? `, on ${event.runtime}` : ""}\n`,
+      `${green("ready")}  ${fileLabel}  in ${event.ms} ms${event.runtime ? `, on ${event.runtime}` : ""}\n`,
     );
   }
   if (event.event === "stopped") {
-    return io.out(`stopped  ${name}  was removed, or no longer runs a service\n`);
+    return io.out(`stopped  ${fileLabel}  was removed, or no longer runs a service\n`);
   }
   if (event.event === "starting") {
-    return io.out(`${yellow("starting")}  ${name}  ${sanitize(event.detail)}\n`);
+    return io.out(`${yellow("starting")}  ${fileLabel}  ${sanitize(event.detail)}\n`);
   }
   if (isGuess && event.event === "failed" && event.detail === NO_SERVICE_DETAIL && !event.running) {
-    io.err(`${yellow("skipped")}  ${name}  imports run or createService, but starts no service\n`);
+    io.err(`${yellow("skipped")}  ${fileLabel}  imports run or createService, but starts no service\n`);
     return io.err(`    → ${NAME_ENTRIES_ADVICE}\n`);
   }
   const suffix = event.event === "failed" && event.running ? "; the old process keeps running" : "";
-  io.err(`${red(event.event)}  ${name}: ${sanitize(event.detail)}${suffix}\n`);
+  io.err(`${red(event.event)}  ${fileLabel}: ${sanitize(event.detail)}${suffix}\n`);
   io.err(`    → fix ${sanitize(brokenFile ?? file)} and save it to start it again\n`);
   if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${sanitize(event.hint)}\n`);
 }

@@ -115,7 +115,7 @@ export default defineCommand({
       most: io.json ? Infinity : MAX_SHOWN_DEAD_LETTERS,
       connectTimeout: timeout,
     });
-    const [letters, publishers, backlog] = await Promise.all([
+    const [deadLetterSummary, publishers, backlog] = await Promise.all([
       deadLettersPromise.catch((): undefined => undefined),
       publishersOf(line, queryOptions),
       readBacklog(line, { ...queryOptions, topic, patience: timeout }),
@@ -125,19 +125,23 @@ export default defineCommand({
     ).join("");
     const broker = await line.broker();
     printTopics(io, {
-      letters,
-      isCounted: (topic) => !letters?.unreadBrokers.some((entry) => entry.broker === brokerOf(broker, topic)),
-      handlers: handlersOf(records),
+      letters: deadLetterSummary,
+      isCounted: (topic) =>
+        !deadLetterSummary?.unreadBrokers.some((entry) => entry.broker === brokerOf(broker, topic)),
+      handlers: subscribersByTopicOf(records),
       publishers,
       backlog,
       only: filterArguments,
       now: line.system.clock.wall(),
     });
     const unreadByNode = new Map(
-      [...backlog.unread, ...letters?.unread ?? []].map((entry) => [entry.node, entry]),
+      [...backlog.unread, ...deadLetterSummary?.unread ?? []].map((entry) => [entry.node, entry]),
     );
     reportUnreadNodes(io, [...unreadByNode.values()], { all: false });
-    const unreadBrokers = mergeUnreadBrokers(letters?.unreadBrokers ?? [], backlog.unreadBrokers ?? []);
+    const unreadBrokers = mergeUnreadBrokers(
+      deadLetterSummary?.unreadBrokers ?? [],
+      backlog.unreadBrokers ?? [],
+    );
     actions.reportUnreadBrokers(io, unreadBrokers);
     // Await the dead letters again at the end, so that a failure to read them fails the command only after the rest has
     // been printed.
@@ -147,15 +151,15 @@ export default defineCommand({
 });
 
 /** Returns the names of the subscribing services, by topic. */
-function handlersOf(records: readonly ServiceRecord[]): ReadonlyMap<string, ReadonlySet<string>> {
-  const byTopic = new Map<string, Set<string>>();
+function subscribersByTopicOf(records: readonly ServiceRecord[]): ReadonlyMap<string, ReadonlySet<string>> {
+  const servicesByTopic = new Map<string, Set<string>>();
   for (const { name, endpoints } of records) {
     for (const { metadata } of endpoints) {
       if (metadata.subscriber !== "true" || metadata.topic === undefined) continue;
-      byTopic.set(metadata.topic, (byTopic.get(metadata.topic) ?? new Set()).add(name));
+      servicesByTopic.set(metadata.topic, (servicesByTopic.get(metadata.topic) ?? new Set()).add(name));
     }
   }
-  return byTopic;
+  return servicesByTopic;
 }
 
 /** The services that publish on a topic, and how many events they publish. */
@@ -174,7 +178,7 @@ async function publishersOf(
 ): Promise<ReadonlyMap<string, Publishers>> {
   const processes = processesOf(records);
   const processRecords = processes.map(({ record, node }) => ({ ...record, nodes: [node] }));
-  const byTopic = new Map<string, Publishers>();
+  const publishersByTopic = new Map<string, Publishers>();
   for (
     const { record, value } of await callEachNode<Stats>(line, processRecords, {
       endpoint: "Debug.Stats",
@@ -182,14 +186,14 @@ async function publishersOf(
     })
   ) {
     for (const { topic, requests, from = record.name } of readStats(value).published) {
-      const totals = byTopic.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
+      const totals = publishersByTopic.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
       totals.services.add(from);
       totals.events += requests;
       totals.rate += requests / Math.max(1, value!.uptime);
-      byTopic.set(topic, totals);
+      publishersByTopic.set(topic, totals);
     }
   }
-  return byTopic;
+  return publishersByTopic;
 }
 
 function printTopics(

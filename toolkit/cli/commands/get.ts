@@ -106,10 +106,12 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
   for (const endpoint of methodsOf([record])) {
     const { signature, description, notes } = methodText(record, endpoint, style);
     // Truncate a long signature instead of wrapping it, because `muon get SERVICE METHOD` shows it in full.
-    const text = `  ${memberOf(endpoint)}${
+    const signatureLine = `  ${memberOf(endpoint)}${
       truncateToWidth(sanitize(signature), io.width - memberOf(endpoint).length - 2)
     }`;
-    io.out(`${text.replace(memberOf(endpoint), style.green(sanitize(memberOf(endpoint))))}${notes}\n`);
+    io.out(
+      `${signatureLine.replace(memberOf(endpoint), style.green(sanitize(memberOf(endpoint))))}${notes}\n`,
+    );
     if (description !== undefined) io.out(`      ${style.dim(sanitize(description))}\n`);
   }
   for (const subscription of subscriptionsOf(record)) {
@@ -168,18 +170,18 @@ function wrapParagraph(text: string, { width }: Io): string {
 function methodText(record: DescribedRecord, endpoint: EndpointRecord, { dim }: Style) {
   const description = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
   const takesNothing = description === undefined ? endpoint.request === null : description.input === null;
-  const kind = description?.kind ?? endpoint.metadata.kind;
+  const methodKind = description?.kind ?? endpoint.metadata.kind;
   const [inputType, outputType] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
     takesNothing ? "" : description === undefined ? valueText(endpoint.request) : typeText(description.input),
     description === undefined ? valueText(endpoint.response) : typeText(description.output),
   ];
-  const takesStream = kind === "client" || kind === "bidi";
-  const givesStream = kind === "server" || kind === "bidi" ||
-    kind === undefined && endpoint.metadata.stream === "true";
+  const takesStream = methodKind === "client" || methodKind === "bidi";
+  const givesStream = methodKind === "server" || methodKind === "bidi" ||
+    methodKind === undefined && endpoint.metadata.stream === "true";
   const signature = `(${takesStream ? "stream of " : ""}${inputType}) → ${
     givesStream ? "stream of " : ""
   }${outputType}`;
-  const notes = endpoint.metadata.idempotent === "true" ? dim("  idempotent") : "";
+  const idempotentNote = endpoint.metadata.idempotent === "true" ? dim("  idempotent") : "";
   const errorTexts = Object.entries(description?.errors ?? {}).map(([type, { status, data, message }]) =>
     `${type} (${status})${data ? ` ${typeText(data)}` : ""}${message === undefined ? "" : `  ${message}`}`
   );
@@ -191,7 +193,7 @@ function methodText(record: DescribedRecord, endpoint: EndpointRecord, { dim }: 
     takesStream,
     givesStream,
     description: description?.description,
-    notes,
+    notes: idempotentNote,
   };
 }
 
@@ -219,25 +221,29 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
     return [signature, ...errors].join("\n");
   };
   for (const record of recordsWithMethod) {
-    const text = methodText(record, endpoint, style);
+    const methodTextParts = methodText(record, endpoint, style);
     const key = keyOf(record);
     if (printedKeys.has(key)) continue;
-    const versions = recordsWithMethod.filter((entry) => keyOf(entry) === key);
+    const recordsWithSameMethod = recordsWithMethod.filter((entry) => keyOf(entry) === key);
     const title = `${style.bold(sanitize(record.name))} ${style.green(sanitize(memberOf(endpoint)))}`;
     io.out(
       `${printedKeys.size > 0 ? "\n" : ""}${title}  ${
-        versions.map(({ version }) => sanitize(version)).join(", ")
-      }${text.notes}\n`,
+        recordsWithSameMethod.map(({ version }) => sanitize(version)).join(", ")
+      }${methodTextParts.notes}\n`,
     );
     printedKeys.add(key);
-    if (text.description !== undefined) io.out(`    ${sanitize(text.description)}\n`);
+    if (methodTextParts.description !== undefined) io.out(`    ${sanitize(methodTextParts.description)}\n`);
     io.out(
-      `\n  ${style.dim(text.takesStream ? "takes a stream of" : "takes")}  ${
-        sanitize(text.input) || "nothing"
+      `\n  ${style.dim(methodTextParts.takesStream ? "takes a stream of" : "takes")}  ${
+        sanitize(methodTextParts.input) || "nothing"
       }\n`,
     );
-    io.out(`  ${style.dim(text.givesStream ? "gives a stream of" : "gives")}  ${sanitize(text.output)}\n`);
-    for (const error of text.errors) io.out(`  ${style.dim("fails")}  ${sanitize(error)}\n`);
+    io.out(
+      `  ${style.dim(methodTextParts.givesStream ? "gives a stream of" : "gives")}  ${
+        sanitize(methodTextParts.output)
+      }\n`,
+    );
+    for (const error of methodTextParts.errors) io.out(`  ${style.dim("fails")}  ${sanitize(error)}\n`);
   }
   const fields = endpoint.request?.values?.map(({ name }) => ` ${name}=…`).join("") ?? "";
   io.out(

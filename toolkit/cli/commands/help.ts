@@ -30,9 +30,9 @@ export default defineCommand({
       const workerFlagsHelp = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
         flagLines(WORKER_FLAGS)[0]
       }\n`;
-      const text =
+      const flagsHelpText =
         `${await meshFlagsHelpText()}\nFor services that this machine cannot reach:\n${proxyFlagsHelp}\n${workerFlagsHelp}`;
-      io.out(io.json ? `${jsonLine({ text })}\n` : text);
+      io.out(io.json ? `${jsonLine({ text: flagsHelpText })}\n` : flagsHelpText);
     } else await showCommandHelp(io, topic);
     return 0;
   },
@@ -42,7 +42,9 @@ async function showAllCommands(io: Io): Promise<void> {
   const commands = await Promise.all(
     COMMANDS.map(async (entry) => ({ entry, command: (await entry.load()).default })),
   );
-  if (io.json) return io.out(`${jsonLine(commands.map(({ entry, command }) => jsonOf(entry, command)))}\n`);
+  if (io.json) {
+    return io.out(`${jsonLine(commands.map(({ entry, command }) => commandJsonOf(entry, command)))}\n`);
+  }
   const { bold, dim } = styleOf(io);
   const usages = commands.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
   const usageWidth = Math.max(...usages.map((usage) => usage.length));
@@ -57,27 +59,29 @@ async function showAllCommands(io: Io): Promise<void> {
 
 /** Prints the help of one command. */
 export async function showCommandHelp(io: Io, topic: string): Promise<void> {
-  const entry = findCommand(topic);
-  if (entry === undefined) {
+  const commandEntry = findCommand(topic);
+  if (commandEntry === undefined) {
     const suggestion = nearest(topic, COMMANDS.map(({ name }) => name));
     throw wrongUse(
       `There is no command ${topic}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
       "muon help",
     );
   }
-  const { default: command } = await entry.load();
-  if (io.json) return io.out(`${jsonLine(jsonOf(entry, command))}\n`);
+  const { default: command } = await commandEntry.load();
+  if (io.json) return io.out(`${jsonLine(commandJsonOf(commandEntry, command))}\n`);
   const { summary, usage, details, examples } = command;
   const { bold, dim } = styleOf(io);
-  io.out(`${bold(`muon ${entry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);
+  io.out(`${bold(`muon ${commandEntry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);
   if (details !== undefined) io.out(`${details}\n`);
-  if (entry.aliases) io.out(`Also: ${entry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
+  if (commandEntry.aliases) {
+    io.out(`Also: ${commandEntry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
+  }
   const lines = commandFlagLines(command);
   io.out(`\n${dim("Flags")}\n${lines.map((line) => `  ${line}\n`).join("")}`);
   io.out("  and those of muon help flags\n");
   io.out(`\n${dim("Examples")}\n${examples.map((example) => `  muon ${example}\n`).join("")}`);
 }
 
-function jsonOf({ name, aliases = [] }: CommandEntry, { summary, usage, flags, examples }: Command) {
+function commandJsonOf({ name, aliases = [] }: CommandEntry, { summary, usage, flags, examples }: Command) {
   return { name, aliases, summary, usage, flags: { ...flags, ...COMMON_FLAGS }, examples };
 }

@@ -24,21 +24,21 @@ export default defineCommand({
     }
     // Accept `SERVICE/JOB` too, because `muon get` prints the names of jobs in that format.
     const jobName = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
-    const locations = registeredNodesOf(await findService(await line.registry(), service, io.signal));
+    const registeredNodes = registeredNodesOf(await findService(await line.registry(), service, io.signal));
     const nodeAccess = {
       caller: await line.mesh(),
       system: line.system,
       timeout: line.flags.timeout ?? Infinity,
     };
     const call = { endpoint: "Debug.RunJob", input: { job: jobName }, signal: io.signal };
-    let refusal: Error | undefined;
+    let refusalError: Error | undefined;
     // Try the ready nodes first, and among them those with the newest version.
     for (
-      const location of locations.toReversed().sort((a, b) =>
+      const registeredNode of registeredNodes.toReversed().sort((a, b) =>
         Number(isReady(b.node)) - Number(isReady(a.node))
       )
     ) {
-      const result = await callAsOwner<JobResult>(nodeAccess, location, call).catch((error) =>
+      const result = await callAsOwner<JobResult>(nodeAccess, registeredNode, call).catch((error) =>
         MuonError.from(error)
       );
       if (!(result instanceof MuonError)) return reportJobResult(io, `${service} ${jobName}`, result);
@@ -48,10 +48,13 @@ export default defineCommand({
         throw new CommandError(result.detail, { next: advice, status: result.status });
       }
       if (result.status === "not_found") {
-        refusal ??= new CommandError(result.detail, { next: `muon get ${service}`, status: "not_found" });
-      } else if (result.status !== "unimplemented") refusal ??= result;
+        refusalError ??= new CommandError(result.detail, {
+          next: `muon get ${service}`,
+          status: "not_found",
+        });
+      } else if (result.status !== "unimplemented") refusalError ??= result;
     }
-    throw refusal ?? new CommandError(`No node of ${service} can run a job on demand`, {
+    throw refusalError ?? new CommandError(`No node of ${service} can run a job on demand`, {
       next: "upgrade its muon; on the edge, only the platform starts jobs",
       status: "unimplemented",
     });

@@ -36,11 +36,12 @@ export default defineCommand({
       level: minLevel,
       since: since === undefined ? undefined : line.system.clock.wall() - since,
     };
-    let neighbours: ReadonlySet<unknown> = new Set();
+    let neighbourServiceNames: ReadonlySet<unknown> = new Set();
     // Hide the lines that concern only other services of the same process. A log line about a call has the caller in
     // `from`, and the called service in `service`.
     const isOfNeighbour = ({ record, line: { from, service } }: NodeLine): boolean =>
-      ![from, service].includes(record.name) && (neighbours.has(from) || neighbours.has(service));
+      ![from, service].includes(record.name) &&
+      (neighbourServiceNames.has(from) || neighbourServiceNames.has(service));
     const printLines = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
       // Look up short ids by the node's id, because a followed stream keeps the node object from when it began, which
       // may not be in `records`.
@@ -54,7 +55,9 @@ export default defineCommand({
     };
     const findRecords = () => servicesOf(line, io.signal);
     const records = await findRecords();
-    if (line.words.length > 0) neighbours = await neighboursOf(records, await line.registry(), io.signal);
+    if (line.words.length > 0) {
+      neighbourServiceNames = await servicesInSameProcesses(records, await line.registry(), io.signal);
+    }
     if (!follow) {
       const recordings = await readRecordings(line, records, { request: { what: ["lines"] }, io });
       if (printLines(linesOf(recordings), records) === 0) {
@@ -75,7 +78,7 @@ export default defineCommand({
  * Returns the names of the other services that run in the same processes as a service. All services of a process share
  * one log.
  */
-async function neighboursOf(
+async function servicesInSameProcesses(
   records: readonly ServiceRecord[],
   registry: Registry,
   signal: AbortSignal,
@@ -106,8 +109,8 @@ export function formatNodeLogLine(
   );
   const prefix = `${String(time).slice(11, 19)} ${service} ${ids.get(node) ?? node.id}`;
   const colour = LEVEL_COLOURS[level];
-  const name = String(level).padEnd(5);
-  return `${style.dim(sanitize(prefix))} ${colour === undefined ? name : style[colour](name)} ${
+  const paddedLevel = String(level).padEnd(5);
+  return `${style.dim(sanitize(prefix))} ${colour === undefined ? paddedLevel : style[colour](paddedLevel)} ${
     sanitize([message, ...fieldTexts].join(" "))
   }\n`;
 }

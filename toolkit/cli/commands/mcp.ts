@@ -80,9 +80,10 @@ export default defineCommand({
     await using opsEndpoints = await openOps(line, { mesh });
     if (!isOverHttp) {
       await reportOfferedTools(io, tools, lookupInfo);
-      const send = (message: McpMessage | readonly McpMessage[]) => io.out(`${JSON.stringify(message)}\n`);
-      onCatalogChange = () => server.toolsChanged().forEach(send);
-      await serveStdio(io, server, send);
+      const sendMessage = (message: McpMessage | readonly McpMessage[]) =>
+        io.out(`${JSON.stringify(message)}\n`);
+      onCatalogChange = () => server.toolsChanged().forEach(sendMessage);
+      await serveStdio(io, server, sendMessage);
       return 0;
     }
     await using listener = await serveGuarded(line, {

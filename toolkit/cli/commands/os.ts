@@ -45,12 +45,12 @@ export default defineCommand({
   needs: "mesh",
   changes: true,
   async run(io, line) {
-    const parts = line.words.length === 0 ? OS_PARTS : [...new Set(line.words)] as OsPart[];
+    const osParts = line.words.length === 0 ? OS_PARTS : [...new Set(line.words)] as OsPart[];
     const { read_only: readOnly } = line.flags;
-    if (readOnly) checkReader(line, parts);
+    if (readOnly) checkReadOnlyFlag(line, osParts);
     const service = readOnly ? await createDiscoveryReader(line) : await line.service({});
-    if (!readOnly) await checked(() => serveOs(service, parts), "muon help os");
-    checkSettings(line, readOnly ? [] : parts);
+    if (!readOnly) await checked(() => serveOs(service, osParts), "muon help os");
+    checkSettings(line, readOnly ? [] : osParts);
     io.endWithin?.((line.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
     const whenStopped = new Promise((resolve) =>
       io.signal.addEventListener("abort", () => resolve(service.stop()))
@@ -58,7 +58,7 @@ export default defineCommand({
     io.signal.throwIfAborted();
     await service.start();
     const { address = "" } = service;
-    const services = parts.map((part) => `muon.${part}`);
+    const services = osParts.map((part) => `muon.${part}`);
     io.out(
       io.json
         ? `${jsonLine({ address, services })}\n`
@@ -94,8 +94,8 @@ function muonRegistryOf(
  * @throws {CommandError} If `--read_only` is used with any part other than `discovery`, or if the reader could end up
  *   copying from itself.
  */
-function checkReader(line: Pick<CommandLine, "options">, parts: readonly string[]): void {
-  if (parts.join() !== "discovery") {
+function checkReadOnlyFlag(line: Pick<CommandLine, "options">, osParts: readonly string[]): void {
+  if (osParts.join() !== "discovery") {
     throw wrongUse("--read_only is for the part discovery alone", "muon os discovery --read_only");
   }
   if (muonRegistryOf(line)?.discovery_readers) {
@@ -110,7 +110,7 @@ function checkReader(line: Pick<CommandLine, "options">, parts: readonly string[
  * @throws {CommandError} If unauthenticated callers on other hosts could reach the services, or if a service would call
  *   itself.
  */
-function checkSettings(line: Pick<CommandLine, "options" | "setting">, parts: readonly string[]): void {
+function checkSettings(line: Pick<CommandLine, "options" | "setting">, osParts: readonly string[]): void {
   const { address = "" } = line.options;
   if (!isLoopback(parseAddress(address).hostname) && line.setting("auth") === undefined) {
     throw wrongUse(
@@ -118,14 +118,14 @@ function checkSettings(line: Pick<CommandLine, "options" | "setting">, parts: re
       "add --auth https://your.issuer",
     );
   }
-  if (parts.includes("discovery") && muonRegistryOf(line) !== undefined) {
+  if (osParts.includes("discovery") && muonRegistryOf(line) !== undefined) {
     throw wrongUse(
       "muon.discovery cannot use the registry muon, which is itself",
       "muon os --registry file, or muon os discovery --read_only",
     );
   }
   for (const part of ["kv", "db"]) {
-    if (parts.includes(part) && /(^|[,=])\s*muon:?\s*(,|$)/.test(line.setting(part) ?? "")) {
+    if (osParts.includes(part) && /(^|[,=])\s*muon:?\s*(,|$)/.test(line.setting(part) ?? "")) {
       throw wrongUse(`muon.${part} cannot use the store muon:, which is itself`, `muon os --${part} sqlite:`);
     }
   }

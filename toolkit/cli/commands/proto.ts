@@ -64,10 +64,10 @@ function chooseSource(
   }
   const matchingSources = sources.filter(({ name }) => name === (service ?? name));
   if (matchingSources.length === 1) return matchingSources[0]!;
-  const names = sources.map(({ name }) => name);
+  const serviceNames = sources.map(({ name }) => name);
   throw wrongUse(
-    `Name one of the services of ${file}: ${names.join(", ")}`,
-    `muon proto ${file} ${names[0]}`,
+    `Name one of the services of ${file}: ${serviceNames.join(", ")}`,
+    `muon proto ${file} ${serviceNames[0]}`,
   );
 }
 

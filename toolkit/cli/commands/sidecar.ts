@@ -165,7 +165,8 @@ export default defineCommand({
     const program = command.length === 0
       ? undefined
       : await startProgram(command, { env, clock, stopTimeout, signal: io.signal, output: io.json ? 2 : 1 });
-    const healthLoop = node && followHealth(io, { line, node, settings, signal: endController.signal });
+    const healthLoopPromise = node &&
+      followHealth(io, { line, node, settings, signal: endController.signal });
     try {
       const exitCode = await Promise.race([
         untilInterrupted(io),
@@ -177,7 +178,7 @@ export default defineCommand({
       // Deregister the node first, so that calls stop arriving. Drain the sidecar last, so that the program can use it
       // until the program has ended.
       endController.abort();
-      await healthLoop;
+      await healthLoopPromise;
       await node?.[Symbol.asyncDispose]();
       await program?.[Symbol.asyncDispose]();
       await sidecarServer.drain(AbortSignal.timeout(stopTimeout));

@@ -81,14 +81,14 @@ async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): P
   if (part === "outbox") {
     // Ignore the namespace for the outbox: all namespaces share one outbox, which sits among the program's own tables.
     const sql = createOutboxTablesSql(dialect).map((statement) => `${statement};`).join("\n");
-    return schema === undefined ? sql : inSchema(schema, () => sql);
+    return schema === undefined ? sql : wrapInSchema(schema, () => sql);
   }
   switch (dialect) {
     case "postgres": {
       const { schemaOf } = await import("../../../engines/postgres/client/tables_location.ts");
       const { storeSql } = await import("../../../engines/postgres/store/sql.ts");
       const { brokerSql } = await import("../../../engines/postgres/broker/schema.ts");
-      return inSchema(schema ?? schemaOf(namespace) ?? "public", part === "store" ? storeSql : brokerSql);
+      return wrapInSchema(schema ?? schemaOf(namespace) ?? "public", part === "store" ? storeSql : brokerSql);
     }
     case "mysql": {
       const { storeSql, tableOf } = await import("../../../engines/mysql/store/table.ts");
@@ -103,7 +103,7 @@ async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): P
  * Wraps SQL so that it runs in a PostgreSQL schema, which is created if it is missing. It avoids `CREATE SCHEMA IF NOT
  * EXISTS`, which would need a privilege on the database even if the schema exists.
  */
-function inSchema(name: string, sqlIn: (schema: string) => string): string {
+function wrapInSchema(name: string, sqlIn: (schema: string) => string): string {
   const schema = `"${name}"`;
   return `DO $$ BEGIN IF to_regnamespace('${schema}') IS NULL THEN CREATE SCHEMA ${schema}; END IF; END $$;
 SELECT set_config('muon.search_path', current_setting('search_path'), false);

@@ -35,10 +35,10 @@ export default defineCommand({
       } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
       else {
         const ids = shortIds(records);
-        const hasMemory = responses.some((response) => memoryOf(response) !== "");
+        const hasMemory = responses.some((response) => memoryTextOf(response) !== "");
         const rows = responses.flatMap((response) =>
           rowsOf(response, ids.get(response.node)!).map((row) =>
-            hasMemory ? [...row, memoryOf(response)] : row
+            hasMemory ? [...row, memoryTextOf(response)] : row
           )
         );
         const columns = [
@@ -58,7 +58,7 @@ export default defineCommand({
  * Returns a node's memory use as text, or `""` if it is unknown. It is unknown for a program behind a sidecar, because
  * the sidecar knows only its own memory.
  */
-function memoryOf({ node, value }: NodeResponse<Stats>): string {
+function memoryTextOf({ node, value }: NodeResponse<Stats>): string {
   if (typeof value?.memory !== "number" || node.metadata.sidecar !== undefined) return "";
   return `${Math.round(value.memory / 2 ** 20)} MiB`;
 }
@@ -68,8 +68,12 @@ function rowsOf(response: NodeResponse<Stats>, id: string): readonly (readonly C
   const leadingCells = [record.name, id];
   const blankCells = ["", "", "", "", "", ""];
   if (error !== undefined) {
-    const text = isAlive(response) ? "(no stats)" : shortReasonOf(error);
-    return [[...leadingCells, isAlive(response) ? text : { text, colour: "red" }, ...blankCells]];
+    const noStatsText = isAlive(response) ? "(no stats)" : shortReasonOf(error);
+    return [[
+      ...leadingCells,
+      isAlive(response) ? noStatsText : { text: noStatsText, colour: "red" },
+      ...blankCells,
+    ]];
   }
   if (response.node.metadata.sidecar !== undefined) {
     return [[...leadingCells, "(its sidecar does not see its calls)", ...blankCells]];

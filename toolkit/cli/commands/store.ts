@@ -127,10 +127,10 @@ export default defineCommand({
       throw wrongUse("muon: has only the namespace of its service", "name the store that muon os uses");
     }
     const mesh = await line.mesh();
-    const urls = await checked(() => mesh.use(chosenStoreUrls), HELP_COMMAND);
+    const storeUrls = await checked(() => mesh.use(chosenStoreUrls), HELP_COMMAND);
     await using openedStores = new OpenedStores(mesh);
     const urlOf = (url: string | undefined): string => {
-      if (url !== undefined || urls.length === 1) return url ?? urls[0]!;
+      if (url !== undefined || storeUrls.length === 1) return url ?? storeUrls[0]!;
       throw wrongUse(
         "--kv and --db choose several stores: name one at a time",
         `muon store ${action} ${action === "drop_unique" ? "TABLE FIELD" : "FILE"} STORE`,
@@ -138,7 +138,7 @@ export default defineCommand({
     };
     const context = { system, signal: io.signal, note: (text: string) => writeNote(io, text) };
     const readOptions = { ...context, withoutExpiries: flags.without_expiries === true };
-    const progress = progressReporter(io, system.clock);
+    const reportProgress = progressReporter(io, system.clock);
 
     const applySelection = (wholeSource: TransferSource, target?: OpenStore): TransferSource =>
       sourceWithSelection(wholeSource, selection, {
@@ -155,7 +155,7 @@ export default defineCommand({
         throw preconditionError(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
       }
       const liveStore = liveStoreOf(store.kv);
-      return liveStore && await takeSnapshot(liveStore, { ...context, progress });
+      return liveStore && await takeSnapshot(liveStore, { ...context, progress: reportProgress });
     };
     const openSource = async (url: string): Promise<OpenStore> => {
       const store = await openedStores.inspect(url, source);
@@ -170,7 +170,7 @@ export default defineCommand({
     if (action === "find") return await printRows(io, words, { mesh, opened: openedStores, namespace });
     if (action === "buckets") {
       const listedStores: OpenStore[] = [];
-      for (const url of words.length > 0 ? words : urls) {
+      for (const url of words.length > 0 ? words : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
         if (store.isCreated && store.canList) listedStores.push(await openedStores.open(url, namespace));
         else context.note(`${store.url} ${store.canList ? NO_ENTRIES_TEXT : "cannot list its keys"}`);
@@ -178,7 +178,7 @@ export default defineCommand({
       return await printBuckets(io, listedStores, context);
     }
     if (action === "migrate") {
-      for (const url of words.length > 0 ? words : urls) {
+      for (const url of words.length > 0 ? words : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
         const hasFormat = store.isCreated && store.canList;
         const openStore = hasFormat ? await openedStores.open(url, namespace) : undefined;
@@ -195,7 +195,12 @@ export default defineCommand({
     if (action === "backup") {
       const store = await openSource(urlOf(words[1]));
       await using snapshot = await prepareSource(store);
-      const backupOptions = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
+      const backupOptions = {
+        store: store.url,
+        time: Math.round(system.clock.wall()),
+        selection,
+        progress: reportProgress,
+      };
       await backUp(io, applySelection(storeSource(store, readOptions, snapshot)), {
         ...backupOptions,
         signal: io.signal,
@@ -230,7 +235,7 @@ export default defineCommand({
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
         beforeWrites: () => Promise.resolve(selectedSource.warnings().forEach(context.note)),
-        progress,
+        progress: reportProgress,
       },
     );
     if (sourceStore !== undefined) warnIfChanged(sourceStore, snapshot, "copy");
@@ -248,18 +253,18 @@ export default defineCommand({
  * select everything.
  */
 function selectionOf(action: string, flags: Partial<Record<keyof BucketSelection, string>>): BucketSelection {
-  const namesOf = (flag: keyof BucketSelection): readonly string[] => {
-    const names = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
-    if (names.length > 0 && !["backup", "restore", "copy"].includes(action)) {
+  const bucketNamesOf = (flag: keyof BucketSelection): readonly string[] => {
+    const bucketNames = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
+    if (bucketNames.length > 0 && !["backup", "restore", "copy"].includes(action)) {
       throw wrongUse(`${action} has no --${flag}`, HELP_COMMAND);
     }
-    if (names.every((name) => isName(name.replace(/\*$/, "")))) return names;
+    if (bucketNames.every((name) => isName(name.replace(/\*$/, "")))) return bucketNames;
     throw wrongUse(
       `--${flag} takes names with commas between them, which may end in *`,
       `--${flag} 'orders,muon.*'`,
     );
   };
-  return { buckets: namesOf("buckets"), except: namesOf("except") };
+  return { buckets: bucketNamesOf("buckets"), except: bucketNamesOf("except") };
 }
 
 async function backUp(
@@ -327,8 +332,8 @@ function progressReporter(io: Io, clock: Clock): (done: number, total?: number) 
   return (done, total) => {
     if (clock.now() < nextReportAt) return;
     nextReportAt = clock.now() + PROGRESS_INTERVAL;
-    const line = total === undefined ? `${done} entries` : `${done} of ${total} entries`;
-    writeNote(io, line);
+    const progressText = total === undefined ? `${done} entries` : `${done} of ${total} entries`;
+    writeNote(io, progressText);
   };
 }
 
@@ -337,12 +342,14 @@ function printTransferResult(
   result: Readonly<Record<"from" | "to", string> & { entries: number; expired?: number; deleted?: number }>,
 ): 0 {
   const { from, to, entries, expired, deleted } = result;
-  const extraCounts = `${expired ? `, ${expired} had expired` : ""}${deleted ? `, ${deleted} deleted` : ""}`;
+  const extraCountsText = `${expired ? `, ${expired} had expired` : ""}${
+    deleted ? `, ${deleted} deleted` : ""
+  }`;
   io.out(
     `${
       io.json
         ? jsonLine(result)
-        : `${entries} ${entries === 1 ? "entry" : "entries"} from ${from} to ${to}${extraCounts}`
+        : `${entries} ${entries === 1 ? "entry" : "entries"} from ${from} to ${to}${extraCountsText}`
     }\n`,
   );
   return 0;

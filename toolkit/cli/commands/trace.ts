@@ -26,21 +26,24 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
   needs: "mesh",
   async run(io, line) {
     const [word, unexpectedWord] = line.words;
-    const trace = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(word ?? "")?.[1];
-    if (word !== undefined && trace === undefined || unexpectedWord !== undefined) {
+    const traceId = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(word ?? "")?.[1];
+    if (word !== undefined && traceId === undefined || unexpectedWord !== undefined) {
       throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon trace");
     }
     const services = await allServices(await line.registry(), io.signal);
     const records = services.flatMap(({ records }) => records);
-    if (trace === undefined) {
-      showLatest(io, spansOf(await readRecordings(line, records, { request: { what: ["calls"] }, io })));
+    if (traceId === undefined) {
+      showLatestTraces(
+        io,
+        spansOf(await readRecordings(line, records, { request: { what: ["calls"] }, io })),
+      );
       return 0;
     }
-    const recordings = await readRecordings(line, records, { request: { trace }, io });
+    const recordings = await readRecordings(line, records, { request: { trace: traceId }, io });
     const spans = spansOf(recordings);
     const lines = linesOf(recordings);
     if (spans.length + lines.length === 0) {
-      throw new CommandError(`No node has recorded anything of trace ${trace}`, {
+      throw new CommandError(`No node has recorded anything of trace ${traceId}`, {
         next: "run a service on a terminal, or with OTEL_TRACES_SAMPLER_ARG=1, to record all traces",
       });
     }
@@ -50,7 +53,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       });
       io.out(`${
         jsonLine({
-          trace,
+          trace: traceId,
           spans: spans.map((entry) => ({ ...entry.span, ...recorderOf(entry) })),
           lines: lines.map((entry) => ({ ...entry.line, ...recorderOf(entry) })),
         })
@@ -75,8 +78,8 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     const logTexts = lines.map(({ line: { trace: _, ...line }, ...entry }) => {
       const stacks = stacksOf(line.error ?? line);
       if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
-      const rows = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
-      const indentedText = rows.map((row) => `    ${sanitize(row)}\n`).join("");
+      const stackLines = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
+      const indentedText = stackLines.map((row) => `    ${sanitize(row)}\n`).join("");
       return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids }) + indentedText;
     });
     if (logTexts.length > 0) io.out(`\n${logTexts.join("")}`);
@@ -101,13 +104,16 @@ function stacksOf(error: unknown): readonly string[] {
  * Lists the latest traces. Each trace is represented by the failed call that started last, because the failure usually
  * began there.
  */
-function showLatest(io: Io, spans: readonly NodeSpan[]): void {
+function showLatestTraces(io: Io, spans: readonly NodeSpan[]): void {
   const spansByTrace = Map.groupBy(spans.map(({ span }) => span), (span) => span.trace || span);
   const representativeSpans = [...spansByTrace.values()].map((calls) =>
     calls.findLast(({ status }) => status !== "ok") ?? calls.at(-1)!
   );
   // Show one entry per call name and status, so that a frequent failure does not hide a rare one.
-  const spansByNameAndStatus = Map.groupBy(representativeSpans, (span) => `${nameOf(span)} ${span.status}`);
+  const spansByNameAndStatus = Map.groupBy(
+    representativeSpans,
+    (span) => `${spanNameOf(span)} ${span.status}`,
+  );
   const latestSpans = [...spansByNameAndStatus.values()].map((group) => ({
     ...group.at(-1)!,
     count: group.length,
@@ -124,7 +130,7 @@ function showLatest(io: Io, spans: readonly NodeSpan[]): void {
       : red(sanitize(`${status}: ${detail}`));
     io.out(
       `${dim(new Date(start).toISOString().slice(11, 19))} ${
-        sanitize(nameOf(span))
+        sanitize(spanNameOf(span))
       }  ${outcomeText}${repeatText}\n`,
     );
     if (trace !== "") io.out(`${dim(`    → muon trace ${sanitize(trace)}`)}\n`);
@@ -158,7 +164,7 @@ function rowsOf(
     const detail = span.detail === undefined ? span.status : `${span.status}: ${span.detail}`;
     rows.push([
       "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? entry.record.name} calls ` : "") +
-      nameOf(span),
+      spanNameOf(span),
       ids.get(node) ?? node.id,
       formatMillis(span.start - from),
       formatMillis(span.ms),
@@ -170,7 +176,7 @@ function rowsOf(
   return rows;
 }
 
-function nameOf({ kind, service, endpoint }: Span): string {
+function spanNameOf({ kind, service, endpoint }: Span): string {
   if (kind === "producer") return `publishes ${endpoint}`;
   return kind === "consumer" ? `${service} handles ${endpoint}` : `${service} ${endpoint}`;
 }

@@ -57,7 +57,7 @@ export default defineCommand({
     await checkListening(line, listenOptions);
     await using monitor = new MeshMonitor(line);
     await using opsEndpoints = await openOps(line, { mesh: await line.mesh() });
-    await using apps = (namespace ?? cors ?? appsAddress) === undefined
+    await using webAppsServer = (namespace ?? cors ?? appsAddress) === undefined
       ? undefined
       : await (await import("../../dashboard/apps.ts")).serveWebApps(line, {
         ...listenOptions,
@@ -70,18 +70,18 @@ export default defineCommand({
       ...listenOptions,
       isDashboard: true,
       fetch: createDashboardHandler({ line, monitor }),
-      section: apps?.section,
+      section: webAppsServer?.section,
       ops: opsEndpoints,
     });
     const { url } = server;
-    if (io.json) io.out(`${jsonLine({ url, apps: apps?.url })}\n`);
+    if (io.json) io.out(`${jsonLine({ url, apps: webAppsServer?.url })}\n`);
     else {
       io.out(`muon web on ${styleOf(io).bold(url)}\n`);
-      if (apps !== undefined) {
+      if (webAppsServer !== undefined) {
         io.out(
           `  ${url}/NAME is the web app ${
             namespace ?? DEFAULT_WEB_NAMESPACE
-          }.NAME, with its pages on ${apps.url}\n`,
+          }.NAME, with its pages on ${webAppsServer.url}\n`,
         );
       }
     }

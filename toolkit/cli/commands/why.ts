@@ -100,11 +100,11 @@ function formatDecisionText(
   const idWidth = Math.max(...nodes.map(({ id }) => (ids.get(id) ?? id).length));
   const lines = nodes.map(({ id, version, leftOutBy, ejectedFor, zeroBy, unready }) => {
     const zeroWeightText = leftOutBy === "weight" && zeroBy !== undefined ? ` (${zeroBy})` : "";
-    const share = shareByNode.get(id);
+    const callShare = shareByNode.get(id);
     const ejectionText = ejectedFor === undefined || leftOutBy !== "ejected"
       ? ""
       : `, for ${Math.ceil(ejectedFor / 1_000)} s more`;
-    const outcomeText = share === undefined
+    const outcomeText = callShare === undefined
       ? style.yellow(
         sanitize(
           `left out: ${
@@ -113,10 +113,10 @@ function formatDecisionText(
         ),
       )
       : PROPORTIONAL_STRATEGIES.has(strategy)
-      ? `gets ${Math.round(100 * share)}% of the calls`
+      ? `gets ${Math.round(100 * callShare)}% of the calls`
       : `may be picked by ${sanitize(strategy)}`;
-    const remark = leftOutBy === "unready" ? "" : "; it is not ready";
-    const unreadyText = unready === undefined ? "" : style.yellow(sanitize(`${remark} (${unready})`));
+    const unreadyRemark = leftOutBy === "unready" ? "" : "; it is not ready";
+    const unreadyText = unready === undefined ? "" : style.yellow(sanitize(`${unreadyRemark} (${unready})`));
     return `  ${sanitize(ids.get(id) ?? id).padEnd(idWidth)}  ${
       sanitize(version.padEnd(versionWidth))
     }  ${outcomeText}${unreadyText}`;

@@ -88,14 +88,14 @@ export default defineCommand({
     try {
       if (id !== undefined) await actOnRun(io, { nodes, known: knownWorkflow }, { ...flags, action, id });
       else if (isBulk(action)) {
-        const change = new BulkChange(line, {
+        const bulkChange = new BulkChange(line, {
           known: knownWorkflow,
           action,
           criteria: criteriaOf(flags),
           noEffect: flags.no_effect || undefined,
           signal: io.signal,
         });
-        return await changeManyRuns(io, change, { isConfirmed: flags.yes, clock: line.system.clock });
+        return await changeManyRuns(io, bulkChange, { isConfirmed: flags.yes, clock: line.system.clock });
       } else {
         const page = await fillPage({ nodes, known: knownWorkflow }, filterOf(flags));
         io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
@@ -153,11 +153,15 @@ async function actOnRun(
 ): Promise<void> {
   if (action === undefined) {
     const run = await nodes.ask(knownWorkflow, { action: "show", id, account });
-    const values = showsValues
+    const recordedValues = showsValues
       ? recordedValuesOf(await nodes.ask(knownWorkflow, { action: "export", id, account }))
       : undefined;
-    const details = values === undefined ? "" : `\n${valuesText(values, io)}`;
-    io.out(io.json ? `${jsonLine({ ...run, values })}\n` : runText(run, knownWorkflow.service, io) + details);
+    const valuesSection = recordedValues === undefined ? "" : `\n${valuesText(recordedValues, io)}`;
+    io.out(
+      io.json
+        ? `${jsonLine({ ...run, values: recordedValues })}\n`
+        : runText(run, knownWorkflow.service, io) + valuesSection,
+    );
   } else if (action === "export") {
     await writeOutput(io, `${jsonLine(await nodes.ask(knownWorkflow, { action, id, account }))}\n`, out);
   } else {

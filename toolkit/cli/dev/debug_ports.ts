@@ -18,27 +18,33 @@ const INSPECT_FLAG =
 export class DebugPorts {
   /** Whether the debugger uses fixed ports. If so, the old and the new process of a file cannot run at the same time. */
   readonly areFixed: boolean;
-  readonly #args: readonly string[];
+  readonly #runtimeArgs: readonly string[];
   readonly #files: string[] = [];
   /** A fixed secret path for Bun's debugger URL. Otherwise Bun would choose a new path at each start. */
   readonly #path = `/${randomUUID()}`;
 
   constructor(runtimeArgs: readonly string[]) {
-    this.#args = runtimeArgs;
+    this.#runtimeArgs = runtimeArgs;
     this.areFixed = runtimeArgs.some(hasFixedPort);
   }
 
   /** Returns the runtime's arguments for a file, with that file's debugger address. */
   argumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
     // Leave the arguments unchanged if the user chooses the port with Node's `--inspect-port`.
-    if (this.#args.some((word) => word.startsWith("--inspect-port"))) return this.#args;
+    if (this.#runtimeArgs.some((word) => word.startsWith("--inspect-port"))) return this.#runtimeArgs;
     if (!this.#files.includes(file)) this.#files.push(file);
-    const defaults = runtime.name === "bun"
+    const inspectorDefaults = runtime.name === "bun"
       ? { host: "localhost", port: 6499, path: this.#path }
       : { host: "127.0.0.1", port: 9229, path: "" };
-    return this.#args.map((word) => {
+    return this.#runtimeArgs.map((word) => {
       if (!hasFixedPort(word)) return word;
-      const [, flag, host = defaults.host, port = defaults.port, path = defaults.path] = INSPECT_FLAG.exec(
+      const [
+        ,
+        flag,
+        host = inspectorDefaults.host,
+        port = inspectorDefaults.port,
+        path = inspectorDefaults.path,
+      ] = INSPECT_FLAG.exec(
         word,
       )!;
       return `${flag}=${host}:${Number(port) + this.#files.indexOf(file)}${path}`;

@@ -29,7 +29,7 @@ export async function findEntries(
   if (patterns.length === 0) {
     return await filesThatRunServices(await readSources(process.cwd(), []), onUnreadable);
   }
-  return [...new Set((await Promise.all(patterns.map(filesOf))).flat())];
+  return [...new Set((await Promise.all(patterns.map(filesMatching))).flat())];
 }
 
 /**
@@ -42,18 +42,18 @@ export async function requireEntries(
   onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
   for (const name of patterns) {
-    if ((await filesOf(name)).length === 0) {
+    if ((await filesMatching(name)).length === 0) {
       throw wrongUse(`There is no source file ${relative("", name)}`, "muon help dev");
     }
   }
-  const entries = await findEntries(patterns, onUnreadable);
-  if (entries.length > 0) return entries;
+  const entryFiles = await findEntries(patterns, onUnreadable);
+  if (entryFiles.length > 0) return entryFiles;
   throw new CommandError("No file below this folder imports run or createService from muon", {
     next: "muon new hello",
   });
 }
 
-async function filesOf(name: string): Promise<readonly string[]> {
+async function filesMatching(name: string): Promise<readonly string[]> {
   const isPattern = /[*?{[]/.test(name) && !existsSync(name);
   const paths = isPattern
     ? (await Array.fromAsync(glob(name, { exclude: ["**/node_modules"] }))).filter((path) =>

@@ -30,22 +30,22 @@ let loadedAtStart: Readonly<Record<"files" | "names", readonly string[]>> | unde
  */
 export function inheritedVariables(): NodeJS.ProcessEnv {
   if (loadedAtStart === undefined) {
-    const files = loadedFiles();
+    const files = loadedEnvFiles();
     loadedAtStart = { files, names: namesLoadedFrom(files) };
   }
   const shellVariables = variablesWithout(loadedAtStart.names);
   // Add the current values of the files, except on Bun, where each process loads the files itself.
   return "Bun" in globalThis
     ? shellVariables
-    : { ...valuesIn(loadedAtStart.files, shellVariables), ...shellVariables };
+    : { ...variableValuesIn(loadedAtStart.files, shellVariables), ...shellVariables };
 }
 
-function loadedFiles(): readonly string[] {
+function loadedEnvFiles(): readonly string[] {
   if ("Bun" in globalThis) return ENV_FILES;
   if ("Deno" in globalThis) {
     // Infer the loaded files from the variables, because Deno does not show its own flags to a program.
     return ENV_FILES.filter((file) =>
-      namesIn(file).every((name) => name in process.env) && namesLoadedFrom([file]).length > 0
+      variableNamesIn(file).every((name) => name in process.env) && namesLoadedFrom([file]).length > 0
     );
   }
   return process.execArgv.flatMap((word, index, words) => {
@@ -59,7 +59,7 @@ function loadedFiles(): readonly string[] {
  * comes from the shell.
  */
 function namesLoadedFrom(files: readonly string[]): readonly string[] {
-  const values = valuesIn(files, variablesWithout(files.flatMap(namesIn)));
+  const values = variableValuesIn(files, variablesWithout(files.flatMap(variableNamesIn)));
   return Object.keys(values).filter((name) => values[name] === process.env[name]);
 }
 
@@ -67,8 +67,8 @@ function namesLoadedFrom(files: readonly string[]): readonly string[] {
  * Returns the values of the variables in some `.env` files. It runs the runtime in a child process to get them, because
  * only the runtime knows the order of the files and how it expands their values.
  */
-function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  const variableNames = files.flatMap(namesIn);
+function variableValuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const variableNames = files.flatMap(variableNamesIn);
   if (variableNames.length === 0) return {};
   const flags = "Bun" in globalThis
     ? []
@@ -89,7 +89,7 @@ function valuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.Proc
   return Object.fromEntries(Object.entries(childEnv).filter(([name]) => variableNames.includes(name)));
 }
 
-function namesIn(file: string): readonly string[] {
+function variableNamesIn(file: string): readonly string[] {
   try {
     return Object.keys(parseEnv(readFileSync(file, "utf8")));
   } catch {

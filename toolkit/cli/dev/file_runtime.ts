@@ -65,11 +65,13 @@ export async function nextRuntime(
   file: string,
   { failed, ...options }: RuntimeChoiceOptions & { readonly failed: Runtime },
 ): Promise<Runtime | undefined> {
-  const candidates = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
+  const candidateRuntimes = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
     name !== failed.name
   );
-  if (candidates.length === 0 || await canLoad(file, { ...options, runtime: failed })) return undefined;
-  for (const runtime of candidates) if (await canLoad(file, { ...options, runtime })) return runtime;
+  if (candidateRuntimes.length === 0 || await canLoad(file, { ...options, runtime: failed })) {
+    return undefined;
+  }
+  for (const runtime of candidateRuntimes) if (await canLoad(file, { ...options, runtime })) return runtime;
   return undefined;
 }
 
@@ -85,7 +87,7 @@ async function otherRuntimes(
   const runtimes: Runtime[] = [];
   for (const name of new Set([projectRuntime(file), ...lacksTsx(file) ? ["bun", "deno"] as const : []])) {
     if (name === undefined || name === OWN_RUNTIME.name) continue;
-    const path = await findRuntime(name);
+    const path = await findRuntimeExecutable(name);
     if (path !== undefined) runtimes.push({ name, path });
   }
   return runtimes;
@@ -117,8 +119,8 @@ function canLoad(
   const cwd = runtime.name === "deno" ? dirname(file) : undefined;
   // Pass the runtime arguments to Node, because an `--env-file` among them may set `NODE_OPTIONS`.
   const nodeArgs = runtime.name === "node" ? runtimeArgs.filter((word) => !word.startsWith("--inspect")) : [];
-  const script = evalArguments(`${prelude}\n${probeScriptOf(file)}`, { file, runtime });
-  return runProbe(runtime, [...nodeArgs, ...script], { cwd, signal });
+  const probeArgs = evalArguments(`${prelude}\n${probeScriptOf(file)}`, { file, runtime });
+  return runProbe(runtime, [...nodeArgs, ...probeArgs], { cwd, signal });
 }
 
 /**
@@ -159,7 +161,7 @@ function dataUrlOf(source: string): string {
  * Returns the real executable of a runtime whose command is on the PATH. The command itself may be a launcher that does
  * not forward signals.
  */
-function findRuntime(name: "deno" | "bun"): Promise<string | undefined> {
+function findRuntimeExecutable(name: "deno" | "bun"): Promise<string | undefined> {
   const args = [...name === "deno" ? ["eval", "--no-config"] : [], "--print", "process.execPath"];
   return new Promise((resolve) => {
     // Run in the root folder, because in the project's folder Bun would run the preload scripts of `bunfig.toml`.

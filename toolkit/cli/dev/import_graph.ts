@@ -57,15 +57,15 @@ export async function importGraph(
   runtimeArgs: readonly string[] = [],
   runtime: Runtime = OWN_RUNTIME,
 ): Promise<ImportGraph> {
-  const entry = realPath(resolve(file));
-  const files = new Set([entry]);
+  const entryPath = realPath(resolve(file));
+  const files = new Set([entryPath]);
   // Find the root of muon's own sources, to leave them out of the graph: a project may import a clone of muon by its
   // path.
   const cloneRoot = import.meta.url.endsWith(".ts")
     ? resolve(fileURLToPath(import.meta.url), "..", "..", "..", "..")
     : undefined;
   const isOfClone = (path: string): boolean =>
-    cloneRoot !== undefined && isInside(path, cloneRoot) && !isInside(entry, cloneRoot);
+    cloneRoot !== undefined && isInside(path, cloneRoot) && !isInside(entryPath, cloneRoot);
   const visitImport = (imported: string): boolean => {
     const path = realPath(imported);
     if (isInstalled(path) || isOfClone(path)) return false;
@@ -79,7 +79,7 @@ export async function importGraph(
   }[runtime.name];
   return {
     files,
-    ...await findImports({ entry, runtime, runtimeArgs, visit: visitImport }).catch(() => ({
+    ...await findImports({ entry: entryPath, runtime, runtimeArgs, visit: visitImport }).catch(() => ({
       isComplete: false,
     })),
   };
@@ -178,14 +178,14 @@ async function searchWithBunProcess(
   { entry, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
 ): Promise<SearchOutcome> {
   const folder = await mkdtemp(join(tmpdir(), "muon-imports-"));
-  const metafile = join(folder, "imports.json");
+  const metafilePath = join(folder, "imports.json");
   const conditionFlags = flagValuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
-  const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafile}`];
+  const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafilePath}`];
   try {
     await promisify(execFile)(runtime.path, ["build", entry, ...flags, ...conditionFlags], {
       env: { ...process.env, ...RUNTIME_VARIABLES },
     });
-    for (const file of Object.keys(JSON.parse(await readFile(metafile, "utf8")).inputs)) {
+    for (const file of Object.keys(JSON.parse(await readFile(metafilePath, "utf8")).inputs)) {
       visitImport(resolve(file));
     }
     return { isComplete: true };

@@ -54,9 +54,11 @@ export function linkedPackages(file: string): readonly string[] {
   for (const folder of packageFolders) {
     const manifestPath = join(folder, "package.json");
     for (const name of dependenciesIn(manifestPath)) {
-      const candidates = foldersAbove(manifestPath).map((above) => join(above, "node_modules", name));
-      const symlink = candidates.find((candidate) => existsSync(candidate));
-      if (symlink !== undefined && !isInstalled(realPath(symlink))) packageFolders.add(realPath(symlink));
+      const candidatePaths = foldersAbove(manifestPath).map((above) => join(above, "node_modules", name));
+      const installedPath = candidatePaths.find((candidate) => existsSync(candidate));
+      if (installedPath !== undefined && !isInstalled(realPath(installedPath))) {
+        packageFolders.add(realPath(installedPath));
+      }
     }
   }
   return [...packageFolders];

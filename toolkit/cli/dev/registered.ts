@@ -7,7 +7,7 @@
 import type { Node, Registry } from "../../../plugin.ts";
 import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 
-/** Returns a node of the process with this id, if the process is registered. */
+/** Returns a node that a process has registered, if there is one. `id` is muon's id of the process, not its pid. */
 export type NodeLookup = (id: string) => Node | undefined;
 
 /**

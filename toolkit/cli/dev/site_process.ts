@@ -67,7 +67,7 @@ export class SiteProcess implements AsyncDisposable {
   readonly #processes = new Set<ServiceProcess>();
   readonly #port: SitePort;
   #servingProcess: ServiceProcess | undefined;
-  #latestStart: symbol | undefined;
+  #latestStartToken: symbol | undefined;
 
   constructor(file: string, options: SiteProcessOptions) {
     this.file = file;
@@ -80,14 +80,14 @@ export class SiteProcess implements AsyncDisposable {
    * has failed.
    */
   async start(): Promise<void> {
-    const startToken = this.#latestStart = Symbol();
+    const startToken = this.#latestStartToken = Symbol();
     for (const gateway of this.#processes) {
       if (gateway !== this.#servingProcess) void gateway.endWithin(DRAIN_TIMEOUTS.replaced);
     }
     try {
       const runtime = await this.#options.runtimes.choose(this.file);
       const port = await this.#port.freePort();
-      if (this.#latestStart === startToken) await this.#run(port, runtime);
+      if (this.#latestStartToken === startToken) await this.#runGateway(port, runtime);
     } catch (error) {
       const isRunning = this.#servingProcess !== undefined;
       this.#options.report({
@@ -99,7 +99,7 @@ export class SiteProcess implements AsyncDisposable {
     }
   }
 
-  async #run(port: number, runtime: Runtime): Promise<void> {
+  async #runGateway(port: number, runtime: Runtime): Promise<void> {
     const { file } = this;
     const { env, runtimeArgs, write, report, record } = this.#options;
     const flags = { ...this.#options.flags, api_address: hostAndPort({ host: this.#port.hostname, port }) };
@@ -116,16 +116,18 @@ export class SiteProcess implements AsyncDisposable {
     this.#processes.add(child);
     await new Promise<void>((resolve, reject) => {
       createInterface({ input: child.stdout! }).on("line", (line) => {
-        const markIndex = line.indexOf(GATEWAY_MESSAGE_PREFIX);
-        if (markIndex < 0) return write(`${line}\n`);
+        const messagePrefixIndex = line.indexOf(GATEWAY_MESSAGE_PREFIX);
+        if (messagePrefixIndex < 0) return write(`${line}\n`);
         // Forward the text before the marker: the site has printed it without a line break.
-        if (markIndex > 0) write(line.slice(0, markIndex));
-        const message: GatewayDevMessage = JSON.parse(line.slice(markIndex + GATEWAY_MESSAGE_PREFIX.length));
+        if (messagePrefixIndex > 0) write(line.slice(0, messagePrefixIndex));
+        const message: GatewayDevMessage = JSON.parse(
+          line.slice(messagePrefixIndex + GATEWAY_MESSAGE_PREFIX.length),
+        );
         if (message.state === "request") return record(message.request);
         if (message.state !== "ready" || child.isStopping) return;
         this.paths = message.paths;
         const startupMs = Math.round(performance.now() - child.startedAt);
-        this.#switchTo(child, port).then(() => {
+        this.#switchToProcess(child, port).then(() => {
           report({
             event: "ready",
             file,
@@ -140,10 +142,13 @@ export class SiteProcess implements AsyncDisposable {
       void child.ended.then(async (detail) => {
         this.#processes.delete(child);
         if (this.#servingProcess === child) this.#servingProcess = this.#port.target = undefined;
-        const latestStart = this.#latestStart;
+        const latestStartToken = this.#latestStartToken;
         if (!child.isStopping) {
           const hasSwitchedRuntime = await this.#options.runtimes.switchAfterFailure(file, runtime);
-          if (hasSwitchedRuntime && latestStart !== undefined && this.#latestStart === latestStart) {
+          if (
+            hasSwitchedRuntime && latestStartToken !== undefined &&
+            this.#latestStartToken === latestStartToken
+          ) {
             return resolve(this.start());
           }
           const hint = runtimeHint(file, runtime);
@@ -154,7 +159,7 @@ export class SiteProcess implements AsyncDisposable {
     });
   }
 
-  async #switchTo(next: ServiceProcess, port: number): Promise<void> {
+  async #switchToProcess(next: ServiceProcess, port: number): Promise<void> {
     const oldProcess = this.#servingProcess;
     this.#servingProcess = next;
     this.#port.target = port;
@@ -165,7 +170,7 @@ export class SiteProcess implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#latestStart = undefined;
+    this.#latestStartToken = undefined;
     await Promise.all([...this.#processes].map((gateway) => gateway.endWithin(DRAIN_TIMEOUTS.interrupted)));
     this.#port[Symbol.dispose]();
   }

@@ -102,7 +102,7 @@ export class Supervisor implements AsyncDisposable {
   readonly #filesWithFixedPort = new Set<string>();
   /** All processes that have not ended yet. */
   readonly #liveProcesses = new Set<ServiceProcess>();
-  readonly #killAll = () => {
+  readonly #killAllProcesses = () => {
     for (const child of this.#liveProcesses) child.kill();
   };
 
@@ -110,7 +110,7 @@ export class Supervisor implements AsyncDisposable {
     this.#options = options;
     this.#debugPorts = new DebugPorts(options.runtimeArgs);
     // Kill the children at exit, because a second Ctrl-C ends this process at once, without a graceful stop.
-    process.on("exit", this.#killAll);
+    process.on("exit", this.#killAllProcesses);
   }
 
   /** The files that were started, and not stopped. */
@@ -133,7 +133,7 @@ export class Supervisor implements AsyncDisposable {
         if (!signal.aborted) this.#options.report(event);
         resolve();
       };
-      this.#run(file, { signal, report })
+      this.#runProcess(file, { signal, report })
         .catch((error) =>
           report({ event: "failed", file, detail: String(error), running: this.#servingByFile.has(file) })
         )
@@ -155,11 +155,11 @@ export class Supervisor implements AsyncDisposable {
     for (const start of this.#startControllersByFile.values()) start.abort();
     this.#servingByFile.clear();
     await Promise.all([...this.#liveProcesses].map((child) => child.endWithin(STOP_TIMEOUT)));
-    process.off("exit", this.#killAll);
+    process.off("exit", this.#killAllProcesses);
   }
 
   /** Runs one process of a file, from its start to its end. */
-  async #run(file: string, start: StartAttempt): Promise<void> {
+  async #runProcess(file: string, start: StartAttempt): Promise<void> {
     const { signal, report } = start;
     const { runtimes } = this.#options;
     const runtime = await (start.isSecondTry ? runtimes.of(file) : runtimes.choose(file));
@@ -192,7 +192,7 @@ export class Supervisor implements AsyncDisposable {
     // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
     const maySwitchRuntime = !newProcess.hasSucceeded && !start.isSecondTry;
     if (maySwitchRuntime && await runtimes.switchAfterFailure(file, runtime)) {
-      return await this.#run(file, { ...start, isSecondTry: true });
+      return await this.#runProcess(file, { ...start, isSecondTry: true });
     }
     const cause = brokenFile ? { broken: brokenFile } : { hint: runtimeHint(file, runtime) };
     report({ event: "failed", file, detail, running: this.#servingByFile.has(file), ...cause });

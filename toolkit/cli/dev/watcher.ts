@@ -44,16 +44,16 @@ export class Watcher implements Disposable {
    * @throws {CommandError} If the file system fails.
    */
   async add(scope: WatchScope, readAt: number = Infinity): Promise<void> {
-    const files = scope.files.filter((file) => !this.#files.has(file));
-    const folders = scope.folders.filter((folder) => !this.#folders.has(folder));
-    for (const folder of folders) this.#folders.add(folder);
-    for (const file of files) {
+    const newFiles = scope.files.filter((file) => !this.#files.has(file));
+    const newFolders = scope.folders.filter((folder) => !this.#folders.has(folder));
+    for (const folder of newFolders) this.#folders.add(folder);
+    for (const file of newFiles) {
       this.#files.add(file);
       this.#watchFolder(dirname(file));
     }
-    const existingFileEntries = [...await readScope({ files, folders })].filter(([, { mtimeMs }]) =>
-      mtimeMs < readAt
-    );
+    const existingFileEntries = [...await readScope({ files: newFiles, folders: newFolders })].filter((
+      [, { mtimeMs }],
+    ) => mtimeMs < readAt);
     this.#lastStats = new Map([...existingFileEntries, ...this.#lastStats]);
   }
 
@@ -95,9 +95,9 @@ export class Watcher implements Disposable {
 }
 
 async function readScope({ files, folders }: WatchScope): Promise<SourceStats> {
-  const sources = await Promise.all(folders.map((folder) => readSources(folder, [])));
+  const statsPerFolder = await Promise.all(folders.map((folder) => readSources(folder, [])));
   const otherStats = await readFileStats(
-    files.filter((file) => !sources.some((statsByFile) => statsByFile.has(file))),
+    files.filter((file) => !statsPerFolder.some((statsByFile) => statsByFile.has(file))),
   );
-  return new Map([...sources, otherStats].flatMap((statsByFile) => [...statsByFile]));
+  return new Map([...statsPerFolder, otherStats].flatMap((statsByFile) => [...statsByFile]));
 }

@@ -20,7 +20,7 @@ import { ENV_FILES } from "./env_files.ts";
 const DYNAMIC_LOAD = /\b(?:import|require)\((?!\s*["'][^"']*["']\s*[,)])|\b(?:Worker|fork|createRequire)\(/;
 
 /** What an entry file depends on. */
-interface Dependencies extends ImportGraph {
+interface EntryDependencies extends ImportGraph {
   /** Whether the entry may dynamically load files that are not in its import graph. */
   readonly mayLoadMore: boolean;
   /** The folders of the packages that the entry uses. */
@@ -41,7 +41,7 @@ export interface WorkspaceOptions {
 export class Workspace {
   readonly #watcher: Watcher;
   readonly #options: WorkspaceOptions;
-  readonly #dependenciesByEntry = new Map<string, Promise<Dependencies>>();
+  readonly #dependenciesByEntry = new Map<string, Promise<EntryDependencies>>();
 
   constructor(watcher: Watcher, options: WorkspaceOptions) {
     this.#watcher = watcher;
@@ -82,7 +82,7 @@ export class Workspace {
     entries: readonly string[],
     site?: string,
   ): Promise<readonly string[]> {
-    const dependenciesByEntry = new Map<string, Dependencies>();
+    const dependenciesByEntry = new Map<string, EntryDependencies>();
     for (const [entry, dependencies] of this.#dependenciesByEntry) {
       dependenciesByEntry.set(entry, await dependencies);
       if (!entries.includes(entry)) this.#dependenciesByEntry.delete(entry);
@@ -105,7 +105,7 @@ export class Workspace {
     );
     // A changed file that no entry imports may still be loaded by a library or a flag. So it affects the entries that
     // use its package, or all entries if none uses that package.
-    const mayUse = ({ packages }: Dependencies, file: string): boolean => {
+    const mayUseFile = ({ packages }: EntryDependencies, file: string): boolean => {
       const filePackage = packageOf(file) ?? "";
       return packages.has(filePackage) || !allDependencies.some((other) => other.packages.has(filePackage));
     };
@@ -118,7 +118,7 @@ export class Workspace {
       if (!entryDependencies.isComplete || entryDependencies.mayLoadMore) {
         return importedModules.length + unimportedModules.length > 0;
       }
-      return entry !== site && unimportedModules.some((file) => mayUse(entryDependencies, file));
+      return entry !== site && unimportedModules.some((file) => mayUseFile(entryDependencies, file));
     });
   }
 }
@@ -126,7 +126,7 @@ export class Workspace {
 async function dependenciesOf(
   entry: string,
   { runtimeArgs, runtimes }: WorkspaceOptions,
-): Promise<Dependencies> {
+): Promise<EntryDependencies> {
   const graph = await importGraph(entry, runtimeArgs, await runtimes?.of(entry));
   let mayLoadMore = false;
   for (const file of graph.files) {

@@ -64,7 +64,7 @@ export function firstMigration(): ProjectFiles {
   const statements = [CREATE_CUSTOMERS_SQL, ...createOutboxTablesSql("postgres")].map((statement) =>
     `${statement};\n`
   );
-  const entry = {
+  const journalEntry = {
     idx: 0,
     version: SCHEMA_SNAPSHOT.version,
     when: MIGRATION_CREATED_AT,
@@ -77,7 +77,7 @@ export function firstMigration(): ProjectFiles {
     "migrations/meta/_journal.json": jsonFileText({
       version: SCHEMA_SNAPSHOT.version,
       dialect: SCHEMA_SNAPSHOT.dialect,
-      entries: [entry],
+      entries: [journalEntry],
     }),
   };
 }

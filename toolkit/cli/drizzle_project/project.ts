@@ -15,7 +15,7 @@ const DEV_DEPENDENCIES = { "@electric-sql/pglite": "^0.6.4", "drizzle-kit": "^0.
 /** How each runtime runs a script of the project. */
 const RUN_SCRIPT: Readonly<Record<string, string>> = { node: "npm run", bun: "bun run", deno: "deno task" };
 
-/** The members of `package.jsonFileText` and `deno.jsonFileText` that this template extends. */
+/** The members of `package.json` and `deno.json` that this template extends. */
 type Manifest = Readonly<
   Record<
     "dependencies" | "devDependencies" | "scripts" | "imports" | "tasks",
@@ -27,19 +27,19 @@ type Manifest = Readonly<
 export function withDrizzle(name: string, plain: ProjectFiles, project: NewProject): ProjectFiles {
   const manifestFiles: ProjectFiles = project.runtime === "deno"
     ? { "deno.json": jsonFileText(denoConfigOf(JSON.parse(plain["deno.json"]!))) }
-    : { "package.json": jsonFileText(packageOf(JSON.parse(plain["package.json"]!))) };
+    : { "package.json": jsonFileText(packageJsonOf(JSON.parse(plain["package.json"]!))) };
   return {
     ...plain,
     ...drizzleSourcesOf(name),
     ...firstMigration(),
     ...manifestFiles,
-    "README.md": readmeOf(name, { ...project, sections: sectionsOf(project) }),
+    "README.md": readmeOf(name, { ...project, sections: readmeSectionsOf(project) }),
     ".gitignore": `${plain[".gitignore"]}.pglite\n`,
     ".dockerignore": `${plain[".dockerignore"]}.pglite\n`,
   };
 }
 
-function packageOf(manifest: Manifest): object {
+function packageJsonOf(manifest: Manifest): object {
   const { start, build } = manifest.scripts;
   return {
     ...manifest,
@@ -73,7 +73,7 @@ function denoConfigOf(config: Manifest): object {
   };
 }
 
-function sectionsOf({ runtime, template: { muon } }: NewProject): string {
+function readmeSectionsOf({ runtime, template: { muon } }: NewProject): string {
   const run = RUN_SCRIPT[runtime]!;
   const binaryNote = runtime === "bun"
     ? "\nThe binary of `bun run build` takes the argument `migrate`, too."

@@ -131,14 +131,14 @@ export default defineConfig({
 /** Returns the service, its database, its test, its site, and the file with its namespace. */
 export function drizzleSourcesOf(name: string): ProjectFiles {
   return {
-    "main.ts": mainOf(name),
-    "main_test.ts": testOf(name),
+    "main.ts": mainSourceOf(name),
+    "main_test.ts": testSourceOf(name),
     "web.ts": siteSourceOf(name, { isForEdge: false, method: "register" }),
     "schema.ts": SCHEMA_SOURCE,
     "db.ts": DB_SOURCE,
     "migrate.ts": MIGRATE_SOURCE,
     "pglite.ts": PGLITE_SOURCE,
-    "dev.ts": devOf(name),
+    "dev.ts": devSourceOf(name),
     "drizzle.config.ts": DRIZZLE_CONFIG,
     [PROJECT_FILE]: jsonFileText({
       namespace: namespaceOf(name),
@@ -148,7 +148,7 @@ export function drizzleSourcesOf(name: string): ProjectFiles {
   };
 }
 
-function mainOf(name: string): string {
+function mainSourceOf(name: string): string {
   return `import process from "node:process";
 import { Method, run, Service, Subscribe, topic } from "@muon/muon";
 import type { Context, Input, Throws } from "@muon/muon";
@@ -220,7 +220,7 @@ if (import.meta.main) {
 `;
 }
 
-function testOf(name: string): string {
+function testSourceOf(name: string): string {
   return `import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService } from "@muon/muon";
@@ -261,7 +261,7 @@ ${withParentheses("  const client = service.client<Customers>", `"${name}"`)}
 `;
 }
 
-function devOf(name: string): string {
+function devSourceOf(name: string): string {
   const port = LOCK_PORTS.first + Number.parseInt(fnv1a64(utf8(name)).slice(-8), 16) % LOCK_PORTS.count;
   return `// Runs the services without a server, with the data in the folder .pglite.
 import { createServer } from "node:net";

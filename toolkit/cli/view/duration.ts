@@ -5,7 +5,7 @@
  */
 
 /**
- * Formats a duration in its largest whole unit.
+ * Formats a number of seconds in its largest whole unit.
  *
  * @example
  * ```ts

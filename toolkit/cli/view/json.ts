@@ -36,14 +36,14 @@ export function jsonText(value: unknown, width = 80): string {
   return formatValue(value, { width, indent: 0, depth: 0, spaced: true });
 }
 
-interface Layout {
+interface JsonLayout {
   readonly width: number;
   readonly indent: number;
   readonly depth: number;
   readonly spaced: boolean;
 }
 
-function formatValue(original: unknown, layout: Layout): string {
+function formatValue(original: unknown, layout: JsonLayout): string {
   const value = toJsonValue(original);
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) {
@@ -52,7 +52,7 @@ function formatValue(original: unknown, layout: Layout): string {
   if (layout.depth >= MAX_DEPTH) return `"…"`;
   const isList = Array.isArray(value);
   const [openingBracket, closingBracket] = isList ? "[]" : "{}";
-  const formatMembers = (inner: Layout): readonly string[] =>
+  const formatMembers = (inner: JsonLayout): readonly string[] =>
     isList ? value.map((item) => formatValue(item, inner)) : Object.entries(value)
       .filter(([, item]) => item !== undefined && typeof item !== "function")
       .map(([key, item]) =>
@@ -65,10 +65,10 @@ function formatValue(original: unknown, layout: Layout): string {
   const singleLineText = formatMembers({ ...nestedLayout, width: Infinity });
   if (singleLineText.length === 0) return `${openingBracket}${closingBracket}`;
   const bracketPadding = isList ? "" : " ";
-  const line = `${openingBracket}${bracketPadding}${
+  const singleLineJson = `${openingBracket}${bracketPadding}${
     singleLineText.join(", ")
   }${bracketPadding}${closingBracket}`;
-  if (line.length <= layout.width - layout.indent) return line;
+  if (singleLineJson.length <= layout.width - layout.indent) return singleLineJson;
   const memberIndent = " ".repeat(layout.indent + 2);
   const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((part) =>
     memberIndent + part

@@ -22,7 +22,7 @@ const MAX_DEPTH = 8;
  * ```
  */
 export function typeText(schema: unknown): string {
-  return typeOf(schema, { root: schema, depth: 0 });
+  return typeTextOf(schema, { root: schema, depth: 0 });
 }
 
 interface SchemaPosition {
@@ -30,12 +30,12 @@ interface SchemaPosition {
   readonly depth: number;
 }
 
-function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
+function typeTextOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
   if (!isObject(schemaNode) || depth > MAX_DEPTH) return "any";
-  const nestedTypeOf = (schema: unknown) => typeOf(schema, { root, depth: depth + 1 });
+  const nestedTypeOf = (schema: unknown) => typeTextOf(schema, { root, depth: depth + 1 });
   const { $ref, type = schemaNode["x-type"], format } = schemaNode;
   if (typeof $ref === "string") {
-    return depth > 2 ? nameOf($ref) : nestedTypeOf(refTargetOf($ref, Object(root)));
+    return depth > 2 ? referenceNameOf($ref) : nestedTypeOf(refTargetOf($ref, Object(root)));
   }
   if ("const" in schemaNode) return JSON.stringify(schemaNode.const);
   if (Array.isArray(schemaNode.enum)) {
@@ -56,7 +56,7 @@ function typeOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
     const itemType = nestedTypeOf(schemaNode.items);
     return hasOperator(itemType) ? `(${itemType})[]` : `${itemType}[]`;
   }
-  if (type === "object" || isObject(schemaNode.properties)) return objectType(schemaNode, nestedTypeOf);
+  if (type === "object" || isObject(schemaNode.properties)) return objectTypeText(schemaNode, nestedTypeOf);
   if (typeof type !== "string") return "any";
   return typeof format === "string" && type === "string" ? format : type;
 }
@@ -72,7 +72,7 @@ function hasOperator(type: string): boolean {
   return false;
 }
 
-function objectType(schema: Schema, nestedTypeOf: (schema: unknown) => string): string {
+function objectTypeText(schema: Schema, nestedTypeOf: (schema: unknown) => string): string {
   const fields = isObject(schema.properties) ? Object.entries(schema.properties) : [];
   if (fields.length === 0) {
     return isObject(schema.additionalProperties)
@@ -97,6 +97,6 @@ export function valueText(value: ValueRecord | null): string {
   return `{ ${value.values.map((field) => `${field.name}: ${valueText(field)}`).join(", ")} }`;
 }
 
-function nameOf(reference: string): string {
+function referenceNameOf(reference: string): string {
   return reference === "#" ? "…" : reference.slice(reference.lastIndexOf("/") + 1);
 }

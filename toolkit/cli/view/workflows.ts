@@ -102,7 +102,7 @@ export function retryCommand(
   { service, workflow }: WorkflowOverview,
   { group, step, parent, hasUndone }: FailureGroup,
 ): string {
-  const stepFilter = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
+  const stepFilter = step === undefined ? "--state failed" : `--step=${quoteForShell(step)}`;
   const selectionArguments = `${service} ${workflow} ${
     group === undefined ? stepFilter : `--group ${group}`
   }`;
@@ -115,8 +115,8 @@ export function retryCommand(
 
 /** Returns the command that shows a run. */
 export function showCommand(service: string, { workflow, id, account }: ChildRun): string {
-  const idArguments = id.startsWith("-") ? `-- ${shellWord(id)}` : shellWord(id);
-  const accountFlag = account === undefined ? "" : `--account=${shellWord(account)} `;
+  const idArguments = id.startsWith("-") ? `-- ${quoteForShell(id)}` : quoteForShell(id);
+  const accountFlag = account === undefined ? "" : `--account=${quoteForShell(account)} `;
   return `muon workflows show ${service} ${workflow} ${accountFlag}${idArguments}`;
 }
 
@@ -132,7 +132,7 @@ export function valuesText(values: readonly RunValue[], io: Io): string {
 
 /** Formats a page of runs as a table. */
 export function runsText({ runs, next }: RunPage, io: Io): string {
-  const nextPageHint = next === undefined ? "" : `To go on, add:  --after=${shellWord(sanitize(next))}\n`;
+  const nextPageHint = next === undefined ? "" : `To go on, add:  --after=${quoteForShell(sanitize(next))}\n`;
   if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${nextPageHint}`;
   const hasAccounts = runs.some(({ account }) => account !== undefined);
   const columns = [
@@ -187,7 +187,7 @@ export function runText(run: RunDetails, service: string, io: Io): string {
     `${task.type} ${task.name}`,
     `+${durationText(task.began - started)}`,
     durationText((task.ended ?? run.now) - task.began),
-    barOf(task, run),
+    timelineBarOf(task, run),
     task.outcome === "failed" ? { text: resultText(task), colour: "red" } : resultText(task),
   ]);
   const omittedText = omitted === 0
@@ -204,7 +204,7 @@ export function runText(run: RunDetails, service: string, io: Io): string {
 }
 
 /** Draws a task's bar in the time line. Elapsed time is solid, and the time that the task may still wait is shaded. */
-function barOf({ began, ended, until }: TimedTask, { tasks, now }: RunDetails): string {
+function timelineBarOf({ began, ended, until }: TimedTask, { tasks, now }: RunDetails): string {
   const startAt = tasks[0]!.began;
   const endAt = Math.max(startAt + 1, ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)));
   const columnOf = (time: number): number =>
@@ -217,8 +217,8 @@ function resultText(task: TimedTask): string {
   const { outcome, signal, failures, reason } = task;
   const awaitedDescription = awaitedText(task);
   const openText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
-  const result = outcome === "open" ? openText : signal === undefined ? outcome : `got ${signal}`;
-  return failures === 0 ? result : `${result}; error in attempt ${failures}: ${reason}`;
+  const outcomeText = outcome === "open" ? openText : signal === undefined ? outcome : `got ${signal}`;
+  return failures === 0 ? outcomeText : `${outcomeText}; error in attempt ${failures}: ${reason}`;
 }
 
 function awaitedText({ signals, child, until }: OpenTask): string {
@@ -247,6 +247,6 @@ function durationText(ms: number): string {
  * Quotes a text for a shell if needed. Run ids are chosen by users, and an operator pastes the printed command into a
  * shell.
  */
-function shellWord(text: string): string {
+function quoteForShell(text: string): string {
   return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -50,15 +50,19 @@ async function requestWithRetries(request) {
  * @returns {BulkOutcome}
  */
 function mergeOutcomes(before, { done, skipped, refused }) {
-  const byReason = new Map(before.refused.map((refusal) => [refusal.reason, refusal]));
+  const refusalsByReason = new Map(before.refused.map((refusal) => [refusal.reason, refusal]));
   for (const refusal of refused) {
-    const earlierRefusal = byReason.get(refusal.reason);
-    byReason.set(
+    const earlierRefusal = refusalsByReason.get(refusal.reason);
+    refusalsByReason.set(
       refusal.reason,
       earlierRefusal ? { ...earlierRefusal, count: earlierRefusal.count + refusal.count } : refusal,
     );
   }
-  return { done: before.done + done, skipped: before.skipped + skipped, refused: [...byReason.values()] };
+  return {
+    done: before.done + done,
+    skipped: before.skipped + skipped,
+    refused: [...refusalsByReason.values()],
+  };
 }
 
 /**
@@ -114,11 +118,11 @@ export function BulkActionDialog({ action, filter, changed, close }) {
   useEffect(() => void document.querySelector(".runs .question")?.scrollIntoView({ block: "nearest" }), []);
 
   const [verb, pastTense] = BULK_ACTION_LABELS[action];
-  const closeButton = (/** @type {string} */ text) =>
+  const renderCloseButton = (/** @type {string} */ text) =>
     html`<button type="button" onClick=${close}>${text}</button>`;
   const confirmAction = () => setProgress({ ...progress, phase: "changing" });
   const [content, buttons] = phase === "counting"
-    ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, closeButton("Stop")]
+    ? [html`<p>Counting: ${runsText(runs.length)} so far…</p>`, renderCloseButton("Stop")]
     : phase === "changing"
     ? [
       html`<label>${processedCount} of ${
@@ -127,9 +131,9 @@ export function BulkActionDialog({ action, filter, changed, close }) {
       html`<button type="button" disabled=${isStopping} onClick=${() => setStopping(true)}>Stop</button>`,
     ]
     : phase === "over"
-    ? [summaryOf(progress, pastTense), closeButton("Close")]
+    ? [summaryOf(progress, pastTense), renderCloseButton("Close")]
     : runs.length === 0
-    ? [html`<p>There is no run to ${action} that fits the filter.</p>`, closeButton("Close")]
+    ? [html`<p>There is no run to ${action} that fits the filter.</p>`, renderCloseButton("Close")]
     : [
       html`
         <p>
@@ -141,7 +145,7 @@ export function BulkActionDialog({ action, filter, changed, close }) {
         html`<button type="button" class="main" onClick=${confirmAction}>${verb} ${
           runsText(runs.length)
         }</button>`,
-        closeButton("Change nothing"),
+        renderCloseButton("Change nothing"),
       ],
     ];
   return html`

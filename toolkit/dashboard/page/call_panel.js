@@ -161,14 +161,14 @@ export function CallPanel({ state, service, method, recorded }) {
  * @param {{ verb: string, children: any, onYes: () => void, onNo: () => void }} props
  */
 export function ConfirmPrompt({ verb, children, onYes, onNo }) {
-  const yesButton = useRef(/** @type {HTMLButtonElement | null} */ (null));
+  const yesButtonRef = useRef(/** @type {HTMLButtonElement | null} */ (null));
   // Focus the button before the question is painted, so that a quick second Enter reaches the button.
-  useLayoutEffect(() => yesButton.current?.focus(), []);
+  useLayoutEffect(() => yesButtonRef.current?.focus(), []);
   return html`
     <div class="question" role="group" aria-label="Please confirm">
       <p>${children}</p>
       <div class="actions">
-        <button type="button" class="main" ref=${yesButton} onClick=${onYes}>Yes, ${verb} it</button>
+        <button type="button" class="main" ref=${yesButtonRef} onClick=${onYes}>Yes, ${verb} it</button>
         <button type="button" onClick=${onNo}>No</button>
       </div>
     </div>
@@ -182,7 +182,7 @@ function CallResponse({ state, result, isRunning }) {
   useEffect(() => {
     if (listRef.current !== null) listRef.current.scrollTop = listRef.current.scrollHeight;
   }, [count]);
-  const status = error !== undefined
+  const statusText = error !== undefined
     ? declared === undefined ? error.status : `${declared.type} (${error.status})`
     : ms !== undefined
     ? count > 1 ? `ok, ${count} values` : "ok"
@@ -193,7 +193,7 @@ function CallResponse({ state, result, isRunning }) {
   return html`
     <div class="response">
       <header>
-        <b role="status" class=${statusClass}>${status}</b>
+        <b role="status" class=${statusClass}>${statusText}</b>
         ${ms !== undefined && html`<span>${formatDuration(ms)}</span>`}
         ${trace !== undefined && state.traces.has(trace) &&
           html`<a href=${`#/calls/${trace}`}>Show the call</a>`}
@@ -223,9 +223,9 @@ function CallResponse({ state, result, isRunning }) {
  * @param {{ text: string }} props
  */
 export function HighlightedJson({ text }) {
-  const parts = text.split(/("(?:[^"\\]|\\.)*"(?:\s*:)?)/);
+  const textSegments = text.split(/("(?:[^"\\]|\\.)*"(?:\s*:)?)/);
   return html`
-    <pre>${parts.map((part, at) =>
+    <pre>${textSegments.map((part, at) =>
       at % 2 === 0 ? part : html`<span class=${part.endsWith(":") ? "name" : "text"}>${part}</span>`
     )}</pre>
   `;

@@ -163,23 +163,24 @@ function Status({ status, detail, isMistake }) {
  * Returns the CSS class of a span. Only a service's own failure is red, and a caller's mistake is not.
  * @param {Row["span"]} span
  */
-function colourOf({ status, isMistake }) {
+function colourClassOf({ status, isMistake }) {
   return status === "ok" || isMistake ? "" : "broken";
 }
 
 /** Returns the time at which the last row ends, in ms. @param {readonly Row[]} rows */
-function endOf(rows) {
+function endTimeOf(rows) {
   return Math.max(0.1, ...rows.map(({ start, ms }) => start + ms));
 }
 
 /** @param {{ rows: readonly Row[] }} props */
 function MiniWaterfall({ rows }) {
-  const endTime = endOf(rows);
+  const endTime = endTimeOf(rows);
   return html`
     <svg viewBox="0 0 200 16" preserveAspectRatio="none" aria-hidden="true">
       ${rows.slice(0, 40).map(({ start, ms, span, depth }, at) =>
         html`
-          <rect key=${at} class=${`${colourOf(span)} ${depth === 0 ? "whole" : ""}`} x=${start / endTime *
+          <rect key=${at} class=${`${colourClassOf(span)} ${depth === 0 ? "whole" : ""}`} x=${start /
+            endTime *
             200}
             width=${Math.max(1, ms / endTime * 200)} y=${Math.min(depth, 2) * 5.5} height="4" />
         `
@@ -191,16 +192,18 @@ function MiniWaterfall({ rows }) {
 /** @param {{ state: State, trace: Trace }} props */
 function TraceDetails({ state, trace }) {
   const rows = waterfallRowsOf(trace);
-  const endTime = endOf(rows);
-  const failureOrigin = failureOriginOf(trace);
-  const failedRow = rows.find(({ span, handler }) => span === failureOrigin || handler === failureOrigin);
+  const endTime = endTimeOf(rows);
+  const failureOriginSpan = failureOriginOf(trace);
+  const failedRow = rows.find(({ span, handler }) =>
+    span === failureOriginSpan || handler === failureOriginSpan
+  );
   const slowestRow = rows.filter(({ span }) => span.decision).toSorted((a, b) => b.ms - a.ms)[0];
-  const [openRowIndex, setOpen] = useState(/** @type {number | undefined} */ (undefined));
-  const rowWithPayload = [failureOrigin && failedRow, ...rows].find((row) => row?.handler?.hasPayload);
+  const [openRowIndex, setOpenRowIndex] = useState(/** @type {number | undefined} */ (undefined));
+  const rowWithPayload = [failureOriginSpan && failedRow, ...rows].find((row) => row?.handler?.hasPayload);
   const openRow = openRowIndex === undefined
     ? rowWithPayload ?? (failedRow?.span.decision ? failedRow : slowestRow)
     : rows[openRowIndex];
-  const lines = state.lines.filter((line) => line.trace === trace.id);
+  const logLines = state.lines.filter((line) => line.trace === trace.id);
   const [{ span: first, ms }] = rows;
   const shortName = (/** @type {string} */ name) => withoutPrefix(state, name);
   return html`
@@ -210,32 +213,35 @@ function TraceDetails({ state, trace }) {
         <span>${formatTime(first.start)}, ${formatDuration(ms)}</span>
         <code title="Trace">${trace.id.slice(0, 8)}</code>
       </header>
-      ${failureOrigin !== undefined && html`
+      ${failureOriginSpan !== undefined && html`
         <p class="origin">
-          <b class=${colourOf(failureOrigin)}>It failed in ${shortName(failureOrigin.service)} ${methodNameOf(
+          <b class=${colourClassOf(failureOriginSpan)}>It failed in ${shortName(
+            failureOriginSpan.service,
+          )} ${methodNameOf(
             state,
-            failureOrigin,
-          )}:</b> ${failureOrigin.detail ?? failureOrigin.status}
+            failureOriginSpan,
+          )}:</b> ${failureOriginSpan.detail ?? failureOriginSpan.status}
         </p>
       `}
       <ol class="waterfall">
         ${rows.map((row, at) => {
           const { span, depth, start, ms: took, status } = row;
           const part = handlerPart(row);
-          const name = span.kind === "producer"
+          const spanLabel = span.kind === "producer"
             ? "publishes"
             : span.kind === "consumer"
             ? `${shortName(span.service)} on`
             : shortName(span.service);
           return html`
             <li key=${at}>
-              <button type="button" aria-pressed=${row.span === openRow?.span} onClick=${() => setOpen(at)}>
+              <button type="button" aria-pressed=${row.span === openRow?.span} onClick=${() =>
+                setOpenRowIndex(at)}>
                 <span class="name" style=${{ paddingLeft: `${Math.min(depth, 8) * 14}px` }}>
-                  <span>${name} </span>${span.kind === "client" || span.kind === "server"
+                  <span>${spanLabel} </span>${span.kind === "client" || span.kind === "server"
                     ? methodNameOf(state, span)
                     : span.endpoint}
                 </span>
-                <span class=${`bar ${colourOf(span)}`}>
+                <span class=${`bar ${colourClassOf(span)}`}>
                   <i style=${{ left: `${start / endTime * 100}%`, width: `${took / endTime * 100}%` }}>
                     <i style=${{ left: `${part.start * 100}%`, width: `${part.width * 100}%` }}></i>
                   </i>
@@ -252,7 +258,7 @@ function TraceDetails({ state, trace }) {
         <div class="chosen-span">
           <h3>${shortName(openRow.span.service)} ${methodNameOf(state, openRow.span)}</h3>
           <p>
-            <span class=${colourOf(openRow.span)}>${openRow.status === "ok" && openRow.detail ||
+            <span class=${colourClassOf(openRow.span)}>${openRow.status === "ok" && openRow.detail ||
               openRow.status}</span>
             ${openRow.span.node &&
               html`${" "}on node <code>${shortId(openRow.span.service, openRow.span.node)}</code>`}
@@ -266,10 +272,10 @@ function TraceDetails({ state, trace }) {
             shortName(openRow.span.from ?? "") || "The caller"
           } />`}
       `}
-      ${lines.length > 0 && html`
+      ${logLines.length > 0 && html`
         <div class="trace-log">
           <h3>Log</h3>
-          <${LogTable} state=${state} lines=${lines} />
+          <${LogTable} state=${state} lines=${logLines} />
         </div>
       `}
     </section>

@@ -50,15 +50,15 @@ function maxOf(points, of) {
  */
 export function Sparkline({ points, of = RATE_INDEX, label }) {
   const axisMaximum = maxOf(points, of) * 1.15 || 1;
-  const line = svgPathOf(points, { of, top: axisMaximum, width: 120, height: 30 });
+  const svgPath = svgPathOf(points, { of, top: axisMaximum, width: 120, height: 30 });
   const start = (HISTORY_POINTS - points.length) / (HISTORY_POINTS - 1) * 120;
   return html`
     <svg class=${`spark ${
       of === ERRORS_INDEX && maxOf(points, of) > 0 ? "broken" : ""
     }`} viewBox="0 -1 120 32" preserveAspectRatio="none" role="img"
       aria-label=${label}>
-      ${of !== P99_INDEX && html`<path class="area" d=${`${line}L120 30L${start} 30Z`} />`}
-      <path d=${line} />
+      ${of !== P99_INDEX && html`<path class="area" d=${`${svgPath}L120 30L${start} 30Z`} />`}
+      <path d=${svgPath} />
     </svg>
   `;
 }

@@ -23,7 +23,7 @@ export function Console() {
   const [runController, setRunController] = useState(/** @type {AbortController | undefined} */ (undefined));
   const inputRef = useRef(/** @type {any} */ (null));
   const outputRef = useRef(/** @type {HTMLElement | null} */ (null));
-  const historyIndex = useRef(-1);
+  const historyIndexRef = useRef(-1);
   useEffect(() => () => runController?.abort(), [runController]);
   useLayoutEffect(() => inputRef.current.focus(), []);
   useEffect(() => outputRef.current?.scrollTo(0, run?.code === undefined ? 1e9 : 0), [run]);
@@ -33,7 +33,7 @@ export function Console() {
     const stop = new AbortController();
     setRunController(stop);
     if (commandHistory[0] !== text) commandHistory.unshift(text);
-    historyIndex.current = -1;
+    historyIndexRef.current = -1;
     inputRef.current.value = "";
     inputRef.current.focus();
     /** @type {Run} */
@@ -69,11 +69,11 @@ export function Console() {
     const historyStep = { ArrowUp: 1, ArrowDown: -1 }[event.key];
     if (historyStep === undefined) return;
     event.preventDefault();
-    historyIndex.current = Math.max(
+    historyIndexRef.current = Math.max(
       -1,
-      Math.min(commandHistory.length - 1, historyIndex.current + historyStep),
+      Math.min(commandHistory.length - 1, historyIndexRef.current + historyStep),
     );
-    inputRef.current.value = commandHistory[historyIndex.current] ?? "";
+    inputRef.current.value = commandHistory[historyIndexRef.current] ?? "";
   };
   const declineConfirmation = () => {
     setRun(undefined);

@@ -142,10 +142,10 @@ async function sendRequest(url, { verb, body, token }) {
       ...(body !== undefined && { body: isFile ? body : JSON.stringify(body) }),
       signal: AbortSignal.timeout(30_000),
     });
-    const file = await downloadOf(response);
+    const file = await downloadLinkOf(response);
     return {
       status: `${verb} ${url}: ${response.status}`,
-      text: file === undefined ? await textOf(response) : "",
+      text: file === undefined ? await readResponseText(response) : "",
       isError: !response.ok,
       ...(file && { file }),
     };
@@ -160,18 +160,18 @@ async function sendRequest(url, { verb, body, token }) {
  *
  * @param {Response} response
  */
-async function downloadOf(response) {
+async function downloadLinkOf(response) {
   const disposition = response.headers.get("content-disposition") ?? "";
   const [, encodedFileName, plainFileName] =
     /filename\*=UTF-8''(\S+)|filename="([^"]+)"$/.exec(disposition) ?? [];
-  const name = encodedFileName === undefined ? plainFileName : decodeURIComponent(encodedFileName);
-  if (name === undefined && /^text\/|json|^$/.test(response.headers.get("content-type") ?? "")) {
+  const fileName = encodedFileName === undefined ? plainFileName : decodeURIComponent(encodedFileName);
+  if (fileName === undefined && /^text\/|json|^$/.test(response.headers.get("content-type") ?? "")) {
     return undefined;
   }
   // Replace the content type. With its original type, a file that someone uploaded could be opened as a page of this
   // origin.
   const content = new Blob([await response.blob()], { type: "application/octet-stream" });
-  return { url: URL.createObjectURL(content), name: name ?? "download" };
+  return { url: URL.createObjectURL(content), name: fileName ?? "download" };
 }
 
 /**
@@ -179,7 +179,7 @@ async function downloadOf(response) {
  *
  * @param {Response} response
  */
-async function textOf(response) {
+async function readResponseText(response) {
   if (response.headers.get("content-type")?.startsWith("application/json")) {
     return JSON.stringify(await response.json(), null, 2).slice(0, MAX_SHOWN_LENGTH);
   }

@@ -16,7 +16,7 @@ import { Table } from "./table.js";
 /** @param {{ state: State }} props */
 export function Events({ state }) {
   const { topics } = state;
-  const serviceLinks = (/** @type {readonly string[]} */ names) =>
+  const renderServiceLinks = (/** @type {readonly string[]} */ names) =>
     names.map((name, at) =>
       html`${at > 0 && ", "}<a href=${`#/services/${name}`}>${withoutPrefix(state, name)}</a>`
     );
@@ -40,11 +40,11 @@ export function Events({ state }) {
                   <td class="topic"><b>${withWrapPoints(topic)}</b></td>
                   <td class="wide">${publishers.length === 0
                     ? "no service yet"
-                    : serviceLinks(publishers)}</td>
+                    : renderServiceLinks(publishers)}</td>
                   <td>
                     ${handlers.length === 0
                       ? "no service"
-                      : serviceLinks(handlers.map(({ service }) => service))}
+                      : renderServiceLinks(handlers.map(({ service }) => service))}
                     ${handlers.some(({ queue }) => queue !== "") && html`
                       <small> queue ${[...new Set(handlers.map(({ queue }) => queue).filter(Boolean))].join(
                         ", ",
@@ -79,21 +79,24 @@ function withWrapPoints(text) {
  * Returns the most specific ID of a dead letter. Several dead letters may hold the same event, and several events may
  * share an `id`. Nodes of earlier releases report only the less specific IDs.
  */
-const idOf = (/** @type {{ id: string, uniqueId?: string, letterId?: string }} */ letter) =>
+const deadLetterIdOf = (/** @type {{ id: string, uniqueId?: string, letterId?: string }} */ letter) =>
   letter.letterId ?? letter.uniqueId ?? letter.id;
 
 /**
  * Returns a key for a dead letter. It includes the time, because an event that fails again becomes a new dead letter
  * with the same ID.
  */
-const keyOf = (/** @type {{ id: string, time: number }} */ letter) => `${idOf(letter)} ${letter.time}`;
+const deadLetterKeyOf = (/** @type {{ id: string, time: number }} */ letter) =>
+  `${deadLetterIdOf(letter)} ${letter.time}`;
 
 /** @param {{ state: State }} props */
 function DeadLetters({ state: { letters } }) {
   const [error, setError] = useState("");
   const [redeliveredKeys, setRedeliveredKeys] = useState(/** @type {ReadonlySet<string>} */ (new Set()));
   const redeliver = async (/** @type {string} */ id) => {
-    const keys = (letters ?? []).filter((letter) => id === "all" || idOf(letter) === id).map(keyOf);
+    const keys = (letters ?? []).filter((letter) => id === "all" || deadLetterIdOf(letter) === id).map(
+      deadLetterKeyOf,
+    );
     setRedeliveredKeys((before) => new Set([...before, ...keys]));
     const headers = { "content-type": "application/json" };
     const response = await fetch("-/redrive", { method: "POST", headers, body: JSON.stringify({ id }) })
@@ -109,7 +112,7 @@ function DeadLetters({ state: { letters } }) {
         : (await response.json()).detail,
     );
   };
-  const remainingLetters = letters?.filter((letter) => !redeliveredKeys.has(keyOf(letter))) ?? [];
+  const remainingLetters = letters?.filter((letter) => !redeliveredKeys.has(deadLetterKeyOf(letter))) ?? [];
   return html`
     <section class="panel">
       <header>
@@ -136,13 +139,14 @@ function DeadLetters({ state: { letters } }) {
           ]}>
             ${remainingLetters.map(({ time, topic, queue, reason, event, ...ids }) =>
               html`
-                <tr key=${`${idOf(ids)} ${queue} ${time}`}>
+                <tr key=${`${deadLetterIdOf(ids)} ${queue} ${time}`}>
                   <td class="time">${formatTime(time)}</td>
                   <td class="topic">${topic}</td>
                   <td class="wide topic">${queue}</td>
                   <td class="broken">${reason}</td>
                   <td class="wide signature">${withWrapPoints(event)}</td>
-                  <td><button type="button" onClick=${() => redeliver(idOf(ids))}>Deliver again</button></td>
+                  <td><button type="button" onClick=${() =>
+                    redeliver(deadLetterIdOf(ids))}>Deliver again</button></td>
                 </tr>
               `
             )}

@@ -92,8 +92,8 @@ export function formatLongDuration(ms) {
  * @param {number} share From 0 to 1.
  */
 export function formatPercent(share) {
-  const value = share * 100;
-  return `${value === 0 || value >= 10 ? Math.round(value) : value.toFixed(1)}%`;
+  const percent = share * 100;
+  return `${percent === 0 || percent >= 10 ? Math.round(percent) : percent.toFixed(1)}%`;
 }
 
 /**

@@ -36,15 +36,17 @@ const CANDIDATE_OFFSETS = AXIS_OFFSETS.flatMap((y) => AXIS_OFFSETS.map((x) => ({
  *
  * @param {Wire} wire
  */
-function textOf({ edge: { from, topic = "", rate }, room }) {
+function labelTextOf({ edge: { from, topic = "", rate }, room }) {
   if (from === "" && topic === "") return "";
   const availableCharacters = Math.max(8, Math.floor(room / LABEL_SIZES.letter));
   const maxNameLength = Math.min(20, availableCharacters);
-  const name = topic.length > maxNameLength
+  const shortenedTopic = topic.length > maxNameLength
     ? `…${topic.slice(1 - maxNameLength).replace(/^[^.]*\./, "")}`
     : topic;
-  const text = `${name} ${rate >= 0.05 ? `${formatNumber(rate)}/s` : ""}`.trim();
-  return name !== "" && name.length + 1 + RATE_CHARACTERS > availableCharacters ? name : text;
+  const text = `${shortenedTopic} ${rate >= 0.05 ? `${formatNumber(rate)}/s` : ""}`.trim();
+  return shortenedTopic !== "" && shortenedTopic.length + 1 + RATE_CHARACTERS > availableCharacters
+    ? shortenedTopic
+    : text;
 }
 
 /**
@@ -60,7 +62,7 @@ export function labelsOf(wires, boxes) {
   );
   const occupiedAreas = [...boxes, ...wirePointAreas];
   return wires.flatMap((wire) => {
-    const text = textOf(wire);
+    const text = labelTextOf(wire);
     if (text === "") return [];
     const area = findFreeArea(
       wire,

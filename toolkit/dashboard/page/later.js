@@ -17,12 +17,14 @@ const MAX_LISTED_EVENTS = 20;
 /** @param {{ now: number }} props */
 export function DelayedEvents({ now }) {
   const [query, setQuery] = useState(new URLSearchParams());
-  const [list, setList] = useState(/** @type {LaterList | undefined} */ (undefined));
+  const [delayedEventList, setDelayedEventList] = useState(/** @type {LaterList | undefined} */ (undefined));
   useEffect(() => {
     let isCurrent = true;
     requestJson(`-/later?${query}`).then(({ value, error }) => {
       if (isCurrent) {
-        setList(error === undefined ? /** @type {LaterList} */ (value) : { events: [], problems: [error] });
+        setDelayedEventList(
+          error === undefined ? /** @type {LaterList} */ (value) : { events: [], problems: [error] },
+        );
       }
     });
     return () => isCurrent = false;
@@ -32,7 +34,7 @@ export function DelayedEvents({ now }) {
     const fields = Array.from(new FormData(event.target), ([name, value]) => [name, String(value).trim()]);
     setQuery(new URLSearchParams(fields.filter(([, value]) => value !== "")));
   };
-  const { events = [], problems = [] } = list ?? {};
+  const { events = [], problems = [] } = delayedEventList ?? {};
   return html`
     <form class="panel later" onSubmit=${findEvents}>
         <header class="filters">
@@ -43,7 +45,9 @@ export function DelayedEvents({ now }) {
         </header>
       ${problems.map((problem) => html`<p class="empty broken" role="alert">${problem}</p>`)}
       ${events.length === 0
-        ? html`<p class="empty">${list === undefined ? "Searching…" : "No event for later was found."}</p>`
+        ? html`<p class="empty">${
+          delayedEventList === undefined ? "Searching…" : "No event for later was found."
+        }</p>`
         : html`
           <${Table} class="letters" columns=${[
             "Due",
@@ -68,15 +72,15 @@ export function DelayedEvents({ now }) {
 
 /** @param {{ listed: ListedDelayedEvent, now: number }} props */
 function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
-  const [progress, setProgress] = useState("");
+  const [progressText, setProgressText] = useState("");
   const [error, setError] = useState("");
   const deliverNow = async () => {
-    setProgress("Sending…");
+    setProgressText("Sending…");
     const result = await requestJson("-/deliver", { topic, id });
-    setProgress(result.error === undefined ? "On its way" : "");
+    setProgressText(result.error === undefined ? "On its way" : "");
     setError(result.error ?? "");
   };
-  const dueText = at > now && progress === "" ? `in ${formatAge((at - now) / 1_000)}` : "now";
+  const dueText = at > now && progressText === "" ? `in ${formatAge((at - now) / 1_000)}` : "now";
   return html`
     <tr>
       <td class="time" title=${new Date(at).toISOString()}>${dueText}</td>
@@ -85,7 +89,7 @@ function DelayedEventRow({ listed: { id, topic, at, keptIn, event }, now }) {
       <td class="wide">${keptIn}</td>
       <td class="wide signature">${event}</td>
       <td>
-        ${progress || html`<button type="button" onClick=${deliverNow}>Deliver now</button>`}
+        ${progressText || html`<button type="button" onClick=${deliverNow}>Deliver now</button>`}
         ${error !== "" && html`<p class="broken" role="alert">${error}</p>`}
       </td>
     </tr>

@@ -61,26 +61,26 @@ function layersOf(ids, edges) {
   /** @type {Map<string, number>} */
   const layersById = new Map();
   /** @type {Set<string>} */
-  const ancestors = new Set();
+  const ancestorIds = new Set();
   /** @type {string[]} */
   const visitOrder = [];
   /** @type {Set<Edge>} */
   const backEdges = new Set();
-  const visit = (/** @type {string} */ id) => {
+  const visitService = (/** @type {string} */ id) => {
     if (layersById.has(id)) return;
     // The first column is reserved for callers from outside the services.
     layersById.set(id, id !== "" && hasOutside ? 1 : 0);
-    ancestors.add(id);
+    ancestorIds.add(id);
     for (const edge of edgesByCaller.get(id) ?? []) {
-      if (ancestors.has(edge.to)) backEdges.add(edge);
-      else visit(edge.to);
+      if (ancestorIds.has(edge.to)) backEdges.add(edge);
+      else visitService(edge.to);
     }
-    ancestors.delete(id);
+    ancestorIds.delete(id);
     visitOrder.unshift(id);
   };
   const calledIds = new Set(edges.map(({ to }) => to));
-  for (const id of ids) if (!calledIds.has(id)) visit(id);
-  for (const id of ids) visit(id);
+  for (const id of ids) if (!calledIds.has(id)) visitService(id);
+  for (const id of ids) visitService(id);
   for (const id of visitOrder) {
     for (const edge of edgesByCaller.get(id) ?? []) {
       if (!backEdges.has(edge)) {
@@ -94,16 +94,16 @@ function layersOf(ids, edges) {
 /** @param {readonly Route[]} routes */
 function neighboursOf(routes) {
   /** @type {Map<string, string[]>} */
-  const neighbours = new Map();
+  const neighboursById = new Map();
   for (const { path } of routes) {
     for (const [at, id] of path.entries()) {
       const nextId = path[at + 1];
       if (nextId === undefined) continue;
-      neighbours.set(id, [...neighbours.get(id) ?? [], nextId]);
-      neighbours.set(nextId, [...neighbours.get(nextId) ?? [], id]);
+      neighboursById.set(id, [...neighboursById.get(id) ?? [], nextId]);
+      neighboursById.set(nextId, [...neighboursById.get(nextId) ?? [], id]);
     }
   }
-  return neighbours;
+  return neighboursById;
 }
 
 /**
@@ -116,7 +116,7 @@ function neighboursOf(routes) {
 function orderedColumns(places, routes) {
   const columns = [...Map.groupBy(places.values(), ({ column }) => column)]
     .sort(([a], [b]) => a - b).map(([, column]) => column);
-  const neighbours = neighboursOf(routes);
+  const neighboursById = neighboursOf(routes);
   /** @type {Map<string, number>} */
   const rankById = new Map();
   const assignRanks = (/** @type {Place[]} */ column) => {
@@ -126,7 +126,7 @@ function orderedColumns(places, routes) {
   for (let round = 0; round < LAYOUT_PASSES; round++) {
     for (const column of round % 2 === 0 ? columns : columns.toReversed()) {
       const targetRanks = new Map(column.map(({ id }) => {
-        const neighbourPositions = (neighbours.get(id) ?? []).map((other) => rankById.get(other) ?? 0);
+        const neighbourPositions = (neighboursById.get(id) ?? []).map((other) => rankById.get(other) ?? 0);
         return [
           id,
           neighbourPositions.length === 0

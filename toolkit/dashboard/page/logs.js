@@ -24,10 +24,10 @@ export function Logs({ state }) {
   const [service, setService] = useState("");
   const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
   const lines = state.lines.filter((line) => {
-    const text = `${line.message} ${line.fields} ${line.node}`.toLowerCase();
+    const searchableText = `${line.message} ${line.fields} ${line.node}`.toLowerCase();
     return LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) &&
       (service === "" || line.service === service) &&
-      searchWords.every((word) => text.includes(word));
+      searchWords.every((word) => searchableText.includes(word));
   });
   const { held, hold } = useFreezeOnHover(
     lines.slice(-MAX_SHOWN_LINES).reverse(),

@@ -68,9 +68,9 @@ export function isCrowded({ services, edges }) {
  */
 export function NodeDots({ nodes }) {
   const downCount = nodes.filter(({ state }) => state === "down").length;
-  const notReady = nodes.filter(({ unready }) => unready !== undefined).length;
+  const unreadyCount = nodes.filter(({ unready }) => unready !== undefined).length;
   const respondingText = `${nodes.length - downCount} of ${nodes.length} nodes respond`;
-  const label = notReady === 0 ? respondingText : `${respondingText}, ${notReady} not ready`;
+  const label = unreadyCount === 0 ? respondingText : `${respondingText}, ${unreadyCount} not ready`;
   const shownNodes = nodes.length > 6 ? [] : nodes;
   return html`
     <span class="dots" role="img" aria-label=${label} title=${label}>
@@ -112,31 +112,33 @@ export function ServiceMap({ state }) {
   const outsidePlace = places.get("");
   const hasOutside = outsidePlace !== undefined;
   const serviceColumnCount = columns - (hasOutside ? 1 : 0);
-  const left = MARGIN + (hasOutside ? OUTSIDE_LABEL_WIDTH + sizes.gap / 2 : 0);
-  const minWidth = left + serviceColumnCount * sizes.width + (serviceColumnCount - 1) * sizes.gap + MARGIN;
+  const leftOffset = MARGIN + (hasOutside ? OUTSIDE_LABEL_WIDTH + sizes.gap / 2 : 0);
+  const minWidth = leftOffset + serviceColumnCount * sizes.width + (serviceColumnCount - 1) * sizes.gap +
+    MARGIN;
   const columnGap = Math.min(
     sizes.widest,
     sizes.gap + Math.max(0, availableWidth - minWidth) / Math.max(1, serviceColumnCount - 1),
   );
   const columnStep = sizes.width + columnGap;
-  const width = left + serviceColumnCount * columnStep - columnGap + MARGIN;
+  const width = leftOffset + serviceColumnCount * columnStep - columnGap + MARGIN;
   /**
    * Returns the x coordinate of a box's left edge.
    *
    * @param {Place} place
    */
-  const xOf = ({ column, id }) => id === "" ? MARGIN : left + (column - (hasOutside ? 1 : 0)) * columnStep;
+  const xOf = ({ column, id }) =>
+    id === "" ? MARGIN : leftOffset + (column - (hasOutside ? 1 : 0)) * columnStep;
   const idleServices = services.filter(({ name }) => !places.has(name))
     .sort((a, b) => Number(isOsService(a.name)) - Number(isOsService(b.name)));
   const wires = routes.map(({ edge, path }) => {
     const key = `${edge.from}>${edge.to}>${edge.topic}`;
-    const stops = path.flatMap((id) => {
+    const wireStops = path.flatMap((id) => {
       const place = places.get(id);
       if (place === undefined) return [];
       const start = xOf(place);
       return [{ left: start, right: start + (id === "" ? OUTSIDE_LABEL_WIDTH : sizes.width), y: place.y }];
     });
-    return { key, edge: currentEdges.get(key) ?? edge, ...wireThrough(stops) };
+    return { key, edge: currentEdges.get(key) ?? edge, ...wireThrough(wireStops) };
   });
   const boxes = [...places.values()].filter(({ id }) => serviceNames.has(id)).map((place) => {
     const width = place.id === "" ? OUTSIDE_LABEL_WIDTH : sizes.width;

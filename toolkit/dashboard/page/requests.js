@@ -20,19 +20,20 @@ const POLL_INTERVAL = 1_000;
 /** @param {{ state: State }} props */
 export function Requests({ state }) {
   const [searchText, setSearchText] = useState("");
-  const [onlyFailed, setOnlyFailed] = useState(false);
+  const [showsOnlyFailed, setShowsOnlyFailed] = useState(false);
   const polledResponse = usePolledRequest("-/requests", undefined, POLL_INTERVAL);
   const allRequests = /** @type {readonly RecordedRequest[]} */ (polledResponse.value ?? []);
   const searchWords = searchText.toLowerCase().split(/\s+/).filter(Boolean);
   const matchingRequests = allRequests.filter(
     ({ verb, path, status, account = "", service = "", member = "" }) => {
-      const text = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
-      return (!onlyFailed || status >= 400) && searchWords.every((word) => text.includes(word));
+      const searchableText = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
+      return (!showsOnlyFailed || status >= 400) &&
+        searchWords.every((word) => searchableText.includes(word));
     },
   );
   const { held, hold } = useFreezeOnHover(
     matchingRequests,
-    `${searchText} ${onlyFailed} ${allRequests.length === 0}`,
+    `${searchText} ${showsOnlyFailed} ${allRequests.length === 0}`,
   );
   return html`
     <section class="panel requests">
@@ -40,9 +41,10 @@ export function Requests({ state }) {
         <input type="search" aria-label="Words in the requests" placeholder="Filter" value=${searchText}
           onInput=${(/** @type {any} */ event) => setSearchText(event.target.value)} />
         <div class="choice" role="group" aria-label="Which requests">
-          <button type="button" aria-pressed=${!onlyFailed} onClick=${() => setOnlyFailed(false)}>all</button>
-          <button type="button" aria-pressed=${onlyFailed} onClick=${() =>
-            setOnlyFailed(true)}>failed</button>
+          <button type="button" aria-pressed=${!showsOnlyFailed} onClick=${() =>
+            setShowsOnlyFailed(false)}>all</button>
+          <button type="button" aria-pressed=${showsOnlyFailed} onClick=${() =>
+            setShowsOnlyFailed(true)}>failed</button>
         </div>
       </header>
       ${allRequests.length === 0
@@ -69,14 +71,14 @@ export function Requests({ state }) {
 
 /** @param {{ state: State, request: RecordedRequest }} props */
 function RequestRow({ state, request: { start, ms, verb, path, status, account, service, member, trace } }) {
-  const line = html`<code><b>${verb}</b> ${path}</code>`;
+  const requestLineHtml = html`<code><b>${verb}</b> ${path}</code>`;
   return html`
     <tr>
       <td class="time wide">${formatTime(start)}</td>
       <td class="line">
         ${trace !== undefined && state.traces.has(trace)
-          ? html`<a class="row" href=${`#/calls/${trace}`}>${line}</a>`
-          : line}
+          ? html`<a class="row" href=${`#/calls/${trace}`}>${requestLineHtml}</a>`
+          : requestLineHtml}
       </td>
       <td><span class=${status >= 500
         ? "tag broken"

@@ -52,16 +52,16 @@ export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
   const { value: run, error, refresh } = usePolledRequest("-/runs", { ...names, action: "show" });
   const [isConfirming, setConfirming] = useState(false);
-  const [refusal, setRefusal] = useState("");
+  const [refusalMessage, setRefusalMessage] = useState("");
   const actionHandler = (/** @type {string} */ action) => async () => {
     setConfirming(false);
-    setRefusal((await requestJson("-/runs", { ...names, action })).error ?? "");
+    setRefusalMessage((await requestJson("-/runs", { ...names, action })).error ?? "");
     refresh();
     // Refresh again shortly afterwards, because the node responds before it has applied the action to the run.
     setTimeout(refresh, 400);
   };
   const canCancel = run !== undefined && run.ended === undefined && !run.canceled;
-  const problem = error ?? refusal;
+  const problem = error ?? refusalMessage;
   return html`
     <section class="panel run">
       <header>
@@ -128,7 +128,7 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
   const startAt = Math.min(...tasks.map(({ began }) => began));
   const endAt = Math.max(startAt + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
   const percentOfTimeline = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (endAt - startAt)}%`;
-  const timelineBar = (/** @type {string} */ kind, /** @type {number} */ from, to = from) => {
+  const renderTimelineBar = (/** @type {string} */ kind, /** @type {number} */ from, to = from) => {
     const style = { left: percentOfTimeline(from - startAt), width: percentOfTimeline(to - from) };
     return html`<i class=${kind} style=${style} />`;
   };
@@ -144,10 +144,10 @@ function timeLineOf({ tasks, omitted, ended, now }, service) {
           ${failures > 0 && html`<small class="broken">attempt ${failures}: ${reason}</small>`}
         </p>
         <div class="track" title=${`From ${formatDateTime(began)}`}>
-          ${until > now && timelineBar("ahead", now, until)}
-          ${timelineBar(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
-          ${failedAt.map((time) => timelineBar("failed", time))}
-          ${ended === undefined && timelineBar("now", now)}
+          ${until > now && renderTimelineBar("ahead", now, until)}
+          ${renderTimelineBar(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
+          ${failedAt.map((time) => renderTimelineBar("failed", time))}
+          ${ended === undefined && renderTimelineBar("now", now)}
         </div>
         <span class="number">${formatLongDuration(end - began)}</span>
       </li>

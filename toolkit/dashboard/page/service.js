@@ -226,7 +226,7 @@ function DependenciesPanel({ state, name }) {
     return edges.filter((edge) => edge[ownSide] === name && edge[side] !== "" && edge.topic === undefined)
       .map((edge) => ({ name: edge[side], rate: edge.rate }));
   };
-  const serviceItems = (/** @type {readonly { name: string, rate: number }[]} */ list) =>
+  const renderServiceItems = (/** @type {readonly { name: string, rate: number }[]} */ list) =>
     list.map(({ name: each, rate }) =>
       html`
         <li key=${each}><a href=${`#/services/${each}`}>${withoutPrefix(
@@ -237,19 +237,19 @@ function DependenciesPanel({ state, name }) {
         )}/s</small></li>
       `
     );
-  const topicItems = (/** @type {readonly { topic: string, rate: number }[]} */ list) =>
+  const renderTopicItems = (/** @type {readonly { topic: string, rate: number }[]} */ list) =>
     list.map(({ topic, rate }) =>
       html`
         <li key=${topic}><a href="#/events">${topic}</a> <small>${formatNumber(rate)}/s</small></li>
       `
     );
   const rows = [
-    ["Calls", serviceItems(servicesAt("to"))],
-    ["Called by", serviceItems(servicesAt("from"))],
-    ["Publishes", topicItems(topics.filter(({ publishers }) => publishers.includes(name)))],
+    ["Calls", renderServiceItems(servicesAt("to"))],
+    ["Called by", renderServiceItems(servicesAt("from"))],
+    ["Publishes", renderTopicItems(topics.filter(({ publishers }) => publishers.includes(name)))],
     [
       "Handles",
-      topicItems(topics.filter(({ handlers }) => handlers.some(({ service }) => service === name))),
+      renderTopicItems(topics.filter(({ handlers }) => handlers.some(({ service }) => service === name))),
     ],
   ].filter(([, items]) => items.length > 0);
   if (rows.length === 0) return null;

@@ -139,9 +139,9 @@ export function deliveriesOf(state, service) {
  * @returns {readonly Point[]}
  */
 export function callsAndDeliveriesOf(state, service) {
-  const deliveries = deliveriesOf(state, service);
+  const deliveryPoints = deliveriesOf(state, service);
   return pointsOf(state, service).map(([rate, errors, p50, p99], at) => {
-    const [deliveryRate, failureRate] = deliveries[at];
+    const [deliveryRate, failureRate] = deliveryPoints[at];
     return [rate + deliveryRate, errors + failureRate, p50, p99];
   });
 }
@@ -155,11 +155,11 @@ export function summarizePoints(points) {
   const recentPoints = points.slice(-SUMMARY_POINTS);
   const meanOf = (/** @type {0 | 1} */ at) =>
     recentPoints.reduce((sum, point) => sum + point[at], 0) / Math.max(1, recentPoints.length);
-  const [rate, errors] = [meanOf(0), meanOf(1)];
+  const [rate, errorRate] = [meanOf(0), meanOf(1)];
   const [, , p50 = null, p99 = null] = recentPoints.findLast((point) => point[3] !== null) ?? [];
   // Cap the share at 1. Errors can outnumber calls, because a call is counted when it arrives, and its error when it
   // ends.
-  return { rate, errors, share: rate > 0 ? Math.min(1, errors / rate) : 0, p50, p99 };
+  return { rate, errors: errorRate, share: rate > 0 ? Math.min(1, errorRate / rate) : 0, p50, p99 };
 }
 
 /**

@@ -24,7 +24,7 @@ const SAMPLE_POINT_DISTANCE = 4;
  */
 export function wireThrough(stops) {
   const isForward = stops[0].left < stops[stops.length - 1].left;
-  let line = "";
+  let svgPath = "";
   /** @type {Position[]} */
   const points = [];
   for (const [at, { left, right, y }] of stops.entries()) {
@@ -33,7 +33,7 @@ export function wireThrough(stops) {
     // A line that runs back to the left also connects the sides of the boxes that face each other.
     const [x1, x2] = isForward ? [right, nextStop.left] : [left, nextStop.right];
     const controlPointOffset = (x2 - x1) / 2;
-    line += `${at === 0 ? "M" : "L"}${x1} ${y}C${x1 + controlPointOffset} ${y} ${
+    svgPath += `${at === 0 ? "M" : "L"}${x1} ${y}C${x1 + controlPointOffset} ${y} ${
       x2 - controlPointOffset
     } ${nextStop.y} ${x2} ${nextStop.y}`;
     if (at > 0) points.push(...pointsBetween({ x: left, y }, { x: right, y }));
@@ -41,11 +41,17 @@ export function wireThrough(stops) {
   }
   const [firstStop, secondStop] = stops;
   if (stops.length > 2) {
-    return { line, points, x: (secondStop.left + secondStop.right) / 2, y: secondStop.y, room: Infinity };
+    return {
+      line: svgPath,
+      points,
+      x: (secondStop.left + secondStop.right) / 2,
+      y: secondStop.y,
+      room: Infinity,
+    };
   }
   const x = isForward ? (firstStop.right + secondStop.left) / 2 : (firstStop.left + secondStop.right) / 2;
   const gapWidth = isForward ? secondStop.left - firstStop.right : firstStop.left - secondStop.right;
-  return { line, points, x, y: (firstStop.y + secondStop.y) / 2, room: gapWidth };
+  return { line: svgPath, points, x, y: (firstStop.y + secondStop.y) / 2, room: gapWidth };
 }
 
 /**

@@ -42,13 +42,14 @@ function WorkflowList(selection) {
   /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
   const { value: overviews, error, refresh } = usePolledRequest("-/workflows");
   if (!overviews?.length) {
-    const text = error ?? (overviews ? "No service has a method with @Workflow." : "Looking for workflows…");
+    const emptyListText = error ??
+      (overviews ? "No service has a method with @Workflow." : "Looking for workflows…");
     return html`
       <section class="panel">
         <header>
           <h2>Runs</h2>
         </header>
-        <p class="empty">${text}</p>
+        <p class="empty">${emptyListText}</p>
       </section>
     `;
   }
@@ -103,7 +104,7 @@ function workflowRow(overview, isChosen) {
  */
 function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter) {
   const unlistedCount = failures.reduce((sum, { count }) => sum - count, failed);
-  const row = (
+  const renderGroupRow = (
     /** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent, hasUndone },
   ) => {
     /** @type {RunCriteria} */
@@ -133,7 +134,7 @@ function failureGroupsPanel({ service, failed = 0, failures = [] }, applyFilter)
         <h2>Failed runs</h2>
         <small>${unlistedCount > 0 && `${unlistedCount} more are in further groups`}</small>
       </header>
-      <ul>${failures.map(row)}</ul>
+      <ul>${failures.map(renderGroupRow)}</ul>
     </section>
   `;
 }
@@ -155,7 +156,7 @@ function actionsFor({ state, prefix }) {
 function Runs({ overview, recount }) {
   const { service, workflow } = overview;
   const [filter, setFilter] = useState(/** @type {RunCriteria} */ ({}));
-  const [latest, setLatest] = useState(false);
+  const [showsLatestFirst, setShowsLatestFirst] = useState(false);
   const [cursors, setCursors] = useState(/** @type {string[]} */ ([]));
   const [bulkAction, setBulkAction] = useState(
     /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
@@ -166,7 +167,7 @@ function Runs({ overview, recount }) {
     workflow,
     action: "list",
     ...filter,
-    latest: latest || undefined,
+    latest: showsLatestFirst || undefined,
     after: cursors.at(-1),
   });
   const { runs = [], next } = page ?? {};
@@ -182,7 +183,7 @@ function Runs({ overview, recount }) {
   };
   const onInput = (/** @type {{ target: HTMLInputElement }} */ { target: { name, value } }) => {
     if (name === "order") {
-      setLatest(value === "latest");
+      setShowsLatestFirst(value === "latest");
       return setCursors([]);
     }
     applyFilter(
@@ -217,7 +218,7 @@ function Runs({ overview, recount }) {
     html`<input type="search" name=${name} value=${
       filter[name] ?? ""
     } aria-label=${label} placeholder=${hint} />`;
-  const withoutGroup = () => applyFilter({ ...filter, group: undefined }, undefined);
+  const clearGroupFilter = () => applyFilter({ ...filter, group: undefined }, undefined);
   const buttons = actionsFor(filter).map((action) =>
     html`<button type="button" onClick=${() => applyFilter(filter, action)}>${
       BULK_ACTION_LABELS[action][0]
@@ -234,12 +235,12 @@ function Runs({ overview, recount }) {
           <option value="">all states</option>
           ${RUN_STATES.map((state) => html`<option>${state}</option>`)}
         </select>
-        <select name="order" aria-label="Order" value=${latest ? "latest" : "id"}>
+        <select name="order" aria-label="Order" value=${showsLatestFirst ? "latest" : "id"}>
           <option value="id">by id</option>
           <option value="latest">latest first</option>
         </select>
         ${filter.group &&
-          html`<button type="button" title="Remove this filter" onClick=${withoutGroup}>Group ${filter.group} ×</button>`}
+          html`<button type="button" title="Remove this filter" onClick=${clearGroupFilter}>Group ${filter.group} ×</button>`}
         ${buttons}
       </header>
       ${bulkAction && html`
