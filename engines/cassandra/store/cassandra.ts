@@ -228,9 +228,9 @@ class CassandraDb implements Db {
     return this.#client[Symbol.asyncDispose]();
   }
 
-  async #readEntry({ table, id }: RowLocation, serial: boolean): Promise<KvEntry | undefined> {
+  async #readEntry({ table, id }: RowLocation, isSerialRead: boolean): Promise<KvEntry | undefined> {
     const statement = selectStatement(this.#schema.nameOf(table), [["key = ?", id]]);
-    const [row] = (await this.#client.read<Row>(statement, { serial })).rows;
+    const [row] = (await this.#client.read<Row>(statement, { serial: isSerialRead })).rows;
     return row !== undefined && rowExists(row) ? entryOf(table, row) : undefined;
   }
 
@@ -240,11 +240,11 @@ class CassandraDb implements Db {
     options?: KvOptions,
   ): Promise<number | undefined> {
     if (value === null && revision !== 0) {
-      const cql = `DELETE FROM ${this.#schema.nameOf(location.table)} WHERE key = ? IF`;
+      const deleteCqlPrefix = `DELETE FROM ${this.#schema.nameOf(location.table)} WHERE key = ? IF`;
       const outcome = await this.#client.write<TransactionResult>(
         revision === undefined
-          ? [`${cql} EXISTS`, [location.id]]
-          : [`${cql} revision = ?`, [location.id, revision]],
+          ? [`${deleteCqlPrefix} EXISTS`, [location.id]]
+          : [`${deleteCqlPrefix} revision = ?`, [location.id, revision]],
       );
       return revision === undefined || outcome?.["[applied]"] ? 0 : undefined;
     }
@@ -285,13 +285,13 @@ class CassandraDb implements Db {
   }
 
   /**
-   * Returns a new revision that is greater than `above`. Revisions follow the wall clock, because a deleted row leaves
+   * Returns a new revision that is greater than `lowerRevision`. Revisions follow the wall clock, because a deleted row leaves
    * no revision to count from. Random microseconds keep the revisions of two processes apart.
    */
-  #nextRevision(above: number): number {
+  #nextRevision(lowerRevision: number): number {
     const { clock, random } = this.#system;
     this.#lastRevision = nextRevision(this.#lastRevision, clock.wall() + random.next());
-    return Math.max(this.#lastRevision, above + 1);
+    return Math.max(this.#lastRevision, lowerRevision + 1);
   }
 
   async #writeConditionally(
@@ -406,10 +406,10 @@ class CassandraDb implements Db {
     }
   }
 
-  #mergeRows(some: readonly Row[], others: readonly Row[]): Row[] {
-    const rows = new Map([...some, ...others].map((row) => [row.key, row]));
-    return [...rows.keys()].map((key) => this.#positionOf(key)).sort(comparePositions).map(({ key }) =>
-      rows.get(key)!
+  #mergeRows(firstRows: readonly Row[], secondRows: readonly Row[]): Row[] {
+    const rowsByKey = new Map([...firstRows, ...secondRows].map((row) => [row.key, row]));
+    return [...rowsByKey.keys()].map((key) => this.#positionOf(key)).sort(comparePositions).map(({ key }) =>
+      rowsByKey.get(key)!
     );
   }
 

@@ -23,7 +23,7 @@ const ADDRESS_USAGE = "cassandra://user:password@host:port/keyspace";
  * How long to wait for a node's response, in ms. This is longer than the node's own read and write timeouts, because
  * the node's timeout errors are more informative.
  */
-const TIMEOUT = { request: 6_000, schema: 60_000 } as const;
+const RESPONSE_TIMEOUTS = { request: 6_000, schema: 60_000 } as const;
 
 /** The kind of failure for each Cassandra error code that guarantees that the statement had no effect. */
 const FAILURE_BY_CODE: Readonly<Record<number, EngineFailure>> = {
@@ -158,7 +158,7 @@ export class CassandraClient implements AsyncDisposable {
         ...(options.has("dc") ? {} : { loadBalancing: new TokenAwarePolicy(new RoundRobinPolicy()) }),
       },
       pooling: { heartBeatInterval: 5_000 },
-      socketOptions: { connectTimeout: 4_000, readTimeout: TIMEOUT.request },
+      socketOptions: { connectTimeout: 4_000, readTimeout: RESPONSE_TIMEOUTS.request },
       monitorReporting: { enabled: false },
     });
     this.#trackConnections();
@@ -172,7 +172,7 @@ export class CassandraClient implements AsyncDisposable {
       // Never retry a write. Even an "unavailable" error can follow an accepted Paxos proposal, and a retry would then
       // find its own write and fail its condition.
       write: { prepare: true, consistency, serialConsistency, retry: new retry.FallthroughRetryPolicy() },
-      schema: { readTimeout: TIMEOUT.schema },
+      schema: { readTimeout: RESPONSE_TIMEOUTS.schema },
     };
   }
 
@@ -203,7 +203,7 @@ export class CassandraClient implements AsyncDisposable {
     );
     // Verify certificates explicitly, because `cassandra-driver` accepts any certificate by default.
     const tlsVerificationOptions = { rejectUnauthorized: true, servername: options.get("servername") };
-    const ssl = withCertificates(tlsVerificationOptions, (part) => {
+    const sslOptions = withCertificates(tlsVerificationOptions, (part) => {
       // Reload the files in the background, because the driver has no hook that runs before it connects. If this
       // attempt fails with an old certificate, the next attempt uses the new file.
       void certificateFiles.reload();
@@ -212,7 +212,7 @@ export class CassandraClient implements AsyncDisposable {
     const client = new CassandraClient(
       loadedPackage.default ?? loadedPackage,
       address,
-      secure ? ssl : undefined,
+      secure ? sslOptions : undefined,
     );
     try {
       await client.#checkKeyspace();

@@ -33,9 +33,9 @@ export interface TableIdentity {
  * long or has special characters ends with a hash.
  */
 export function cassandraTableNameOf({ namespace, table }: TableIdentity): string {
-  const name = `muon_${namespace && `${namespace}__`}${table}`.replace(/\W/g, "_").toLowerCase();
-  if (PLAIN_TABLE_NAME.test(table) && name.length <= MAX_NAME_LENGTH) return name;
-  return `${name.slice(0, MAX_NAME_LENGTH - 19)}___${fnv1a64(utf8(`${namespace}/${table}`))}`;
+  const plainTableName = `muon_${namespace && `${namespace}__`}${table}`.replace(/\W/g, "_").toLowerCase();
+  if (PLAIN_TABLE_NAME.test(table) && plainTableName.length <= MAX_NAME_LENGTH) return plainTableName;
+  return `${plainTableName.slice(0, MAX_NAME_LENGTH - 19)}___${fnv1a64(utf8(`${namespace}/${table}`))}`;
 }
 
 /**
@@ -53,12 +53,12 @@ export function tableIdentityOf(name: string, comment: string): TableIdentity | 
 
 /** Returns the statement that creates a table. */
 export function createTableStatement(keyspace: string, identity: TableIdentity): string {
-  const name = `"${keyspace}".${cassandraTableNameOf(identity)}`;
+  const qualifiedTableName = `"${keyspace}".${cassandraTableNameOf(identity)}`;
   // Derive the table's id from its name. Otherwise, two nodes that create the table at the same time would give it two
   // ids, and the rows under one id would be lost.
-  const id = [name, `${name}.`].map((text) => fnv1a64(utf8(text))).join("")
+  const id = [qualifiedTableName, `${qualifiedTableName}.`].map((text) => fnv1a64(utf8(text))).join("")
     .replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
-  return `CREATE TABLE IF NOT EXISTS ${name} (key text PRIMARY KEY, value blob, revision bigint, indexed int) ` +
+  return `CREATE TABLE IF NOT EXISTS ${qualifiedTableName} (key text PRIMARY KEY, value blob, revision bigint, indexed int) ` +
     `WITH ID = ${id} AND comment = 'muon ${identity.namespace}/${identity.table}'`;
 }
 
@@ -77,7 +77,7 @@ export function indexedFieldsIn(columns: readonly string[]): string[] {
  * Returns the text cell and the number cell that index a value. The number cell is -Infinity for a missing value, and
  * Infinity for a text that cannot be indexed.
  */
-function cellsOf(value: DbValue): readonly [text: string | null, number: number | null] {
+function indexCellsOf(value: DbValue): readonly [text: string | null, number: number | null] {
   const isIndexableText = typeof value === "string" && value !== "" &&
     utf8(value).length <= MAX_INDEXED_TEXT_BYTES;
   return isIndexableText ? [value, null] : [null, sortRankOf(value) + 0];
@@ -88,7 +88,7 @@ export function indexAssignments(value: Uint8Array, fields: readonly string[]): 
   const row = fields.length === 0 ? undefined : parseRow(value);
   return [
     ["indexed", ...fields.flatMap(indexColumnsOf)].map((column) => `"${column}" = ?`).join(", "),
-    [fields.length, ...fields.flatMap((field) => cellsOf(toDbValue(row?.[field])))],
+    [fields.length, ...fields.flatMap((field) => indexCellsOf(toDbValue(row?.[field])))],
   ];
 }
 
@@ -105,7 +105,7 @@ export function searchesOf(where: readonly DbCondition[]): Restriction[][] {
     const { field } = condition;
     const [textColumn, numberColumn] = indexColumnsOf(field);
     if ("in" in condition) {
-      const cells = [...new Set(condition.in)].map(cellsOf);
+      const cells = [...new Set(condition.in)].map(indexCellsOf);
       restrictionsByField.set(
         field,
         cells.map((

@@ -85,16 +85,16 @@ export class CassandraSchema {
   async read(table: string): Promise<TableLayout | undefined> {
     // Read the indexes before the columns. A column is created before its index, so the column of each index is then
     // found too.
-    const indexes = await this.#selectSchemaRows<{ options: Record<string, string> }>(
+    const indexRows = await this.#selectSchemaRows<{ options: Record<string, string> }>(
       "options",
       "indexes",
       table,
     );
-    const columns = await this.#selectSchemaRows<{ column_name: string }>("column_name", "columns", table);
-    if (columns.length === 0) return void this.#cachedLayouts.delete(table);
+    const columnRows = await this.#selectSchemaRows<{ column_name: string }>("column_name", "columns", table);
+    if (columnRows.length === 0) return void this.#cachedLayouts.delete(table);
     const layout = {
-      fields: indexedFieldsIn(columns.map(({ column_name }) => column_name)),
-      indexes: indexes.map(({ options }) => options.target?.replaceAll('"', "") ?? ""),
+      fields: indexedFieldsIn(columnRows.map(({ column_name }) => column_name)),
+      indexes: indexRows.map(({ options }) => options.target?.replaceAll('"', "") ?? ""),
     };
     this.#cachedLayouts.set(table, { name: this.nameOf(table), layout, at: this.#clock.now() });
     return layout;
@@ -116,12 +116,18 @@ export class CassandraSchema {
   async extend(table: string, field: string): Promise<TableLayout> {
     const layout = await this.prepare(table);
     if (hasIndex(layout, field)) return layout;
-    const [name, [text, number]] = [this.nameOf(table), indexColumnsOf(field)];
+    const [tableName, [textColumn, numberColumn]] = [this.nameOf(table), indexColumnsOf(field)];
     if (!layout.fields.includes(field)) {
-      await this.#alterSchema(`ALTER TABLE ${name} ADD IF NOT EXISTS ("${text}" text, "${number}" double)`);
+      await this.#alterSchema(
+        `ALTER TABLE ${tableName} ADD IF NOT EXISTS ("${textColumn}" text, "${numberColumn}" double)`,
+      );
     }
-    for (const column of ["indexed", text, number].filter((column) => !layout.indexes.includes(column))) {
-      await this.#alterSchema(`CREATE INDEX IF NOT EXISTS ON ${name} ("${column}") USING 'sai'`);
+    for (
+      const column of ["indexed", textColumn, numberColumn].filter((column) =>
+        !layout.indexes.includes(column)
+      )
+    ) {
+      await this.#alterSchema(`CREATE INDEX IF NOT EXISTS ON ${tableName} ("${column}") USING 'sai'`);
     }
     return await this.read(table) ?? layout;
   }

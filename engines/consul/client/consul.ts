@@ -58,8 +58,11 @@ const ADDRESS_FORMAT: AddressFormat = {
 
 /** Parses the `address` option, or `CONSUL_HTTP_ADDR` if there is no such option. */
 function addressOf({ address, system: { platform }, options }: ConsulOptions): Address {
-  const format = { ...ADDRESS_FORMAT, options: { dc: TEXT_VALUE, connections: /^[1-9]\d?$/, ...options } };
-  return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), format);
+  const addressFormat = {
+    ...ADDRESS_FORMAT,
+    options: { dc: TEXT_VALUE, connections: /^[1-9]\d?$/, ...options },
+  };
+  return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), addressFormat);
 }
 
 /** Options of {@link ConsulClient.open}. */
@@ -146,7 +149,7 @@ export class ConsulClient {
       (part) => readFileFromVariable(CERTIFICATE_VARIABLES[part], platform),
       { platform, fallback: tls },
     );
-    const token = await tokenSource(platform);
+    const token = await createTokenReader(platform);
     const credentials = parsedAddress.user + parsedAddress.password === ""
       ? platform.env("CONSUL_HTTP_AUTH")
       : `${parsedAddress.user}:${parsedAddress.password}`;
@@ -241,10 +244,10 @@ export class ConsulClient {
   async #request(path: string, rest: Omit<HttpRequest, "path">): Promise<HttpRequest> {
     const token = await this.#config.token();
     const headers = { ...this.#config.headers, ...(token ? { "x-consul-token": token } : {}) };
-    const dc = this.options.get("dc");
-    const datacenterParameter = dc === undefined
+    const datacenter = this.options.get("dc");
+    const datacenterParameter = datacenter === undefined
       ? ""
-      : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(dc)}`;
+      : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(datacenter)}`;
     return { ...rest, path: `/v1/${path}${datacenterParameter}`, headers };
   }
 
@@ -260,7 +263,7 @@ export class ConsulClient {
  * Returns a function that gives the current ACL token. Each request reads the token file again, because tools such as
  * Vault replace the file.
  */
-async function tokenSource(platform: Environment): Promise<ClientConfig["token"]> {
+async function createTokenReader(platform: Environment): Promise<ClientConfig["token"]> {
   const tokenFile = await loadRotating(async () =>
     (await readFileFromVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim()
   );

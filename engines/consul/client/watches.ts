@@ -75,12 +75,12 @@ export class ConsulWatches {
   }
 
   async *#watchShared<T>(path: string, signal: AbortSignal): AsyncGenerator<ConsulResponse<T>, void> {
-    let index: number | undefined;
+    let lastConsulIndex: number | undefined;
     try {
       for await (const _ of this.anyChange(signal)) {
         const response = await this.#client.get<T>(path, { signal });
-        if (response.index !== index) yield response;
-        index = response.index;
+        if (response.index !== lastConsulIndex) yield response;
+        lastConsulIndex = response.index;
       }
     } catch (error) {
       // Fall back to a dedicated blocking query: the token may permit this query, but not the wider shared queries.

@@ -56,12 +56,12 @@ interface Registration {
 export class ConsulAgents implements RecordWriter {
   readonly #options: ConsulAgentsOptions;
   /** A client for each agent, in the order in which they are tried. Agents that were unreachable come last. */
-  #agents: readonly ConsulClient[];
+  #agentClients: readonly ConsulClient[];
   readonly #registeredNodes = new Map<string, RegisteredNode>();
 
   constructor(options: ConsulAgentsOptions) {
     this.#options = options;
-    this.#agents = options.client.agents();
+    this.#agentClients = options.client.agents();
   }
 
   async put(record: ServiceRecord, ttl: number): Promise<void> {
@@ -69,8 +69,8 @@ export class ConsulAgents implements RecordWriter {
       const service = await this.#options.format.encode(nodeRecord);
       const previousRegistration = this.#registeredNodes.get(keyOf(nodeRecord));
       const token = await this.#options.client.token();
-      const agents = this.#agents;
-      for (const agent of agents) {
+      const agentClients = this.#agentClients;
+      for (const agent of agentClients) {
         try {
           const id = previousRegistration?.agent === agent
             ? await this.#registerAgain(previousRegistration, { record: nodeRecord, service, ttl })
@@ -83,7 +83,7 @@ export class ConsulAgents implements RecordWriter {
           }
           break;
         } catch (error) {
-          if (!this.#demoteIfUnreachable(agent, error) || agent === agents.at(-1)) throw error;
+          if (!this.#demoteIfUnreachable(agent, error) || agent === agentClients.at(-1)) throw error;
         }
       }
     }
@@ -101,10 +101,12 @@ export class ConsulAgents implements RecordWriter {
         );
         if (
           recordAtAgent === undefined || !sameRecord(recordAtAgent, nodeRecord) ||
-          !await passCheck(registeredNode.agent, registeredNode.id)
+          !await passHealthCheck(registeredNode.agent, registeredNode.id)
         ) return false;
       } catch (error) {
-        if (this.#demoteIfUnreachable(registeredNode.agent, error) && this.#agents.length > 1) return false;
+        if (this.#demoteIfUnreachable(registeredNode.agent, error) && this.#agentClients.length > 1) {
+          return false;
+        }
         throw error;
       }
     }
@@ -131,25 +133,27 @@ export class ConsulAgents implements RecordWriter {
   async #registerAgain(previousRegistration: RegisteredNode, registration: Registration): Promise<string> {
     const { agent } = previousRegistration;
     const { record } = registration;
-    const id = previousRegistration.id === this.#idsOf(record)[0]
+    const id = previousRegistration.id === this.#candidateServiceIdsOf(record)[0]
       ? await this.#chooseFreeId(agent, record)
       : previousRegistration.id;
     await registerService(agent, id, registration);
-    const copies = await this.#copiesOf(record).catch((): ConsulEntry[] => []);
-    if (copies.length <= 1) return id;
+    const catalogEntries = await this.#catalogEntriesOf(record).catch((): ConsulEntry[] => []);
+    if (catalogEntries.length <= 1) return id;
     // The request has reached a different agent, so the node is registered twice. Register it under a new id, so that
     // the old copies can be removed without removing the new copy.
-    const newId = `${this.#idsOf(record).at(-1)}-${hashOf(id)}`;
+    const newId = `${this.#candidateServiceIdsOf(record).at(-1)}-${hashOf(id)}`;
     await registerService(agent, newId, registration);
     await this.#removeOwnCopies(agent, record, newId);
     return newId;
   }
 
   async #chooseFreeId(agent: ConsulClient, record: ServiceRecord): Promise<string> {
-    const [plainId, hashedId = plainId] = this.#idsOf(record);
-    const holder = await this.#recordAt(agent, plainId!) ??
+    const [plainId, hashedId = plainId] = this.#candidateServiceIdsOf(record);
+    const recordWithPlainId = await this.#recordAt(agent, plainId!) ??
       [...this.#registeredNodes.values()].find(({ id }) => id === plainId)?.record;
-    return holder === undefined || keyOf(holder) === keyOf(record) ? plainId! : hashedId!;
+    return recordWithPlainId === undefined || keyOf(recordWithPlainId) === keyOf(record)
+      ? plainId!
+      : hashedId!;
   }
 
   async #removeOwnNode(registeredNode: RegisteredNode, record: ServiceRecord): Promise<void> {
@@ -168,24 +172,24 @@ export class ConsulAgents implements RecordWriter {
   async #removeAt(
     agent: ConsulClient,
     record: ServiceRecord,
-    ids: readonly string[] = this.#idsOf(record),
+    ids: readonly string[] = this.#candidateServiceIdsOf(record),
   ): Promise<boolean> {
     for (const id of ids) {
-      if (isSameNode(await this.#recordAt(agent, id), record)) return await deregister(agent, id);
+      if (isSameNode(await this.#recordAt(agent, id), record)) return await deregisterService(agent, id);
     }
     return false;
   }
 
   /** Returns the catalog entries of a node that callers can find: one for each registration that passes its checks. */
-  async #copiesOf(record: ServiceRecord): Promise<ConsulEntry[]> {
+  async #catalogEntriesOf(record: ServiceRecord): Promise<ConsulEntry[]> {
     const { format, entries } = this.#options;
-    const copies: ConsulEntry[] = [];
+    const nodeEntries: ConsulEntry[] = [];
     for (const entry of (await entries(record.name)).filter(isServing)) {
       if (isSameNode(await format.decode(entry).catch((): undefined => undefined), record)) {
-        copies.push(entry);
+        nodeEntries.push(entry);
       }
     }
-    return copies;
+    return nodeEntries;
   }
 
   /**
@@ -195,21 +199,23 @@ export class ConsulAgents implements RecordWriter {
    * @returns The copies that remain.
    */
   async #removeCopies(agent: ConsulClient, record: ServiceRecord, exceptId?: string): Promise<ConsulEntry[]> {
-    const anyAgent = agent.reconnecting();
+    const reconnectingClient = agent.reconnecting();
     const skippedIds = new Set<string>();
     for (let attemptCount = 1;; attemptCount *= 2) {
-      const copies = (await this.#copiesOf(record)).filter(({ Service }) => Service.ID !== exceptId);
+      const copies = (await this.#catalogEntriesOf(record)).filter(({ Service }) => Service.ID !== exceptId);
       if (copies.length === 0 || attemptCount >= MAX_ATTEMPTS) return copies;
       for (const id of new Set(copies.map(({ Service }) => Service.ID))) {
         if (skippedIds.has(id)) continue;
         // Check that the id belongs to this node, because another program may use the same id for a different node at
         // another agent.
-        const recordAtAgent = await retryUntilFound(anyAgent, (agent) => this.#recordAt(agent, id));
+        const recordAtAgent = await retryUntilFound(reconnectingClient, (agent) => this.#recordAt(agent, id));
         if (!isSameNode(recordAtAgent, record)) {
           skippedIds.add(id);
           continue;
         }
-        for (let sentCount = 0; sentCount < attemptCount; sentCount++) await deregister(anyAgent, id);
+        for (let sentCount = 0; sentCount < attemptCount; sentCount++) {
+          await deregisterService(reconnectingClient, id);
+        }
       }
     }
   }
@@ -230,7 +236,7 @@ export class ConsulAgents implements RecordWriter {
 
   async #removeForeignNode(record: ServiceRecord): Promise<void> {
     const { client, format, entries } = this.#options;
-    const results = await Promise.allSettled(this.#agents.map(async (agent) => {
+    const results = await Promise.allSettled(this.#agentClients.map(async (agent) => {
       const wasRegistered = await this.#removeAt(agent, record);
       const copies = await this.#removeCopies(agent, record).catch((): ConsulEntry[] => []);
       return wasRegistered && copies.length === 0;
@@ -251,13 +257,13 @@ export class ConsulAgents implements RecordWriter {
    * second ends with a hash. It is for a node that also serves another service or version, or whose id is not valid in
    * a URL path.
    */
-  #idsOf(record: ServiceRecord): readonly string[] {
+  #candidateServiceIdsOf(record: ServiceRecord): readonly string[] {
     const { id } = record.nodes[0]!;
-    const name = this.#options.format.nameInConsul(record.name) ?? "";
-    const hashedId = `${id.replace(/[^\w-]/g, "_")}-${hashOf(name, record.version, id)}`;
+    const consulServiceName = this.#options.format.nameInConsul(record.name) ?? "";
+    const hashedId = `${id.replace(/[^\w-]/g, "_")}-${hashOf(consulServiceName, record.version, id)}`;
     // In a namespace, always use the hashed id. All namespaces share the ids of an agent, and a namespace's token may
     // not even see the ids of the others.
-    return /^\w[\w.-]*$/.test(id) && name === record.name ? [id, hashedId] : [hashedId];
+    return /^\w[\w.-]*$/.test(id) && consulServiceName === record.name ? [id, hashedId] : [hashedId];
   }
 
   async #recordAt(agent: ConsulClient, id: string): Promise<ServiceRecord | undefined> {
@@ -273,7 +279,7 @@ export class ConsulAgents implements RecordWriter {
    */
   #demoteIfUnreachable(agent: ConsulClient, error: unknown): boolean {
     if (failureOf(error) !== "unreachable") return false;
-    this.#agents = [...this.#agents.filter((other) => other !== agent), agent];
+    this.#agentClients = [...this.#agentClients.filter((other) => other !== agent), agent];
     return true;
   }
 }
@@ -283,26 +289,26 @@ async function registerService(
   ID: string,
   { service: { Service: Name, ...rest }, ttl }: Registration,
 ): Promise<void> {
-  const Check = {
+  const ttlCheck = {
     Name: "Renewed by its process",
     TTL: `${Math.ceil(ttl)}ms`,
     DeregisterCriticalServiceAfter: `${Math.ceil(Math.max(MIN_DEREGISTER_DELAY, ttl))}ms`,
     Status: "passing",
   };
-  await agent.putIdempotent("agent/service/register", { ...rest, ID, Name, Check });
+  await agent.putIdempotent("agent/service/register", { ...rest, ID, Name, Check: ttlCheck });
   // Pass the check explicitly, because a check that already exists keeps its status, which may be critical.
-  if (await passCheck(agent, ID)) return;
+  if (await passHealthCheck(agent, ID)) return;
   throw agent.error(
     "refused",
     "the agent has not registered the node. Is it Consul, or a load balancer for very many agents?",
   );
 }
 
-function passCheck(address: ConsulClient, id: string): Promise<boolean> {
+function passHealthCheck(address: ConsulClient, id: string): Promise<boolean> {
   return retryUntilFound(address, (agent) => agent.putIdempotent(`agent/check/pass/service:${id}`));
 }
 
-function deregister(agent: ConsulClient, id: string): Promise<boolean> {
+function deregisterService(agent: ConsulClient, id: string): Promise<boolean> {
   return agent.putIdempotent(`agent/service/deregister/${encodeURIComponent(id)}`);
 }
 

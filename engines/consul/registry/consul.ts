@@ -126,7 +126,7 @@ class ConsulBackend implements FollowedBackend {
   }
 
   async read(service: string | undefined, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-    if (service === undefined) return await this.#readAll(signal);
+    if (service === undefined) return await this.#readAllRecords(signal);
     return await this.#recordsOf(await this.#entries(service, signal));
   }
 
@@ -138,7 +138,7 @@ class ConsulBackend implements FollowedBackend {
     let previousIndex = 0;
     if (service === undefined) {
       for await (const index of this.#watches.anyChange(signal)) {
-        report(await this.#readAll(signal), { anew: index < previousIndex });
+        report(await this.#readAllRecords(signal), { anew: index < previousIndex });
         previousIndex = index;
       }
       return;
@@ -151,7 +151,7 @@ class ConsulBackend implements FollowedBackend {
     }
   }
 
-  async #readAll(signal: AbortSignal): Promise<readonly ServiceRecord[]> {
+  async #readAllRecords(signal: AbortSignal): Promise<readonly ServiceRecord[]> {
     const responses = await Promise.all(
       ANY_CHANGE_QUERIES.map((path) => this.#client.get<object>(path, { signal })),
     );
@@ -160,8 +160,8 @@ class ConsulBackend implements FollowedBackend {
     const serializedResponses = JSON.stringify(responses);
     if (this.#cachedCatalog?.indexes === serializedResponses) return this.#cachedCatalog.records;
     const services = Object.keys(catalog).flatMap((name): string | [] => this.#format.nameInMuon(name) ?? []);
-    const entries = await Promise.all(services.map((service) => this.#entries(service, signal)));
-    const records = await this.#recordsOf(entries.flat());
+    const entriesPerService = await Promise.all(services.map((service) => this.#entries(service, signal)));
+    const records = await this.#recordsOf(entriesPerService.flat());
     this.#cachedCatalog = { indexes: serializedResponses, records };
     return records;
   }
@@ -175,8 +175,8 @@ class ConsulBackend implements FollowedBackend {
   }
 
   #pathOf(service: string): string | undefined {
-    const name = this.#format.nameInConsul(service);
-    return name && `health/service/${name}?`;
+    const consulServiceName = this.#format.nameInConsul(service);
+    return consulServiceName && `health/service/${consulServiceName}?`;
   }
 
   /**

@@ -74,7 +74,7 @@ export class ConsulFormat {
    * and each read returns all of them.
    */
   readonly #unpackedTags = new Map<string, string>();
-  #cachedChars = 0;
+  #cachedCharCount = 0;
 
   /** @param options The query options of the registry's address. */
   constructor(namespace: string | undefined, options: ReadonlyMap<string, string>) {
@@ -106,20 +106,20 @@ export class ConsulFormat {
     { name, version, metadata, endpoints, nodes }: ServiceRecord,
   ): Promise<Omit<ConsulService, "ID">> {
     const node = nodes[0]!;
-    const Service = this.nameInConsul(name);
-    if (Service === undefined) {
+    const consulServiceName = this.nameInConsul(name);
+    if (consulServiceName === undefined) {
       throw new RangeError(
         'Name of a service in Consul must have only letters, digits, ".", "-" and "_", and be neither "consul" nor like ' +
           `"muon-NAMESPACE_NAME": current value is ${JSON.stringify(name)}`,
       );
     }
-    const Tags = await Promise.all([
+    const packedTags = await Promise.all([
       packTag("v", version),
       packTag("m", JSON.stringify({ id: node.id, metadata })),
       ...Object.entries(node.metadata).map(([key, value]) => packTag("t", JSON.stringify({ [key]: value }))),
       ...endpoints.map((endpoint) => packTag("e", JSON.stringify(endpoint))),
     ]);
-    const size = Tags.join().length;
+    const size = packedTags.join().length;
     if (size > MAX_TAGS_BYTES) {
       throw new RangeError(
         `Record of service "${name}" must fit into ${MAX_TAGS_BYTES} bytes of tags: it has ${size}; split the service`,
@@ -128,10 +128,16 @@ export class ConsulFormat {
     // The address of a node on another transport, such as a subject of NATS, has no port.
     const [, bracketedHost, host, port = 0] = /^(?:\[(.+)\]|([^:/]+)):([1-9]\d{0,4})$/.exec(node.address) ??
       [];
-    const Meta = Object.fromEntries(
+    const serviceMetadata = Object.fromEntries(
       Object.entries({ version, ...node.metadata }).filter(isValidMetaEntry).slice(0, 64),
     );
-    return { Service, Address: bracketedHost ?? host ?? node.address, Port: Number(port), Tags, Meta };
+    return {
+      Service: consulServiceName,
+      Address: bracketedHost ?? host ?? node.address,
+      Port: Number(port),
+      Tags: packedTags,
+      Meta: serviceMetadata,
+    };
   }
 
   /**
@@ -140,7 +146,7 @@ export class ConsulFormat {
    * @throws {TypeError | SyntaxError | RangeError} If the entry has Go Micro's tags, but they are invalid.
    */
   async decode({ Node, Service, Checks }: ConsulEntry): Promise<ServiceRecord> {
-    const name = this.nameInMuon(Service.Service) ?? "";
+    const serviceName = this.nameInMuon(Service.Service) ?? "";
     const host = Service.Address || Node.Address;
     const address = Service.Port > 0
       ? hostAndPort({ host: host.replace(/^\[|\]$/g, ""), port: Service.Port })
@@ -161,7 +167,7 @@ export class ConsulFormat {
       // Add the agent's name, because a service id is unique only at one agent, and is often just the service's name.
       const id = `${Service.ID}@${Node.Node}`;
       return foreignRecord(
-        { service: name, version, id, address, metadata, hints: protocolHints },
+        { service: serviceName, version, id, address, metadata, hints: protocolHints },
         this.#options,
       );
     }
@@ -170,13 +176,15 @@ export class ConsulFormat {
       textsByTagKind[tag[0]!]!.push(this.#unpackedTags.get(tag) ?? await this.#unpackTag(tag));
     }
     const { id = Service.ID, metadata } = JSON.parse(textsByTagKind.m![0] ?? "{}");
-    const labels = textsByTagKind.t!.map((json) => JSON.parse(json)).filter(isObject).flatMap(Object.entries);
+    const metadataEntries = textsByTagKind.t!.map((json) => JSON.parse(json)).filter(isObject).flatMap(
+      Object.entries,
+    );
     return checkRegistration({
-      name,
+      name: serviceName,
       version: textsByTagKind.v![0] ?? "",
       metadata,
       endpoints: textsByTagKind.e!.map((json) => JSON.parse(json)),
-      nodes: [{ id, address, metadata: { ...weightMetadata, ...Object.fromEntries(labels) } }],
+      nodes: [{ id, address, metadata: { ...weightMetadata, ...Object.fromEntries(metadataEntries) } }],
     }, 1);
   }
 
@@ -187,13 +195,13 @@ export class ConsulFormat {
       limit: MAX_UNPACKED_TAG_BYTES,
     });
     if (bytes === undefined) throw new RangeError(`a tag holds more than ${MAX_UNPACKED_TAG_BYTES} bytes`);
-    if (this.#cachedChars > MAX_CACHED_CHARS) {
+    if (this.#cachedCharCount > MAX_CACHED_CHARS) {
       this.#unpackedTags.clear();
-      this.#cachedChars = 0;
+      this.#cachedCharCount = 0;
     }
     const unpackedText = text(bytes);
     this.#unpackedTags.set(tag, unpackedText);
-    this.#cachedChars += tag.length + unpackedText.length;
+    this.#cachedCharCount += tag.length + unpackedText.length;
     return unpackedText;
   }
 }

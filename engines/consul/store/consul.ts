@@ -63,7 +63,7 @@ class ConsulBackend implements Backend {
 
   async read(key: string, options?: KvOptions): Promise<Versioned> {
     const { body } = await this.#client.get<ConsulKvPair[]>(`kv/${this.#pathOf(key)}?consistent`, options);
-    return body === undefined ? { key, data: undefined, version: 0 } : this.#versionedOf(body[0]!);
+    return body === undefined ? { key, data: undefined, version: 0 } : this.#versionedEntryOf(body[0]!);
   }
 
   async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
@@ -74,20 +74,20 @@ class ConsulBackend implements Backend {
     // If the result is empty, check the permission by reading a single key. A recursive read silently omits what the
     // token may not read, while the read of one key is refused.
     if (body.length === 0) await this.read(prefix);
-    return body.map((pair) => this.#versionedOf(pair));
+    return body.map((pair) => this.#versionedEntryOf(pair));
   }
 
   async swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined> {
     // Write random flags, so that each write gets a new index. Consul keeps an entry's index if neither its value nor
     // its flags change.
-    const Flags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
+    const randomFlags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
     const operations = steps.flatMap((step) =>
-      verbsOf(step).map((Verb) => ({
+      transactionVerbsOf(step).map((Verb) => ({
         KV: {
           Verb,
           Key: this.#pathOf(step.key),
           Index: step.version,
-          Flags,
+          Flags: randomFlags,
           Value: step.data && toBase64(step.data),
         },
       }))
@@ -130,10 +130,12 @@ class ConsulBackend implements Backend {
       const { body = [] } = await this.#client.get<ConsulKvPair[]>(`${path}?consistent&recurse`, { signal });
       const previousIndexes = knownIndexes;
       const currentIndexes = knownIndexes = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
-      const paths = previousIndexes === undefined
+      const changedPaths = previousIndexes === undefined
         ? []
         : [...new Set([...previousIndexes.keys(), ...currentIndexes.keys()])];
-      yield paths.filter((path) => previousIndexes!.get(path) !== currentIndexes.get(path)).map((path) => ({
+      yield changedPaths.filter((path) => previousIndexes!.get(path) !== currentIndexes.get(path)).map((
+        path,
+      ) => ({
         key: this.#keyOf(path),
       }));
     }
@@ -151,12 +153,12 @@ class ConsulBackend implements Backend {
     return unescapeKey(path.slice(this.#prefix.length));
   }
 
-  #versionedOf({ Key, Value, ModifyIndex }: ConsulKvPair): Versioned {
+  #versionedEntryOf({ Key, Value, ModifyIndex }: ConsulKvPair): Versioned {
     return { key: this.#keyOf(Key), data: fromBase64(Value ?? ""), version: ModifyIndex };
   }
 }
 
-function verbsOf({ data, version }: Swap): string[] {
+function transactionVerbsOf({ data, version }: Swap): string[] {
   if (version === undefined) return [data === null ? "delete" : "set"];
   if (data) return ["cas"];
   if (version === 0) return ["check-not-exists"];

@@ -115,7 +115,7 @@ export class ElasticClient {
       clock,
     });
     const apiKey = platform.env("ELASTICSEARCH_API_KEY");
-    const authorization = user + password === ""
+    const authorizationHeader = user + password === ""
       ? apiKey && `ApiKey ${apiKey.trim()}`
       : `Basic ${toBase64(utf8(`${user}:${password}`))}`;
     const cluster = new HttpCluster({
@@ -126,7 +126,11 @@ export class ElasticClient {
       fetch,
       clock,
     });
-    return new ElasticClient(cluster, authorization ? { authorization } : {}, clock);
+    return new ElasticClient(
+      cluster,
+      authorizationHeader ? { authorization: authorizationHeader } : {},
+      clock,
+    );
   }
 
   /**
@@ -177,12 +181,12 @@ export class ElasticClient {
     const { items = [] } = this.#cluster.json<
       { readonly items?: readonly Record<string, BulkResponseItem>[] }
     >(response);
-    if (items.length === 0) throw this.error("unknown", `${response.status} ${reasonIn(response.text)}`);
+    if (items.length === 0) throw this.error("unknown", `${response.status} ${errorReasonIn(response.text)}`);
     return items.flatMap((itemByAction) => Object.values(itemByAction)).map((item) => {
       if (item.error === undefined) return item;
       if (item.error.type === "version_conflict_engine_exception") return "conflict";
       if (item.error.type === "index_not_found_exception") return "no index";
-      throw this.error(failureOf(item.status, describeError(item.error)), describeError(item.error));
+      throw this.error(failureKindOf(item.status, describeError(item.error)), describeError(item.error));
     });
   }
 
@@ -199,13 +203,13 @@ export class ElasticClient {
 
 function classifyFailure({ status, text }: HttpResponse): readonly [EngineFailure, string] | undefined {
   if (status === 200) return undefined;
-  const reason = reasonIn(text);
+  const reason = errorReasonIn(text);
   if (/^(index_not_found|resource_already_exists)_exception/.test(reason)) return undefined;
   if (status === 503 && SHARD_UNAVAILABLE_PATTERN.test(reason)) return undefined;
-  return [failureOf(status, reason), `${status} ${reason}`];
+  return [failureKindOf(status, reason), `${status} ${reason}`];
 }
 
-function failureOf(status: number, reason: string): EngineFailure {
+function failureKindOf(status: number, reason: string): EngineFailure {
   if (status === 401) return "login";
   if (/disk usage exceeded|read-only-allow-delete|maximum.* shards open/.test(reason)) return "full";
   if (status === 403) return "denied";
@@ -214,7 +218,7 @@ function failureOf(status: number, reason: string): EngineFailure {
   return status >= 500 || status === 429 || status === 408 ? "unknown" : "refused";
 }
 
-function reasonIn(text: string): string {
+function errorReasonIn(text: string): string {
   try {
     const { error } = JSON.parse(text);
     if (typeof error.type === "string") return describeError(error);

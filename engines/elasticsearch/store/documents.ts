@@ -84,9 +84,12 @@ export class Documents {
 
   /** Returns the lines of a bulk request for a write. */
   linesOf({ table, id, document, version }: DocumentWrite): object[] {
-    const condition = version && { if_seq_no: version._seq_no, if_primary_term: version._primary_term };
-    const target = { _index: aliasOf(this.#prefix, table), _id: id, ...condition };
-    return document ? [{ [version === null ? "create" : "index"]: target }, document] : [{ delete: target }];
+    const versionCondition = version &&
+      { if_seq_no: version._seq_no, if_primary_term: version._primary_term };
+    const bulkActionTarget = { _index: aliasOf(this.#prefix, table), _id: id, ...versionCondition };
+    return document
+      ? [{ [version === null ? "create" : "index"]: bulkActionTarget }, document]
+      : [{ delete: bulkActionTarget }];
   }
 
   /** Returns the documents that a search finds. */

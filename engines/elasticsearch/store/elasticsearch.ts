@@ -162,16 +162,16 @@ class ElasticDb implements Db {
    */
   async #writeDocument(write: DocumentWrite, options: KvOptions): Promise<DocumentVersion | undefined> {
     const { table, document, version } = write;
-    const alias = aliasOf(this.#options.prefix, table);
-    const lines = this.#documents.linesOf(write);
-    let [result] = await this.#client.write(lines, options);
+    const indexAlias = aliasOf(this.#options.prefix, table);
+    const bulkLines = this.#documents.linesOf(write);
+    let [result] = await this.#client.write(bulkLines, options);
     if (result === "no index") {
       if (document === null || version) return undefined;
       await untilAborted(this.#indexes.create(table), options.signal);
-      [result] = await this.#client.write(lines, options);
+      [result] = await this.#client.write(bulkLines, options);
     }
     if (result === "no index") {
-      throw this.#client.error("refused", `the index ${alias}@1 lacks its alias ${alias}`);
+      throw this.#client.error("refused", `the index ${indexAlias}@1 lacks its alias ${indexAlias}`);
     }
     return result === "conflict" ? undefined : result;
   }
@@ -194,9 +194,9 @@ class ElasticDb implements Db {
     const { table, limit, bytes = Infinity } = query;
     const foundEntries: KvEntry[] = [];
     for (let { after } = query;;) {
-      const position = after && { ...after, key: after.key.slice(tablePrefixOf(table).length) };
+      const startPosition = after && { ...after, key: after.key.slice(tablePrefixOf(table).length) };
       const size = this.#pageSizes.next(table, limit - foundEntries.length);
-      const searchBody = { ...searchOf({ ...query, after: position }, this.#now()), size };
+      const searchBody = { ...searchOf({ ...query, after: startPosition }, this.#now()), size };
       const page = (await this.#documents.search(table, searchBody, options)).map((hit) =>
         this.#documents.entryOf(table, hit)
       );

@@ -73,7 +73,7 @@ export function mappingOf(table: string, fields: readonly string[]): object {
           key: keywordMapping,
           fields: keywordMapping,
           expires: expiryMapping,
-          ...columnsOf(fields),
+          ...columnMappingsOf(fields),
         },
       },
     },
@@ -82,10 +82,10 @@ export function mappingOf(table: string, fields: readonly string[]): object {
 
 /** Returns the addition to a mapping that makes these fields searchable. */
 export function fieldMapping(fields: readonly string[]): object {
-  return { properties: { muon: { properties: columnsOf(fields) } } };
+  return { properties: { muon: { properties: columnMappingsOf(fields) } } };
 }
 
-function columnsOf(fields: readonly string[]): object {
+function columnMappingsOf(fields: readonly string[]): object {
   const mappingOfType = (type: string) => ({
     properties: Object.fromEntries(fields.map((field) => [field, { type }])),
   });
@@ -160,16 +160,16 @@ export function versionOf(revision: number): DocumentVersion | undefined {
   return { _seq_no: revision / 2 % SEQUENCE_LIMIT, _primary_term: Math.floor(revision / 2 / SEQUENCE_LIMIT) };
 }
 
-const allOf = (...filter: object[]): object => ({ bool: { filter } });
-const anyOf = (...should: object[]): object =>
+const allOfQuery = (...filter: object[]): object => ({ bool: { filter } });
+const anyOfQuery = (...should: object[]): object =>
   should.length === 0 ? { match_none: {} } : { bool: { should, minimum_should_match: 1 } };
 const notQuery = (query: object): object => ({ bool: { must_not: query } });
 const existsQuery = (field: string): object => ({ exists: { field } });
 const rangeQuery = (field: string, bounds: object): object => ({ range: { [field]: bounds } });
-const pathOf = (field: string, typeExample: DbValue): string =>
+const indexedFieldPathOf = (field: string, typeExample: DbValue): string =>
   `muon.${typeof typeExample === "string" ? "text" : "number"}.${field}`;
 const hasValue = (field: string): object =>
-  anyOf(existsQuery(pathOf(field, "")), existsQuery(pathOf(field, 0)));
+  anyOfQuery(existsQuery(indexedFieldPathOf(field, "")), existsQuery(indexedFieldPathOf(field, 0)));
 
 /** Returns the query for the documents that have expired. */
 export function expiredDocumentsQuery(now: number): object {
@@ -182,9 +182,9 @@ export function expiredDocumentsQuery(now: number): object {
  */
 export function unindexedDocumentsQuery(fields: readonly string[]): object {
   const missingFieldQueries = fields.map((field) =>
-    allOf({ term: { "muon.fields": field } }, notQuery(hasValue(field)))
+    allOfQuery({ term: { "muon.fields": field } }, notQuery(hasValue(field)))
   );
-  return anyOf(notQuery(existsQuery("muon.key")), ...missingFieldQueries);
+  return anyOfQuery(notQuery(existsQuery("muon.key")), ...missingFieldQueries);
 }
 
 /**
@@ -197,12 +197,14 @@ export function searchOf(
   now: number,
 ): { readonly query: object; readonly sort: readonly unknown[]; readonly search_after: unknown } {
   const [direction, missingValuePosition] = order?.descending ? ["desc", "_last"] : ["asc", "_first"];
-  const orderPaths = order === undefined ? [] : [pathOf(order.field, ""), pathOf(order.field, 0)];
-  const value = toIndexedValue(after?.value ?? null);
+  const orderPaths = order === undefined
+    ? []
+    : [indexedFieldPathOf(order.field, ""), indexedFieldPathOf(order.field, 0)];
+  const afterValue = toIndexedValue(after?.value ?? null);
   // Represent a missing value as the server does in sort values: `null` for a text, and "-Infinity" for a number.
-  const position = [
-    typeof value === "string" ? value : null,
-    typeof value === "number" ? value : "-Infinity",
+  const afterSortValues = [
+    typeof afterValue === "string" ? afterValue : null,
+    typeof afterValue === "number" ? afterValue : "-Infinity",
   ];
   // Also sort by the filtered fields, so that the search fails if a field has no mapping. A condition alone would
   // silently find nothing. These fields come after the key, so they do not change the order.
@@ -210,7 +212,7 @@ export function searchOf(
     field !== order?.field
   );
   return {
-    query: allOf(
+    query: allOfQuery(
       existsQuery("muon.key"),
       notQuery(expiredDocumentsQuery(now)),
       ...where.map(conditionQueryOf),
@@ -220,10 +222,14 @@ export function searchOf(
       ...[...orderPaths, "muon.key"].map((path) => ({
         [path]: { order: direction, missing: missingValuePosition },
       })),
-      ...mappingCheckFields.map((field) => pathOf(field, 0)),
+      ...mappingCheckFields.map((field) => indexedFieldPathOf(field, 0)),
     ],
     search_after: after &&
-      [...position.slice(0, orderPaths.length), after.key, ...mappingCheckFields.map(() => "Infinity")],
+      [
+        ...afterSortValues.slice(0, orderPaths.length),
+        after.key,
+        ...mappingCheckFields.map(() => "Infinity"),
+      ],
   };
 }
 
@@ -236,14 +242,14 @@ function conditionQueryOf(condition: DbCondition): object {
         `The store elasticsearch takes up to ${MAX_RANGE_BOUND_BYTES} bytes for each end of a range of ${field}`;
       throw new MuonError("unimplemented", message, { id: "muon.db" });
     }
-    return rangeQuery(pathOf(field, from), {
+    return rangeQuery(indexedFieldPathOf(field, from), {
       gte: toIndexedValue(from),
       ...(to === undefined ? {} : { lte: toIndexedValue(to) }),
     });
   }
-  const terms = ["", 0].flatMap((typeExample) => {
+  const termsQueries = ["", 0].flatMap((typeExample) => {
     const values = condition.in.filter((value) => typeof value === typeof typeExample).map(toIndexedValue);
-    return values.length === 0 ? [] : [{ terms: { [pathOf(field, typeExample)]: values } }];
+    return values.length === 0 ? [] : [{ terms: { [indexedFieldPathOf(field, typeExample)]: values } }];
   });
-  return anyOf(...terms, ...(condition.in.includes(null) ? [notQuery(hasValue(field))] : []));
+  return anyOfQuery(...termsQueries, ...(condition.in.includes(null) ? [notQuery(hasValue(field))] : []));
 }

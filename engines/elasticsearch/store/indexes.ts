@@ -28,9 +28,9 @@ const REINDEX_WAIT = 3_500;
 /** How long queries trust the last check that their table is fully indexed, in ms. */
 const CHECK_TTL = 1_000;
 
-interface Mapping {
+interface IndexMapping {
   readonly _meta?: { readonly muon?: { readonly format: number; readonly table: string } };
-  readonly properties?: Readonly<Record<string, Mapping | undefined>>;
+  readonly properties?: Readonly<Record<string, IndexMapping | undefined>>;
 }
 
 /** Options of {@link Indexes}. */
@@ -68,7 +68,7 @@ export class Indexes {
 
   /** Makes a field of a table searchable. */
   async add(table: string, field: string): Promise<void> {
-    if (this.#recentFields(table)?.includes(field)) return this.#declaredIndexes.add(table, field);
+    if (this.#recentlyCheckedFields(table)?.includes(field)) return this.#declaredIndexes.add(table, field);
     const fields = await this.#fieldsOf(table);
     if (fields === undefined) await this.create(table);
     if (!fields?.includes(field)) await this.#addToMapping(table, [field]);
@@ -106,7 +106,7 @@ export class Indexes {
     signal: AbortSignal | undefined,
   ): Promise<boolean> {
     const { table, where, order } = query;
-    let fields = this.#recentFields(table);
+    let fields = this.#recentlyCheckedFields(table);
     if (
       fields === undefined ||
       [...where, ...order ? [order] : []].some(({ field }) => !fields!.includes(field))
@@ -123,8 +123,8 @@ export class Indexes {
   }
 
   /** Returns the mappings at a path, or `undefined` if there is no such index. */
-  async mappings(path: string): Promise<Mapping[] | undefined> {
-    const mappingsByIndex = await this.#client.ask<Record<string, { mappings: Mapping }>>({ path });
+  async mappings(path: string): Promise<IndexMapping[] | undefined> {
+    const mappingsByIndex = await this.#client.ask<Record<string, { mappings: IndexMapping }>>({ path });
     return mappingsByIndex && Object.values(mappingsByIndex).map((index) => index?.mappings);
   }
 
@@ -136,7 +136,7 @@ export class Indexes {
     });
   }
 
-  #recentFields(table: string): readonly string[] | undefined {
+  #recentlyCheckedFields(table: string): readonly string[] | undefined {
     const { fields, at = -Infinity } = this.#lastChecks.get(table) ?? {};
     return this.#options.system.clock.now() - at < CHECK_TTL ? fields : undefined;
   }
@@ -146,8 +146,11 @@ export class Indexes {
     const timeout = new AbortController();
     const timer = this.#options.system.clock.after(REINDEX_WAIT, () => {
       if (!this.#tablesToReindex.has(table)) return;
-      const rows = `rows of ${table} that another program has written, or that are older than an index`;
-      timeout.abort(this.#client.error("unreachable", `muon still indexes ${rows}. Try again later`));
+      const rowsDescription =
+        `rows of ${table} that another program has written, or that are older than an index`;
+      timeout.abort(
+        this.#client.error("unreachable", `muon still indexes ${rowsDescription}. Try again later`),
+      );
     });
     return untilAborted(this.#checkAndReindex(table), timeout.signal).finally(() => timer.cancel());
   }
@@ -179,7 +182,7 @@ export class Indexes {
           return fields;
         }
         this.#tablesToReindex.add(table);
-        const bytes = await this.#rewriteAll(table, hits);
+        const bytes = await this.#rewriteDocuments(table, hits);
         size = bytes / hits.length * REINDEX_BATCH.documents < REINDEX_BATCH.bytes
           ? REINDEX_BATCH.documents
           : LIST_PAGE_ENTRIES;
@@ -191,15 +194,15 @@ export class Indexes {
    * Writes the documents again with their current revisions, except those that have changed since they were read.
    * Returns the total size of their values, in bytes.
    */
-  async #rewriteAll(table: string, hits: readonly DocumentHit[]): Promise<number> {
-    const lines: object[] = [];
+  async #rewriteDocuments(table: string, hits: readonly DocumentHit[]): Promise<number> {
+    const bulkLines: object[] = [];
     let [bytes, sentBytes] = [0, 0];
     for (const hit of hits) {
       const { value, revision } = this.#documents.entryOf(table, hit);
       const document = documentOf(value, { key: hit._id, expires: hit._source.muon?.expires, revision });
-      lines.push(...this.#documents.linesOf({ table, id: hit._id, document, version: hit }));
+      bulkLines.push(...this.#documents.linesOf({ table, id: hit._id, document, version: hit }));
       if ((bytes += value.length) - sentBytes < REINDEX_BATCH.bytes && hit !== hits.at(-1)) continue;
-      await this.#client.write(lines.splice(0));
+      await this.#client.write(bulkLines.splice(0));
       sentBytes = bytes;
     }
     return bytes;

@@ -67,10 +67,10 @@ export class Sweeper {
         },
         { signal },
       );
-      const lines = hits.flatMap((hit) =>
+      const bulkDeleteLines = hits.flatMap((hit) =>
         this.#documents.linesOf({ table, id: hit._id, document: null, version: hit })
       );
-      if (lines.length > 0) await this.#client.write(lines, { signal });
+      if (bulkDeleteLines.length > 0) await this.#client.write(bulkDeleteLines, { signal });
       if (hits.length < LIST_PAGE_ENTRIES) return;
       await this.#documents.refresh(table, signal);
     }

@@ -134,14 +134,14 @@ export class EtcdClient {
   /** The addresses of the servers, without passwords, for error and log messages. */
   readonly servers: string;
   readonly #cluster: HttpCluster;
-  readonly #user: { readonly name: string; readonly password: string } | undefined;
+  readonly #credentials: { readonly name: string; readonly password: string } | undefined;
   #token: Promise<string> | undefined;
 
   /** @throws {TypeError} If the address is invalid. */
   constructor({ address = DEFAULT_SERVER, username, password, fetch, clock }: EtcdOptions) {
     const { servers, ...login } = parseAddress(address, ADDRESS_FORMAT);
-    const name = login.user || username;
-    this.#user = name ? { name, password: login.password || password || "" } : undefined;
+    const userName = login.user || username;
+    this.#credentials = userName ? { name: userName, password: login.password || password || "" } : undefined;
     this.#cluster = new HttpCluster({
       engine: "etcd",
       servers,
@@ -174,12 +174,12 @@ export class EtcdClient {
     ranges: readonly EtcdRange[],
     { keysOnly = false, signal }: { readonly keysOnly?: boolean; readonly signal?: AbortSignal } = {},
   ): Promise<{ readonly pairs: readonly EtcdPair[]; readonly cluster: string }> {
-    const requests = ranges.map((range) => ({ ...encodeRange(range), keys_only: keysOnly }));
+    const rangeRequests = ranges.map((range) => ({ ...encodeRange(range), keys_only: keysOnly }));
     const resultOf = ({ header }: RawRange, rangeResponses: readonly RawRange[]) => (
       { pairs: rangeResponses.flatMap(({ kvs = [] }) => kvs.map(decodePair)), cluster: header.cluster_id }
     );
     try {
-      const successOperations = requests.map((request_range) => ({ request_range }));
+      const successOperations = rangeRequests.map((request_range) => ({ request_range }));
       const response = await this.call<RawRange & { readonly responses?: { response_range: RawRange }[] }>(
         "kv/txn",
         { success: successOperations },
@@ -190,7 +190,7 @@ export class EtcdClient {
       // If etcd is out of space, read each range separately: etcd then refuses even read-only transactions.
       if (failureOf(error) !== "full" || ranges.length === 0) throw error;
       const rangeResponses = await Promise.all(
-        requests.map((range) => this.call<RawRange>("kv/range", range, { signal })),
+        rangeRequests.map((range) => this.call<RawRange>("kv/range", range, { signal })),
       );
       return resultOf(rangeResponses[0]!, rangeResponses);
     }
@@ -251,24 +251,27 @@ export class EtcdClient {
     const body = { create_request: encodeRange({ prefix }) };
     const watchSignal = AbortSignal.any([signal, controller.signal]);
     try {
-      const lines = await this.#sendWithToken(
+      const streamLines = await this.#sendWithToken(
         requestOf("watch", body, { signal: watchSignal }),
         async (request) => {
-          const lines = this.#cluster.lines<StreamLine<WatchResponse>>({ ...request, signal: watchSignal });
+          const streamLines = this.#cluster.lines<StreamLine<WatchResponse>>({
+            ...request,
+            signal: watchSignal,
+          });
           try {
             const { canceled, cancel_reason: reason = "" } = this.#resultOf(
-              (await lines.next()).value as StreamLine<WatchResponse> | undefined ?? {},
+              (await streamLines.next()).value as StreamLine<WatchResponse> | undefined ?? {},
             );
             if (canceled) throw this.#cluster.error(...failureOfMessage(reason) ?? ["unreachable", reason]);
-            return lines;
+            return streamLines;
           } catch (error) {
-            await lines.return();
+            await streamLines.return();
             throw error;
           }
         },
       );
       yield [];
-      for await (const { result } of lines) {
+      for await (const { result } of streamLines) {
         if (result === undefined || result.canceled) return;
         if (result.events !== undefined) yield result.events;
       }
@@ -289,13 +292,13 @@ export class EtcdClient {
    * request with an invalid token.
    */
   async #sendWithToken<T>(request: HttpRequest, send: (request: HttpRequest) => Promise<T>): Promise<T> {
-    if (this.#user === undefined) return await send(request);
+    if (this.#credentials === undefined) return await send(request);
     for (let attemptCount = 1;; attemptCount++) {
       const token = this.#token ??= this.#authenticate();
-      const authorization = await untilAborted(token, request.signal);
+      const authToken = await untilAborted(token, request.signal);
       try {
         return await send(
-          authorization ? { ...request, headers: { ...request.headers, authorization } } : request,
+          authToken ? { ...request, headers: { ...request.headers, authorization: authToken } } : request,
         );
       } catch (error) {
         // For a watch, etcd 3.4 reports an invalid token as "permission denied".
@@ -313,7 +316,7 @@ export class EtcdClient {
    */
   async #authenticate(): Promise<string> {
     try {
-      const response = await this.#cluster.read(requestOf("auth/authenticate", this.#user));
+      const response = await this.#cluster.read(requestOf("auth/authenticate", this.#credentials));
       return this.#cluster.json<{ readonly token: string }>(response).token;
     } catch (error) {
       if (/authentication is not enabled/.test(messageOf(error))) return "";

@@ -119,8 +119,8 @@ class EtcdBackend implements PolledBackend {
     const foundPairs: EtcdPair[] = [];
     let clusterId = this.#clusterId;
     for (let offset = 0; offset < prefixes.length; offset += READ_BATCH_SIZE) {
-      const batch = prefixes.slice(offset, offset + READ_BATCH_SIZE).map((prefix) => ({ prefix }));
-      const readResult = await this.#client.read(batch, { keysOnly: true });
+      const prefixRanges = prefixes.slice(offset, offset + READ_BATCH_SIZE).map((prefix) => ({ prefix }));
+      const readResult = await this.#client.read(prefixRanges, { keysOnly: true });
       foundPairs.push(...readResult.pairs);
       clusterId = readResult.cluster;
     }
@@ -151,10 +151,10 @@ class EtcdBackend implements PolledBackend {
   async put(record: ServiceRecord, ttl: number): Promise<void> {
     for (const node of record.nodes) {
       const nodeRecord = { ...record, nodes: [node] };
-      const value = utf8(JSON.stringify(nodeRecord));
-      if (value.length > MAX_RECORD_BYTES) {
+      const recordBytes = utf8(JSON.stringify(nodeRecord));
+      if (recordBytes.length > MAX_RECORD_BYTES) {
         throw new RangeError(
-          `Record of service "${record.name}" must fit into ${MAX_RECORD_BYTES} bytes: it has ${value.length}; split the service`,
+          `Record of service "${record.name}" must fit into ${MAX_RECORD_BYTES} bytes: it has ${recordBytes.length}; split the service`,
         );
       }
       const key = await this.#chooseKey(record, node);
@@ -162,7 +162,7 @@ class EtcdBackend implements PolledBackend {
       const canReuseLease = previousRegistration?.ttl === ttl &&
         await this.#client.keepAlive(previousRegistration.lease);
       const lease = canReuseLease ? previousRegistration.lease : await this.#client.grant(ttl);
-      const revision = await this.#client.put(key, value, lease);
+      const revision = await this.#client.put(key, recordBytes, lease);
       this.#registeredNodes.set(key, { record: nodeRecord, lease, revision, ttl });
     }
   }

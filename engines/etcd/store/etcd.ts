@@ -86,16 +86,18 @@ export class EtcdKv implements Kv {
   readonly #prefix: string;
   readonly #clock: Clock;
   readonly #log: Logger;
-  readonly #watches: WatchRunner;
+  readonly #watchRunner: WatchRunner;
   readonly #pageSizes = new PageSizeEstimator();
-  readonly #changeFeeds = new SharedChangeFeeds((prefix, signal) => this.#changes(prefix, signal));
+  readonly #changeFeeds = new SharedChangeFeeds((prefix, signal) =>
+    this.#watchChangedEntries(prefix, signal)
+  );
 
   constructor(options: EtcdKvOptions) {
     this.#client = new EtcdClient(options);
     this.#prefix = options.prefix ?? "muon/";
     this.#clock = options.clock;
     this.#log = options.log ?? SILENT;
-    this.#watches = new WatchRunner(options.clock, { keepsAlive: true });
+    this.#watchRunner = new WatchRunner(options.clock, { keepsAlive: true });
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -130,8 +132,10 @@ export class EtcdKv implements Kv {
     );
     // Fail a commit that only extends entries if one of their leases has expired. etcd deletes such an entry only some
     // time later, and its holder must not believe that it was renewed.
-    const onlyExtends = steps.every(({ value, revision }) => value === undefined && revision !== undefined);
-    return onlyExtends && renewalResults.includes(false) ? undefined : Number(header.revision);
+    const isOnlyExtendingTtl = steps.every(({ value, revision }) =>
+      value === undefined && revision !== undefined
+    );
+    return isOnlyExtendingTtl && renewalResults.includes(false) ? undefined : Number(header.revision);
   }
 
   async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
@@ -139,7 +143,7 @@ export class EtcdKv implements Kv {
   }
 
   async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
-    const withTtl = async (pair: RawPair): Promise<KvDumped[]> => {
+    const dumpPairWithTtl = async (pair: RawPair): Promise<KvDumped[]> => {
       if (pair.lease === undefined) return [this.#entryOf(pair)];
       const { TTL = 0 } = await this.#client.call<{ TTL?: string }>(
         "lease/timetolive",
@@ -150,15 +154,15 @@ export class EtcdKv implements Kv {
       if (Number(TTL) >= 0) return [{ ...this.#entryOf(pair), ttl: (Number(TTL) + 1) * 1_000 }];
       // Read the key again: since the page was read, its lease has expired, or was revoked after a later write.
       const { kvs = [] } = await this.#client.call<RawRange>("kv/range", { key: pair.key }, { signal });
-      return kvs[0] === undefined || kvs[0].lease === pair.lease ? [] : await withTtl(kvs[0]);
+      return kvs[0] === undefined || kvs[0].lease === pair.lease ? [] : await dumpPairWithTtl(kvs[0]);
     };
     for await (const page of this.#readPages("", { signal, progressed, atOnce: true })) {
-      yield* (await Promise.all(page.map(withTtl))).flat();
+      yield* (await Promise.all(page.map(dumpPairWithTtl))).flat();
     }
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#followChanges(prefix, session), options);
+    return this.#watchRunner.run((session) => this.#followChanges(prefix, session), options);
   }
 
   /**
@@ -170,13 +174,16 @@ export class EtcdKv implements Kv {
     options?: KvOptions,
   ): Promise<RecentWrites> {
     const { header } = await this.#client.call<RawRange>("kv/range", this.#encodeKey(prefix), options);
-    const origin = `etcd ${header.cluster_id} ${this.#prefix}`;
-    const from = Number(momentOfPosition(since, origin));
-    const currentPosition = { position: writePositionOf(origin, header.revision), askAgainIn: Infinity };
-    if (!(from <= Number(header.revision))) return { ...currentPosition, entries: undefined };
+    const storeIdentity = `etcd ${header.cluster_id} ${this.#prefix}`;
+    const sinceRevision = Number(momentOfPosition(since, storeIdentity));
+    const currentPosition = {
+      position: writePositionOf(storeIdentity, header.revision),
+      askAgainIn: Infinity,
+    };
+    if (!(sinceRevision <= Number(header.revision))) return { ...currentPosition, entries: undefined };
     const newerKeysRequest = {
       ...this.#encodePrefixRange(prefix),
-      min_mod_revision: String(from + 1),
+      min_mod_revision: String(sinceRevision + 1),
       limit,
     };
     const { kvs = [], more } = await this.#client.call<RawRange>("kv/range", newerKeysRequest, options);
@@ -184,7 +191,7 @@ export class EtcdKv implements Kv {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#watches.close();
+    this.#watchRunner.close();
     return Promise.resolve();
   }
 
@@ -249,23 +256,29 @@ export class EtcdKv implements Kv {
     const comparisons = steps.filter(({ revision }) => revision !== undefined).map(({ key, revision }) => (
       { ...this.#encodeKey(key), target: "MOD", result: "EQUAL", mod_revision: String(revision) }
     ));
-    const writes = steps.flatMap((step, i) =>
+    const writeOperations = steps.flatMap((step, i) =>
       step.value === undefined ? [] : this.#writeOperationOf(step, leases[i])
     );
     const sendTransaction = (stepsToRead: readonly KvStep[]): Promise<TransactionResponse> => {
-      const reads = stepsToRead.map(({ key }) => ({
+      const readOperations = stepsToRead.map(({ key }) => ({
         request_range: { ...this.#encodeKey(key), keys_only: true },
       }));
-      const body = { compare: comparisons, success: [...reads, ...writes] };
-      return this.#client[writes.length === 0 ? "call" : "write"]("kv/txn", body, { signal, progressed });
+      const body = { compare: comparisons, success: [...readOperations, ...writeOperations] };
+      return this.#client[writeOperations.length === 0 ? "call" : "write"]("kv/txn", body, {
+        signal,
+        progressed,
+      });
     };
     const extensionSteps = steps.filter(isExtension);
     const replacingSteps = steps.filter(({ value }) => value !== undefined);
     // Limit the reads to the capacity that is left in the transaction. Reserve one operation, because the operations
     // nested in a write with `keepTtl` also count toward etcd's limit.
-    const spareOperations = Math.max(0, this.can.steps - 1 - extensionSteps.length - writes.length);
+    const spareOperationCount = Math.max(
+      0,
+      this.can.steps - 1 - extensionSteps.length - writeOperations.length,
+    );
     try {
-      return await sendTransaction([...extensionSteps, ...replacingSteps.slice(0, spareOperations)]);
+      return await sendTransaction([...extensionSteps, ...replacingSteps.slice(0, spareOperationCount)]);
     } catch (error) {
       // Retry without reading the replaced entries, because an account may be allowed to write but not to read.
       if (failureOf(error) === "denied") return await sendTransaction(extensionSteps);
@@ -317,7 +330,7 @@ export class EtcdKv implements Kv {
     }
   }
 
-  async *#changes(prefix: string, signal: AbortSignal): AsyncGenerator<ChangedEntry[], void> {
+  async *#watchChangedEntries(prefix: string, signal: AbortSignal): AsyncGenerator<ChangedEntry[], void> {
     for await (const events of this.#client.watch(this.#prefix + prefix, signal)) {
       yield events.map(({ type, kv }) => ({ ...this.#entryOf(kv), deleted: type === "DELETE" }));
     }
@@ -333,11 +346,11 @@ export class EtcdKv implements Kv {
     const entries = kvs.map((pair) => this.#entryOf(pair));
     const keys = new Set(entries.map(({ key }) => key));
     const initialRevision = Number(header.revision);
-    const nextCheck = () =>
+    const computeNextCheckTime = () =>
       this.#clock.now() + IDLE_CHECK_DELAY.least + IDLE_CHECK_DELAY.perKey * keys.size +
       IDLE_CHECK_DELAY.perWatch * this.#changeFeeds.watches;
     yield { type: "sync", entries };
-    for (let lastSeenRevision = initialRevision, isBehind = false, checkAt = nextCheck();;) {
+    for (let lastSeenRevision = initialRevision, isBehind = false, checkAt = computeNextCheckTime();;) {
       await session.wait(checkAt - this.#clock.now());
       const changes = subscription.take();
       if (changes === undefined) break;
@@ -357,7 +370,7 @@ export class EtcdKv implements Kv {
       }
       isBehind = changes.length === 0 &&
         await this.#hasUnreportedChanges(prefix, { seen: lastSeenRevision, count: keys.size, session });
-      checkAt = isBehind ? this.#clock.now() + LATE_CHANGE_GRACE : nextCheck();
+      checkAt = isBehind ? this.#clock.now() + LATE_CHANGE_GRACE : computeNextCheckTime();
     }
     throw new MuonError("unavailable", "The watch of etcd was interrupted", { id: "muon.kv" });
   }

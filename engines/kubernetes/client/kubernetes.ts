@@ -149,11 +149,11 @@ export class KubernetesClient {
     const readAccountFile = async (option: string, accountFile: string): Promise<string | undefined> => {
       const configuredFile = parsedAddress.options.get(option);
       if (configuredFile === undefined && !isOwnCluster) return undefined;
-      const setting = configuredFile === undefined
+      const settingDescription = configuredFile === undefined
         ? `the pod's service account (${accountFile})`
         : `?${option}=`;
       return (await readNamedFile(configuredFile ?? `${SERVICE_ACCOUNT_DIR}/${accountFile}`, {
-        setting,
+        setting: settingDescription,
         platform,
       })).trim();
     };
@@ -212,14 +212,14 @@ export class KubernetesClient {
     signal: AbortSignal,
   ): AsyncGenerator<WatchedObjects<T>, never> {
     const { clock, stays } = this.#config;
-    const pause = (ms: number): Promise<void> =>
+    const sleepFor = (ms: number): Promise<void> =>
       sleep(clock, Math.max(0, ms), { signal, background: !stays() });
     let mayWatch = true;
     for (let gapCount = 0;;) {
       const objectList = await this.list<T>(selection, signal);
       yield { objects: objectList.objects, gaps: gapCount };
       if (!mayWatch) {
-        await pause(LIST_POLL_INTERVAL);
+        await sleepFor(LIST_POLL_INTERVAL);
         continue;
       }
       const objectsByName = new Map(objectList.objects.map((object) => [object.metadata.name, object]));
@@ -232,7 +232,7 @@ export class KubernetesClient {
             version,
             signal,
           });
-          await pause(startedAt + MIN_WATCH_INTERVAL - clock.now());
+          await sleepFor(startedAt + MIN_WATCH_INTERVAL - clock.now());
         }
         gapCount++;
       } catch (error) {
@@ -332,12 +332,12 @@ function ownClusterServer(platform: System["platform"]): string {
 function classifyFailure({ status, text }: HttpResponse): ResponseFailure | undefined {
   if (status === 200) return undefined;
   return [
-    ...failureOfStatus(status, messageIn(text)),
+    ...failureOfStatus(status, errorMessageIn(text)),
     status === STATUS_GONE ? "version_too_old" : undefined,
   ];
 }
 
-function messageIn(body: string): string {
+function errorMessageIn(body: string): string {
   try {
     return String(JSON.parse(body).message);
   } catch {

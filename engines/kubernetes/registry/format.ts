@@ -32,7 +32,7 @@ export class PodMetadataKeys {
 
   /** Returns the key of the label that marks the pods of a service. */
   selector(service: string): string {
-    return `${this.#domain}/selector-${keyPart(service)}`;
+    return `${this.#domain}/selector-${labelKeyPartOf(service)}`;
   }
 
   /**
@@ -41,13 +41,13 @@ export class PodMetadataKeys {
    */
   annotation(service: string, furtherVersion?: string): string {
     return this.records +
-      (furtherVersion === undefined ? keyPart(service) : hashedKeyPart(service, furtherVersion));
+      (furtherVersion === undefined ? labelKeyPartOf(service) : hashedKeyPart(service, furtherVersion));
   }
 
   /** Selects the pods of a service, or the pods of all services for `undefined`. */
   pods(service: string | undefined): ObjectSelection {
-    const label = service === undefined ? this.type : this.selector(service);
-    return { resource: "pods", query: { labelSelector: `${label}=service` } };
+    const labelKey = service === undefined ? this.type : this.selector(service);
+    return { resource: "pods", query: { labelSelector: `${labelKey}=service` } };
   }
 }
 
@@ -61,7 +61,7 @@ export function isServing({ metadata, status }: Pod): boolean {
  * Returns a service's name as part of a label key, hashed if it is too long or has invalid characters. A key may have
  * 63 characters, of which `selector-` takes 9.
  */
-function keyPart(service: string): string {
+function labelKeyPartOf(service: string): string {
   return /^[\w.-]{0,53}[a-z\d]$/i.test(service) ? service : hashedKeyPart(service);
 }
 

@@ -119,13 +119,13 @@ class KubernetesBackend implements FollowedBackend {
   readonly #keys: PodMetadataKeys;
   readonly #log: Logger;
   readonly #skippedRecords: SkippedRecordLog;
-  readonly #readsPods: boolean;
+  readonly #shouldReadPods: boolean;
   readonly #reader: ServiceReader;
   readonly #slicesWatch: SharedWatch<WatchState>;
   readonly #servicesWatch: SharedWatch<WatchState>;
   readonly #recordsByPod = new WeakMap<Pod, readonly ServiceRecord[]>();
   readonly #missingReasons = new Map<string, string | undefined>();
-  #readsServices = true;
+  #shouldReadServices = true;
   #hasWarnedOfDenial = false;
 
   constructor(
@@ -137,13 +137,13 @@ class KubernetesBackend implements FollowedBackend {
     this.#keys = new PodMetadataKeys(namespace);
     this.#log = log;
     this.#skippedRecords = new SkippedRecordLog(this.name, log);
-    this.#readsPods = client.options.get("mode") !== "services";
+    this.#shouldReadPods = client.options.get("mode") !== "services";
     this.#reader = new ServiceReader({ namespace, options: client.options, log });
     this.#slicesWatch = shareWatch(client, ALL_SLICES);
     this.#servicesWatch = shareWatch(client, ALL_SERVICES);
-    const name = client.options.get("pod") ?? (platform.env("POD_NAME") || platform.hostname);
-    this.writer = this.#readsPods
-      ? new OwnPod({ client, name, keys: this.#keys, read: (service) => this.read(service), log })
+    const podName = client.options.get("pod") ?? (platform.env("POD_NAME") || platform.hostname);
+    this.writer = this.#shouldReadPods
+      ? new OwnPod({ client, name: podName, keys: this.#keys, read: (service) => this.read(service), log })
       : "with ?mode=services, the nodes are the ready pods of each Service";
   }
 
@@ -157,9 +157,9 @@ class KubernetesBackend implements FollowedBackend {
         (error) => this.#ignoreIfOptional(resource, error),
       );
     const [pods, endpointslices, services] = await Promise.all([
-      this.#readsPods ? listObjects("pods", [this.#keys.pods(service)]) : undefined,
+      this.#shouldReadPods ? listObjects("pods", [this.#keys.pods(service)]) : undefined,
       listObjects("endpointslices", sliceSelectionsOf(service)),
-      this.#readsServices ? listObjects("services", [ALL_SERVICES]) : undefined,
+      this.#shouldReadServices ? listObjects("services", [ALL_SERVICES]) : undefined,
     ]);
     return this.#recordsOf(service, { pods, endpointslices, services });
   }
@@ -169,8 +169,10 @@ class KubernetesBackend implements FollowedBackend {
       "endpointslices",
       this.#slicesWatch.values(signal),
     ]]);
-    if (this.#readsServices) watchesByResource.set("services", this.#servicesWatch.values(signal));
-    if (this.#readsPods) watchesByResource.set("pods", this.#client.watch(this.#keys.pods(service), signal));
+    if (this.#shouldReadServices) watchesByResource.set("services", this.#servicesWatch.values(signal));
+    if (this.#shouldReadPods) {
+      watchesByResource.set("pods", this.#client.watch(this.#keys.pods(service), signal));
+    }
     const objectsByResource = new Map<ResourceKind, readonly KubernetesObject[] | undefined>();
     const reportIfComplete = (anew: boolean): void => {
       if (objectsByResource.size === watchesByResource.size) {
@@ -178,12 +180,12 @@ class KubernetesBackend implements FollowedBackend {
       }
     };
     await Promise.all([...watchesByResource].map(async ([resource, watch]) => {
-      let gapsBefore = Infinity;
+      let previousGapCount = Infinity;
       try {
         for await (const { objects, gaps } of watch) {
           objectsByResource.set(resource, objects);
-          reportIfComplete(gaps > gapsBefore);
-          gapsBefore = gaps;
+          reportIfComplete(gaps > previousGapCount);
+          previousGapCount = gaps;
         }
       } catch (error) {
         objectsByResource.set(resource, this.#ignoreIfOptional(resource, error));
@@ -201,9 +203,9 @@ class KubernetesBackend implements FollowedBackend {
    * Services, and a Role that was written for Go Micro allows only pods.
    */
   #ignoreIfOptional(resource: ResourceKind, error: unknown): undefined {
-    const requiredResource = this.#readsPods ? "pods" : "endpointslices";
+    const requiredResource = this.#shouldReadPods ? "pods" : "endpointslices";
     if (resource === requiredResource || failureOf(error) !== "denied") throw error;
-    if (resource === "services") this.#readsServices = false;
+    if (resource === "services") this.#shouldReadServices = false;
     else if (!this.#hasWarnedOfDenial) {
       this.#hasWarnedOfDenial = true;
       this.#log.warn("Services cannot be read: only the pods that register are found", {
@@ -215,7 +217,9 @@ class KubernetesBackend implements FollowedBackend {
 
   #recordsOf(service: string | undefined, objects: LookupObjects): ServiceRecord[] {
     const { pods = [] } = objects;
-    const registeredRecords = pods.flatMap((pod) => this.#parsePod(pod).map((record) => ({ pod, record })))
+    const registeredRecords = pods.flatMap((pod) =>
+      this.#parsePodRecords(pod).map((record) => ({ pod, record }))
+    )
       .filter(({ record }) => service === undefined || record.name === service);
     const records = mergePodsAndServices(registeredRecords, this.#reader.recordsOf(service, objects));
     if (service === undefined) return records;
@@ -227,7 +231,7 @@ class KubernetesBackend implements FollowedBackend {
     return records;
   }
 
-  #parsePod(pod: Pod): readonly ServiceRecord[] {
+  #parsePodRecords(pod: Pod): readonly ServiceRecord[] {
     const records = this.#recordsByPod.get(pod) ??
       Object.entries(pod.metadata.annotations ?? {}).flatMap(([key, json]) => {
         try {
@@ -255,15 +259,20 @@ function mergePodsAndServices(
   registered: readonly { readonly pod: Pod; readonly record: ServiceRecord }[],
   behindServices: readonly ServiceRecord[],
 ): ServiceRecord[] {
-  const byService = Map.groupBy(registered, ({ record }) => record.name);
+  const registrationsByService = Map.groupBy(registered, ({ record }) => record.name);
   const unregisteredRecords = behindServices.flatMap((serviceRecord) => {
-    const peers = byService.get(serviceRecord.name);
-    if (peers === undefined) return [serviceRecord];
+    const serviceRegistrations = registrationsByService.get(serviceRecord.name);
+    if (serviceRegistrations === undefined) return [serviceRecord];
     const { id } = serviceRecord.nodes[0]!;
-    if (!hasProtocol(serviceRecord) || peers.some(({ pod }) => pod.metadata.name === id)) return [];
+    if (!hasProtocol(serviceRecord) || serviceRegistrations.some(({ pod }) => pod.metadata.name === id)) {
+      return [];
+    }
     // Copy the endpoints of a registered pod. Callers prefer the nodes that list a method, so otherwise the first pod
     // that registers would get all calls.
-    return [{ ...serviceRecord, endpoints: peers.find(({ pod }) => isServing(pod))?.record.endpoints ?? [] }];
+    return [{
+      ...serviceRecord,
+      endpoints: serviceRegistrations.find(({ pod }) => isServing(pod))?.record.endpoints ?? [],
+    }];
   });
   return [
     ...unregisteredRecords,

@@ -47,27 +47,27 @@ export function choosePort(
   options: ReadonlyMap<string, string>,
 ): PortChoice {
   for (const wantedPort of options.get("port")?.split(",") ?? []) {
-    const matchingPort = listed.filter(isTcp).find(({ name, port }) =>
-      name === wantedPort || String(port) === wantedPort
+    const matchingPort = listed.filter(isTcp).find(({ name: portName, port }) =>
+      portName === wantedPort || String(port) === wantedPort
     );
     if (matchingPort !== undefined) return { name: matchingPort.name ?? "", isGuess: false };
   }
-  const ports = (declared ?? listed).filter(isTcp);
-  const portsWithKnownProtocol = ports.filter((port) =>
+  const tcpPorts = (declared ?? listed).filter(isTcp);
+  const portsWithKnownProtocol = tcpPorts.filter((port) =>
     protocolFromHints(protocolHintsOf(port)) !== undefined
   );
   const portsWithProtocol = (protocol: string | undefined): Port[] =>
     portsWithKnownProtocol.filter((port) => protocolFromHints(protocolHintsOf(port)) === protocol);
-  const preferences = [
+  const portGroupsByPreference = [
     portsWithProtocol(options.get("protocol")),
     ...declared === undefined ? FOREIGN_PROTOCOLS.map(portsWithProtocol) : [portsWithKnownProtocol],
-    ports.filter(({ name = "" }) => !AUXILIARY_PORT_NAME.test(name)),
-    ports,
+    tcpPorts.filter(({ name: portName = "" }) => !AUXILIARY_PORT_NAME.test(portName)),
+    tcpPorts,
   ];
-  const [name, ...otherNames] = new Set(
-    preferences.find((group) => group.length > 0)?.map(({ name = "" }) => name),
+  const [portName, ...otherPortNames] = new Set(
+    portGroupsByPreference.find((group) => group.length > 0)?.map(({ name: portName = "" }) => portName),
   );
-  return { name, isGuess: declared === undefined && otherNames.length > 0 };
+  return { name: portName, isGuess: declared === undefined && otherPortNames.length > 0 };
 }
 
 function isTcp({ port, protocol = "TCP" }: Port): boolean {

@@ -99,19 +99,19 @@ export class ServiceReader {
    */
   recordsOf(service: string | undefined, { endpointslices = [], services }: ServiceObjects): ServiceRecord[] {
     const slicesInNamespace = endpointslices.filter((slice) => this.#isInNamespace(slice));
-    const byService = Map.groupBy(
+    const slicesByService = Map.groupBy(
       service === undefined ? slicesInNamespace : objectsOfService(service, slicesInNamespace),
       nameInKubernetes,
     );
-    return [...byService].flatMap(([name, slices]) => {
+    return [...slicesByService].flatMap(([name, slices]) => {
       const listedPorts = slices.flatMap(({ ports }) => ports ?? []);
-      const ports = services?.find(({ metadata }) => metadata.name === name)?.spec?.ports;
+      const servicePorts = services?.find(({ metadata }) => metadata.name === name)?.spec?.ports;
       // Use the Service's ports only if they agree with its slices. After a port is renamed, the slices keep the old
       // name for a moment.
       const arePortsCurrent = listedPorts.every((port) =>
-        ports?.some(({ name = "" }) => name === (port.name ?? ""))
+        servicePorts?.some(({ name = "" }) => name === (port.name ?? ""))
       );
-      const declaredPorts = arePortsCurrent ? ports : undefined;
+      const declaredPorts = arePortsCurrent ? servicePorts : undefined;
       const port = choosePort({ listed: listedPorts, declared: declaredPorts }, this.#options.options);
       // Sort the IPv4 slices last, so that IPv4 is preferred: if two nodes have the same id, the later node wins.
       slices.sort((a, b) => Number(a.addressType === "IPv4") - Number(b.addressType === "IPv4"));
@@ -152,15 +152,17 @@ export class ServiceReader {
         ? "No EndpointSlice has that name; a Service of the type ExternalName, or without a selector, has none"
         : undefined;
     }
-    const subject = `The Service "${nameInKubernetes(foundObject)}"`;
+    const serviceDescription = `The Service "${nameInKubernetes(foundObject)}"`;
     const { namespace } = this.#options;
     if (foundObject.spec?.type === "ExternalName") {
-      return `${subject} has the type ExternalName, and so no pods: call ${foundObject.spec.externalName} by its address`;
+      return `${serviceDescription} has the type ExternalName, and so no pods: call ${foundObject.spec.externalName} by its address`;
     }
-    if (this.#isInNamespace(foundObject)) return `${subject} has no ready pod with a TCP port for calls`;
+    if (this.#isInNamespace(foundObject)) {
+      return `${serviceDescription} has no ready pod with a TCP port for calls`;
+    }
     return namespace === undefined
-      ? `${subject} has the label ${NAMESPACE_LABEL}, and this process has no --namespace`
-      : `${subject} lacks the label ${NAMESPACE_LABEL}=${namespace}`;
+      ? `${serviceDescription} has the label ${NAMESPACE_LABEL}, and this process has no --namespace`
+      : `${serviceDescription} lacks the label ${NAMESPACE_LABEL}=${namespace}`;
   }
 
   #isInNamespace({ metadata }: KubernetesObject): boolean {

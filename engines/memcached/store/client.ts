@@ -134,10 +134,12 @@ export class MemcachedClient implements Disposable {
     const { login, probe, tls } = this.#options;
     const firstReply = await connection.send({ line: `mg ${probe}` }).catch((error: EngineError) => {
       if (error.failure !== "unreachable") throw error;
-      const requirement = tls === undefined ? "TLS (?tls=true)" : "a client certificate (--tls_cert_file)";
+      const requirementText = tls === undefined
+        ? "TLS (?tls=true)"
+        : "a client certificate (--tls_cert_file)";
       throw this.error(
         "unreachable",
-        `it takes a connection, but no command. It may be overloaded, or demand ${requirement}, or SASL, which muon lacks`,
+        `it takes a connection, but no command. It may be overloaded, or demand ${requirementText}, or SASL, which muon lacks`,
       );
     });
     if (firstReply.code === "ERROR") throw this.error("refused", TOO_OLD_MESSAGE);
@@ -145,8 +147,11 @@ export class MemcachedClient implements Disposable {
     // the password where everyone can read it.
     if (firstReply.reason === "unauthenticated") {
       if (login === undefined) throw this.error("login", "it needs a login: memcached://USER:PASSWORD@HOST");
-      const value = utf8(login);
-      const { code } = await connection.send({ line: `set login 0 -1 ${value.length}`, value });
+      const loginBytes = utf8(login);
+      const { code } = await connection.send({
+        line: `set login 0 -1 ${loginBytes.length}`,
+        value: loginBytes,
+      });
       if (code !== "STORED") throw this.error("login", "it refuses the user or the password");
     }
     const { code, cas } = await connection.send({ line: `ms ${probe} 0 c T-1`, value: new Uint8Array() });
@@ -174,7 +179,7 @@ class Connection {
   #unsentCommands: Command[] = [];
   #hasReceivedData = false;
   /** For how long the periodic checks have found that nothing was received, in ms. */
-  #silentFor = 0;
+  #silenceDuration = 0;
   #timer: Timer | undefined;
 
   constructor(socket: ByteSocket, { system, maxValue }: MemcachedClientOptions, createError: ErrorFactory) {
@@ -234,10 +239,10 @@ class Connection {
   readonly #checkForSilence = (): void => {
     this.#timer = undefined;
     if (this.#isIdle) return;
-    this.#silentFor = this.#hasReceivedData ? 0 : this.#silentFor + SILENCE_CHECK_INTERVAL;
+    this.#silenceDuration = this.#hasReceivedData ? 0 : this.#silenceDuration + SILENCE_CHECK_INTERVAL;
     const oldestCommand = this.#olderCommands.at(-1) ?? this.#newerCommands[0]!;
-    if (this.#silentFor > timeToSend(oldestCommand.command.value?.length ?? 0)) {
-      return this.end(`no response within ${this.#silentFor} ms`);
+    if (this.#silenceDuration > timeToSend(oldestCommand.command.value?.length ?? 0)) {
+      return this.end(`no response within ${this.#silenceDuration} ms`);
     }
     for (const { options } of [...this.#olderCommands, ...this.#newerCommands]) options?.progressed?.();
     this.#hasReceivedData = false;
@@ -271,10 +276,10 @@ function encodeCommands(commands: readonly Command[]): Uint8Array {
   );
   let offset = 0;
   for (const { line, value } of commands) {
-    offset = endLine(bytes, writeText(line, bytes, offset));
+    offset = writeLineEnd(bytes, writeText(line, bytes, offset));
     if (value === undefined) continue;
     bytes.set(value, offset);
-    offset = endLine(bytes, offset + value.length);
+    offset = writeLineEnd(bytes, offset + value.length);
   }
   return bytes.subarray(0, offset);
 }
@@ -284,15 +289,15 @@ function encodeCommands(commands: readonly Command[]): Uint8Array {
  * than copying a line.
  */
 function writeText(text: string, bytes: Uint8Array, offset: number): number {
-  for (let n = 0; n < text.length; n++) {
-    const charCode = text.charCodeAt(n);
+  for (let charIndex = 0; charIndex < text.length; charIndex++) {
+    const charCode = text.charCodeAt(charIndex);
     if (charCode > 0x7f) return offset + utf8Into(text, bytes.subarray(offset)).written;
-    bytes[offset + n] = charCode;
+    bytes[offset + charIndex] = charCode;
   }
   return offset + text.length;
 }
 
-function endLine(bytes: Uint8Array, offset: number): number {
+function writeLineEnd(bytes: Uint8Array, offset: number): number {
   bytes[offset] = 0x0d;
   bytes[offset + 1] = 0x0a;
   return offset + 2;

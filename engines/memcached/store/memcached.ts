@@ -47,7 +47,7 @@ const MAX_TTL_SECONDS = 2_592_000;
 class MemcachedKv implements Kv {
   readonly name = "memcached";
   readonly can: KvAbilities;
-  readonly #clients: ReadonlyMap<string, MemcachedClient>;
+  readonly #clientsByServer: ReadonlyMap<string, MemcachedClient>;
   readonly #servers: readonly string[];
   readonly #prefix: string;
 
@@ -65,8 +65,8 @@ class MemcachedKv implements Kv {
       evicts: true,
       revisions: "key",
     };
-    this.#clients = new Map(clients.map((client) => [client.server, client]));
-    this.#servers = [...this.#clients.keys()];
+    this.#clientsByServer = new Map(clients.map((client) => [client.server, client]));
+    this.#servers = [...this.#clientsByServer.keys()];
     this.#prefix = prefix;
   }
 
@@ -86,16 +86,16 @@ class MemcachedKv implements Kv {
     const client = this.#clientOf(key);
     const serverKey = this.#plainKeyOf(key) ?? await this.#hashedKeyOf(key);
     throwIfAborted(options);
-    const expiryFlag = ttl === undefined ? "" : ` T${secondsOf(ttl)}`;
+    const expiryFlag = ttl === undefined ? "" : ` T${ttlSecondsOf(ttl)}`;
     if (value) {
       const conditionFlag = revision === undefined ? "" : revision === 0 ? " ME" : ` C${revision}`;
-      const line = `ms ${serverKey} ${value.length} c${expiryFlag}${conditionFlag}`;
-      const { code, cas } = await client.send({ line, value, writes: true }, options);
+      const commandLine = `ms ${serverKey} ${value.length} c${expiryFlag}${conditionFlag}`;
+      const { code, cas } = await client.send({ line: commandLine, value, writes: true }, options);
       return code === "HD" ? cas : undefined;
     }
     if (value === null && revision !== 0) {
-      const line = revision === undefined ? `md ${serverKey}` : `md ${serverKey} C${revision}`;
-      const { code } = await client.send({ line, writes: true }, options);
+      const commandLine = revision === undefined ? `md ${serverKey}` : `md ${serverKey} C${revision}`;
+      const { code } = await client.send({ line: commandLine, writes: true }, options);
       return code === "HD" || revision === undefined ? 0 : undefined;
     }
     if (revision !== undefined) {
@@ -127,11 +127,11 @@ class MemcachedKv implements Kv {
 
   /** Pings each server, and returns a promise for each. */
   ping(): Promise<unknown>[] {
-    return [...this.#clients.values()].map((client) => client.send({ line: "mn" }));
+    return [...this.#clientsByServer.values()].map((client) => client.send({ line: "mn" }));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    for (const client of this.#clients.values()) client[Symbol.dispose]();
+    for (const client of this.#clientsByServer.values()) client[Symbol.dispose]();
     return Promise.resolve();
   }
 
@@ -140,7 +140,7 @@ class MemcachedKv implements Kv {
    * their old values when it came back.
    */
   #clientOf(key: string): MemcachedClient {
-    return this.#clients.get(ownerOf(key, this.#servers)!)!;
+    return this.#clientsByServer.get(ownerOf(key, this.#servers)!)!;
   }
 
   /**
@@ -165,7 +165,7 @@ class MemcachedKv implements Kv {
  * Converts a TTL from ms to seconds, and adds one second. The server's clock ticks once a second, so an entry could
  * otherwise expire at once.
  */
-function secondsOf(ttl: number): number {
+function ttlSecondsOf(ttl: number): number {
   return Math.min(MAX_TTL_SECONDS, Math.ceil(ttl / 1_000) + 1);
 }
 
@@ -182,10 +182,10 @@ export default definePlugin({
       throw new TypeError("A login at memcached needs a user without spaces, and a password");
     }
     const prefix = nameIn(namespace, "muon");
-    const maxValue = Number(options.get("max_value") ?? DEFAULT_MAX_VALUE_BYTES);
+    const maxValueBytes = Number(options.get("max_value") ?? DEFAULT_MAX_VALUE_BYTES);
     const sharedOptions = {
       system,
-      maxValue,
+      maxValue: maxValueBytes,
       tls: options.get("tls") === "true" ? tls ?? {} : undefined,
       login: user === "" ? undefined : `${user} ${password}`,
       probe: `${prefix}!probe`,
@@ -193,13 +193,13 @@ export default definePlugin({
     const clients = [...new Set(servers.map(hostAndPort))].map((server) =>
       new MemcachedClient({ ...sharedOptions, server })
     );
-    const kv = new MemcachedKv(clients, { prefix, maxValue });
-    const errors = (await Promise.allSettled(kv.ping())).flatMap((result): unknown[] =>
+    const kv = new MemcachedKv(clients, { prefix, maxValue: maxValueBytes });
+    const pingErrors = (await Promise.allSettled(kv.ping())).flatMap((result): unknown[] =>
       result.status === "rejected" ? [result.reason] : []
     );
-    const fatalError = errors.find((error) => !isUnavailable(error));
+    const fatalError = pingErrors.find((error) => !isUnavailable(error));
     if (fatalError === undefined) {
-      for (const error of errors) log.warn("the keys of a memcached server are unavailable", { error });
+      for (const error of pingErrors) log.warn("the keys of a memcached server are unavailable", { error });
       return kv;
     }
     await kv[Symbol.asyncDispose]();

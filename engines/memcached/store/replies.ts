@@ -10,7 +10,7 @@ import { concat, EMPTY, hasAt, looseText, utf8 } from "../../../runtime/util/byt
 /** Maximum size of a line, in bytes. */
 const MAX_LINE_BYTES = 1_024;
 const [LF, CR] = [0x0a, 0x0d];
-const [VA, HD, CAS] = [utf8("VA "), utf8("HD"), utf8(" c")];
+const [VALUE_REPLY_PREFIX, SUCCESS_REPLY_PREFIX, CAS_FLAG_PREFIX] = [utf8("VA "), utf8("HD"), utf8(" c")];
 /**
  * Matches a reply line: a code, then a size if the code is `VA`, then the CAS value if it was requested. An error has a
  * message after its code instead.
@@ -42,14 +42,14 @@ interface PartialValue {
 
 /** Turns the bytes of one connection into replies. */
 export class ReplyParser {
-  readonly #maxValue: number;
+  readonly #maxValueBytes: number;
   readonly #onReply: (reply: Reply) => void;
   #partialLine: Uint8Array = EMPTY;
   #partialValue: PartialValue | undefined;
 
   /** @param maxValue The maximum size of a value, in bytes. Larger values are skipped without being buffered. */
   constructor(maxValue: number, onReply: (reply: Reply) => void) {
-    this.#maxValue = maxValue;
+    this.#maxValueBytes = maxValue;
     this.#onReply = onReply;
   }
 
@@ -75,21 +75,26 @@ export class ReplyParser {
     const line = this.#partialLine.length === 0 ? linePart : concat([this.#partialLine, linePart]);
     this.#partialLine = lineEnd < 0 ? line : EMPTY;
     if (lineEnd < 0) return chunk.length;
-    const match = REPLY_LINE.exec(textOf(line));
-    const cas = Number(match?.[3] ?? 0);
-    if (match === null || !Number.isSafeInteger(cas)) throw malformedReplyError();
+    const match = REPLY_LINE.exec(decodeLine(line));
+    const casToken = Number(match?.[3] ?? 0);
+    if (match === null || !Number.isSafeInteger(casToken)) throw malformedReplyError();
     if (match[2] === undefined) {
-      this.#onReply({ code: match[1] ?? match[4]!, cas, reason: match[5] ?? "", value: undefined });
+      this.#onReply({ code: match[1] ?? match[4]!, cas: casToken, reason: match[5] ?? "", value: undefined });
       return lineEnd + 1;
     }
     const size = Number(match[2]);
-    const isWithinLimit = size <= this.#maxValue;
+    const isWithinLimit = size <= this.#maxValueBytes;
     const stop = lineEnd + 1 + size;
     if (isWithinLimit && hasLineEndAt(chunk, stop)) {
-      this.#onReply({ code: "VA", cas, reason: "", value: chunk.subarray(lineEnd + 1, stop) });
+      this.#onReply({ code: "VA", cas: casToken, reason: "", value: chunk.subarray(lineEnd + 1, stop) });
       return stop + 2;
     }
-    this.#partialValue = { cas, size, filled: 0, value: isWithinLimit ? new Uint8Array(size) : undefined };
+    this.#partialValue = {
+      cas: casToken,
+      size,
+      filled: 0,
+      value: isWithinLimit ? new Uint8Array(size) : undefined,
+    };
     return lineEnd + 1;
   }
 
@@ -98,24 +103,27 @@ export class ReplyParser {
    * the offset after the reply, or `start` if the reply is of another kind or incomplete.
    */
   #readCommonReply(chunk: Uint8Array, start: number): number {
-    const hasValue = hasAt(chunk, start, VA, VA.length);
-    if (!hasValue && !hasAt(chunk, start, HD, HD.length)) return start;
-    const from = start + (hasValue ? VA : HD).length;
-    const casFlagOffset = hasValue ? afterDigits(chunk, from, 10) : from;
-    const end = afterDigits(chunk, casFlagOffset + CAS.length, 15);
+    const hasValue = hasAt(chunk, start, VALUE_REPLY_PREFIX, VALUE_REPLY_PREFIX.length);
+    if (!hasValue && !hasAt(chunk, start, SUCCESS_REPLY_PREFIX, SUCCESS_REPLY_PREFIX.length)) return start;
+    const prefixEndOffset = start + (hasValue ? VALUE_REPLY_PREFIX : SUCCESS_REPLY_PREFIX).length;
+    const casFlagOffset = hasValue ? offsetAfterDigits(chunk, prefixEndOffset, 10) : prefixEndOffset;
+    const lineEndOffset = offsetAfterDigits(chunk, casFlagOffset + CAS_FLAG_PREFIX.length, 15);
     if (
-      hasValue && casFlagOffset === from || !hasAt(chunk, casFlagOffset, CAS, CAS.length) ||
-      end === casFlagOffset + CAS.length
+      hasValue && casFlagOffset === prefixEndOffset ||
+      !hasAt(chunk, casFlagOffset, CAS_FLAG_PREFIX, CAS_FLAG_PREFIX.length) ||
+      lineEndOffset === casFlagOffset + CAS_FLAG_PREFIX.length
     ) {
       return start;
     }
-    const size = numberIn(chunk, from, casFlagOffset);
-    const stop = hasValue ? end + 2 + size : end;
-    if (size > this.#maxValue || !hasLineEndAt(chunk, end) || !hasLineEndAt(chunk, stop)) return start;
-    const value = hasValue ? chunk.subarray(end + 2, stop) : undefined;
+    const size = parseDigits(chunk, prefixEndOffset, casFlagOffset);
+    const stop = hasValue ? lineEndOffset + 2 + size : lineEndOffset;
+    if (size > this.#maxValueBytes || !hasLineEndAt(chunk, lineEndOffset) || !hasLineEndAt(chunk, stop)) {
+      return start;
+    }
+    const value = hasValue ? chunk.subarray(lineEndOffset + 2, stop) : undefined;
     this.#onReply({
       code: hasValue ? "VA" : "HD",
-      cas: numberIn(chunk, casFlagOffset + CAS.length, end),
+      cas: parseDigits(chunk, casFlagOffset + CAS_FLAG_PREFIX.length, lineEndOffset),
       reason: "",
       value,
     });
@@ -139,16 +147,16 @@ export class ReplyParser {
   }
 }
 
-function afterDigits(chunk: Uint8Array, from: number, maxDigits: number): number {
+function offsetAfterDigits(chunk: Uint8Array, from: number, maxDigits: number): number {
   let offset = from;
   while (offset < from + maxDigits && chunk[offset]! >= 0x30 && chunk[offset]! <= 0x39) offset++;
   return offset;
 }
 
-function numberIn(chunk: Uint8Array, from: number, to: number): number {
-  let number = 0;
-  for (let offset = from; offset < to; offset++) number = 10 * number + (chunk[offset]! - 0x30);
-  return number;
+function parseDigits(chunk: Uint8Array, from: number, to: number): number {
+  let parsedNumber = 0;
+  for (let offset = from; offset < to; offset++) parsedNumber = 10 * parsedNumber + (chunk[offset]! - 0x30);
+  return parsedNumber;
 }
 
 function hasLineEndAt(chunk: Uint8Array, offset: number): boolean {
@@ -159,7 +167,7 @@ function hasLineEndAt(chunk: Uint8Array, offset: number): boolean {
  * Decodes a reply line. Converts ASCII directly, because calling a decoder costs more than reading a short line. Only
  * error lines can contain other characters.
  */
-function textOf(line: Uint8Array): string {
+function decodeLine(line: Uint8Array): string {
   let text = "";
   for (let offset = 0; offset < line.length; offset++) {
     if (line[offset]! > 0x7f) return looseText(line);

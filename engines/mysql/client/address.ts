@@ -59,12 +59,12 @@ export async function readMysqlAddress(
     new TypeError(`Address of MySQL must be ${ADDRESS_USAGE}: ${reason}`);
   if (options.has("socket") && options.has("socketPath")) throw invalidAddressError("name one socket");
   const socketPath = options.get("socket") ?? options.get("socketPath");
-  const text = socketPath ?? host;
+  const socketPathOrHost = socketPath ?? host;
   if (secondServer !== undefined) {
     throw invalidAddressError("name one server, or a proxy that leads to the primary");
   }
   if (user === "" || path === "") {
-    throw invalidAddressError(`that of ${text} has no ${user === "" ? "user" : "database"}`);
+    throw invalidAddressError(`that of ${socketPathOrHost} has no ${user === "" ? "user" : "database"}`);
   }
   const sslMode = options.get("ssl-mode")?.toLowerCase() ??
     (options.has("ssl-ca") ? "verify_ca" : "preferred");
@@ -86,11 +86,21 @@ export async function readMysqlAddress(
     rejectUnauthorized: shouldVerify,
     verifyIdentity: sslMode === "verify_identity",
   };
-  const ssl = isPlain ? undefined : withCertificates(tlsVerificationOptions, (part) => certificates[part]);
+  const sslOptions = isPlain
+    ? undefined
+    : withCertificates(tlsVerificationOptions, (part) => certificates[part]);
   return {
-    text,
+    text: socketPathOrHost,
     client: {
-      ...{ host: server!.host, port: server!.port, socketPath, user, password, database: path, ssl },
+      ...{
+        host: server!.host,
+        port: server!.port,
+        socketPath,
+        user,
+        password,
+        database: path,
+        ssl: sslOptions,
+      },
       ...(options.has("get-server-public-key") && { allowPublicKeyRetrieval: true }),
     },
     reload,

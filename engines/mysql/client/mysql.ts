@@ -128,8 +128,8 @@ export class MysqlClient<State> implements AsyncDisposable {
       }
       let wasSent = false;
       try {
-        const send = (query: Query, state: State) => (wasSent = true, work(query, state));
-        return await untilAborted(this.#runOnce(send, options), signal);
+        const runWorkAndMarkSent = (query: Query, state: State) => (wasSent = true, work(query, state));
+        return await untilAborted(this.#runOnce(runWorkAndMarkSent, options), signal);
       } catch (cause) {
         signal?.throwIfAborted();
         if (cause instanceof MuonError) throw cause;

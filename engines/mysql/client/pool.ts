@@ -73,7 +73,7 @@ export class MysqlPool implements Disposable {
   acquire(workload: Workload): Promise<Connection> {
     // Close expired connections here too, because the sweep timer does not run while a process is frozen, for example
     // between two requests on a serverless platform.
-    this.#closeUnused();
+    this.#closeUnusedConnections();
     const waiter = Promise.withResolvers<Connection>();
     this.#waitersByWorkload.set(workload, (this.#waitersByWorkload.get(workload) ?? new Set()).add(waiter));
     this.#serveWaiters();
@@ -91,9 +91,9 @@ export class MysqlPool implements Disposable {
 
   /** Closes the connections of a workload, and rejects the work that is running on them. */
   drop(workload: Workload, failure: Error): void {
-    const ownSlots = [...this.#slotsByConnection.values()].filter(({ owner }) => owner === workload);
-    for (const { connection } of ownSlots) this.#slotsByConnection.delete(connection);
-    for (const { connection, idleUntil } of ownSlots) {
+    const workloadSlots = [...this.#slotsByConnection.values()].filter(({ owner }) => owner === workload);
+    for (const { connection } of workloadSlots) this.#slotsByConnection.delete(connection);
+    for (const { connection, idleUntil } of workloadSlots) {
       if (idleUntil === undefined) connection.close(failure);
       else connection.quit();
     }
@@ -122,13 +122,18 @@ export class MysqlPool implements Disposable {
     const isAtLimit = this.#clock.now() < this.#mayGrowAt && this.#canShare();
     for (const [workload, waiters] of this.#waitersByWorkload) {
       const slots = [...this.#slotsByConnection.values()];
-      const ownSlots = slots.filter(({ owner }) => owner === workload);
-      const mayBorrow = isAtLimit && (workload.session === undefined || ownSlots.length === 0);
-      const slot = ownSlots.find(isIdle) ?? (mayBorrow ? slots.filter(isShared).find(isIdle) : undefined);
+      const workloadSlots = slots.filter(({ owner }) => owner === workload);
+      const mayBorrow = isAtLimit && (workload.session === undefined || workloadSlots.length === 0);
+      const slot = workloadSlots.find(isIdle) ??
+        (mayBorrow ? slots.filter(isShared).find(isIdle) : undefined);
       if (slot === undefined) {
         const openingCount = this.#openingWorkloads.filter((other) => other === workload).length;
-        const wantedCount = isAtLimit ? 0 : Math.min(waiters.size, workload.connections - ownSlots.length);
-        for (let count = openingCount; count < wantedCount; count++) void this.#addConnection(workload);
+        const wantedCount = isAtLimit
+          ? 0
+          : Math.min(waiters.size, workload.connections - workloadSlots.length);
+        for (let connectionCount = openingCount; connectionCount < wantedCount; connectionCount++) {
+          void this.#addConnection(workload);
+        }
         continue;
       }
       const [waiter] = waiters;
@@ -190,13 +195,13 @@ export class MysqlPool implements Disposable {
   #sweepSoon(): void {
     this.#sweepTimer ??= this.#clock.after(SWEEP_INTERVAL, () => {
       this.#sweepTimer = undefined;
-      this.#closeUnused();
+      this.#closeUnusedConnections();
       this.#serveWaiters();
       if (this.#slotsByConnection.size > 0) this.#sweepSoon();
     }, { background: true });
   }
 
-  #closeUnused(): void {
+  #closeUnusedConnections(): void {
     const now = this.#clock.now();
     for (const { connection, idleUntil = Infinity } of this.#slotsByConnection.values()) {
       if (idleUntil <= now) connection.quit();

@@ -35,9 +35,9 @@ export async function takeLease(
   { owner, ms }: { readonly owner: string; readonly ms: number },
 ): Promise<boolean> {
   async function takeNamedLease(name: string, leaseOwner: string): Promise<boolean> {
-    const values = [rowNameOf(name), leaseOwner, ms * 1_000];
-    return (await connection.change([RENEW_LEASE, ...values])).affectedRows > 0 ||
-      (await connection.change([INSERT_LEASE, ...values])).affectedRows > 0;
+    const sqlParameters = [rowNameOf(name), leaseOwner, ms * 1_000];
+    return (await connection.change([RENEW_LEASE, ...sqlParameters])).affectedRows > 0 ||
+      (await connection.change([INSERT_LEASE, ...sqlParameters])).affectedRows > 0;
   }
   return (shared === undefined || await takeNamedLease(shared, SHARED_LEASE_OWNER)) &&
     await takeNamedLease(exclusive, ownerPrefixOf(shared) + owner);

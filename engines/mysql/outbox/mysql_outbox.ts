@@ -61,8 +61,8 @@ const STATEMENT_KIND_LENGTH = 80;
 
 const INSERT_NOTHING =
   "INSERT INTO muon_outbox (id, topic, header, body) SELECT '', '', '', '' FROM DUAL WHERE FALSE";
-const COLUMNS = "id, topic, `key`, header, body";
-const EXPRESSIONS: SqlExpressions = {
+const EVENT_COLUMNS_SQL = "id, topic, `key`, header, body";
+const SQL_EXPRESSIONS: SqlExpressions = {
   mark: "refused",
   body: "body",
   insertedAt: "NULL",
@@ -98,19 +98,19 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   database: string | undefined;
   readonly #pool: BorrowedPool<MysqlConnection>;
   readonly #clock: Clock;
-  readonly #owner: string;
+  readonly #leaseOwnerId: string;
   readonly #commitPolls: CommitPolls;
   readonly #writeCheck: WriteCheck;
   #tokenCount = 0;
 
   constructor(pool: MysqlPool, options: SqlOutboxOptions) {
-    super(EXPRESSIONS, options);
+    super(SQL_EXPRESSIONS, options);
     const { clock } = options;
     this.#pool = new BorrowedPool(clock, () => borrowFrom(pool));
     this.#clock = clock;
-    this.#owner = options.owner;
+    this.#leaseOwnerId = options.owner;
     this.#commitPolls = new CommitPolls(clock, () => this.wakeRelays());
-    this.#writeCheck = new WriteCheck(this.#pool, { clock, write: () => this.#writeNothing() });
+    this.#writeCheck = new WriteCheck(this.#pool, { clock, write: () => this.#checkWritable() });
   }
 
   get wait(): number {
@@ -128,7 +128,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   nextToken(): string {
-    return `${this.#owner} ${this.#tokenCount++}`;
+    return `${this.#leaseOwnerId} ${this.#tokenCount++}`;
   }
 
   onEventsAdded(events: readonly NewEvent[]): void {
@@ -142,15 +142,15 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   async missingTables(connection: MysqlConnection): Promise<readonly string[]> {
-    const names = tableNames("mysql");
+    const outboxTableNames = tableNames("mysql");
     const tables = await connection.query([
       `SELECT table_name AS name, table_comment AS comment FROM information_schema.tables
-        WHERE table_schema = COALESCE($1, DATABASE()) AND table_name IN ('${names.join("', '")}')`,
+        WHERE table_schema = COALESCE($1, DATABASE()) AND table_name IN ('${outboxTableNames.join("', '")}')`,
       this.database,
     ]);
     const commentsByTable = new Map(tables.map(({ name, comment }) => [name, comment]));
     checkFormat("the table muon_outbox", formatMarkerIn(String(commentsByTable.get("muon_outbox"))));
-    return names.filter((name) => !commentsByTable.has(name));
+    return outboxTableNames.filter((name) => !commentsByTable.has(name));
   }
 
   /**
@@ -164,15 +164,15 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   async lastChangeOf(timer: EventName): Promise<string | undefined> {
-    const [lock] = await this.read([
+    const [lockRow] = await this.read([
       "SELECT time FROM muon_outbox_locks WHERE name = SHA2($1, 256)",
       timerLockNameOf(timer),
     ]);
-    return lock && String(lock.time);
+    return lockRow && String(lockRow.time);
   }
 
   noteId(broker: string, id: string): Promise<void> {
-    return this.#runWriteStatements(...EXPRESSIONS.brokerIds.replace(broker, id));
+    return this.#runWriteStatements(...SQL_EXPRESSIONS.brokerIds.replace(broker, id));
   }
 
   async recordTimerChange(timer: EventName): Promise<void> {
@@ -185,12 +185,12 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   protected take(lease: LaneLease, ms: number): Promise<boolean> {
     return this.#withConnection(
       "take",
-      (connection) => takeLease(connection, lease, { owner: this.#owner, ms }),
+      (connection) => takeLease(connection, lease, { owner: this.#leaseOwnerId, ms }),
     );
   }
 
   protected free(lease: LaneLease): Promise<void> {
-    return this.#withConnection("free", (connection) => freeLease(connection, lease, this.#owner));
+    return this.#withConnection("free", (connection) => freeLease(connection, lease, this.#leaseOwnerId));
   }
 
   protected async remove({ published, refused }: BatchOutcome): Promise<void> {
@@ -198,9 +198,11 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     const statements = Array.from(
       { length: Math.ceil(published.length / ROWS_PER_DELETE) },
       (_, chunk): Statement => {
-        const rows = published.slice(chunk * ROWS_PER_DELETE, (chunk + 1) * ROWS_PER_DELETE);
-        const ids = rows.map(({ position, event }) => `WHEN ${Number(position)} THEN ${literal(event!.id)}`);
-        return [`${deleteStatementOf(rows)} AND id = CASE position ${ids.join(" ")} END`];
+        const chunkRows = published.slice(chunk * ROWS_PER_DELETE, (chunk + 1) * ROWS_PER_DELETE);
+        const ids = chunkRows.map(({ position, event }) =>
+          `WHEN ${Number(position)} THEN ${literal(event!.id)}`
+        );
+        return [`${deleteStatementOf(chunkRows)} AND id = CASE position ${ids.join(" ")} END`];
       },
     );
     for (const [entry, refusal] of refused) statements.push(refusalStatementOf(entry, refusal));
@@ -305,18 +307,21 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
    */
   protected enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {
     return this.#runTransaction("admit", async (connection) => {
-      const rows = await connection.query([
+      const dueTimerRows = await connection.query([
         `SELECT position FROM muon_outbox FORCE INDEX (marks) WHERE refused > $1 AND refused <= $2
           ORDER BY refused, position LIMIT ${OUTBOX_BATCH_SIZE} FOR UPDATE SKIP LOCKED`,
         ...[after, due],
       ]);
-      if (rows.length === 0) return 0;
+      if (dueTimerRows.length === 0) return 0;
       await connection.change([
-        `INSERT INTO muon_outbox (${COLUMNS}, refused) SELECT ${COLUMNS}, $1 FROM ${OUTBOX_BY_PRIMARY_KEY}
-          WHERE position IN (${positionsOf(rows)}) ORDER BY refused, position`,
+        `INSERT INTO muon_outbox (${EVENT_COLUMNS_SQL}, refused) SELECT ${EVENT_COLUMNS_SQL}, $1 FROM ${OUTBOX_BY_PRIMARY_KEY}
+          WHERE position IN (${positionListSqlOf(dueTimerRows)}) ORDER BY refused, position`,
         lane,
       ]);
-      return await countAffectedRows(connection, [`${deleteStatementOf(rows)} AND refused > $1`, after]);
+      return await countAffectedRows(connection, [
+        `${deleteStatementOf(dueTimerRows)} AND refused > $1`,
+        after,
+      ]);
     });
   }
 
@@ -324,7 +329,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
    * Tests that the outbox is writable, with an `INSERT` of no rows. The rollback keeps that statement out of the binary
    * log.
    */
-  async #writeNothing(): Promise<void> {
+  async #checkWritable(): Promise<void> {
     await this.prepare();
     const statements = ["START TRANSACTION", INSERT_NOTHING, `ROLLBACK ${NO_CHAIN_NO_RELEASE}`];
     await this.recheckTablesOnFailure(() =>
@@ -375,7 +380,7 @@ async function restoreTimerLocks(
     change(statement: Statement): Promise<void>;
   },
 ): Promise<void> {
-  const selectTimers =
+  const selectTimersSql =
     `SELECT position, id, topic, refused FROM ${OUTBOX_BY_PRIMARY_KEY} WHERE ${IS_SCHEDULED}`;
   const lockKeyOf = ({ topic, id }: Row): string =>
     `SHA2(${literal(timerLockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
@@ -390,7 +395,7 @@ async function restoreTimerLocks(
   ) return;
   for (let beforePosition = Number.MAX_SAFE_INTEGER;;) {
     const page = await connection.query([
-      `${selectTimers} AND position < $1 ORDER BY position DESC LIMIT ${ROWS_PER_STATEMENT}`,
+      `${selectTimersSql} AND position < $1 ORDER BY position DESC LIMIT ${ROWS_PER_STATEMENT}`,
       beforePosition,
     ]);
     if (page.length === 0) return;
@@ -411,7 +416,7 @@ function brokerIdRowNameOf(broker: string): string {
   return JSON.stringify(["broker", broker]);
 }
 
-function positionsOf(rows: readonly { readonly position?: unknown }[]): string {
+function positionListSqlOf(rows: readonly { readonly position?: unknown }[]): string {
   return rows.map(({ position }) => Number(position)).join();
 }
 
@@ -420,7 +425,7 @@ function positionsOf(rows: readonly { readonly position?: unknown }[]): string {
  * MariaDB scans a small table in full, and waits for the rows of open transactions.
  */
 function deleteStatementOf(rows: readonly { readonly position?: unknown }[]): string {
-  return `DELETE muon_outbox FROM ${OUTBOX_BY_PRIMARY_KEY} WHERE position IN (${positionsOf(rows)})`;
+  return `DELETE muon_outbox FROM ${OUTBOX_BY_PRIMARY_KEY} WHERE position IN (${positionListSqlOf(rows)})`;
 }
 
 async function countAffectedRows(connection: MysqlConnection, statement: Statement): Promise<number> {

@@ -69,7 +69,7 @@ const hostsWithoutSavepoints = new WeakSet<MysqlWriterHost>();
  * The promise of the last outbox call in each transaction. Calls run one after another, because each call consists of
  * several statements.
  */
-const lastCalls = new WeakMap<object, Promise<unknown>>();
+const lastCallByTransaction = new WeakMap<object, Promise<unknown>>();
 
 /** What a {@link MysqlWriter} needs from its outbox. */
 export interface MysqlWriterHost {
@@ -105,13 +105,13 @@ export class MysqlWriter implements OutboxWriter {
   #connection: MysqlConnection;
   #usesOutboxDatabase = false;
   readonly #transaction: object;
-  readonly #host: MysqlWriterHost;
+  readonly #owningOutbox: MysqlWriterHost;
   readonly #token: string;
 
   constructor(connection: MysqlConnection, transaction: object, host: MysqlWriterHost) {
     this.#connection = connection;
     this.#transaction = transaction;
-    this.#host = host;
+    this.#owningOutbox = host;
     this.#token = host.nextToken();
   }
 
@@ -120,12 +120,12 @@ export class MysqlWriter implements OutboxWriter {
     return this.#withToken(async () => {
       // All transactions take their locks in the same order, so they cannot deadlock here.
       for (const key of keysToLock(events)) await this.#lockName(JSON.stringify(["key", key]));
-      const timers = events.filter(({ at }) => at !== undefined).sort((a, b) =>
+      const timerEvents = events.filter(({ at }) => at !== undefined).sort((a, b) =>
         timerLockNameOf(a) < timerLockNameOf(b) ? -1 : 1
       );
-      for (const timer of timers) await this.#deleteTimer(timer, timer.at);
+      for (const timer of timerEvents) await this.#deleteTimer(timer, timer.at);
       for (const event of events) await this.#insertEvent(event);
-      this.#host.onEventsAdded(events);
+      this.#owningOutbox.onEventsAdded(events);
     });
   }
 
@@ -138,7 +138,7 @@ export class MysqlWriter implements OutboxWriter {
           positionRecordPrefix("timer.time")
         }, 0)
           WHERE token.name = SHA2($1, 256) AND timer.name = SHA2($2, 256)`,
-        ...[this.#token, timerLockNameOf(timer), this.#host.namespace ?? ""],
+        ...[this.#token, timerLockNameOf(timer), this.#owningOutbox.namespace ?? ""],
       ]);
       return didTimerExist;
     });
@@ -153,19 +153,19 @@ export class MysqlWriter implements OutboxWriter {
     const insertSql = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN_ROW}`;
     const selectSql =
       "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
-    const rows: HandledRows = {
+    const handledRowOperations: HandledRows = {
       insert: async (row, time) =>
         (await this.#runChangeStatement([insertSql, this.#token, nameOf(row), time])).affectedRows > 0,
       // Use a locking read, because only that sees commits after the snapshot. Insert a placeholder first, because a
       // locking read of a missing row would lock a gap.
       timeOf: async (row) => {
-        if (await rows.insert(row, PLACEHOLDER_TIME)) return undefined;
+        if (await handledRowOperations.insert(row, PLACEHOLDER_TIME)) return undefined;
         const [storedRow] = await this.#connection.query([selectSql, nameOf(row)]);
         const time = storedRow && Number(storedRow.time);
         return time === PLACEHOLDER_TIME ? undefined : time;
       },
     };
-    return this.#withToken(() => recordClaim(claim, rows));
+    return this.#withToken(() => recordClaim(claim, handledRowOperations));
   }
 
   /**
@@ -176,7 +176,7 @@ export class MysqlWriter implements OutboxWriter {
     const runGuarded = async ([insertResult]: [ChangeResult, unknown]): Promise<T> => {
       const inTransaction = insertResult.inTransaction && await this.#hasTransaction();
       // The call is made for its side effect: it throws if the tables have an unknown format.
-      if (!this.#host.hasCheckedTables) await this.#host.missingTables(this.#connection);
+      if (!this.#owningOutbox.hasCheckedTables) await this.#owningOutbox.missingTables(this.#connection);
       const result = inTransaction ? await work() : undefined;
       const { affectedRows } = await this.#runChangeStatement([DELETE_TOKEN, this.#token]);
       if (!inTransaction || affectedRows === 0) {
@@ -185,8 +185,10 @@ export class MysqlWriter implements OutboxWriter {
       return result as T;
     };
     const tokenInsertion = this.#runChangeStatement([INSERT_TOKEN, this.#token]);
-    const pendingCall = Promise.all([tokenInsertion, lastCalls.get(this.#transaction)]).then(runGuarded);
-    lastCalls.set(this.#transaction, pendingCall.catch(() => {}));
+    const pendingCall = Promise.all([tokenInsertion, lastCallByTransaction.get(this.#transaction)]).then(
+      runGuarded,
+    );
+    lastCallByTransaction.set(this.#transaction, pendingCall.catch(() => {}));
     return pendingCall;
   }
 
@@ -195,8 +197,8 @@ export class MysqlWriter implements OutboxWriter {
    * or if that database is not known yet.
    */
   #useOutboxDatabase(): boolean {
-    if (this.#usesOutboxDatabase || this.#host.database === undefined) return false;
-    this.#connection = withDatabasePrefix(this.#connection, this.#host.database);
+    if (this.#usesOutboxDatabase || this.#owningOutbox.database === undefined) return false;
+    this.#connection = withDatabasePrefix(this.#connection, this.#owningOutbox.database);
     return this.#usesOutboxDatabase = true;
   }
 
@@ -207,15 +209,15 @@ export class MysqlWriter implements OutboxWriter {
   async #hasTransaction(): Promise<boolean> {
     if (this.#connection.hasTransaction === undefined) return true;
     try {
-      if (!hostsWithoutSavepoints.has(this.#host)) return await this.#connection.hasTransaction();
+      if (!hostsWithoutSavepoints.has(this.#owningOutbox)) return await this.#connection.hasTransaction();
     } catch (error) {
       if (errorNumberOf(error) !== CANNOT_BE_PREPARED) throw error;
-      hostsWithoutSavepoints.add(this.#host);
+      hostsWithoutSavepoints.add(this.#owningOutbox);
     }
     // Without savepoints, check from another connection whether the token was committed, which means that no
     // transaction is open. Prisma has its own connections, so this query cannot be blocked by a pool that the program's
     // transactions have filled.
-    const committedRows = await this.#host.read([
+    const committedRows = await this.#owningOutbox.read([
       `SELECT 1 FROM ${TOKEN_ROW} FOR UPDATE SKIP LOCKED`,
       this.#token,
     ]);
@@ -236,7 +238,7 @@ export class MysqlWriter implements OutboxWriter {
         positionRecordPrefix("timer.time")
       }, position)
         WHERE timer.name = SHA2($2, 256) AND position = LAST_INSERT_ID() AND header = $1`,
-      ...[header, timerLockNameOf(event), this.#host.namespace ?? ""],
+      ...[header, timerLockNameOf(event), this.#owningOutbox.namespace ?? ""],
     ]);
   }
 
@@ -245,20 +247,20 @@ export class MysqlWriter implements OutboxWriter {
    * row yet, it cannot have a row in `muon_outbox` either.
    */
   async #deleteTimer(timer: EventName, keepLockUntil?: number): Promise<boolean> {
-    const name = timerLockNameOf(timer);
-    if (!await this.#lockName(name, keepLockUntil)) return false;
-    const [lock] = await this.#connection.query([
+    const lockName = timerLockNameOf(timer);
+    if (!await this.#lockName(lockName, keepLockUntil)) return false;
+    const [lockRow] = await this.#connection.query([
       "SELECT owner FROM muon_outbox_locks WHERE name = SHA2($1, 256) FOR UPDATE",
-      name,
+      lockName,
     ]);
-    const position = Number(lock?.owner ?? NaN);
-    const values = [this.#token, timer.id, timer.topic, position];
+    const position = Number(lockRow?.owner ?? NaN);
+    const sqlParameters = [this.#token, timer.id, timer.topic, position];
     const deleteRows = async (rows: string): Promise<boolean> => {
       const sql =
         `DELETE muon_outbox FROM ${rows} AND id = $2 AND topic = $3 AND EXISTS (SELECT 1 FROM ${TOKEN_ROW})`;
-      return (await this.#runChangeStatement([sql, ...values])).affectedRows > 0;
+      return (await this.#runChangeStatement([sql, ...sqlParameters])).affectedRows > 0;
     };
-    const isTimer = isTimerInNamespaceSql(this.#host.namespace);
+    const isTimer = isTimerInNamespaceSql(this.#owningOutbox.namespace);
     if (Number.isNaN(position)) return await deleteRows(`muon_outbox FORCE INDEX (ids) WHERE ${isTimer}`);
     if (position === 0) return false;
     // Fill the position with a placeholder first. The timer may have fired already, and deleting a row that does not
@@ -266,7 +268,7 @@ export class MysqlWriter implements OutboxWriter {
     await this.#runChangeStatement([
       `INSERT INTO muon_outbox (position, id, topic, header, body, refused) SELECT $4, $2, $3, '', '', 'placeholder'
         FROM ${TOKEN_ROW} ON DUPLICATE KEY UPDATE position = position`,
-      ...values,
+      ...sqlParameters,
     ]);
     if (await deleteRows(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND ${isTimer}`)) return true;
     await deleteRows(`${OUTBOX_BY_PRIMARY_KEY} WHERE position = $4 AND refused = 'placeholder'`);
@@ -285,7 +287,7 @@ export class MysqlWriter implements OutboxWriter {
       `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${timeSql}) ON DUPLICATE KEY UPDATE
         owner = IF(LOCATE(${positionRecordPrefix("time")}, owner) = 1, SUBSTRING_INDEX(owner, ' ', -1), NULL),
         time = GREATEST(time + 1, ${timeSql})`,
-      ...[name, Math.ceil(keepUntil), this.#host.namespace ?? ""],
+      ...[name, Math.ceil(keepUntil), this.#owningOutbox.namespace ?? ""],
     ]);
     // MySQL reports 1 affected row if it inserted the row, and 2 if it updated an existing row.
     return affectedRows > 1;
@@ -301,7 +303,7 @@ export class MysqlWriter implements OutboxWriter {
     } catch (error) {
       if (!isMissingTable(error)) throw error;
       if (this.#useOutboxDatabase()) return await this.#runChangeStatement(statement);
-      await this.#host.createTablesOnOtherConnection();
+      await this.#owningOutbox.createTablesOnOtherConnection();
       this.#useOutboxDatabase();
       return await this.#connection.change(statement);
     }

@@ -54,12 +54,12 @@ export interface AlterationsOptions {
 /** Runs one `ALTER TABLE` at a time. */
 export class Alterations {
   readonly #options: AlterationsOptions;
-  readonly #observer: MysqlClient<unknown>;
+  readonly #observerClient: MysqlClient<unknown>;
   #lastAlteration: Promise<unknown> = Promise.resolve();
 
   constructor(options: AlterationsOptions) {
     this.#options = options;
-    this.#observer = options.link({ connections: 1 });
+    this.#observerClient = options.link({ connections: 1 });
   }
 
   /**
@@ -91,7 +91,7 @@ export class Alterations {
     const { link: createClient, signal } = this.#options;
     await using alterClient = createClient({ connections: 1, session: "exclusive" });
     // Connect the observer first, so that it is ready when the statement begins to wait for its lock.
-    await this.#observer.run(() => Promise.resolve(), { signal });
+    await this.#observerClient.run(() => Promise.resolve(), { signal });
     return await alterClient.run(async (query) => {
       const [{ id }] = await query<[{ id: number }]>("SELECT CONNECTION_ID() AS id");
       const endController = new AbortController();
@@ -115,11 +115,11 @@ export class Alterations {
     const isWaitingSql = `SELECT 1 FROM information_schema.processlist
       WHERE id = ${id} AND state = 'Waiting for table metadata lock'
       AND (info LIKE '%ALTER TABLE muon%' OR info LIKE '%CREATE TRIGGER IF NOT EXISTS muon%')`;
-    for (let blockedPolls = 0; blockedPolls <= maxPolls;) {
+    for (let blockedPollCount = 0; blockedPollCount <= maxPolls;) {
       await sleep(this.#options.clock, LOCK_POLL_INTERVAL, { signal });
-      await this.#observer.run(async (query) => {
-        blockedPolls = (await query<unknown[]>(isWaitingSql)).length === 0 ? 0 : blockedPolls + 1;
-        if (blockedPolls > maxPolls) await query(`KILL QUERY ${id}`);
+      await this.#observerClient.run(async (query) => {
+        blockedPollCount = (await query<unknown[]>(isWaitingSql)).length === 0 ? 0 : blockedPollCount + 1;
+        if (blockedPollCount > maxPolls) await query(`KILL QUERY ${id}`);
       }, { signal });
     }
   }

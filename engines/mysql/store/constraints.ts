@@ -49,11 +49,11 @@ export class MysqlConstraints implements UniqueConstraints {
   }
 
   async list(): Promise<UniqueConstraint[]> {
-    const indexes = await this.#selectRows<Record<"name" | "id", string>>(
+    const indexRows = await this.#selectRows<Record<"name" | "id", string>>(
       `SELECT index_name AS name, index_comment AS id FROM information_schema.statistics
       WHERE table_schema = DATABASE() AND table_name = '${this.#table}' AND non_unique = 0`,
     );
-    return indexes.filter(({ name }) => /^u_[0-9a-f]{24}$/.test(name)).map(({ name, id }) => {
+    return indexRows.filter(({ name }) => /^u_[0-9a-f]{24}$/.test(name)).map(({ name, id }) => {
       const [table = "", field = ""] = id.split("/");
       return { table, field, name, complete: true };
     });
@@ -67,13 +67,13 @@ export class MysqlConstraints implements UniqueConstraints {
       FROM (SELECT CONCAT('u_', LEFT(SHA2(${literal(id)}, 256), 24)) AS name) named`,
     );
     const { name, hasColumn } = columnInfo!;
-    const value = `IF(${keyInTableSql(unique.table, KEY_COLUMN)}, ${hashSqlOf(unique.field)}, NULL)`;
+    const columnValueSql = `IF(${keyInTableSql(unique.table, KEY_COLUMN)}, ${hashSqlOf(unique.field)}, NULL)`;
     try {
       await this.#runAlterations([
-        ...await this.#missingTriggers(),
+        ...await this.#findMissingTriggers(),
         ...hasColumn
           ? []
-          : [`ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(32) AS (${value}) VIRTUAL`],
+          : [`ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(32) AS (${columnValueSql}) VIRTUAL`],
         `ALTER TABLE ${this.#table} ADD UNIQUE INDEX ${name} (${name}) COMMENT '${id}', LOCK = NONE`,
       ]);
       return true;
@@ -89,7 +89,7 @@ export class MysqlConstraints implements UniqueConstraints {
    */
   async restoreTriggers(): Promise<void> {
     if (!this.#mayCreateTriggers) return;
-    await this.#runAlterations(await this.#missingTriggers()).catch((error) => {
+    await this.#runAlterations(await this.#findMissingTriggers()).catch((error) => {
       if (failureOf(error) !== "denied") throw error;
       this.#mayCreateTriggers = false;
     });
@@ -115,21 +115,21 @@ export class MysqlConstraints implements UniqueConstraints {
   }
 
   async expired(filter: DbFilter, limit: number): Promise<string[]> {
-    const stateCondition = `value IS NOT NULL AND expires <= ${MYSQL_NOW_MICROS}`;
+    const isExpiredSql = `value IS NOT NULL AND expires <= ${MYSQL_NOW_MICROS}`;
     const rows = await this.#dependencies.search.select<Pick<Row, "key">>(KEY_COLUMN, {
       ...filter,
       limit,
-      state: stateCondition,
+      state: isExpiredSql,
     });
     return rows.map(({ key }) => text(key));
   }
 
-  async #missingTriggers(): Promise<string[]> {
+  async #findMissingTriggers(): Promise<string[]> {
     const triggerRows = await this.#selectRows<{ name: string }>(
       `SELECT trigger_name AS name FROM information_schema.triggers
       WHERE event_object_schema = DATABASE() AND event_object_table = '${this.#table}'`,
     );
-    return Object.entries(triggersOf(this.#table))
+    return Object.entries(triggerDefinitionsOf(this.#table))
       .filter(([name]) => !triggerRows.some((trigger) => trigger.name === name))
       .map(([name, definition]) => `CREATE TRIGGER IF NOT EXISTS ${name} ${definition}`);
   }
@@ -164,7 +164,7 @@ function hashSqlOf(field: string): string {
  * under a name that no field can have. If the insert turns into an update, the second trigger reads that key, and
  * raises an error if a different row would be updated.
  */
-function triggersOf(table: string): Record<string, string> {
+function triggerDefinitionsOf(table: string): Record<string, string> {
   const keyMarker = literal("\0/=");
   return {
     [`${table}_mark`]: `BEFORE INSERT ON ${table} FOR EACH ROW ` +

@@ -86,8 +86,8 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #search: MysqlSearch;
   readonly #constraints: MysqlConstraints;
   readonly #uniqueFields: SqlUniqueFields;
-  readonly #watches: WatchRunner;
-  readonly #changes: MysqlWatches;
+  readonly #watchRunner: WatchRunner;
+  readonly #mysqlWatches: MysqlWatches;
   readonly #indexCreations = new SingleFlight<void>();
   readonly #loggedWarnings = new Set<string>();
   #maxPacketBytes = 0;
@@ -138,8 +138,8 @@ export class MysqlKv implements Db, WithOrigin {
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
     });
-    this.#watches = new WatchRunner(clock, { keepsAlive: true });
-    this.#changes = new MysqlWatches(table, { reader, poller, clock });
+    this.#watchRunner = new WatchRunner(clock, { keepsAlive: true });
+    this.#mysqlWatches = new MysqlWatches(table, { reader, poller, clock });
   }
 
   /**
@@ -147,8 +147,8 @@ export class MysqlKv implements Db, WithOrigin {
    * value in Base64, and its fields a second time.
    */
   get can(): KvAbilities {
-    const maxValue = Math.min(64 * 2 ** 20, Math.floor(this.#maxPacketBytes / 4));
-    return { steps: 1_000, durable: true, minTtl: 1, maxValue, keepTtl: true, ranges: true };
+    const maxValueBytes = Math.min(64 * 2 ** 20, Math.floor(this.#maxPacketBytes / 4));
+    return { steps: 1_000, durable: true, minTtl: 1, maxValue: maxValueBytes, keepTtl: true, ranges: true };
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -160,7 +160,7 @@ export class MysqlKv implements Db, WithOrigin {
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
     const revision = await this.#uniqueFields.commit(steps, options);
-    this.#changes.wake();
+    this.#mysqlWatches.wake();
     return revision;
   }
 
@@ -177,7 +177,7 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
+    return this.#watchRunner.run((session) => this.#mysqlWatches.follow(prefix, session), options);
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
@@ -220,12 +220,12 @@ export class MysqlKv implements Db, WithOrigin {
     if (has?.length) {
       return await countAmongCandidates((page) => this.#findEntries(page, options), { table, where, has });
     }
-    const [row] = await this.#search.select<{ count: number }>(
+    const [countRow] = await this.#search.select<{ count: number }>(
       "COUNT(*) AS count",
       { table, where },
       options,
     );
-    return row!.count;
+    return countRow!.count;
   }
 
   async addUnique(unique: DbField): Promise<void> {
@@ -249,7 +249,7 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#watches.close();
+    this.#watchRunner.close();
     this.#closeController.abort(new MuonError("canceled", "The store is closed", { id: "muon.mysql" }));
     this.#pool[Symbol.dispose]();
     return Promise.resolve();
@@ -279,9 +279,9 @@ export class MysqlKv implements Db, WithOrigin {
   ): MysqlClient<ServerSettings & ExtraState> {
     const { address, table, clock } = this.#options;
     const prepareStoreTable = async (query: Query) => {
-      const limits = await prepareTable(query, table, address.text);
-      for (const warning of limits.warnings) this.#warnOnce(warning);
-      return { ...limits, ...await prepareExtra?.(query) } as ServerSettings & ExtraState;
+      const tableSettings = await prepareTable(query, table, address.text);
+      for (const warning of tableSettings.warnings) this.#warnOnce(warning);
+      return { ...tableSettings, ...await prepareExtra?.(query) } as ServerSettings & ExtraState;
     };
     return new MysqlClient({ ...workload, pool: this.#pool, address, clock, prepare: prepareStoreTable });
   }

@@ -32,13 +32,13 @@ export async function readPage(select: SelectRows, limit: number, bytes: number)
     limit,
   );
   if (probedRows.every(({ value }) => value !== null)) return probedRows;
-  let total = 0;
-  const lastIndex = probedRows.findIndex(({ size }) => (total += size) >= bytes);
+  let totalBytes = 0;
+  const lastIndex = probedRows.findIndex(({ size }) => (totalBytes += size) >= bytes);
   // Read more rows if the values have shrunk since the first request. Otherwise, the caller would mistake the short
   // page for the last page.
-  for (let count = lastIndex === -1 ? limit : lastIndex + 1;; count = Math.min(limit, 2 * count)) {
-    const rows = await select<Row>(ROW_COLUMNS, count);
-    if (rows.length < count || count === limit || valueBytesOf(rows) >= bytes) return rows;
+  for (let rowCount = lastIndex === -1 ? limit : lastIndex + 1;; rowCount = Math.min(limit, 2 * rowCount)) {
+    const rows = await select<Row>(ROW_COLUMNS, rowCount);
+    if (rows.length < rowCount || rowCount === limit || valueBytesOf(rows) >= bytes) return rows;
   }
 }
 

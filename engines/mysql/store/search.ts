@@ -70,18 +70,21 @@ function fitsIndex(condition: DbCondition): boolean {
  * which the key takes half.
  */
 function rangeSql(column: string, { equal, first, afterKey, last }: IndexRange, descending: boolean): string {
-  const hashes = equal.map((value) => toHex(sha256(utf8(toSortableText(value))))).join("");
+  const hashPrefixHex = equal.map((value) => toHex(sha256(utf8(toSortableText(value))))).join("");
   const [beyondOperator, upToOperator] = descending ? ["<", ">="] : [">", "<="];
   // The text `t` sorts after every encoded value, so it serves as an open upper bound.
   const boundSql = (value: DbValue | undefined, openBound: string): string =>
-    `X'${hashes}${toHex(utf8(value === undefined ? openBound : toSortableText(value)))}'`;
-  const [start, end] = [boundSql(first, descending ? "t" : ""), boundSql(last, descending ? "" : "t")];
+    `X'${hashPrefixHex}${toHex(utf8(value === undefined ? openBound : toSortableText(value)))}'`;
+  const [startBoundSql, endBoundSql] = [
+    boundSql(first, descending ? "t" : ""),
+    boundSql(last, descending ? "" : "t"),
+  ];
   const cursor = afterKey === undefined
     ? ""
-    : ` AND (${column} ${beyondOperator} ${start} OR ${column} = ${start} AND ${KEY_COLUMN} ${beyondOperator} ${
+    : ` AND (${column} ${beyondOperator} ${startBoundSql} OR ${column} = ${startBoundSql} AND ${KEY_COLUMN} ${beyondOperator} ${
       literal(afterKey)
     })`;
-  return `${column} ${beyondOperator}= ${start} AND ${column} ${upToOperator} ${end}${cursor}`;
+  return `${column} ${beyondOperator}= ${startBoundSql} AND ${column} ${upToOperator} ${endBoundSql}${cursor}`;
 }
 
 /** Returns the content of the column `fields` for a value, or `null` if the value is not a JSON object. */
@@ -104,8 +107,8 @@ export function fieldsOf(value: Uint8Array): string | null {
  * the inner function then returns the whole column, and the outer function returns what precedes its first NUL.
  */
 export function fieldExpressionOf(field: string): string {
-  const from = `SUBSTRING_INDEX(COALESCE(fields, X''), ${literal(`\0${field}=`)}, -1)`;
-  return `SUBSTRING_INDEX(${from}, X'00', 1)`;
+  const textAfterFieldNameSql = `SUBSTRING_INDEX(COALESCE(fields, X''), ${literal(`\0${field}=`)}, -1)`;
+  return `SUBSTRING_INDEX(${textAfterFieldNameSql}, X'00', 1)`;
 }
 
 /** The input of a search: a filter, optionally with the order and paging of a query. */
@@ -145,8 +148,8 @@ export class MysqlSearch {
     const run = async () => {
       const plan = await this.#shortestPlan(search, options);
       if (plan !== undefined) return await this.#selectWithPlan<Row>(plan, { columns, search }, options);
-      const index = await this.#indexOfRareList(search, options);
-      if (index !== undefined) return await selectFrom(`${this.#table} FORCE INDEX (${index})`);
+      const indexName = await this.#indexOfRareList(search, options);
+      if (indexName !== undefined) return await selectFrom(`${this.#table} FORCE INDEX (${indexName})`);
       const leadingRowsSource = this.#leadingRowsSource(search);
       const page = leadingRowsSource === undefined ? undefined : await selectFrom(leadingRowsSource);
       return page !== undefined && page.length === search.limit
@@ -183,16 +186,18 @@ export class MysqlSearch {
     if (!isBuilt) {
       this.#indexedColumns.delete(id);
       const fields = compoundFieldsOf(field) ?? [field];
-      const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${fieldExpressionOf(part)}, 256))`);
+      const hashSqlExpressions = fields.slice(0, -1).map((part) =>
+        `UNHEX(SHA2(${fieldExpressionOf(part)}, 256))`
+      );
       const lastFieldSql = `LEFT(${fieldExpressionOf(fields.at(-1)!)}, ${INDEXED_PREFIX_BYTES})`;
-      const indexedValueSql = hashes.length === 0
+      const indexedValueSql = hashSqlExpressions.length === 0
         ? lastFieldSql
-        : `CONCAT(${hashes.join()}, ${lastFieldSql})`;
-      const value = `IF(${keyInTableSql(table, KEY_COLUMN)}, ${indexedValueSql}, NULL)`;
+        : `CONCAT(${hashSqlExpressions.join()}, ${lastFieldSql})`;
+      const columnValueSql = `IF(${keyInTableSql(table, KEY_COLUMN)}, ${indexedValueSql}, NULL)`;
       await this.#runAlterations([
         `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${
-          32 * hashes.length + INDEXED_PREFIX_BYTES
-        }) AS (${value}) VIRTUAL`,
+          32 * hashSqlExpressions.length + INDEXED_PREFIX_BYTES
+        }) AS (${columnValueSql}) VIRTUAL`,
         `ALTER TABLE ${this.#table} ADD INDEX ${name} (${name}, ${KEY_COLUMN}) COMMENT '${id}', LOCK = NONE`,
       ]);
     }
@@ -224,8 +229,11 @@ export class MysqlSearch {
           WHERE ${conditions.join(" OR ")} LIMIT ${maxEntries}) entries`;
       });
       const selectSql = `SELECT ${countQueries.map((count, at) => `(${count}) AS n${at}`).join()}`;
-      const [row] = await this.#reader.run((query) => query<Record<string, unknown>[]>(selectSql), options);
-      const rowCounts = plans.map((_, at) => Number(row![`n${at}`]));
+      const [countsRow] = await this.#reader.run(
+        (query) => query<Record<string, unknown>[]>(selectSql),
+        options,
+      );
+      const rowCounts = plans.map((_, at) => Number(countsRow![`n${at}`]));
       const smallestRowCount = Math.min(...rowCounts);
       if (smallestRowCount < maxEntries) return plans[rowCounts.indexOf(smallestRowCount)];
       if (firstPlan!.isOrdered && maxEntries >= PLAN_COUNT_LIMITS.ordered) return firstPlan;
@@ -237,9 +245,9 @@ export class MysqlSearch {
     { fields, ranges, descending }: IndexPlan,
     table: string,
   ): { readonly index: string; readonly conditions: readonly string[] } {
-    const index = this.#indexedColumns.get(`${table}/${fields.join()}`)!;
-    const conditions = ranges.map((range) => rangeSql(index, range, descending));
-    return { index, conditions: conditions.length === 0 ? ["FALSE"] : conditions };
+    const indexName = this.#indexedColumns.get(`${table}/${fields.join()}`)!;
+    const conditions = ranges.map((range) => rangeSql(indexName, range, descending));
+    return { index: indexName, conditions: conditions.length === 0 ? ["FALSE"] : conditions };
   }
 
   /**
@@ -255,14 +263,14 @@ export class MysqlSearch {
     const { isOrdered, descending, rest } = plan;
     const { index, conditions } = this.#rangesOf(plan, table);
     const direction = descending ? " DESC" : "";
-    const filter = this.#whereSql({ table, where: rest, has, ...state && { state } });
-    const pageOf = (condition: string): string =>
-      `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${condition} AND ${filter}
+    const filterSql = this.#whereSql({ table, where: rest, has, ...state && { state } });
+    const pageSqlOf = (condition: string): string =>
+      `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${condition} AND ${filterSql}
         ORDER BY ${index}${direction}, ${KEY_COLUMN}${direction} LIMIT ${offset + limit})`;
     // For an unordered plan, force no index, so that the server chooses between this index and the indexes of the other
     // conditions.
     const sql = isOrdered
-      ? `(${conditions.map(pageOf).join(" UNION ALL ")}) next_keys
+      ? `(${conditions.map(pageSqlOf).join(" UNION ALL ")}) next_keys
         STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY_COLUMN} = next_key WHERE ${
         this.#whereSql({ ...search, where: [] })
       }`
@@ -288,16 +296,16 @@ export class MysqlSearch {
       !isMultiValueCondition(indexedCondition) ||
       !fitsIndex(indexedCondition)
     ) return undefined;
-    const [index, maxEntries] = [
+    const [indexName, maxEntries] = [
       this.#indexedColumns.get(`${table}/${indexedCondition.field}`),
       headStartRowsOf(indexedCondition, search),
     ];
-    const entries = `SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
+    const excessEntrySql = `SELECT 1 FROM ${this.#table} FORCE INDEX (${indexName})
       WHERE ${
       this.#whereSql({ table, where: [indexedCondition], state: "TRUE" })
     } LIMIT 1 OFFSET ${maxEntries}`;
-    const excessRows = await this.#reader.run((query) => query<unknown[]>(entries), options);
-    return excessRows.length === 0 ? index : undefined;
+    const excessRows = await this.#reader.run((query) => query<unknown[]>(excessEntrySql), options);
+    return excessRows.length === 0 ? indexName : undefined;
   }
 
   /**
@@ -306,10 +314,11 @@ export class MysqlSearch {
    * all do.
    */
   #leadingRowsSource({ table, where, order, after, offset, limit }: MysqlSearchQuery): string | undefined {
-    const index = order && this.#indexedColumns.get(`${table}/${order.field}`);
+    const orderIndexName = order && this.#indexedColumns.get(`${table}/${order.field}`);
     const orderFieldConditions = where.filter(({ field }) => field === order?.field);
     if (
-      index === undefined || !offset || limit === undefined || orderFieldConditions.length === where.length
+      orderIndexName === undefined || !offset || limit === undefined ||
+      orderFieldConditions.length === where.length
     ) {
       return undefined;
     }
@@ -321,7 +330,7 @@ export class MysqlSearch {
       limit: 2 * (offset + limit),
       state: "TRUE",
     });
-    return `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${leadingRowsSql}) next_keys
+    return `(SELECT ${KEY_COLUMN} AS next_key FROM ${this.#table} FORCE INDEX (${orderIndexName}) WHERE ${leadingRowsSql}) next_keys
       STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY_COLUMN} = next_key`;
   }
 

@@ -95,7 +95,7 @@ export async function prepareTable(query: Query, table: string, server: string):
     checkFormat(`the table ${table}`, formatMarkerIn(comment), TABLE_FORMAT_VERSION);
     return { packet, warnings };
   }
-  await query(tableSql(table)).catch((cause) => {
+  await query(createTableSql(table)).catch((cause) => {
     if (codeOf(cause) !== "1142") throw cause;
     throw new MissingTablesError(tableCreationAdvice("store", "mysql"), {
       engine: "MySQL",
@@ -103,9 +103,10 @@ export async function prepareTable(query: Query, table: string, server: string):
       cause,
     });
   });
-  await query(viewSql(table)).catch((error) => {
-    if (codeOf(error) === "1142") warnings.push(`this account may not create a view. Run: ${viewSql(table)}`);
-    else if (codeOf(error) !== "1050") throw error;
+  await query(createViewSql(table)).catch((error) => {
+    if (codeOf(error) === "1142") {
+      warnings.push(`this account may not create a view. Run: ${createViewSql(table)}`);
+    } else if (codeOf(error) !== "1050") throw error;
   });
   return { packet, warnings };
 }
@@ -129,14 +130,14 @@ export async function readOrigin(query: Query, table: string, create: boolean): 
 
 /** Returns the statements that create the table if it is missing, and the view. */
 export function storeSql(table: string): string {
-  return `${tableSql(table)};\n${viewSql(table, "CREATE OR REPLACE")};`;
+  return `${createTableSql(table)};\n${createViewSql(table, "CREATE OR REPLACE")};`;
 }
 
 /**
  * Returns the statement that creates the table. Keys and values are binary, because every text collation treats some
  * different keys as equal, and the type JSON rewrites values.
  */
-function tableSql(table: string): string {
+function createTableSql(table: string): string {
   return `CREATE TABLE IF NOT EXISTS ${table} (
   ${KEY_COLUMN} VARBINARY(1536) NOT NULL PRIMARY KEY, writer INT NOT NULL DEFAULT 0, revision BIGINT NOT NULL DEFAULT 0,
   expires BIGINT, value LONGBLOB, fields LONGBLOB, INDEX changes (writer, revision), INDEX expires (expires)
@@ -144,7 +145,7 @@ function tableSql(table: string): string {
 }
 
 /** Returns the statement that creates the view. The view omits muon's own entries, because some of them are secrets. */
-function viewSql(table: string, verb = "CREATE"): string {
+function createViewSql(table: string, verb = "CREATE"): string {
   return `${verb} VIEW ${table}_entries AS SELECT ${KEY_COLUMN}, ` +
     `CONVERT(SUBSTRING_INDEX(${KEY_COLUMN}, '/', 1) USING utf8mb4) AS bucket, ` +
     `CONVERT(SUBSTRING(${KEY_COLUMN}, LOCATE('/', ${KEY_COLUMN}) + 1) USING utf8mb4) AS name, ` +

@@ -34,7 +34,7 @@ type Client = MysqlClient<unknown>;
 export class MysqlWatches {
   readonly #table: string;
   readonly #reader: Client;
-  readonly #poller: Client;
+  readonly #pollClient: Client;
   readonly #clock: Clock;
   readonly #changeFeeds = new SharedChangeFeeds((_, signal) => this.#pollChangedKeys(signal), {
     single: true,
@@ -48,7 +48,7 @@ export class MysqlWatches {
   ) {
     this.#table = table;
     this.#reader = dependencies.reader;
-    this.#poller = dependencies.poller;
+    this.#pollClient = dependencies.poller;
     this.#clock = dependencies.clock;
   }
 
@@ -79,9 +79,9 @@ export class MysqlWatches {
     yield { type: "sync", entries };
     for (;;) {
       let waitDuration = TOMBSTONE_RETENTION;
-      const before = this.#clock.now();
+      const waitStartedAt = this.#clock.now();
       for (const deadline of deadlinesByKey.values()) {
-        waitDuration = Math.min(waitDuration, deadline - before);
+        waitDuration = Math.min(waitDuration, deadline - waitStartedAt);
       }
       await watch.wait(waitDuration);
       const changes = subscription.take();
@@ -114,17 +114,17 @@ export class MysqlWatches {
    */
   async *#pollChangedKeys(signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
     const clock = this.#clock;
-    const pause = this.#pollPause = new WatchSession(clock, signal);
-    const [connection, seenRevisions] = await this.#poller.run(
+    const pauseSession = this.#pollPause = new WatchSession(clock, signal);
+    const [connection, seenRevisions] = await this.#pollClient.run(
       async (query) => [query, await readWriterRevisions(query, this.#table)] as const,
       { signal },
     );
     yield [];
     for (let quickPollsLeft = 0, lastPolledAt = clock.now();; quickPollsLeft--) {
       await sleep(clock, POLL_INTERVAL.quick, { signal });
-      if (quickPollsLeft <= 0) await pause.wait(POLL_INTERVAL.usual - POLL_INTERVAL.quick);
+      if (quickPollsLeft <= 0) await pauseSession.wait(POLL_INTERVAL.usual - POLL_INTERVAL.quick);
       const startedAt = clock.now();
-      const keys = await this.#poller.run(
+      const keys = await this.#pollClient.run(
         async (query) => query === connection ? await this.#readChangedKeys(query, seenRevisions) : undefined,
         { signal },
       );
@@ -149,12 +149,12 @@ export class MysqlWatches {
     if (advancedWriters.length === 0) return [];
     // No change is lost if a row is written again in the meantime: it moves out of its range, and the next poll finds
     // it.
-    const ranges = advancedWriters.map(([writer, revision]) =>
+    const rangeConditions = advancedWriters.map(([writer, revision]) =>
       `writer = ${writer} AND revision > ${seenRevisions.get(writer) ?? 0} AND revision <= ${revision}`
     );
     const rows = await query<Pick<Row, "key" | "revision">[]>(
       `SELECT ${KEY_COLUMN}, revision FROM ${this.#table} FORCE INDEX (changes) WHERE ${
-        ranges.join(" OR ")
+        rangeConditions.join(" OR ")
       } LIMIT ${MAX_CHANGES_PER_POLL}`,
     );
     if (rows.length === MAX_CHANGES_PER_POLL) return undefined;

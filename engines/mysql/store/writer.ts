@@ -30,7 +30,7 @@ import {
  */
 const REVISION_STRIDE = 64;
 /** How often a writing process removes old deleted and expired rows, in ms, and how many rows it removes at a time. */
-const SWEEP = { every: 10_000, rows: 1_000 } as const;
+const SWEEP_SETTINGS = { every: 10_000, rows: 1_000 } as const;
 /**
  * The error codes of a single-statement write that conflicts with another row in a unique index: the error for NULL in
  * `writer`, and the error that the trigger raises.
@@ -60,7 +60,7 @@ export async function acquireWriterNumber(
   table: string,
 ): Promise<Omit<WriterState, keyof ServerSettings>> {
   for (let firstNumber = 0;; firstNumber += REVISION_STRIDE) {
-    const lockAttempts = Array.from(
+    const lockAttemptClauses = Array.from(
       { length: REVISION_STRIDE },
       (_, n) =>
         `WHEN GET_LOCK(CONCAT('${table}.', CRC32(DATABASE()), '.${firstNumber + n}'), 0) THEN ${
@@ -68,7 +68,7 @@ export async function acquireWriterNumber(
         }`,
     );
     const [row] = await query<{ number: number | null }[]>(
-      `SELECT CASE ${lockAttempts.join(" ")} END AS number`,
+      `SELECT CASE ${lockAttemptClauses.join(" ")} END AS number`,
     );
     if (row!.number !== null) return { number: row!.number, floor: await readHighestRevision(query, table) };
   }
@@ -85,7 +85,7 @@ export class MysqlWriter {
   readonly #clock: Clock;
   readonly #warn: (warning: string) => void;
   /** The SQL of the prepared statements, indexed by writer number. */
-  readonly #statements: WriteStatements[] = [];
+  readonly #statementsByWriter: WriteStatements[] = [];
   /** The highest revision that this process knows. */
   #lastRevision = 0;
   #sweepAt = -Infinity;
@@ -112,7 +112,7 @@ export class MysqlWriter {
       if (steps.length === 0) return lastRevision;
       const [{ value, revision, keepTtl }] = steps as [KvStep];
       const isSimple = steps.length === 1 && value && revision !== 0 && !keepTtl && value.length < packet / 8;
-      const inTransaction = async (): Promise<number | undefined> => {
+      const writeInTransaction = async (): Promise<number | undefined> => {
         const sql = this.#transactionSqlOf(steps, { number, last: lastRevision });
         if (sql.length >= packet) {
           throw this.#client.error(
@@ -126,13 +126,13 @@ export class MysqlWriter {
       // After a conflict in a unique index, repeat the write as a transaction, because only the transaction's error
       // names the index.
       const retryIfUniqueConflict = (error: unknown): Promise<number | undefined> =>
-        UNIQUE_CONFLICT_CODES.includes(codeOf(error)) ? inTransaction() : Promise.reject(error);
+        UNIQUE_CONFLICT_CODES.includes(codeOf(error)) ? writeInTransaction() : Promise.reject(error);
       try {
         const writeResult = await (isSimple
           ? this.#writeSingleValue(query, steps[0]!, { number, last: lastRevision }).catch(
             retryIfUniqueConflict,
           )
-          : inTransaction());
+          : writeInTransaction());
         this.#lastRevision = Math.max(this.#lastRevision, writeResult ?? 0);
         return writeResult;
       } catch (error) {
@@ -154,8 +154,8 @@ export class MysqlWriter {
     { key, value, revision, ttl }: KvStep,
     { number, last: lastRevision }: WriterPosition,
   ): Promise<number | undefined> {
-    const statements = this.#statements[number] ??= statementsOf(this.#table, number);
-    const values = [
+    const statements = this.#statementsByWriter[number] ??= statementsOf(this.#table, number);
+    const sqlParameters = [
       lastRevision,
       ttl === undefined ? null : Math.ceil(ttl * 1_000),
       value!,
@@ -164,8 +164,8 @@ export class MysqlWriter {
     ];
     const { affectedRows, insertId } =
       await (revision
-        ? query<WriteResult>(statements.update, [...values, revision])
-        : query<WriteResult>(statements.upsert, [...values, lastRevision]));
+        ? query<WriteResult>(statements.update, [...sqlParameters, revision])
+        : query<WriteResult>(statements.upsert, [...sqlParameters, lastRevision]));
     if (affectedRows === 0) return undefined;
     // `insertId` normally holds the revision that was passed to `LAST_INSERT_ID`. If someone has added a trigger to the
     // table, it does not, and the revision must be queried.
@@ -182,17 +182,17 @@ export class MysqlWriter {
     { number: writer, last: lastRevision }: WriterPosition,
   ): string {
     const keys = [...new Set(steps.map(({ key }) => key))].sort(byUtf8).map(literal);
-    const revisionMismatches = steps.filter(({ revision }) => revision !== undefined).map((
+    const mismatchConditions = steps.filter(({ revision }) => revision !== undefined).map((
       { key, revision },
     ) => `${KEY_COLUMN} = ${literal(key)} AND IF(${IS_ALIVE_SQL}, revision, 0) <> ${literal(revision)}`);
-    const updates = steps.flatMap((step): string[] => {
+    const updateStatements = steps.flatMap((step): string[] => {
       const whereClause = `WHERE ${KEY_COLUMN} = ${literal(step.key)} AND @revision IS NOT NULL`;
       if (step.value === undefined) {
         // A step with a revision needs no test for expiry here: the entry was alive when its revision was checked.
         const aliveCondition = step.revision ? "" : ` AND ${IS_ALIVE_SQL}`;
         return step.ttl === undefined
           ? []
-          : [`SET expires = ${expiryOf(step.ttl)} ${whereClause}${aliveCondition}`];
+          : [`SET expires = ${expirySqlOf(step.ttl)} ${whereClause}${aliveCondition}`];
       }
       const existsCondition = step.value === null ? " AND value IS NOT NULL" : "";
       return [
@@ -206,12 +206,12 @@ export class MysqlWriter {
       keys.map((key) => `(${key}, ${MYSQL_NOW_MICROS})`).join()
     }
         ON DUPLICATE KEY UPDATE writer = writer;
-      SELECT IF(MAX(${revisionMismatches.join(" OR ") || "0"}), NULL, ${
+      SELECT IF(MAX(${mismatchConditions.join(" OR ") || "0"}), NULL, ${
       nextRevisionSql(`${lastRevision}, MAX(revision)`, writer)
     }) INTO @revision
         FROM ${this.#table} WHERE ${KEY_COLUMN} IN (${keys.join()});
       ${
-      updates.map((update) => `UPDATE ${this.#table} ${update};`).join("")
+      updateStatements.map((update) => `UPDATE ${this.#table} ${update};`).join("")
     } COMMIT; SELECT @revision AS revision`;
   }
 
@@ -229,15 +229,15 @@ export class MysqlWriter {
         this.#table,
       )}`;
       const rows = await query<{ key: Uint8Array }[]>(
-        `SELECT ${KEY_COLUMN} FROM ${this.#table} WHERE ${isOldSql} ORDER BY expires LIMIT ${SWEEP.rows}`,
+        `SELECT ${KEY_COLUMN} FROM ${this.#table} WHERE ${isOldSql} ORDER BY expires LIMIT ${SWEEP_SETTINGS.rows}`,
       );
       // Delete through the primary key, so that rows are locked in the same order as in commits.
       const keys = rows.map(({ key }) => literal(key)).join();
-      const deleteTarget = `${this.#table} FROM ${this.#table} FORCE INDEX (PRIMARY)`;
+      const deleteTargetSql = `${this.#table} FROM ${this.#table} FORCE INDEX (PRIMARY)`;
       if (rows.length > 0) {
-        await query(`DELETE ${deleteTarget} WHERE ${KEY_COLUMN} IN (${keys}) AND ${isOldSql}`);
+        await query(`DELETE ${deleteTargetSql} WHERE ${KEY_COLUMN} IN (${keys}) AND ${isOldSql}`);
       }
-      return rows.length === SWEEP.rows;
+      return rows.length === SWEEP_SETTINGS.rows;
     };
     try {
       while (await this.#client.run(deletePage));
@@ -247,7 +247,7 @@ export class MysqlWriter {
         this.#warn(`deleted entries cannot be removed: grant DELETE on ${this.#table}`);
       }
     }
-    this.#sweepAt = this.#clock.now() + SWEEP.every;
+    this.#sweepAt = this.#clock.now() + SWEEP_SETTINGS.every;
   }
 }
 
@@ -273,7 +273,7 @@ function statementsOf(table: string, writer: number): WriteStatements {
   // A unique index can make an upsert update the row of another key. In that case, set `writer` to NULL, which makes
   // the update fail.
   const ifSameKey = `IF(${KEY_COLUMN} = VALUES(${KEY_COLUMN}), ${writer}, NULL)`;
-  const revisionAssignments = (others: string, writerSql: string | number = writer) =>
+  const revisionAssignmentsOf = (others: string, writerSql: string | number = writer) =>
     `writer = ${writerSql}, revision = LAST_INSERT_ID(${nextRevisionSql(others, writer)})`;
   const [integerPlaceholder, contentAssignments] = [
     "CAST(? AS SIGNED)",
@@ -281,18 +281,18 @@ function statementsOf(table: string, writer: number): WriteStatements {
   ];
   return {
     update: `UPDATE ${table} SET ${
-      revisionAssignments(`${integerPlaceholder}, revision`)
+      revisionAssignmentsOf(`${integerPlaceholder}, revision`)
     }, ${contentAssignments}
       WHERE ${KEY_COLUMN} = ? AND revision = ${integerPlaceholder} AND ${IS_ALIVE_SQL}`,
     upsert: `INSERT INTO ${table} SET ${
-      revisionAssignments(integerPlaceholder)
+      revisionAssignmentsOf(integerPlaceholder)
     }, ${contentAssignments}, ${KEY_COLUMN} = ?
-      ON DUPLICATE KEY UPDATE ${revisionAssignments(`${integerPlaceholder}, revision`, ifSameKey)},
+      ON DUPLICATE KEY UPDATE ${revisionAssignmentsOf(`${integerPlaceholder}, revision`, ifSameKey)},
         expires = VALUES(expires), value = VALUES(value), fields = VALUES(fields)`,
   };
 }
 
-function expiryOf(ttl: number | undefined): string {
+function expirySqlOf(ttl: number | undefined): string {
   return ttl === undefined ? "NULL" : `${MYSQL_NOW_MICROS} + ${Math.ceil(ttl * 1_000)}`;
 }
 
@@ -303,6 +303,6 @@ function expiryOf(ttl: number | undefined): string {
 function assignmentsOf({ key, value, ttl, keepTtl }: KvStep): string {
   // Mark a transient entry as deleted long ago, so that the next sweep removes it.
   if (!value) return `expires = ${isTransientKey(key) ? 0 : MYSQL_NOW_MICROS}, value = NULL, fields = NULL`;
-  const expirySql = keepTtl ? `IF(${IS_ALIVE_SQL}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
+  const expirySql = keepTtl ? `IF(${IS_ALIVE_SQL}, expires, ${expirySqlOf(ttl)})` : expirySqlOf(ttl);
   return `expires = ${expirySql}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
 }

@@ -28,26 +28,33 @@ export async function writtenSince(
   table: string,
   { prefix, since, limit }: RecentWritesQuery,
 ): Promise<RecentWrites> {
-  const origin = `mysql ${await readOrigin(query, table, true)}`;
-  const position = writePositionOf(origin, JSON.stringify([...await readWriterRevisions(query, table)]));
-  const savedRevisions = momentOfPosition(since, origin);
-  if (savedRevisions === undefined) return { entries: undefined, position, askAgainIn: REQUERY_INTERVAL };
-  const seenRevisions = (JSON.parse(savedRevisions) as [writer: number, revision: number][]).map((pair) =>
+  const databaseIdentity = `mysql ${await readOrigin(query, table, true)}`;
+  const currentPosition = writePositionOf(
+    databaseIdentity,
+    JSON.stringify([...await readWriterRevisions(query, table)]),
+  );
+  const savedRevisionsJson = momentOfPosition(since, databaseIdentity);
+  if (savedRevisionsJson === undefined) {
+    return { entries: undefined, position: currentPosition, askAgainIn: REQUERY_INTERVAL };
+  }
+  const seenRevisions = (JSON.parse(savedRevisionsJson) as [writer: number, revision: number][]).map((pair) =>
     pair.map(Number)
   );
-  const ranges = [
+  const rangeConditions = [
     `writer NOT IN (${[-1, ...seenRevisions.map(([writer]) => writer)].join()})`,
     ...seenRevisions.map(([writer, revision]) => `writer = ${writer} AND revision > ${revision}`),
   ];
   const rows = await query<Row[]>(
-    `SELECT ${KEY_COLUMN}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${ranges.join(" OR ")})
+    `SELECT ${KEY_COLUMN}, value, revision FROM ${table} FORCE INDEX (changes) WHERE (${
+      rangeConditions.join(" OR ")
+    })
     AND ${KEY_COLUMN} >= ${literal(prefix)} AND ${KEY_COLUMN} < ${
       literal(prefix + MAX_CODE_POINT)
     } AND ${IS_ALIVE_SQL} LIMIT ${limit + 1}`,
   );
   return {
     entries: rows.length > limit ? undefined : rows.map(entryOf),
-    position,
+    position: currentPosition,
     askAgainIn: REQUERY_INTERVAL,
   };
 }

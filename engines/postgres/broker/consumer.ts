@@ -125,7 +125,7 @@ export async function joinQueue(
   const runPrepared = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
     server.members.run((session) => session.prepared<Row>(statement, parameters));
   // Pass a longer lease while idle, because the SQL functions count a consumer as alive for as long as its lease.
-  const idleLease = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
+  const idleLeaseDuration = savesStatements(clock) ? Math.max(lease, LOW_TRAFFIC_CONSUMER_TTL) : lease;
   const idleTtl = savesStatements(clock) ? LOW_TRAFFIC_CONSUMER_TTL : CONSUMER_TTL;
   const retryShare = new RetryShare();
   let membership = await join(undefined);
@@ -135,7 +135,7 @@ export async function joinQueue(
   let hasWaitedForResults = false;
   let isPooled = false;
   /** Set while the subscription drains: events after this position are not taken. */
-  let drainLimit: string | undefined;
+  let drainEndPosition: string | undefined;
 
   async function join(previous: Membership | undefined): Promise<Membership> {
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
@@ -144,12 +144,13 @@ export async function joinQueue(
       await server.listen(session);
       const startPosition = previous === undefined
         ? start
-        : ["resume", await resumeAfter(session, previous, origin)];
-      const [row] = await session.query<{ id: string; next: string; since: number }>(
+        : ["resume", await findResumePosition(session, previous, origin)];
+      const [queueRow] = await session.query<{ id: string; next: string; since: number }>(
         `SELECT id, next, ${epochMsSql("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
-        [topic, queue ?? null, id, idleLease, ...startPosition],
+        [topic, queue ?? null, id, idleLeaseDuration, ...startPosition],
       );
-      return row && { id, queue: row.id, origin, since: row.since, next: Number(row.next) };
+      return queueRow &&
+        { id, queue: queueRow.id, origin, since: queueRow.since, next: Number(queueRow.next) };
     });
     if (joinResult === undefined) throw await createDeletedEventsError(server, topic, options.from);
     return {
@@ -163,7 +164,7 @@ export async function joinQueue(
   }
 
   /** Returns the position after which a lost queue resumes when it is recreated. */
-  async function resumeAfter(
+  async function findResumePosition(
     session: PostgresSession,
     previous: Membership,
     origin: TablesOrigin,
@@ -263,9 +264,9 @@ export async function joinQueue(
       : FALLBACK_POLL_INTERVAL;
     const pollInterval = within <= lease ? pollIntervalWhileHeld : pollIntervalWhileIdle;
     for (let mayHaveWork = false; !mayHaveWork;) {
-      const [untilDue, untilPoll] = [dueAt - clock.now(), timeUntilPollTick(clock, pollInterval)];
-      await changeNotifier.after(seen, { within: Math.min(untilDue, untilPoll), signal });
-      if (untilDue <= untilPoll || changeNotifier.count !== seen || signal.aborted) return;
+      const [timeUntilDue, timeUntilPoll] = [dueAt - clock.now(), timeUntilPollTick(clock, pollInterval)];
+      await changeNotifier.after(seen, { within: Math.min(timeUntilDue, timeUntilPoll), signal });
+      if (timeUntilDue <= timeUntilPoll || changeNotifier.count !== seen || signal.aborted) return;
       // Treat an error as possible work, so that the next `take` reports the unreachable server.
       mayHaveWork = await server.members.run(async (session) => {
         await server.listen(session);
@@ -280,11 +281,11 @@ export async function joinQueue(
     async take(count, signal) {
       // First wait for the results that are being sent. They free capacity for more events, and they hold the queue's
       // lock in the meantime.
-      const resultsSent = hasWaitedForResults || drainLimit !== undefined
+      const whenResultsSent = hasWaitedForResults || drainEndPosition !== undefined
         ? undefined
         : membership.results.sent;
-      hasWaitedForResults = resultsSent !== undefined;
-      if (resultsSent !== undefined) return await resultsSent.then((): never[] => []);
+      hasWaitedForResults = whenResultsSent !== undefined;
+      if (whenResultsSent !== undefined) return await whenResultsSent.then((): never[] => []);
       for (;;) {
         const [currentMembership, seenChangeCount] = [membership, changeNotifier.count];
         const rows = await server.members.run(async (session, { sharesRetries }) => {
@@ -295,7 +296,7 @@ export async function joinQueue(
             currentMembership.id,
             Math.min(count, BATCH_ROWS),
             lease,
-            drainLimit ?? Number.MAX_SAFE_INTEGER,
+            drainEndPosition ?? Number.MAX_SAFE_INTEGER,
           ];
           return await (sharesRetries
             ? session.prepared<TakenRow>(TAKE_SQL, [...parameters, retryShare.prefersNew])
@@ -309,7 +310,9 @@ export async function joinQueue(
           shouldYield = firstRow.members > 1;
           return (await loadLargeMessages(rows)).map((row) => createReservedEvent(currentMembership, row));
         } else if (firstRow.wait !== 0) {
-          if (drainLimit === undefined) await waitForWork(seenChangeCount, firstRow.wait ?? Infinity, signal);
+          if (drainEndPosition === undefined) {
+            await waitForWork(seenChangeCount, firstRow.wait ?? Infinity, signal);
+          }
           if (shouldYield) await sleep(clock, YIELD_DELAY, { signal }).catch(() => {});
           shouldYield = false;
           return [];
@@ -321,7 +324,7 @@ export async function joinQueue(
     async renew(held) {
       const [currentMembership, now] = [membership, clock.now()];
       if (held.length === 0 && now < renewAt) return;
-      const positions = held.flatMap((event): string | [] =>
+      const heldPositions = held.flatMap((event): string | [] =>
         event.place === currentMembership ? event.number : []
       );
       const [row] = await runPrepared<{ found: boolean }>(
@@ -329,9 +332,9 @@ export async function joinQueue(
         [
           currentMembership.queue,
           currentMembership.id,
-          held.length === 0 ? idleLease : lease,
-          `{${positions}}`,
-          drainLimit === undefined,
+          held.length === 0 ? idleLeaseDuration : lease,
+          `{${heldPositions}}`,
+          drainEndPosition === undefined,
         ],
       );
       if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : CONSUMER_TTL) / 3;
@@ -339,7 +342,7 @@ export async function joinQueue(
     },
 
     async retire() {
-      drainLimit =
+      drainEndPosition =
         (await runPrepared<{ last: string }>(STOP_CONSUMING_SQL, [membership.queue, membership.id, topic]))[
           0
         ]!.last;

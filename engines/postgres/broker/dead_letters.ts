@@ -26,10 +26,10 @@ interface DeadLetterRow extends MessageRow, Readonly<Record<"number" | "topic" |
 /** Stores dead letters as rows that refer to their events. Retention does not delete an event that has a dead letter. */
 export class PostgresDeadLetters implements LetterStore {
   size = 0;
-  readonly #server: BrokerDatabase;
+  readonly #database: BrokerDatabase;
 
   constructor(server: BrokerDatabase) {
-    this.#server = server;
+    this.#database = server;
   }
 
   refreshSize(): Promise<void> {
@@ -41,13 +41,13 @@ export class PostgresDeadLetters implements LetterStore {
    * letters.
    */
   async count(): Promise<void> {
-    const [row] = await this.#server.query<{ count: string }>("SELECT count(*) FROM muon_broker_dead");
+    const [row] = await this.#database.query<{ count: string }>("SELECT count(*) FROM muon_broker_dead");
     this.size = Number(row!.count);
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for (let lastNumber = "0";;) {
-      const rows = await this.#server.query<DeadLetterRow>(PAGE_SQL, [lastNumber]);
+      const rows = await this.#database.query<DeadLetterRow>(PAGE_SQL, [lastNumber]);
       if (rows.length === 0) return await this.count();
       for (const row of rows) {
         const { topic, name, attempts, reason, time } = row;
@@ -65,15 +65,19 @@ export class PostgresDeadLetters implements LetterStore {
   }
 
   async remove(id: string): Promise<boolean> {
-    const rows = await this.#server.query("DELETE FROM muon_broker_dead WHERE id = $1 RETURNING id", [id], {
-      writes: true,
-    });
-    this.size = Math.max(0, this.size - rows.length);
-    return rows.length > 0;
+    const deletedRows = await this.#database.query(
+      "DELETE FROM muon_broker_dead WHERE id = $1 RETURNING id",
+      [id],
+      {
+        writes: true,
+      },
+    );
+    this.size = Math.max(0, this.size - deletedRows.length);
+    return deletedRows.length > 0;
   }
 
   async redrive(id: string): Promise<"delivered" | "missing" | "closed"> {
-    const [row] = await this.#server.query<{ result: "delivered" | "missing" | "closed" }>(
+    const [row] = await this.#database.query<{ result: "delivered" | "missing" | "closed" }>(
       "SELECT muon_broker_redrive($1) AS result",
       [id],
       { writes: true },

@@ -117,12 +117,12 @@ export function postgresSchedule(
       !id.includes("\0") && await changeBatches.add({ topic, id: id.toWellFormed() }),
 
     async findScheduled({ topic = null, id = null, limit, bytes }) {
-      const sizes = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);
-      const count = countToReachBytes(sizes.map(({ size }) => size), bytes);
+      const sizeRows = await server.query<{ size: number }>(BODY_SIZES_SQL, [topic, id, limit]);
+      const eventCount = countToReachBytes(sizeRows.map(({ size }) => size), bytes);
       const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND_SQL, [
         topic,
         id,
-        count,
+        eventCount,
       ]);
       return rows.map((row) => ({ topic: row.topic, at: row.at, message: messageOf(row) }));
     },

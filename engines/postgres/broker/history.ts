@@ -72,10 +72,10 @@ export async function createDeletedEventsError(
       (SELECT min(position) FROM muon_broker_event WHERE topic = $1) AS oldest`,
     [topic],
   );
-  const [startKind, value] = startArgumentsOf(from);
+  const [startKind, startValue] = startArgumentsOf(from);
   const rangeText = startKind === "time"
-    ? `since ${new Date(value).toISOString()}`
-    : `after position ${value}`;
+    ? `since ${new Date(startValue).toISOString()}`
+    : `after position ${startValue}`;
   return eventsDeletedError(topic, rangeText, {
     retention: topicRow!.retention || DISK_RETENTION,
     oldest: topicRow!.oldest ?? undefined,
@@ -99,16 +99,16 @@ export async function* readTopic(
     let lastEventTime: number | null = null;
     // With "first", reading starts at the oldest event that still exists when the first page is read. After the first
     // page, deleted events are a gap, which is an error.
-    for (let afterPosition = start!.after, failsOnGap = from !== "first"; !signal.aborted;) {
+    for (let afterPosition = start!.after, shouldFailOnGap = from !== "first"; !signal.aborted;) {
       if (follow) await server.members.run((session) => server.listen(session), { signal });
-      const seenChanges = changeNotifier?.count ?? 0;
+      const seenChangeCount = changeNotifier?.count ?? 0;
       const rows: HistoryRow[] = await server.query<HistoryRow>(PAGE_SQL, [topic, afterPosition], { signal });
       if (Number(rows[0]!.deleted) > Number(afterPosition)) {
-        if (failsOnGap) throw await createDeletedEventsError(server, topic, { after: afterPosition });
+        if (shouldFailOnGap) throw await createDeletedEventsError(server, topic, { after: afterPosition });
         afterPosition = rows[0]!.deleted!;
         continue;
       }
-      failsOnGap = true;
+      shouldFailOnGap = true;
       if (lastEventTime !== null && lastEventTime !== rows[0]!.reached) {
         // Find the position again by time. The last event that was read is gone, so its position may be assigned to
         // another event.
@@ -123,7 +123,7 @@ export async function* readTopic(
           yield { position: afterPosition = row.position!, time: row.time, message: messageOf(row) };
         }
       } else if (changeNotifier === undefined) return;
-      else await changeNotifier.after(seenChanges, { signal });
+      else await changeNotifier.after(seenChangeCount, { signal });
     }
   } catch (error) {
     if (!signal.aborted) throw error;

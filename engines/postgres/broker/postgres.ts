@@ -112,23 +112,24 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const postgresPackage = await loadPostgres();
   const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
   const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
-  const server = new BrokerDatabase({
+  const brokerDatabase = new BrokerDatabase({
     postgres: postgresPackage,
     address,
     prepare: (session) => tables.prepare(session),
     clock,
     log,
   });
-  const deadLetters = new PostgresDeadLetters(server);
-  const sweeper = new Sweeper(server, { letters: deadLetters, retention, clock, log });
+  const deadLetters = new PostgresDeadLetters(brokerDatabase);
+  const sweeper = new Sweeper(brokerDatabase, { letters: deadLetters, retention, clock, log });
   await deadLetters.count().catch(async (error) => {
-    await server[Symbol.asyncDispose]();
+    await brokerDatabase[Symbol.asyncDispose]();
     throw error;
   });
   if (savesStatements(clock)) {
     // Open the connection for notifications early, while the store is being checked. Ignore a failure, because a
     // subscription reports it later.
-    server.members.run(async (session) => session.pooled || await server.listen(session)).catch(() => {});
+    brokerDatabase.members.run(async (session) => session.pooled || await brokerDatabase.listen(session))
+      .catch(() => {});
   }
 
   const outgoingBatches = new OrderedBatches<OutgoingEvent, number>({
@@ -138,17 +139,17 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     async send(events) {
       const topics = [...new Set(events.map(({ topic }) => topic))];
       await Promise.all(topics.map((topic) => sweeper.retain(topic, "publisher")));
-      const json = JSON.stringify(
+      const eventsJson = JSON.stringify(
         events.map((event) => ({ ...event, topic: topics.indexOf(event.topic) + 1 })),
       );
-      const rows = await server.publisher.run((session) => {
+      const rows = await brokerDatabase.publisher.run((session) => {
         const pendingAppend = session.prepared<{ receivers: number }>(APPEND_SQL, [
           JSON.stringify(topics),
-          json,
+          eventsJson,
         ]);
-        server.announce(session, topics);
+        brokerDatabase.announce(session, topics);
         return pendingAppend;
-      }, { writes: true, sends: json.length });
+      }, { writes: true, sends: eventsJson.length });
       return ({ topic }) => rows[topics.indexOf(topic)]!.receivers;
     },
   });
@@ -159,7 +160,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     namespace,
     address: `${address.servers.map(({ text }) => text).join()}/${address.database ?? ""}`,
     letters: deadLetters,
-    schedule: postgresSchedule(server, system),
+    schedule: postgresSchedule(brokerDatabase, system),
     checkTopic(topic) {
       if (!topic.isWellFormed()) {
         throw new TypeError(`The topic ${JSON.stringify(topic)} is no valid Unicode`);
@@ -181,24 +182,27 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       }
       await sweeper.retain(topic, "subscriber");
       const onDeadLetters = (count: number): void => void (deadLetters.size += count);
-      return await joinQueue(server, { ...join, topic, lease, system, log, buried: onDeadLetters });
+      return await joinQueue(brokerDatabase, { ...join, topic, lease, system, log, buried: onDeadLetters });
     },
 
     storedId: async () =>
-      (await server.query<{ origin: string }>("SELECT origin FROM muon_broker"))[0]?.origin,
-    read: (topic, read) => readTopic(server, topic, read),
+      (await brokerDatabase.query<{ origin: string }>("SELECT origin FROM muon_broker"))[0]?.origin,
+    read: (topic, read) => readTopic(brokerDatabase, topic, read),
     queues: async () =>
-      (await server.query<QueueState>(LIST_QUEUES_SQL)).map((row) => ({
+      (await brokerDatabase.query<QueueState>(LIST_QUEUES_SQL)).map((row) => ({
         ...row,
         oldest: row.oldest ?? undefined,
       })),
     async deleteQueue(topic, queue) {
-      await server.query("DELETE FROM muon_broker_queue WHERE topic = $1 AND name = $2", [topic, queue]);
+      await brokerDatabase.query("DELETE FROM muon_broker_queue WHERE topic = $1 AND name = $2", [
+        topic,
+        queue,
+      ]);
     },
 
     async [Symbol.asyncDispose]() {
       sweeper[Symbol.dispose]();
-      await server[Symbol.asyncDispose]();
+      await brokerDatabase[Symbol.asyncDispose]();
     },
   }, {
     system,

@@ -70,8 +70,13 @@ async function reportBatch(
   const succeededPositions = results.flatMap(({ position, attempt }): string | [] =>
     attempt === undefined ? position : []
   );
-  const otherResults = results.filter(({ attempt }) => attempt !== undefined);
-  const parameters = [consumer.queue, consumer.id, `{${succeededPositions}}`, JSON.stringify(otherResults)];
+  const unsuccessfulResults = results.filter(({ attempt }) => attempt !== undefined);
+  const parameters = [
+    consumer.queue,
+    consumer.id,
+    `{${succeededPositions}}`,
+    JSON.stringify(unsuccessfulResults),
+  ];
   const [row] = await server.members.run((session) =>
     session.prepared<{ buried: number }>(REPORT_SQL, parameters)
   );

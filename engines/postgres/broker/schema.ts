@@ -193,10 +193,10 @@ export class BrokerSchema {
 
     const lostTables = missingRelations.filter((name) => !EXTERNAL_USE_RELATIONS.includes(name));
     // Create the functions as the owner of the tables, because some functions run with the privileges of their owner.
-    const asOwner = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
+    const setOwnerRoleSql = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {
       await session.script(
-        `${asOwner} ${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
+        `${setOwnerRoleSql} ${SCHEMA_LOCK_SQL}; ${SET_LOCK_TIMEOUT_SQL}; SET LOCAL search_path = ${schema}; ${
           brokerSql(schema)
         }`,
       );
@@ -227,8 +227,8 @@ export class BrokerSchema {
   async #readOrigin(session: PostgresSession): Promise<TablesOrigin> {
     const [originRow] = await session.query<TablesOrigin>(SELECT_ORIGIN_SQL);
     if (originRow === undefined) await session.query(ADD_ORIGIN_SQL);
-    const origin = originRow ?? (await session.query<TablesOrigin>(SELECT_ORIGIN_SQL))[0]!;
-    return this.#recordOrigin(session, origin, { isAdded: originRow === undefined });
+    const tablesOrigin = originRow ?? (await session.query<TablesOrigin>(SELECT_ORIGIN_SQL))[0]!;
+    return this.#recordOrigin(session, tablesOrigin, { isAdded: originRow === undefined });
   }
 
   #recordOrigin(

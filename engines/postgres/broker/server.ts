@@ -121,7 +121,7 @@ export class BrokerDatabase implements AsyncDisposable {
   readonly #notifiersByTopic = new Map<string, ChangeNotifier>();
   readonly #listenPromisesBySession = new WeakMap<PostgresSession, Promise<unknown>>();
   readonly #closeController = new AbortController();
-  #lastAnnouncement: Promise<unknown> | undefined;
+  #lastNotifyPromise: Promise<unknown> | undefined;
   #pollLoop: Promise<void> | undefined;
 
   /** Does not connect yet. */
@@ -179,7 +179,7 @@ export class BrokerDatabase implements AsyncDisposable {
   announce(session: PostgresSession, topics: readonly string[]): void {
     // Ignore a failure: consumers then find the events at their next poll.
     if (!session.pooled) {
-      this.#lastAnnouncement = session.prepared(NOTIFY_SQL, [JSON.stringify(topics)]).catch(() => {});
+      this.#lastNotifyPromise = session.prepared(NOTIFY_SQL, [JSON.stringify(topics)]).catch(() => {});
     }
   }
 
@@ -187,7 +187,7 @@ export class BrokerDatabase implements AsyncDisposable {
     this.#closeController.abort();
     this.#clients.close();
     for (const changeNotifier of this.#notifiersByTopic.values()) changeNotifier.close();
-    await waitAtMost(this.#options.clock, FALLBACK_POLL_INTERVAL / 2, this.#lastAnnouncement);
+    await waitAtMost(this.#options.clock, FALLBACK_POLL_INTERVAL / 2, this.#lastNotifyPromise);
     await Promise.all(
       [this.members, this.publisher, this.#generalClient].map((client) => client[Symbol.asyncDispose]()),
     );
@@ -208,12 +208,12 @@ export class BrokerDatabase implements AsyncDisposable {
   /** Polls for new events as a substitute for notifications, which a pooler does not forward. */
   async #pollForEvents(): Promise<void> {
     const { signal } = this.#closeController;
-    const lastPositions = new Map<string, string>();
+    const lastPositionsByTopic = new Map<string, string>();
     const { clock } = this.#options;
     for (let isIdle = false; !signal.aborted;) {
       const topics = [...this.#notifiersByTopic.keys()];
-      const knownPositionsJson = isIdle && topics.length === lastPositions.size &&
-        JSON.stringify(Object.fromEntries(lastPositions));
+      const knownPositionsJson = isIdle && topics.length === lastPositionsByTopic.size &&
+        JSON.stringify(Object.fromEntries(lastPositionsByTopic));
       // Ignore errors here, because the consumers report an unreachable server.
       const rows = await this.members.run(async (session) => {
         if (knownPositionsJson && !await session.mayHold(HAS_GROWN_SQL, [knownPositionsJson])) return [];
@@ -221,10 +221,12 @@ export class BrokerDatabase implements AsyncDisposable {
           JSON.stringify(topics),
         ]);
       }).catch((): never[] => []);
-      const rowsWithNewEvents = rows.filter(({ subject, head }) => lastPositions.get(subject) !== head);
+      const rowsWithNewEvents = rows.filter(({ subject, head }) =>
+        lastPositionsByTopic.get(subject) !== head
+      );
       for (const { subject, head } of rowsWithNewEvents) {
         this.#wakeTopic(subject);
-        lastPositions.set(subject, head);
+        lastPositionsByTopic.set(subject, head);
       }
       isIdle = rowsWithNewEvents.length === 0;
       await sleep(clock, timeUntilPollTick(clock, POOLER_POLL_INTERVAL), { signal, background: true }).catch(

@@ -102,7 +102,7 @@ export interface SweeperOptions {
 
 /** Periodically deletes expired rows, in short transactions. It runs in each process that uses a topic. */
 export class Sweeper implements Disposable {
-  readonly #server: BrokerDatabase;
+  readonly #database: BrokerDatabase;
   readonly #options: SweeperOptions;
   readonly #mayDeleteQueues: () => boolean;
   readonly #topicsWithRetention = { publisher: new Set<string>(), subscriber: new Set<string>() };
@@ -110,7 +110,7 @@ export class Sweeper implements Disposable {
   #runningSweeps: Promise<void> | undefined;
 
   constructor(server: BrokerDatabase, options: SweeperOptions) {
-    this.#server = server;
+    this.#database = server;
     this.#options = options;
     this.#mayDeleteQueues = startQueueDeletionGrace(options.clock);
   }
@@ -124,7 +124,7 @@ export class Sweeper implements Disposable {
     topicsWithRetention.add(topic);
     // Do not use the general connection: a publish waits for these statements, so they must not queue behind a count or
     // a list.
-    const client = role === "publisher" ? this.#server.publisher : this.#server.members;
+    const client = role === "publisher" ? this.#database.publisher : this.#database.members;
     const query = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
       client.run((session) => session.query<Row>(statement, parameters));
     try {
@@ -179,8 +179,8 @@ export class Sweeper implements Disposable {
   async #deleteExpiredRows(signal: AbortSignal): Promise<void> {
     const { letters: deadLetters, log } = this.#options;
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
-      this.#server.query<Row>(statement, parameters, { signal });
-    this.#server.checkAgain();
+      this.#database.query<Row>(statement, parameters, { signal });
+    this.#database.checkAgain();
     const deletedQueues = await query<{ topic: string; name: string | null }>(DELETE_OLD_QUEUES_SQL, [
       this.#mayDeleteQueues(),
     ]);

@@ -109,7 +109,7 @@ export const ADD_ORIGIN_SQL: string =
   `INSERT INTO muon_broker SELECT ${BROKER_FORMAT_VERSION}, gen_random_uuid() WHERE NOT EXISTS (TABLE muon_broker) ON CONFLICT DO NOTHING`;
 
 /** Returns SQL for the OID of a table or view, which is NULL if the schema lacks it. */
-function relationIn(schema: string, name: string): string {
+function relationOidSql(schema: string, name: string): string {
   return `to_regclass('${schema.replaceAll("'", "''")}.${name}')`;
 }
 
@@ -117,7 +117,7 @@ function relationIn(schema: string, name: string): string {
  * Returns a statement that runs `statements` only if a condition holds. It replaces `IF NOT EXISTS`, which would lock
  * the table even if its index already exists.
  */
-function onlyIf(condition: string, statements: string): string {
+function conditionalSql(condition: string, statements: string): string {
   return `DO $$ BEGIN IF ${condition} THEN\n${statements.trim()}\nEND IF; END $$;`;
 }
 
@@ -127,10 +127,10 @@ export function triggerSql(
   create: string,
 ): string {
   const findTriggerSql = `SELECT FROM pg_trigger WHERE tgrelid = ${
-    relationIn(schema, table)
+    relationOidSql(schema, table)
   } AND tgname = '${name}'`;
   return `${
-    onlyIf(`NOT EXISTS (${findTriggerSql})`, `${create};`)
+    conditionalSql(`NOT EXISTS (${findTriggerSql})`, `${create};`)
   }\nALTER TABLE ${table} ENABLE ALWAYS TRIGGER ${name};`;
 }
 
@@ -141,7 +141,7 @@ export function triggerSql(
  */
 export function tablesSql(schema: string): string {
   const tables = Object.entries(CREATE_TABLE_SQL).map(([name, create]) =>
-    onlyIf(`${relationIn(schema, name)} IS NULL`, create)
+    conditionalSql(`${relationOidSql(schema, name)} IS NULL`, create)
   );
   return `${tables.join("\n")}\n${ADD_ORIGIN_SQL};`;
 }
@@ -152,25 +152,26 @@ export function tablesSql(schema: string): string {
  * @param schema The quoted name of the tables' schema.
  */
 export function truncateTriggersSql(schema: string): string {
-  const name = "muon_broker_emptied";
+  const triggerName = "muon_broker_emptied";
   // The tables are listed in the order in which the functions lock them.
-  const triggers = ["muon_broker_later", "muon_broker_event", "muon_broker_work", "muon_broker_dead"].map((
-    table,
-  ) =>
-    triggerSql(
-      { schema, table, name },
-      `CREATE TRIGGER ${name} BEFORE TRUNCATE ON ${table} EXECUTE FUNCTION ${name}()`,
-    )
-  );
+  const triggerStatements = ["muon_broker_later", "muon_broker_event", "muon_broker_work", "muon_broker_dead"]
+    .map((
+      table,
+    ) =>
+      triggerSql(
+        { schema, table, name: triggerName },
+        `CREATE TRIGGER ${triggerName} BEFORE TRUNCATE ON ${table} EXECUTE FUNCTION ${triggerName}()`,
+      )
+    );
   return `
-CREATE OR REPLACE FUNCTION ${name}() RETURNS trigger ${functionSettingsSql(schema)} AS $$
+CREATE OR REPLACE FUNCTION ${triggerName}() RETURNS trigger ${functionSettingsSql(schema)} AS $$
 DECLARE has_rows bool;
 BEGIN
   EXECUTE format('SELECT EXISTS (TABLE %s)', TG_RELID::regclass) INTO has_rows;
   IF has_rows THEN PERFORM pg_notify('${NOTIFY_CHANNEL}', format('${TRUNCATED_PREFIX}%I.%I', TG_TABLE_SCHEMA, TG_TABLE_NAME)); END IF;
   RETURN NULL;
 END $$;
-${triggers.join("\n")}`;
+${triggerStatements.join("\n")}`;
 }
 
 /**
@@ -217,5 +218,5 @@ BEGIN
   RETURN convert_from(bytes, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception THEN RETURN NULL;
 END $$;
-${onlyIf(`${relationIn(schema, "muon_events")} IS NULL`, viewSql)}`;
+${conditionalSql(`${relationOidSql(schema, "muon_events")} IS NULL`, viewSql)}`;
 }

@@ -26,14 +26,14 @@ const MAX_INLINE_BYTES = 49_152;
 const RETAKE_DELAY = { time: 200, look: 25 } as const;
 
 /** What differs between the overloads of the function, as pieces of SQL. */
-type Overload = Readonly<Record<"parameter" | "variable" | "column" | "value", string>>;
+type OverloadSqlParts = Readonly<Record<"parameter" | "variable" | "column" | "value", string>>;
 
 /**
  * Processes of earlier releases call the second overload, which chooses at random whether a retry or a new event gets
  * the odd slot of a batch. That overload does not call the first, because the role of such a process may lack the
  * privilege to run a new function.
  */
-const OVERLOADS: readonly Overload[] = [
+const OVERLOADS: readonly OverloadSqlParts[] = [
   { parameter: ", prefers_new bool", variable: "", column: ", retries int", value: ", retried" },
   { parameter: "", variable: "prefers_new bool := random() < 0.5;", column: "", value: "" },
 ];
@@ -76,7 +76,7 @@ export function takeSql(schema: string): string {
   return OVERLOADS.map((overload) => overloadSql(schema, overload)).join("\n");
 }
 
-function overloadSql(schema: string, { parameter, variable, column, value }: Overload): string {
+function overloadSql(schema: string, { parameter, variable, column, value }: OverloadSqlParts): string {
   const remainingCapacitySql = "most - coalesce(cardinality(taken), 0)";
   return `
 CREATE OR REPLACE FUNCTION muon_broker_take(q bigint, me bigint, most int, lease float8, last bigint${parameter})

@@ -72,7 +72,7 @@ const UNSUPPORTED_PATTERN = /(?!)/;
  * The known connection parameters, each with a pattern for its valid values and its environment variable. Any other
  * parameter is sent to the server as a setting.
  */
-const PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: string]>> = {
+const KNOWN_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, variable?: string]>> = {
   host: [ANY_VALUE, "PGHOST"],
   hostaddr: [ANY_VALUE, "PGHOSTADDR"],
   port: [/^\d{0,5}(,\d{0,5})*$/, "PGPORT"],
@@ -180,15 +180,16 @@ export async function readPostgresAddress(
   const hasSearchPath = "search_path" in connection || /search[_-]path/i.test(givenParameters.options ?? "");
   const schema = hasSearchPath ? undefined : options.schema;
   if (schema !== undefined && !isPooled) Object.assign(connection, { search_path: schema });
-  const target = givenParameters.target_session_attrs ?? "any";
+  const targetSessionAttributes = givenParameters.target_session_attrs ?? "any";
   const timeout = Number(givenParameters.connect_timeout) || 4;
-  const servers = Array.from({ length: serverCount }, async (_, index): Promise<PostgresServer> => {
+  const pendingServers = Array.from({ length: serverCount }, async (_, index): Promise<PostgresServer> => {
     const host = hosts![index] || addresses![index] || "localhost";
     const port = Number(ports![index] ?? ports![0]) || ADDRESS_FORMAT.port;
     const isSocket = host.startsWith("/") && !addresses![index];
     const loginFields = [isSocket ? "localhost" : host, `${port}`, database, user];
-    const password = await loadRotating(async () =>
-      givenParameters.password ?? passwordIn(await fileOf(givenParameters, "passfile", platform), loginFields)
+    const rotatingPassword = await loadRotating(async () =>
+      givenParameters.password ??
+        passwordIn(await readSettingFile(givenParameters, "passfile", platform), loginFields)
     );
     const commonOptions = {
       host: [addresses![index] || host],
@@ -211,23 +212,27 @@ export async function readPostgresAddress(
         : { max_pipeline: Number(givenParameters.max_pipeline) }),
       // Override the variable, because the package `postgres` reads it by itself, and refuses the value "any".
       ...(platform?.env("PGTARGETSESSIONATTRS")
-        ? { target_session_attrs: /only|^standby/.test(target) ? "read-only" : "read-write" }
+        ? { target_session_attrs: /only|^standby/.test(targetSessionAttributes) ? "read-only" : "read-write" }
         : {}),
     };
     const attemptOptions = (isSocket ? [false] : encryption.attemptsFor(host)).map((ssl) => ({
       ...commonOptions,
       ssl,
       get pass() {
-        return password.current;
+        return rotatingPassword.current;
       },
     }));
-    const reload = () => Promise.all([password.reload(), encryption.reload?.()]);
+    const reload = () => Promise.all([rotatingPassword.reload(), encryption.reload?.()]);
     return { text: hostAndPort({ host, port }), attempts: attemptOptions, reload };
   });
   return {
-    servers: await Promise.all(servers),
+    servers: await Promise.all(pendingServers),
     database,
-    target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
+    target: /only|^standby/.test(targetSessionAttributes)
+      ? "standby"
+      : /write|primary/.test(targetSessionAttributes)
+      ? "primary"
+      : "any",
     pooled: isPooled,
     schema,
     max: Number(givenParameters.max ?? givenParameters.connection_limit ?? 3),
@@ -258,7 +263,7 @@ function parametersOf(
     login + normalizedHosts.join() + addressTail,
     ADDRESS_FORMAT,
   );
-  const inUrl: ConnectionParameters = {
+  const parametersInUrl: ConnectionParameters = {
     host: hostsInUrl.map(([, host]) => decodeURIComponent(host!).replace(/^\[|\]$/g, "")).join(),
     port: hostsInUrl.some(([, , port]) => port) ? hostsInUrl.map(([, , port]) => port).join() : "",
     dbname: path,
@@ -266,8 +271,8 @@ function parametersOf(
     password,
   };
   const givenParameters: Record<string, string> = {};
-  for (const [name, [values, variable]] of Object.entries(PARAMETERS)) {
-    const valueInUrl = options.get(name) || inUrl[name];
+  for (const [name, [values, variable]] of Object.entries(KNOWN_PARAMETERS)) {
+    const valueInUrl = options.get(name) || parametersInUrl[name];
     const value = valueInUrl || (variable && platform?.env(variable));
     if (!value) continue;
     if (!values.test(value)) {
@@ -283,11 +288,15 @@ function parametersOf(
       : value;
   }
   // There are several ways to demand TLS. A parameter in the URL takes precedence over an environment variable.
-  const ssl = { true: "verify-full", false: "disable" }[givenParameters.ssl!] ?? givenParameters.ssl;
-  const sslMode = options.get("sslmode") || options.has("ssl") && ssl ||
+  const sslModeFromSslOption = { true: "verify-full", false: "disable" }[givenParameters.ssl!] ??
+    givenParameters.ssl;
+  const sslMode = options.get("sslmode") || options.has("ssl") && sslModeFromSslOption ||
     options.get("requiressl") === "1" && "require" ||
-    givenParameters.sslmode || ssl || givenParameters.requiressl === "1" && "require" || undefined;
-  const settings = Object.fromEntries([...options].filter(([name]) => !Object.hasOwn(PARAMETERS, name)));
+    givenParameters.sslmode || sslModeFromSslOption || givenParameters.requiressl === "1" && "require" ||
+    undefined;
+  const settings = Object.fromEntries(
+    [...options].filter(([name]) => !Object.hasOwn(KNOWN_PARAMETERS, name)),
+  );
   return { given: { ...givenParameters, sslmode: sslMode }, settings };
 }
 
@@ -312,14 +321,18 @@ async function tlsOf(
   if (sslMode === "disable") return { attemptsFor: () => [false] };
   const mayBePlain = sslMode === "allow" || sslMode === "prefer";
   const shouldVerify = sslMode.startsWith("verify");
-  const usesRoot = !mayBePlain && givenParameters.sslrootcert !== "system";
-  const hasCert = await fileOf(givenParameters, "sslcert", platform) !== undefined;
+  const usesRootCertificate = !mayBePlain && givenParameters.sslrootcert !== "system";
+  const hasCert = await readSettingFile(givenParameters, "sslcert", platform) !== undefined;
   const { current: files, reload } = await rotatingCertificates(async (part) => {
-    if (part === "ca") return usesRoot ? await fileOf(givenParameters, "sslrootcert", platform) : undefined;
-    return hasCert ? await fileOf(givenParameters, `ssl${part}`, platform) : undefined;
+    if (part === "ca") {
+      return usesRootCertificate
+        ? await readSettingFile(givenParameters, "sslrootcert", platform)
+        : undefined;
+    }
+    return hasCert ? await readSettingFile(givenParameters, `ssl${part}`, platform) : undefined;
   }, { platform });
   const certificatePartOf = (part: keyof DialTlsOptions): string | undefined => {
-    const mayFallBack = shouldVerify && (part === "ca" ? usesRoot : !hasCert);
+    const mayFallBack = shouldVerify && (part === "ca" ? usesRootCertificate : !hasCert);
     return files[part] ?? (mayFallBack ? tls?.[part] : undefined);
   };
   const hasCa = certificatePartOf("ca") !== undefined;
@@ -333,21 +346,21 @@ async function tlsOf(
     ? sslMode === "verify-full" || !hasCa ? {} : { checkServerIdentity: (): undefined => undefined }
     : { rejectUnauthorized: false };
   const attemptsFor = (host: string): unknown[] => {
-    const name = /^[\d.]+$|:/.test(host) ? { host } : { host, servername: host };
+    const hostOptions = /^[\d.]+$|:/.test(host) ? { host } : { host, servername: host };
     const staticOptions = Object.entries({
-      ...name,
+      ...hostOptions,
       passphrase: givenParameters.sslpassword,
       ...tlsVersions,
       ...verificationOptions,
     });
-    const ssl = withCertificates(
+    const sslOptions = withCertificates(
       Object.fromEntries(staticOptions.filter(([, value]) => value !== undefined)),
       certificatePartOf,
     );
-    if (!mayBePlain) return [ssl];
+    if (!mayBePlain) return [sslOptions];
     // With "prefer", the package `postgres` continues without TLS if the server has none, but it cannot send a client
     // certificate. So a client certificate needs a second attempt.
-    return sslMode === "allow" ? [false, ssl] : ["prefer", hasCert ? ssl : false];
+    return sslMode === "allow" ? [false, sslOptions] : ["prefer", hasCert ? sslOptions : false];
   };
   return { attemptsFor, reload };
 }
@@ -363,7 +376,7 @@ const DEFAULT_FILES = {
   sslkey: { HOME: ".postgresql/postgresql.key", APPDATA: "postgresql/postgresql.key" },
 } as const;
 
-async function fileOf(
+async function readSettingFile(
   givenParameters: ConnectionParameters,
   setting: keyof typeof DEFAULT_FILES,
   platform: Environment | undefined,
@@ -372,15 +385,15 @@ async function fileOf(
   if (configuredPath !== undefined && setting !== "passfile") {
     return await readNamedFile(configuredPath, { setting, platform });
   }
-  const files = platform?.files;
-  if (files === undefined) return undefined;
+  const fileSystem = platform?.files;
+  if (fileSystem === undefined) return undefined;
   for (const path of configuredPath === undefined ? defaultPaths(setting, platform!) : [configuredPath]) {
-    const bytes = await files.read(path).catch(async (cause): Promise<undefined> => {
+    const bytes = await fileSystem.read(path).catch(async (cause): Promise<undefined> => {
       // Ignore a file with credentials that may not be read, because the server then refuses the login. Do not ignore
       // the root certificate, because the server would then go unverified.
       if (isDenied(cause) && setting !== "sslrootcert") return;
       // As in libpq, treat a home directory that this user cannot enter as having no files.
-      const fileInfo = await files.stat(path).catch((): undefined => undefined);
+      const fileInfo = await fileSystem.stat(path).catch((): undefined => undefined);
       if (fileInfo === undefined || fileInfo.kind === "directory") return;
       const reason = withCure(cause, `let this user read the file, or name another with ${setting}`);
       throw new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`, { cause });

@@ -100,7 +100,7 @@ export class PostgresConnection {
   drained: Promise<void> | undefined;
   readonly #sql: Sql;
   readonly #sockets: PostgresSockets;
-  #planUses = 0;
+  #planUseCount = 0;
   /** Whether a statement has ended since the last call of {@link PostgresConnection.hasReceived}. */
   #hasCompleted = false;
 
@@ -133,8 +133,8 @@ export class PostgresConnection {
 
   /** Sends a statement, pipelined behind the statements that are running. */
   send({ sql, parameters, prepare, lookups = 1 }: Statement): Promise<QueryResult<unknown>> {
-    if (prepare && (this.#planUses += lookups) >= MAX_PLAN_USES) {
-      this.#planUses = 0;
+    if (prepare && (this.#planUseCount += lookups) >= MAX_PLAN_USES) {
+      this.#planUseCount = 0;
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
     }
     // `typed` may be missing, because a program may pass in a wrapper of the driver that lacks it.

@@ -83,12 +83,12 @@ export class PostgresListener {
     this.#retryTimer?.cancel();
     // Like the connection, this timer keeps the process alive.
     if (this.#subscriptions.size > 0) {
-      this.#retryTimer = this.#clock.after(RETRY_DELAY, this.#listenAgain, { background: false });
+      this.#retryTimer = this.#clock.after(RETRY_DELAY, this.#restoreSubscriptions, { background: false });
     }
     await oldConnection?.close();
   }
 
-  readonly #listenAgain = (): void => {
+  readonly #restoreSubscriptions = (): void => {
     for (const [subscription, { connection }] of this.#subscriptions) {
       if (connection !== this.#connection) this.#startListening(subscription).catch(() => {});
     }

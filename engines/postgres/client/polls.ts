@@ -67,11 +67,13 @@ export class PostgresPolls {
     if (this.#isStuck || this.#clock.virtual) return Promise.resolve(true);
     return new Promise((resolve) => {
       if (this.#pendingConditions.push({ condition, answer: resolve }) > 1) return;
-      this.#clock.after(GATHER_DELAY, () => void this.#evaluatePending(query), { background: false });
+      this.#clock.after(GATHER_DELAY, () => void this.#evaluatePendingConditions(query), {
+        background: false,
+      });
     });
   }
 
-  async #evaluatePending(query: Query): Promise<void> {
+  async #evaluatePendingConditions(query: Query): Promise<void> {
     const pendingConditions = this.#pendingConditions;
     this.#pendingConditions = [];
     let isOverdue = false;
@@ -82,9 +84,10 @@ export class PostgresPolls {
         for (const { answer: resolve } of pendingConditions) resolve(true);
       },
     );
-    const [row] = await query(...selectOf(pendingConditions.map(({ condition }) => condition))).catch(
-      (): never[] => [],
-    );
+    const [row] = await query(...selectStatementOf(pendingConditions.map(({ condition }) => condition)))
+      .catch(
+        (): never[] => [],
+      );
     timer.cancel();
     if (isOverdue) this.#isStuck = false;
     for (const [index, { answer: resolve }] of pendingConditions.entries()) {
@@ -93,9 +96,9 @@ export class PostgresPolls {
   }
 }
 
-function selectOf(conditions: readonly Condition[]): Parameters<Query> {
+function selectStatementOf(conditions: readonly Condition[]): Parameters<Query> {
   const allParameters: unknown[] = [];
-  const columns = conditions.map(([sql, parameters], index) => {
+  const columnExpressions = conditions.map(([sql, parameters], index) => {
     const renumberedSql = sql.replaceAll(
       /\$(\d+)/g,
       (_, number) => `$${Number(number) + allParameters.length}`,
@@ -103,5 +106,5 @@ function selectOf(conditions: readonly Condition[]): Parameters<Query> {
     allParameters.push(...parameters);
     return `(${renumberedSql}) AS holds${index}`;
   });
-  return [`SELECT ${columns.join(",\n")}`, allParameters];
+  return [`SELECT ${columnExpressions.join(",\n")}`, allParameters];
 }

@@ -94,7 +94,7 @@ export class PostgresPool {
     queue: new Set(),
   };
   #stallTimer: Timer | undefined;
-  #spareTimer: Timer | undefined;
+  #spareConnectionTimer: Timer | undefined;
   #borrowCount = 0;
 
   constructor(options: PoolOptions) {
@@ -133,7 +133,7 @@ export class PostgresPool {
     if (this.#borrowers.size === 1) return await this.leave(borrower);
     const { held } = borrower;
     this.#borrowers.delete(borrower);
-    this.#rejectQueued(borrower, createNotSentError());
+    this.#rejectQueuedStatements(borrower, createNotSentError());
     if (held.size > 0 && !borrower.isSlow) {
       await waitAtMost(
         this.options.login.clock,
@@ -153,12 +153,12 @@ export class PostgresPool {
    */
   async leave(borrower: Borrower): Promise<void> {
     this.#borrowers.delete(borrower);
-    this.#rejectQueued(borrower, createNotSentError());
+    this.#rejectQueuedStatements(borrower, createNotSentError());
     if (this.#borrowers.size === 0) {
       this.#stallTimer?.cancel();
-      this.#spareTimer?.cancel();
+      this.#spareConnectionTimer?.cancel();
       this.#sizing.close();
-      this.#rejectQueued(this.#capacityCheckBorrower, createNotSentError());
+      this.#rejectQueuedStatements(this.#capacityCheckBorrower, createNotSentError());
       this.options.unused();
     }
     const openingConnection = this.#openingConnection;
@@ -204,7 +204,7 @@ export class PostgresPool {
   }
 
   /** Whether a borrower may take a connection that is free. */
-  readonly #mayTake = ({ held, max, isSlow }: Borrower): boolean =>
+  readonly #mayTakeConnection = ({ held, max, isSlow }: Borrower): boolean =>
     held.size < max && (!isSlow || this.#slowConnectionCount < Math.max(1, this.#openConnections.size - 1));
 
   #serveWaitingBorrowers(): void {
@@ -231,7 +231,7 @@ export class PostgresPool {
 
   #serveBorrower(borrower: Borrower): void {
     const { held, queue, max } = borrower;
-    const heldBefore = held.size;
+    const previousHeldCount = held.size;
     // If the process minimizes SQL statements, pipeline on its single connection, because opening another would take
     // several round trips.
     const keepsSingleConnection = this.#openConnections.size === 1 &&
@@ -239,15 +239,16 @@ export class PostgresPool {
       [...held].every(({ sentAt }) => sentAt > this.options.login.clock.now() - STALL_TIMEOUT);
     const exceedsConnections = keepsSingleConnection || held.size + queue.size > max;
     const wantsConnection = (other: Borrower): boolean =>
-      !(keepsSingleConnection && other === borrower) && this.#mayTake(other);
+      !(keepsSingleConnection && other === borrower) && this.#mayTakeConnection(other);
     for (const queuedStatement of queue) {
       if (queuedStatement.statement.signal?.aborted) queuedStatement.reject(createNotSentError());
-      else if (this.#idleConnections.length > 0 && this.#mayTake(borrower)) {
+      else if (this.#idleConnections.length > 0 && this.#mayTakeConnection(borrower)) {
         this.#sendStatement(borrower, queuedStatement, this.#idleConnections.pop()!);
       } // Do not pipeline on a connection from an earlier round while other borrowers wait: a connection that keeps getting statements never becomes free for them.
       else if (
         borrower.pipelines && exceedsConnections &&
-        (held.size > heldBefore || held.size > 0 && !this.#waitingBorrowers.values().some(wantsConnection))
+        (held.size > previousHeldCount ||
+          held.size > 0 && !this.#waitingBorrowers.values().some(wantsConnection))
       ) {
         this.#sendStatement(
           borrower,
@@ -257,8 +258,8 @@ export class PostgresPool {
       } else break;
       queue.delete(queuedStatement);
     }
-    this.#borrowCount += held.size - heldBefore;
-    if (queue.size === 0 || held.size > heldBefore) this.#waitingBorrowers.delete(borrower);
+    this.#borrowCount += held.size - previousHeldCount;
+    if (queue.size === 0 || held.size > previousHeldCount) this.#waitingBorrowers.delete(borrower);
     if (queue.size > 0) this.#waitingBorrowers.add(borrower);
   }
 
@@ -295,8 +296,8 @@ export class PostgresPool {
   #closeSpareLater(): void {
     const { clock } = this.options.login;
     if (this.#openConnections.size < 2 || !savesStatements(clock)) return;
-    this.#spareTimer ??= clock.after(SPARE_IDLE_TIMEOUT, () => {
-      this.#spareTimer = undefined;
+    this.#spareConnectionTimer ??= clock.after(SPARE_IDLE_TIMEOUT, () => {
+      this.#spareConnectionTimer = undefined;
       for (const connection of this.#idleConnections) {
         if (this.#openConnections.size > 1 && connection.sentAt <= clock.now() - SPARE_IDLE_TIMEOUT) {
           void this.#removeConnection(connection);
@@ -340,7 +341,7 @@ export class PostgresPool {
     void connection.close();
     if (this.#openConnections.size > 0) return this.#sizing.limit(this.#openConnections.size, "briefly");
     if (Object(outcome.error).code === TOO_MANY_CONNECTIONS) onRefused();
-    for (const borrower of this.#waitingBorrowers) this.#rejectQueued(borrower, outcome.error);
+    for (const borrower of this.#waitingBorrowers) this.#rejectQueuedStatements(borrower, outcome.error);
   }
 
   #handleLostConnection(connection: PostgresConnection): void {
@@ -357,12 +358,12 @@ export class PostgresPool {
     // borrowers then check the server first, and decide which statements are still needed.
     for (const borrower of this.#openConnections.size === 0 ? this.#borrowers : []) {
       borrower.onLoss();
-      this.#rejectQueued(borrower, createNotSentError());
+      this.#rejectQueuedStatements(borrower, createNotSentError());
     }
     await connection.close();
   }
 
-  #rejectQueued(borrower: Borrower, error: unknown): void {
+  #rejectQueuedStatements(borrower: Borrower, error: unknown): void {
     for (const { reject } of borrower.queue) reject(error);
     borrower.queue.clear();
     this.#waitingBorrowers.delete(borrower);

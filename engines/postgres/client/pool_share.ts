@@ -98,19 +98,19 @@ export class PoolShare implements Borrower {
 }
 
 function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
-  const pools = POOLS_BY_CLOCK.get(login.clock) ?? new Map<PostgresPool, string>();
-  POOLS_BY_CLOCK.set(login.clock, pools);
+  const identitiesByPool = POOLS_BY_CLOCK.get(login.clock) ?? new Map<PostgresPool, string>();
+  POOLS_BY_CLOCK.set(login.clock, identitiesByPool);
   // Serialize functions too, because two settings are functions: the password, and the option that turns off the check
   // of the server's name.
-  const identity = JSON.stringify(
+  const settingsIdentity = JSON.stringify(
     login.settings,
     (name, value) => typeof value !== "function" ? value : name === "pass" ? value() : true,
   );
-  for (const [pool, poolIdentity] of pools) {
-    if (pool.options.size === size && poolIdentity === identity) return pool;
+  for (const [pool, poolIdentity] of identitiesByPool) {
+    if (pool.options.size === size && poolIdentity === settingsIdentity) return pool;
   }
   const onConnectionLimit = (): void => {
-    for (const otherPool of pools.keys()) {
+    for (const otherPool of identitiesByPool.keys()) {
       if (otherPool.options.login.server === login.server) otherPool.shrinkToOne();
     }
   };
@@ -118,8 +118,8 @@ function poolOf(login: ConnectionSettings, size: PoolSize): PostgresPool {
     login,
     size,
     needsRoom: onConnectionLimit,
-    unused: () => void pools.delete(pool),
+    unused: () => void identitiesByPool.delete(pool),
   });
-  pools.set(pool, identity);
+  identitiesByPool.set(pool, settingsIdentity);
   return pool;
 }

@@ -36,31 +36,34 @@ interface SizedPool {
 
 /** Tracks and adjusts the allowed size of one pool. */
 export class PoolSizing {
-  readonly #bounds: PoolSize;
+  readonly #sizeBounds: PoolSize;
   readonly #pool: SizedPool;
   #temporarySize: { readonly size: number; readonly end: Timer } | undefined;
   /** The earliest time of the next check of the server's capacity, by the monotonic clock. */
   #nextCapacityCheckAt = -Infinity;
 
   constructor(bounds: PoolSize, pool: SizedPool) {
-    this.#bounds = bounds;
+    this.#sizeBounds = bounds;
     this.#pool = pool;
   }
 
   /** How many connections the pool may have now. */
   get size(): number {
-    return this.#temporarySize?.size ?? this.#bounds.usual;
+    return this.#temporarySize?.size ?? this.#sizeBounds.usual;
   }
 
   /** Reports that the pool needs more than its usual number of connections. */
   busy(): void {
-    const { usual, most } = this.#bounds;
+    const { usual, most } = this.#sizeBounds;
     if (usual < most && this.#pool.clock.now() >= this.#nextCapacityCheckAt) void this.#checkCapacity();
   }
 
   /** Allows one more connection, because no connection is becoming free. */
   stalled(): void {
-    this.#resizeTemporarily(Math.min(this.#pool.open.size + 1, this.#bounds.most), RESIZE_DURATION.briefly);
+    this.#resizeTemporarily(
+      Math.min(this.#pool.open.size + 1, this.#sizeBounds.most),
+      RESIZE_DURATION.briefly,
+    );
   }
 
   /** Resizes the pool because the server has refused a connection. */
@@ -78,11 +81,11 @@ export class PoolSizing {
     const { clock, open, wanted, askForRoom: queryUsage } = this.#pool;
     this.#nextCapacityCheckAt = Infinity;
     // If the query fails, the pool keeps its size. The borrowers report what is wrong with the server.
-    const usage = await queryUsage().catch((): undefined => undefined);
+    const connectionUsage = await queryUsage().catch((): undefined => undefined);
     // Discard the result if the server has refused a connection in the meantime.
     if (this.#nextCapacityCheckAt !== Infinity) return;
-    const size = usage &&
-      poolSizeForUsage(usage, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
+    const size = connectionUsage &&
+      poolSizeForUsage(connectionUsage, { open: open.size, usual: this.#sizeBounds.usual, wanted: wanted() });
     this.#nextCapacityCheckAt = clock.now() +
       (size !== undefined && size > this.size ? 0 : CAPACITY_CHECK_INTERVAL);
     if (size !== undefined) this.#resizeTemporarily(size, RESIZE_DURATION.briefly);

@@ -204,14 +204,14 @@ export class PostgresClient<State> implements AsyncDisposable {
         signal?.throwIfAborted();
         if (!wasSent) {
           pool.state = undefined;
-          if (pool.opened.size === 0 || !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(cause))) {
+          if (pool.opened.size === 0 || !CODES_THAT_KEEP_CONNECTIONS.includes(errorCodeOf(cause))) {
             void this.#dropPool(pool);
           }
         }
         if (cause instanceof MuonError) throw cause;
-        const failureKind = failureOf(cause);
+        const failureKind = failureKindOf(cause);
         const isOutcomeUnknown = writes && wasSent && failureKind === "unreachable" &&
-          !NOT_PERFORMED_CODES.test(codeOf(cause));
+          !NOT_PERFORMED_CODES.test(errorCodeOf(cause));
         if (failureKind === "unreachable" && !isOutcomeUnknown && clock.now() < retryUntil) continue;
         throw this.error(isOutcomeUnknown ? "unknown" : failureKind, reasonOf(cause), cause);
       }
@@ -256,14 +256,18 @@ export class PostgresClient<State> implements AsyncDisposable {
       () => [...openedClients].some((client) => client.hasReceived()),
     );
     const pool: ConnectionSet<State> = { opened: openedClients, pending: pendingWork };
-    const checked = this.#isNew ? inherited?.() : undefined;
+    const inheritedServer = this.#isNew ? inherited?.() : undefined;
     this.#isNew = false;
-    if (checked === undefined) return pool;
-    const session = createSession(this.#createShare(pool, checked), { ...checked, address, clock });
+    if (inheritedServer === undefined) return pool;
+    const session = createSession(this.#createPoolShare(pool, inheritedServer), {
+      ...inheritedServer,
+      address,
+      clock,
+    });
     return Object.assign(pool, {
-      contact: checked,
+      contact: inheritedServer,
       session: Promise.resolve(session),
-      state: Promise.resolve(checked.state),
+      state: Promise.resolve(inheritedServer.state),
     });
   }
 
@@ -282,19 +286,21 @@ export class PostgresClient<State> implements AsyncDisposable {
   /** Tries the servers in order. A server that does not respond delays the attempt on the next server only briefly. */
   async #connect(pool: ConnectionSet<State>): Promise<PostgresSession> {
     const { address: { servers }, clock } = this.#options;
-    const attempts: Promise<OpenedSession>[] = [];
+    const connectionAttempts: Promise<OpenedSession>[] = [];
     let hasConnected = false;
     for (const server of servers) {
       if (hasConnected || this.#pool !== pool) break;
       const attempt = this.#openSession(pool, server);
-      attempts.push(attempt);
-      if (attempts.length === servers.length) break;
+      connectionAttempts.push(attempt);
+      if (connectionAttempts.length === servers.length) break;
       await Promise.race([attempt.then(() => hasConnected = true, () => {}), sleep(clock, RETRY_DELAY)]);
     }
-    const { client, session, contact } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
-      // Prefer an error such as a refused login, which is more informative than that another server is down.
-      throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
-    });
+    const { client, session, contact } = await Promise.any(connectionAttempts).catch(
+      ({ errors }: AggregateError) => {
+        // Prefer an error such as a refused login, which is more informative than that another server is down.
+        throw errors.find((error) => failureKindOf(error) !== "unreachable") ?? errors[0];
+      },
+    );
     for (const otherClient of pool.opened) {
       if (otherClient !== client && pool.opened.delete(otherClient)) void otherClient.close();
     }
@@ -304,7 +310,10 @@ export class PostgresClient<State> implements AsyncDisposable {
   }
 
   /** Creates a share of the pool for a login. */
-  #createShare(pool: ConnectionSet<State>, { server, login }: Omit<ConnectedServer, "identity">): PoolShare {
+  #createPoolShare(
+    pool: ConnectionSet<State>,
+    { server, login }: Omit<ConnectedServer, "identity">,
+  ): PoolShare {
     const { postgres, connections, clock, settings, shared: size, isSlow } = this.#options;
     const [firstAttempt] = server.attempts;
     const client: PoolShare = new PoolShare({
@@ -328,39 +337,45 @@ export class PostgresClient<State> implements AsyncDisposable {
   async #openSession(
     pool: ConnectionSet<State>,
     server: PostgresServer,
-    attempt = 0,
+    attemptIndex = 0,
   ): Promise<OpenedSession> {
     const { address, clock } = this.#options;
-    const attemptOptions = server.attempts[attempt]!;
+    const attemptOptions = server.attempts[attemptIndex]!;
     const { search_path: _, ...withoutPath } = attemptOptions.connection as Record<string, unknown>;
-    const sendsPath = address.schema !== undefined && !address.pooled &&
+    const shouldSendSearchPath = address.schema !== undefined && !address.pooled &&
       !SERVERS_REFUSING_SEARCH_PATH.has(server);
-    const login = sendsPath || address.schema === undefined
+    const loginOptions = shouldSendSearchPath || address.schema === undefined
       ? attemptOptions
       : { ...attemptOptions, connection: withoutPath };
-    const client = this.#createShare(pool, { server, login });
+    const client = this.#createPoolShare(pool, { server, login: loginOptions });
     try {
-      const contact = { server, login, identity: await client.query<SessionIdentity>(IDENTIFY_STATEMENT) };
-      const session = createSession(client, { ...contact, address, clock });
+      const connectedServer = {
+        server,
+        login: loginOptions,
+        identity: await client.query<SessionIdentity>(IDENTIFY_STATEMENT),
+      };
+      const session = createSession(client, { ...connectedServer, address, clock });
       const wantedTarget = address.target === "any" && address.servers.length > 1
         ? "primary"
         : address.target;
       if (wantedTarget === (session.readOnly ? "primary" : "standby")) {
         throw new Error(`${server.text} is not a ${wantedTarget}`);
       }
-      return { client, session, contact };
+      return { client, session, contact: connectedServer };
     } catch (error) {
       const isWanted = pool.opened.delete(client);
       void client.close();
-      if (isWanted && sendsPath && codeOf(error) === POOLER_ERROR_CODE) {
+      if (isWanted && shouldSendSearchPath && errorCodeOf(error) === POOLER_ERROR_CODE) {
         SERVERS_REFUSING_SEARCH_PATH.add(server);
-        return await this.#openSession(pool, server, attempt);
+        return await this.#openSession(pool, server, attemptIndex);
       }
       // After a refused authorization, try the next TLS setting, because pg_hba.conf may allow a user only with TLS, or
       // only without.
-      if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
-      return await this.#openSession(pool, server, attempt + 1).catch((second) => {
-        throw failureOf(second) === "unreachable" ? error : second;
+      if (!isWanted || errorCodeOf(error) !== "28000" || attemptIndex + 1 === server.attempts.length) {
+        throw error;
+      }
+      return await this.#openSession(pool, server, attemptIndex + 1).catch((second) => {
+        throw failureKindOf(second) === "unreachable" ? error : second;
       });
     }
   }
@@ -377,8 +392,8 @@ export class PostgresClient<State> implements AsyncDisposable {
     return new Promise((resolve, reject) => {
       const onFailure = (error: unknown): void => {
         pool.pending.delete(work);
-        const isLost = !(error instanceof MuonError) && failureOf(error) === "unreachable";
-        if (isLost && !CODES_THAT_KEEP_CONNECTIONS.includes(codeOf(error))) void this.#dropPool(pool);
+        const isLost = !(error instanceof MuonError) && failureKindOf(error) === "unreachable";
+        if (isLost && !CODES_THAT_KEEP_CONNECTIONS.includes(errorCodeOf(error))) void this.#dropPool(pool);
         reject(error);
       };
       const work = { timeout, sends, progressed, fail: onFailure };
@@ -445,19 +460,19 @@ const FAILURE_PATTERNS: readonly (readonly [RegExp, EngineFailure | undefined])[
   [/^(\d|P0|XX)/, undefined],
 ];
 
-function failureOf(error: unknown): EngineFailure | undefined {
+function failureKindOf(error: unknown): EngineFailure | undefined {
   if (
-    codeOf(error) === POOLER_ERROR_CODE &&
+    errorCodeOf(error) === POOLER_ERROR_CODE &&
     /authentication failed|no such (user|database)|unsupported startup|SSL required/i.test(messageOf(error))
   ) {
     return "refused";
   }
-  const matchingPattern = FAILURE_PATTERNS.find(([pattern]) => pattern.test(codeOf(error)));
+  const matchingPattern = FAILURE_PATTERNS.find(([pattern]) => pattern.test(errorCodeOf(error)));
   return matchingPattern === undefined ? "unreachable" : matchingPattern[1];
 }
 
 function reasonOf(error: unknown): string {
-  const code = codeOf(error);
+  const code = errorCodeOf(error);
   if (code === "CONNECTION_DESTROYED") return "the connection was given up, as the server is silent or away";
   const reason = redact(messageOf(error)) || code;
   return code === TOO_MANY_CONNECTIONS
@@ -465,7 +480,7 @@ function reasonOf(error: unknown): string {
     : reason;
 }
 
-function codeOf(error: unknown): string {
+function errorCodeOf(error: unknown): string {
   const { code, cause } = Object(error);
   return cause?.code === IDLE_SESSION_TIMEOUT_CODE ? IDLE_SESSION_TIMEOUT_CODE : String(code ?? "");
 }

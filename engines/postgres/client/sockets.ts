@@ -44,7 +44,7 @@ export class PostgresSockets {
 
   /** Returns the number of sockets that have received bytes since the last call. */
   countReceiving(): number {
-    this.#forgetClosed();
+    this.#forgetClosedSockets();
     const receivingSockets = [...this.#bytesReadBySocket].filter(([socket, before]) =>
       socket.bytesRead > before
     );
@@ -61,14 +61,14 @@ export class PostgresSockets {
     // deno-lint-ignore muon/globals no-process-global -- every runtime that loads the package has it
     const { connect } = process.getBuiltinModule("node:net");
     const socket = path ? connect(path) : connect(port!, host);
-    this.#forgetClosed();
+    this.#forgetClosedSockets();
     this.#bytesReadBySocket.set(socket, 0);
     return new Promise((resolve, reject) => {
       socket.on("error", reject);
       socket.once("close", () => reject(new Error("the connection was closed")));
       // Set `host` on the socket, because version 3 of the driver takes the server name for TLS from there.
-      const handOver = () => resolve(Object.assign(socket.setNoDelay(true), { host, port }));
-      socket.once("connect", () => void this.#reload().then(handOver));
+      const resolveWithSocket = () => resolve(Object.assign(socket.setNoDelay(true), { host, port }));
+      socket.once("connect", () => void this.#reload().then(resolveWithSocket));
     });
   }
 
@@ -76,7 +76,7 @@ export class PostgresSockets {
    * Removes the closed sockets from the map. A `close` listener would not work, because version 3 of the driver removes
    * all listeners.
    */
-  #forgetClosed(): void {
+  #forgetClosedSockets(): void {
     for (const socket of this.#bytesReadBySocket.keys()) {
       if (socket.destroyed) this.#bytesReadBySocket.delete(socket);
     }

@@ -58,7 +58,7 @@ export interface TablesLocation<ExtraColumns = unknown> {
  * server refuses to look into a schema that the role may not use.
  */
 function locationSql({ qualifier }: PostgresSession, columns = "NULL"): string {
-  const [name, prefix] = qualifier === undefined ? ["current_schema()", "''"] : [
+  const [schemaNameSql, schemaPrefixSql] = qualifier === undefined ? ["current_schema()", "''"] : [
     "(SELECT nspname FROM pg_namespace WHERE nspname = $3::text AND has_schema_privilege(oid, 'USAGE'))",
     "name || '.'",
   ];
@@ -68,7 +68,7 @@ SELECT quote_ident(name) AS first, name, current_setting('search_path') AS path,
   has_table_privilege(one, 'SELECT') AS readable,
   current_setting('fsync') = 'off' OR current_setting('synchronous_commit') = 'off' AS volatile,
   current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local' AS alone, ${columns}
-FROM (SELECT ${name} AS name) own, to_regclass(${prefix} || $1::text) one, to_regclass(${prefix} || $2::text) other`;
+FROM (SELECT ${schemaNameSql} AS name) own, to_regclass(${schemaPrefixSql} || $1::text) one, to_regclass(${schemaPrefixSql} || $2::text) other`;
 }
 
 interface LocationRow

@@ -14,7 +14,7 @@ export class CallOrder {
    * The last call of each transaction, by transaction id. The transaction's object cannot be the key, because a custom
    * database layer may pass the same object for all its transactions.
    */
-  readonly #lastCalls = new Map<string, Promise<unknown>>();
+  readonly #lastCallByTransaction = new Map<string, Promise<unknown>>();
 
   /**
    * Settles with the result of `ready`, but only after the transaction's earlier calls are ready. If an earlier call
@@ -22,13 +22,15 @@ export class CallOrder {
    * and a later write would survive that rollback.
    */
   async inTurn<T>(transaction: string, ready: Promise<T>): Promise<T> {
-    const previousCall = this.#lastCalls.get(transaction);
+    const previousCall = this.#lastCallByTransaction.get(transaction);
     const orderedReady = Promise.allSettled([previousCall, ready]).then(() => previousCall).then(() => ready);
-    this.#lastCalls.set(transaction, orderedReady);
+    this.#lastCallByTransaction.set(transaction, orderedReady);
     try {
       return await orderedReady;
     } finally {
-      if (this.#lastCalls.get(transaction) === orderedReady) this.#lastCalls.delete(transaction);
+      if (this.#lastCallByTransaction.get(transaction) === orderedReady) {
+        this.#lastCallByTransaction.delete(transaction);
+      }
     }
   }
 }

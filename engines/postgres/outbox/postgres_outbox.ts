@@ -62,7 +62,7 @@ const BRIEF_WAIT_TIMEOUT = 1_000;
 /** How many leading characters of a statement identify its kind. The pool adapts its timeout for each kind. */
 const STATEMENT_KIND_LENGTH = 120;
 
-const EXPRESSIONS: SqlExpressions = {
+const SQL_EXPRESSIONS: SqlExpressions = {
   mark: MARK,
   body: "replace(encode(body, 'base64'), chr(10), '')",
   insertedAt: "floor(extract(epoch FROM time) * 1000)",
@@ -131,7 +131,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   #lastEventAt: number;
 
   constructor(pool: unknown, options: PostgresOutboxOptions) {
-    super(EXPRESSIONS, options);
+    super(SQL_EXPRESSIONS, options);
     const { clock, layer, log } = options;
     // Use `LISTEN` only with the package `postgres`. No other client can listen without occupying a connection of the
     // program's pool.
@@ -146,7 +146,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
       )
     );
     this.#commitPolls = new CommitPolls(clock, () => this.wakeRelays());
-    this.#writeCheck = new WriteCheck(this.#borrowedPool, { clock, write: () => this.#writeNothing() });
+    this.#writeCheck = new WriteCheck(this.#borrowedPool, { clock, write: () => this.#checkWritable() });
     this.#lastEventAt = clock.now();
     if (isPostgres3(pool)) {
       trackTransactions(pool, options.platform);
@@ -228,7 +228,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   async noteId(broker: string, id: string): Promise<void> {
-    for (const statement of EXPRESSIONS.brokerIds.replace(broker, id)) await this.#pool.change(statement);
+    for (const statement of SQL_EXPRESSIONS.brokerIds.replace(broker, id)) await this.#pool.change(statement);
   }
 
   async recordTimerChange({ topic, id }: EventName): Promise<void> {
@@ -258,7 +258,9 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   async forget(before: number): Promise<void> {
     await this.#pool.change([
       `DELETE FROM muon_handled WHERE (event, handler) IN (SELECT event, handler FROM muon_handled
-        WHERE time < ${EXPRESSIONS.handledTime} ${this.tables?.mayLockRows ? "FOR UPDATE SKIP LOCKED" : ""})`,
+        WHERE time < ${SQL_EXPRESSIONS.handledTime} ${
+        this.tables?.mayLockRows ? "FOR UPDATE SKIP LOCKED" : ""
+      })`,
       before,
     ]);
   }
@@ -277,7 +279,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   async updatePage(update: RowUpdate): Promise<number> {
-    return (await this.read(pageUpdateOf(update, EXPRESSIONS))).length;
+    return (await this.read(pageUpdateOf(update, SQL_EXPRESSIONS))).length;
   }
 
   /** Does nothing: each statement waits for the server, so other work already gets to run between pages. */
@@ -300,9 +302,9 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   }
 
   protected echo(text: string, bytes: Uint8Array): Promise<unknown> {
-    const row = "SELECT $1 AS topic, decode($2, 'base64') AS body";
+    const selectRowSql = "SELECT $1 AS topic, decode($2, 'base64') AS body";
     return this.read([
-      `SELECT topic, ${EXPRESSIONS.body} AS body FROM (${row}) AS given`,
+      `SELECT topic, ${SQL_EXPRESSIONS.body} AS body FROM (${selectRowSql}) AS given`,
       text,
       toBase64(bytes),
     ]);
@@ -343,7 +345,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return (await this.#pool.query([INSERT_DUE_TIMERS, after, due, lane], { due: TAKE_DUE_TIMERS })).length;
   }
 
-  async #writeNothing(): Promise<void> {
+  async #checkWritable(): Promise<void> {
     await this.prepare();
     await this.recheckTablesOnFailure(() => this.#pool.runUnwrapped(INSERT_NOTHING)).catch((error) => {
       throw notWritableError(error);
@@ -356,11 +358,11 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
    */
   async #waitBriefly(work: Promise<unknown>): Promise<void> {
     const { clock } = this.#options;
-    const stopTimer = new AbortController();
-    await Promise.race([work, sleep(clock, BRIEF_WAIT_TIMEOUT, { signal: stopTimer.signal })]).catch(
+    const timerController = new AbortController();
+    await Promise.race([work, sleep(clock, BRIEF_WAIT_TIMEOUT, { signal: timerController.signal })]).catch(
       () => {},
     );
-    stopTimer.abort();
+    timerController.abort();
   }
 }
 

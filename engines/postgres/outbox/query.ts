@@ -62,12 +62,12 @@ export class PostgresConnection {
     [sql, ...values]: Statement,
     commonTables: Readonly<Record<string, string>> = {},
   ): Promise<readonly Row[]> {
-    const expressions = Object.entries({ ...commonTables, outcome: sql }).map(([name, text]) =>
+    const commonTableExpressions = Object.entries({ ...commonTables, outcome: sql }).map(([name, text]) =>
       `${name} AS (${text})`
     );
     const parameters: string[] = [];
     const statement = `WITH ${
-      expressions.join(", ")
+      commonTableExpressions.join(", ")
     } SELECT '=' || to_json(outcome)::text AS result FROM outcome`
       .replaceAll(/\$(\d+)/g, (_, number) => `$${parameters.push(String(values[number - 1]))}::text`);
     const rows = await this.#run(this.#withSchemas(statement), parameters);

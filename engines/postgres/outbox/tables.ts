@@ -22,7 +22,7 @@ import {
   type TableSchemas,
 } from "./query.ts";
 
-const schemaOf = (table: string): string =>
+const schemaSqlOf = (table: string): string =>
   `(pg_identify_object('pg_class'::regclass, to_regclass('${table}'), 0)).schema`;
 
 /**
@@ -31,8 +31,8 @@ const schemaOf = (table: string): string =>
  * role's own schema, as it does by default, or if the program has set the path.
  */
 const SELECT_LOCATION = `SELECT current_database() AS database, current_schema() AS "lockName",
-  quote_ident(current_schema()) AS first, ${schemaOf("muon_outbox")} AS outbox, ${
-  schemaOf("muon_handled")
+  quote_ident(current_schema()) AS first, ${schemaSqlOf("muon_outbox")} AS outbox, ${
+  schemaSqlOf("muon_handled")
 } AS handled,
   source = 'session' AS "isOfSession",
   (SELECT relnamespace::regnamespace::text FROM pg_class
@@ -149,11 +149,11 @@ export async function ensureTables(
  * indexes are skipped too: even with `IF NOT EXISTS`, they would wait for running writers and block new writers.
  */
 function createTableSql(table: string): string {
-  const statements = createOutboxTablesSql("postgres", [table]).join("; ").replace(
+  const statementsSql = createOutboxTablesSql("postgres", [table]).join("; ").replace(
     "TABLE IF NOT EXISTS",
     "TABLE",
   );
-  return `BEGIN ${statements}; EXCEPTION WHEN duplicate_table THEN NULL; END`;
+  return `BEGIN ${statementsSql}; EXCEPTION WHEN duplicate_table THEN NULL; END`;
 }
 
 /**
@@ -175,7 +175,7 @@ export async function addIndexes(
   if (indexState!.busy) return;
   const invalidIndexes = indexState!.invalid as readonly string[];
   const buildInBackground = (): void => {
-    buildConcurrently(patient, invalidIndexes).catch((error) =>
+    buildIndexesConcurrently(patient, invalidIndexes).catch((error) =>
       log.debug("the outbox has no indexes yet", { error })
     );
   };
@@ -183,7 +183,10 @@ export async function addIndexes(
   await pool.runBlock(["SET LOCAL lock_timeout = 50", ...OUTBOX_INDEXES.postgres]).catch(buildInBackground);
 }
 
-async function buildConcurrently(pool: PostgresConnection, invalidIndexes: readonly string[]): Promise<void> {
+async function buildIndexesConcurrently(
+  pool: PostgresConnection,
+  invalidIndexes: readonly string[],
+): Promise<void> {
   for (const name of invalidIndexes) await pool.runUnwrapped(`DROP INDEX CONCURRENTLY IF EXISTS ${name}`);
   for (const statement of postgresIndexes("CREATE INDEX CONCURRENTLY")) await pool.runUnwrapped(statement);
 }

@@ -105,31 +105,31 @@ export class PostgresWriter implements OutboxWriter {
    * schema.
    */
   #connection: PostgresConnection;
-  readonly #host: PostgresWriterHost;
+  readonly #owningOutbox: PostgresWriterHost;
 
   constructor(transaction: PostgresConnection, host: PostgresWriterHost) {
     this.#connection = transaction;
-    this.#host = host;
+    this.#owningOutbox = host;
   }
 
   async add(events: readonly NewEvent[]): Promise<void> {
     for (const { key } of events) checkKey(key);
-    const timers = events.filter((event) => event.isNamedTimer);
+    const timerEvents = events.filter((event) => event.isNamedTimer);
     const rows = events.map((event) => ({ ...columnsOf(event), body: toBase64(event.body) }));
-    const transaction = await this.#lockKeysAndTimers(keysToLock(events), timers);
+    const transaction = await this.#lockKeysAndTimers(keysToLock(events), timerEvents);
     // Delete the old timers and insert the new timers in one statement, so that even concurrent calls within a
     // transaction leave only one timer for each id.
     const addedCount = await this.#runWrite([
       INSERT_EVENTS,
       transaction.id,
       toJson(rows),
-      timerNamesJson(timers),
+      timerNamesJson(timerEvents),
     ], {
-      before: timers.length > 0 ? { replaced: this.#deleteTimersSql("$3") } : {},
-      notify: this.#host.listens,
+      before: timerEvents.length > 0 ? { replaced: this.#deleteTimersSql("$3") } : {},
+      notify: this.#owningOutbox.listens,
     });
     if (addedCount < events.length) throw sequenceBehindError(transaction.tables);
-    this.#host.onEventsAdded(events);
+    this.#owningOutbox.onEventsAdded(events);
   }
 
   async cancel(timer: EventName): Promise<boolean> {
@@ -142,8 +142,10 @@ export class PostgresWriter implements OutboxWriter {
     // Prefer the tables in the search path. The relay does not read these records, so a tenant's schema or another
     // database may have its own tables for them.
     const searchPathInfo = await this.#inspectAndLock([]);
-    const canUseSearchPath = searchPathInfo.hasTables && this.#host.tables !== undefined;
-    if (!canUseSearchPath) await this.#useOutboxTables(await this.#inspectAndLock([], this.#host.tables));
+    const canUseSearchPath = searchPathInfo.hasTables && this.#owningOutbox.tables !== undefined;
+    if (!canUseSearchPath) {
+      await this.#useOutboxTables(await this.#inspectAndLock([], this.#owningOutbox.tables));
+    }
     return await recordClaim(claim, {
       insert: async ({ id, handler }, time) =>
         await this.#runWrite([INSERT_HANDLED, searchPathInfo.id, id, handler, time]).catch(explainLongKey) >
@@ -157,13 +159,13 @@ export class PostgresWriter implements OutboxWriter {
 
   /** Locks the event keys and timers. Resolves when the earlier calls of the transaction have taken their locks too. */
   async #lockKeysAndTimers(keys: readonly string[], timers: readonly EventName[]): Promise<OpenTransaction> {
-    const transactionInfo = await this.#inspectAndLock(keys, this.#host.tables);
+    const transactionInfo = await this.#inspectAndLock(keys, this.#owningOutbox.tables);
     const whenReady = this.#useOutboxTables(transactionInfo).then(async (tables) => {
       const transaction = { id: transactionInfo.id, tables };
       if (timers.length > 0) await this.#lockTimers(transaction, timers);
       return transaction;
     });
-    return await this.#host.order.inTurn(transactionInfo.id, whenReady);
+    return await this.#owningOutbox.order.inTurn(transactionInfo.id, whenReady);
   }
 
   /**
@@ -182,7 +184,7 @@ export class PostgresWriter implements OutboxWriter {
     }
     const tables = expectedTables !== undefined && info.hasTables
       ? expectedTables
-      : await this.#host.ensureTables(this.#connection);
+      : await this.#owningOutbox.ensureTables(this.#connection);
     this.#connection = this.#connection.withSchemas(tables);
     return tables;
   }
@@ -197,12 +199,12 @@ export class PostgresWriter implements OutboxWriter {
   }
 
   async #lockTimers({ id, tables }: OpenTransaction, timers: readonly EventName[]): Promise<void> {
-    const locks = timers.map(({ topic, id }) => ({
+    const lockRows = timers.map(({ topic, id }) => ({
       id,
-      handler: timerHandlerNameOf(topic, this.#host.namespace),
+      handler: timerHandlerNameOf(topic, this.#owningOutbox.namespace),
     }));
-    if (tables.mayLockRows) await this.#runWrite([LOCK_TIMERS, id, toJson(locks)]);
-    else await this.#inspectAndLock(locks.map(toJson));
+    if (tables.mayLockRows) await this.#runWrite([LOCK_TIMERS, id, toJson(lockRows)]);
+    else await this.#inspectAndLock(lockRows.map(toJson));
   }
 
   /**
@@ -213,7 +215,7 @@ export class PostgresWriter implements OutboxWriter {
     const timersSql = `json_to_recordset(${parameter}::json) AS timer(id text, topic text)`;
     return `DELETE FROM muon_outbox WHERE id = ANY(ARRAY(SELECT id FROM ${timersSql}))
       AND (id, topic) IN (SELECT id, topic FROM ${timersSql}) AND ${
-      isTimerInNamespaceSql(this.#host.namespace)
+      isTimerInNamespaceSql(this.#owningOutbox.namespace)
     } AND ${IN_TRANSACTION}`;
   }
 

@@ -51,8 +51,8 @@ export function sortableFunctionSql(schema: string): string {
 
 /** Returns the part of `CREATE INDEX` that follows the table's name. `schema` must be quoted. */
 export function compoundIndexDefinition(table: string, fields: readonly string[], schema: string): string {
-  const columns = expressionsOf(fields).map((expression) => `${schema}.${expression}`);
-  return `(${columns.join()}, key) WHERE value IS NOT NULL AND ${predicateOf(table, fields)}`;
+  const columns = indexExpressionsOf(fields).map((expression) => `${schema}.${expression}`);
+  return `(${columns.join()}, key) WHERE value IS NOT NULL AND ${tablePredicateSqlOf(table, fields)}`;
 }
 
 /** Whether a value of an index's last field is short enough to be stored whole, so that the index sorts it correctly. */
@@ -87,14 +87,14 @@ export async function readPage<Row extends { readonly value: Uint8Array | null }
   query: DbQuery,
 ): Promise<readonly Row[]> {
   const { offset = 0, limit, bytes = Number.MAX_SAFE_INTEGER } = query;
-  const source = sourceOf(plan, query);
-  const nextParameter = source.parameters.length + 1;
-  const size = `$${nextParameter + 2}::bigint` as const;
+  const rowSource = sourceOf(plan, query);
+  const nextParameterNumber = rowSource.parameters.length + 1;
+  const size = `$${nextParameterNumber + 2}::bigint` as const;
   // Hide the limit in a subquery. If the planner expected fewer rows than the limit, it would collect and sort them
   // all.
-  const scanSql = source.select((select) => `${select} LIMIT (SELECT $${nextParameter}::bigint)`);
-  const fromClause = `FROM (${scanSql}) walk OFFSET $${nextParameter + 1}::bigint`;
-  const parameters = [...source.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset];
+  const scanSql = rowSource.select((select) => `${select} LIMIT (SELECT $${nextParameterNumber}::bigint)`);
+  const fromClause = `FROM (${scanSql}) walk OFFSET $${nextParameterNumber + 1}::bigint`;
+  const parameters = [...rowSource.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset];
   const rowsWithSmallValues = await run(
     `SELECT key, CASE WHEN octet_length(value) <= ${size} THEN value END AS value, revision ${fromClause}`,
     [...parameters, Math.floor(bytes / Math.max(1, limit))],
@@ -111,21 +111,21 @@ export function sourceOf(
   { fields, ranges, isOrdered, descending }: IndexPlan,
   { table, order }: DbFilter & Partial<DbQuery>,
 ): RowSource {
-  const expressions = expressionsOf(fields);
+  const expressions = indexExpressionsOf(fields);
   const lastExpression = expressions.pop()!;
   const [beyondOperator, upToOperator, direction] = descending ? ["<", ">=", " DESC"] : [">", "<=", ""];
-  const [start, end] = descending ? [AFTER_ALL_VALUES, utf8("")] : [utf8(""), AFTER_ALL_VALUES];
+  const [startBound, endBound] = descending ? [AFTER_ALL_VALUES, utf8("")] : [utf8(""), AFTER_ALL_VALUES];
   const bounds = ranges.map((range) => [
     range.afterKey ?? (descending ? `${table}0` : ""),
-    range.first === undefined ? start : toSortableBytes(range.first, INDEXED_BYTES.last),
-    range.last === undefined ? end : toSortableBytes(range.last, INDEXED_BYTES.last),
+    range.first === undefined ? startBound : toSortableBytes(range.first, INDEXED_BYTES.last),
+    range.last === undefined ? endBound : toSortableBytes(range.last, INDEXED_BYTES.last),
     ...range.equal.map((value) => toSortableBytes(value, INDEXED_BYTES.equal)),
   ]);
   /** Returns the `SELECT` for one range. `bound` returns the SQL for an item of that range's `bounds`. */
   const scanSqlOf = (bound: (index: number, type: string) => string): string =>
     `SELECT muon_kv.*${
       isOrdered ? `, ${lastExpression} AS sorted` : ""
-    } FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${predicateOf(table, fields)}
+    } FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${tablePredicateSqlOf(table, fields)}
       AND ${
       expressions.map((expression, index) => `${expression} = ${bound(3 + index, "bytea")}`).join(" AND ")
     }
@@ -153,7 +153,7 @@ export function sourceOf(
   };
 }
 
-function expressionsOf(fields: readonly string[]): string[] {
+function indexExpressionsOf(fields: readonly string[]): string[] {
   return fields.map((field, index) =>
     `muon_kv_sortable(value, '${field}', ${
       index === fields.length - 1 ? INDEXED_BYTES.last : INDEXED_BYTES.equal
@@ -166,7 +166,7 @@ function expressionsOf(fields: readonly string[]): string[] {
  * planner has no statistics for these indexes. Given a range of keys instead, it might choose the primary key or
  * another index of the table, and cache that plan.
  */
-function predicateOf(table: string, fields: readonly string[]): string {
+function tablePredicateSqlOf(table: string, fields: readonly string[]): string {
   if (!isName(table)) throw new TypeError(`Invalid name of a table: ${JSON.stringify(table)}`);
   return `left(key, ${table.length + 1}) || '${fields.join()}' = '${table}/${fields.join()}'`;
 }

@@ -40,22 +40,26 @@ export class PostgresConstraints implements UniqueConstraints {
   }
 
   async create({ table, field }: DbField): Promise<boolean> {
-    const name = await findMissingIndex(this.#reader, table, `${field}/unique`);
-    if (name === undefined) return true;
+    const missingIndexName = await findMissingIndex(this.#reader, table, `${field}/unique`);
+    if (missingIndexName === undefined) return true;
     const definitionSqlIn = (schema: string): string => {
       const [rankSql, textSql] = fieldExpressionsOf(dialectIn(schema), field);
       return `(nullif(${rankSql}, '-Infinity'), ${textSql}) WHERE ${keyInTableSql(table)}`;
     };
     try {
-      await buildIndex(this.#maintenance, { name, definition: definitionSqlIn, kind: "UNIQUE INDEX" });
+      await buildIndex(this.#maintenance, {
+        name: missingIndexName,
+        definition: definitionSqlIn,
+        kind: "UNIQUE INDEX",
+      });
       return true;
     } catch (error) {
       if (!this.isViolation(error)) {
-        throw await explainLongTexts(this.#maintenance, error, { name, table, field });
+        throw await explainLongTexts(this.#maintenance, error, { name: missingIndexName, table, field });
       }
       // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
       const incompleteConstraint = (await this.list()).find((constraint) =>
-        constraint.name === name && !constraint.complete
+        constraint.name === missingIndexName && !constraint.complete
       );
       if (incompleteConstraint !== undefined) await this.drop(incompleteConstraint);
       return false;

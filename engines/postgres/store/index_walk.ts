@@ -67,12 +67,12 @@ export function indexScanSourceOf(walk: IndexScan): RowSource {
   // Use a query that only the primary key can serve. If the planner believes that the table is empty, it scans any of
   // its indexes in full, unless a condition suits only one index.
   if (order === undefined && condition === undefined) return scanByKeys(walk);
-  const range = condition ?? { field: order!.field, from: -Infinity };
-  const isText = "from" in range &&
-    [range.from, range.to ?? "", after === undefined ? "" : after.value].every((bound) =>
+  const rangeCondition = condition ?? { field: order!.field, from: -Infinity };
+  const isText = "from" in rangeCondition &&
+    [rangeCondition.from, rangeCondition.to ?? "", after === undefined ? "" : after.value].every((bound) =>
       typeof bound === "string"
     );
-  const where = condition === undefined && after !== undefined ? [] : [range];
+  const where = condition === undefined && after !== undefined ? [] : [rangeCondition];
   const { sql, parameters } = searchSql(isText ? TEXT_FIELD_DIALECT : DIALECT, {
     table,
     order,
@@ -80,7 +80,9 @@ export function indexScanSourceOf(walk: IndexScan): RowSource {
     where,
     limit: 0,
   });
-  const rankCondition = isText ? `${fieldExpressionsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
+  const rankCondition = isText
+    ? `${fieldExpressionsOf(DIALECT, rangeCondition.field)[0]} = 'Infinity' AND `
+    : "";
   return {
     select: (limit) =>
       limit(`SELECT * FROM muon_kv WHERE ${IS_ALIVE_SQL} AND ${rankCondition}${sql.replace(/LIMIT 0$/, "")}`),
@@ -99,8 +101,8 @@ function scanByKeys({ table, after }: IndexScan): RowSource {
 }
 
 /**
- * Returns the source that looks up one value after the other, because many other rows may lie between the values. The
- * join keeps the order of the list.
+ * Returns a row source that looks up each of `values` in the index separately, because a range scan could read many
+ * other rows between them. The source's join keeps the order of the values.
  */
 function scanByValues({ table, order, after }: IndexScan, values: readonly DbValue[]): RowSource {
   const { field, descending } = order!;

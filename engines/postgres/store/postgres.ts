@@ -132,13 +132,13 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   /** The client that builds indexes, which may take minutes. Its connection closes soon after a build. */
   readonly #indexBuilder: PostgresStoreClient;
   readonly #uniqueFields: SqlUniqueFields;
-  readonly #watches: WatchRunner;
-  readonly #changes: PostgresWatches;
+  readonly #watchRunner: WatchRunner;
+  readonly #postgresWatches: PostgresWatches;
   readonly #indexCreations = new SingleFlight<void>();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexedFields = new Set<string>();
   /** The fields of each compound index, by table and then by the index's name, such as `customer,at`. */
-  readonly #compoundIndexes = new Map<string, Map<string, readonly string[]>>();
+  readonly #compoundIndexesByTable = new Map<string, Map<string, readonly string[]>>();
   readonly #loggedWarnings = new Set<string>();
   /** The store's origin, as it was last read. */
   #origin: number | undefined;
@@ -150,12 +150,12 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     this.#reader = this.#clients.add({
       ...this.#clientOptions(options.address.max),
       shared: sharedPoolSize,
-      dropped: () => this.#changes.wake(),
+      dropped: () => this.#postgresWatches.wake(),
     });
     this.#sharedGets = new SharedGets(
       this.#reader,
       options.system.platform,
-      (key, options) => this.#getAlone(key, options),
+      (key, options) => this.#getWithoutBatching(key, options),
     );
     this.#searches = new RunningSearches({
       ...options,
@@ -180,15 +180,15 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
       find: (query) => this.find(query),
       commit: (steps, options) => this.#writer.commit(steps, options),
     });
-    this.#watches = new WatchRunner(clock, { keepsAlive: true });
-    this.#changes = new PostgresWatches(this, this.#reader, clock);
+    this.#watchRunner = new WatchRunner(clock, { keepsAlive: true });
+    this.#postgresWatches = new PostgresWatches(this, this.#reader, clock);
   }
 
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    return options?.poll ? this.#getAlone(key, options) : this.#sharedGets.get(key, options);
+    return options?.poll ? this.#getWithoutBatching(key, options) : this.#sharedGets.get(key, options);
   }
 
-  async #getAlone(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
+  async #getWithoutBatching(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
     const [row] = await this.#readRows(`${SELECT_ALIVE_SQL} AND key = $1`, [key], {
       options,
       ifFound: [HAS_KEY_SQL, [key]],
@@ -207,17 +207,20 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     return readInPages(options, async (after, size) => {
       // Cut the cursor at its first U+0000, which PostgreSQL's texts cannot contain. The same keys follow the shortened
       // cursor.
-      const range = [after.split("\0", 1)[0], prefix, endOfRange(prefix, before)];
-      const rows = await this.#readRows(LIST_SQL, [...range, size], {
+      const rangeParameters = [after.split("\0", 1)[0], prefix, endOfRange(prefix, before)];
+      const rows = await this.#readRows(LIST_SQL, [...rangeParameters, size], {
         options,
-        ifFound: [HAS_RANGE_SQL, range],
+        ifFound: [HAS_RANGE_SQL, rangeParameters],
       });
       return rows.map(entryOf);
     });
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#changes.shared.follow(prefix, session, options), options);
+    return this.#watchRunner.run(
+      (session) => this.#postgresWatches.shared.follow(prefix, session, options),
+      options,
+    );
   }
 
   [WRITTEN_SINCE](query: RecentWritesQuery, options?: KvOptions): Promise<RecentWrites> {
@@ -225,7 +228,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   [FOLLOW_ANNOUNCEMENTS](bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
-    return this.#changes.followAnnouncements(bucket, announced, signal);
+    return this.#postgresWatches.followAnnouncements(bucket, announced, signal);
   }
 
   async isCreated(options?: KvOptions): Promise<boolean> {
@@ -266,10 +269,12 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
-    if (this.#scansLists(query)) return await findAmongCandidates(this.#candidateFinder(options), query);
-    const plans = this.#indexPlansOf(query);
-    const page = await this.#findEntries({ ...query, plans }, options);
-    if (!plans[0]?.isOrdered || isInOrder(page, query)) return page;
+    if (this.#needsListScan(query)) {
+      return await findAmongCandidates(this.#createCandidateFinder(options), query);
+    }
+    const indexPlans = this.#indexPlansOf(query);
+    const page = await this.#findEntries({ ...query, plans: indexPlans }, options);
+    if (!indexPlans[0]?.isOrdered || isInOrder(page, query)) return page;
     return await this.#findEntries(
       { ...query, plans: this.#indexPlansOf(query, { mayOrder: false }) },
       options,
@@ -299,7 +304,9 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
     const filter = { table, where, has };
-    if (this.#scansLists(filter)) return await countAmongCandidates(this.#candidateFinder(options), filter);
+    if (this.#needsListScan(filter)) {
+      return await countAmongCandidates(this.#createCandidateFinder(options), filter);
+    }
     return await countRows(
       this.#createSearchSession(options),
       { ...filter, plans: this.#indexPlansOf(filter) },
@@ -325,7 +332,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#watches.close();
+    this.#watchRunner.close();
     this.#clients.close();
     // Dispose of the searches before the reader, because the reader is needed to cancel them.
     for (const part of [this.#writer, this.#searches, this.#reader, this.#indexBuilder]) {
@@ -348,11 +355,11 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   /** Whether a query has `has` conditions, and none of their list fields is known to have an index. */
-  #scansLists({ table, has = [] }: DbFilter): boolean {
+  #needsListScan({ table, has = [] }: DbFilter): boolean {
     return has.length > 0 && !has.some(({ field }) => this.#indexedFields.has(`${table}/${field}[]`));
   }
 
-  #candidateFinder(options?: KvOptions): FindCandidates {
+  #createCandidateFinder(options?: KvOptions): FindCandidates {
     return async (query) =>
       this.#indexPlansOf(query).length > 0
         ? await this.find({ ...query, has: undefined }, options)
@@ -363,7 +370,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     search: DbFilter & Partial<DbQuery>,
     { mayOrder = true }: { readonly mayOrder?: boolean } = {},
   ): IndexPlan[] {
-    return indexPlansFor(this.#compoundIndexes.get(search.table)?.values() ?? [], search, {
+    return indexPlansFor(this.#compoundIndexesByTable.get(search.table)?.values() ?? [], search, {
       isWhole: isFullyIndexed,
       mayOrder,
     });
@@ -387,15 +394,22 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   }
 
   async #ensureIndex(table: string, field: string): Promise<void> {
-    const name = await findMissingIndex(this.#reader, table, field);
-    if (name !== undefined) {
+    const missingIndexName = await findMissingIndex(this.#reader, table, field);
+    if (missingIndexName !== undefined) {
       this.#indexedFields.delete(`${table}/${field}`);
-      this.#compoundIndexes.get(table)?.delete(field);
-      await indexField({ link: this.#indexBuilder, system: this.#options.system }, { name, table, field });
+      this.#compoundIndexesByTable.get(table)?.delete(field);
+      await indexField({ link: this.#indexBuilder, system: this.#options.system }, {
+        name: missingIndexName,
+        table,
+        field,
+      });
     }
     const fields = compoundFieldsOf(field);
     if (fields === undefined) this.#indexedFields.add(`${table}/${field}`);
-    else this.#compoundIndexes.set(table, new Map(this.#compoundIndexes.get(table)).set(field, fields));
+    else {this.#compoundIndexesByTable.set(
+        table,
+        new Map(this.#compoundIndexesByTable.get(table)).set(field, fields),
+      );}
   }
 
   #clientOptions(connections: number): PostgresOptions<StoreTables> {

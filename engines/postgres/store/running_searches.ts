@@ -95,7 +95,7 @@ export class RunningSearches implements AsyncDisposable {
     } finally {
       isWaiting = false;
       if (--tag.callers === 0 && this.#retiredTags.has(tag)) {
-        this.#pendingCancellation ??= this.#cancelAbandoned();
+        this.#pendingCancellation ??= this.#cancelAbandonedStatements();
       }
     }
   }
@@ -116,24 +116,26 @@ export class RunningSearches implements AsyncDisposable {
   #nextTag(): StatementTag {
     const tags = this.#tags;
     const freeIndex = tags.findIndex(({ callers }) => callers === 0);
-    const index = freeIndex >= 0 ? freeIndex : Math.min(tags.length, MAX_TAGS - 1);
-    if (index === tags.length || this.#retiredTags.has(tags[index]!)) {
+    const tagIndex = freeIndex >= 0 ? freeIndex : Math.min(tags.length, MAX_TAGS - 1);
+    if (tagIndex === tags.length || this.#retiredTags.has(tags[tagIndex]!)) {
       const id = toHex(this.#options.system.entropy.fill(new Uint8Array(8)));
-      tags[index] = { text: `/*muon:${id}*/`, running: 0, callers: 0 };
+      tags[tagIndex] = { text: `/*muon:${id}*/`, running: 0, callers: 0 };
     }
-    return tags[index]!;
+    return tags[tagIndex]!;
   }
 
   /**
    * Cancels the statements that no caller waits for, until they have ended. It must retry, because a statement may not
    * have reached the server at the first attempt.
    */
-  async #cancelAbandoned(): Promise<void> {
+  async #cancelAbandonedStatements(): Promise<void> {
     for (;;) {
       const abandonedTags = [...this.#retiredTags].filter(({ callers }) => callers === 0);
       if (abandonedTags.length === 0) break;
-      const pause = await this.#cancelStatements(abandonedTags) ? NEXT_STATEMENT_DELAY : CANCEL_RETRY_DELAY;
-      await sleep(this.#options.system.clock, pause, { background: true });
+      const retryDelay = await this.#cancelStatements(abandonedTags)
+        ? NEXT_STATEMENT_DELAY
+        : CANCEL_RETRY_DELAY;
+      await sleep(this.#options.system.clock, retryDelay, { background: true });
       for (const tag of abandonedTags) if (tag.running === 0) this.#retiredTags.delete(tag);
     }
     this.#pendingCancellation = undefined;

@@ -252,7 +252,7 @@ export async function indexField(
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
   const listField = listFieldOf(field);
-  if (listField !== undefined) return await indexList(maintenance, { name, table, field: listField });
+  if (listField !== undefined) return await indexListField(maintenance, { name, table, field: listField });
   const fields = compoundFieldsOf(field);
   if (fields !== undefined) {
     return await buildIndex(maintenance, {
@@ -280,7 +280,7 @@ export async function explainLongTexts(
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<unknown> {
   if (Object(error).cause?.code !== PROGRAM_LIMIT_EXCEEDED) return error;
-  const [, text] = fieldExpressionsOf(DIALECT, field);
+  const [, textSql] = fieldExpressionsOf(DIALECT, field);
   const rows = await client.run(async (session, { schema }) => {
     // Drop the invalid index that a failed concurrent build leaves behind, because it may go on refusing writes.
     const [indexState] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
@@ -289,7 +289,7 @@ export async function explainLongTexts(
     }
     return await session.query<{ key: string }>(
       `SELECT key FROM muon_kv WHERE ${keyInTableSql(table)} AND octet_length(value) > ${MAX_INDEXED_BYTES}
-        AND octet_length(${text}) > ${MAX_INDEXED_BYTES} ORDER BY key LIMIT ${MAX_REPORTED_KEYS + 1}`,
+        AND octet_length(${textSql}) > ${MAX_INDEXED_BYTES} ORDER BY key LIMIT ${MAX_REPORTED_KEYS + 1}`,
     );
   }, { timeout: INDEX_BUILD_TIMEOUT });
   return rows.length === 0 ? error : longTextsError({ table, field }, rows.map(({ key }) => key));
@@ -310,7 +310,7 @@ export function explainLongKey(error: unknown, steps: readonly KvStep[]): unknow
  * Creates the GIN index of a list field. `jsonb_path_ops` stores hashes, so an item may have any length. `fastupdate`
  * is off, because each search would have to read its list of pending entries.
  */
-async function indexList(
+async function indexListField(
   maintenance: MaintenanceDependencies,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
@@ -378,9 +378,10 @@ export async function buildIndex(
   const tryBuild = async (session: PostgresSession, { schema }: StoreTables): Promise<boolean> => {
     // Name the schema explicitly, because errors show this statement to an operator, whose search path may lack the
     // schema.
-    const index = `IF NOT EXISTS ${name} ON ${schema}.muon_kv${definition(schema)}`;
-    const createSql = `CREATE ${kind} CONCURRENTLY ${index}`;
-    const blockingCreate = `${SCHEMA_LOCK_SQL}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
+    const indexDefinitionSql = `IF NOT EXISTS ${name} ON ${schema}.muon_kv${definition(schema)}`;
+    const createSql = `CREATE ${kind} CONCURRENTLY ${indexDefinitionSql}`;
+    const blockingCreateSql =
+      `${SCHEMA_LOCK_SQL}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${indexDefinitionSql}`;
     const [indexState] = await session.query<IndexState>(INDEX_STATE_SQL, [name]);
     const {
       valid,
@@ -396,16 +397,16 @@ export async function buildIndex(
       const grantAdvice = ownerCreates
         ? ""
         : `, and first needs: GRANT CREATE ON SCHEMA ${schema} TO ${owner}`;
-      const statements = prerequisiteSql === undefined ? createSql : `${prerequisiteSql}; ${createSql}`;
+      const statementsSql = prerequisiteSql === undefined ? createSql : `${prerequisiteSql}; ${createSql}`;
       throw client.error(
         "denied",
-        `only the owner of muon_kv can create an index${grantAdvice}. Run as the owner: ${statements}`,
+        `only the owner of muon_kv can create an index${grantAdvice}. Run as the owner: ${statementsSql}`,
       );
     }
     if (prerequisiteSql !== undefined && !isBuildRunning) {
       await session.script(`${SCHEMA_LOCK_SQL}; ${prerequisiteSql}`);
     }
-    if (isSmall && valid === null && !isBuildRunning && await runUnlessTimedOut(session, blockingCreate)) {
+    if (isSmall && valid === null && !isBuildRunning && await runUnlessTimedOut(session, blockingCreateSql)) {
       return false;
     }
     if (isBuildRunning) {

@@ -34,7 +34,7 @@ import type { Row } from "./watch.ts";
 const PROBE_ROW_LIMIT = { first: 256, growth: 4 } as const;
 /** The factor by which a probe's row limit is raised if the probe parses no row until it knows that there are few. */
 const UNPARSED_ROWS_FACTOR = 2;
-const COLUMNS = "key, value, revision";
+const ROW_COLUMNS_SQL = "key, value, revision";
 
 type Session = Pick<PostgresSession, "query">;
 /** A query or a count, with the plans for using the compound indexes of its table. */
@@ -74,21 +74,21 @@ export async function findRows(
   const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
   if (isServedByOneIndex(query, hasIndex)) {
     const { select, parameters } = indexScanSourceOf({ ...query, condition: where[0] });
-    const pageSql = `SELECT ${COLUMNS} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${
+    const pageSql = `SELECT ${ROW_COLUMNS_SQL} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${
       Number(offset)
     }`;
     return await session.query<Row>(withinBytes(pageSql, bytes), parameters);
   }
-  const probes = conditionProbes(query, hasIndex, COLUMNS);
+  const probes = conditionProbes(query, hasIndex, ROW_COLUMNS_SQL);
   const isOrdered = order === undefined || hasIndex(order.field);
   const [bestPlan] = plans;
   if (bestPlan?.isOrdered) {
     const orderedProbes = plans.filter((plan) => plan.isOrdered)
       .map((plan) => probeInOrder(sourceOf(plan, query), { ...query, where: plan.rest }));
-    return await pageOf(session, [...orderedProbes, ...probes]);
+    return await readPageWithProbes(session, [...orderedProbes, ...probes]);
   }
   if (bestPlan !== undefined) {
-    return await pageOf(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
+    return await readPageWithProbes(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
   }
   const isSingleLookup = order === undefined && probes.length === 1 &&
     where.some((condition) => isSingleValueLookup(condition, hasIndex));
@@ -100,7 +100,7 @@ export async function findRows(
     const [
       probe = isOrdered
         ? probeSortIndex(query)
-        : probeAmongFew(sourceMatching({ table, where: [] }), query, COLUMNS),
+        : probeAmongFew(sourceMatching({ table, where: [] }), query, ROW_COLUMNS_SQL),
     ] = probes;
     const { sql, parameters, rows } = probe(SLOW_QUERY_ROWS + offset + limit);
     const probedRows = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
@@ -116,10 +116,10 @@ export async function findRows(
   if (probes.length === 1 && !isOrdered) {
     return await selectRows(session, query, NARROW_RANGES_DIALECT, hasIndex);
   }
-  return await pageOf(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
+  return await readPageWithProbes(session, isOrdered ? [...probes, probeSortIndex(query)] : probes);
 }
 
-async function pageOf(session: Session, probes: readonly IndexProbe[]): Promise<readonly Row[]> {
+async function readPageWithProbes(session: Session, probes: readonly IndexProbe[]): Promise<readonly Row[]> {
   const { results, read: rowsRead } = await runUntilComplete<Row>(session, probes);
   return withRowsRead(results.filter(({ key }) => key !== null), rowsRead);
 }
@@ -154,7 +154,7 @@ export async function selectRows(
   hasIndex: HasIndex = () => false,
 ): Promise<readonly Row[]> {
   const { from, sql, parameters } = searchSqlWithSource(dialect, query, hasIndex);
-  const selectSql = `SELECT ${COLUMNS} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
+  const selectSql = `SELECT ${ROW_COLUMNS_SQL} FROM ${from} WHERE ${IS_ALIVE_SQL} AND ${sql}`;
   return await session.query<Row>(withinBytes(selectSql, query.bytes), parameters);
 }
 
@@ -229,10 +229,10 @@ function conditionProbes(search: Search, hasIndex: HasIndex, columns: string): I
   const fieldProbes = conditions.map((condition) => {
     const remainingSearch = { ...search, where: where.filter((other) => other !== condition) };
     const probe = probeAmongFew(sourceMatching({ table, where: [condition] }), remainingSearch, columns);
-    const headStart = conditions.length + itemConditions.length === 1
+    const headStartRowCount = conditions.length + itemConditions.length === 1
       ? headStartRowsOf(condition, search)
       : 0;
-    return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows + headStart);
+    return (maxRows: number) => probe(UNPARSED_ROWS_FACTOR * maxRows + headStartRowCount);
   });
   // These probes get no higher limit, because the server parses each row that the index of a list field returns.
   const listItemProbes = itemConditions.map((item) => {
@@ -256,7 +256,7 @@ function sourceMatching(filter: DbFilter): RowSource {
  * if `source` has fewer rows than the limit.
  */
 function probeAmongFew(source: RowSource, rest: Search, columns: string): IndexProbe {
-  const { sql: filterSql, parameters } = filterOf(source, rest);
+  const { sql: filterSql, parameters } = filterSqlOf(source, rest);
   const pageSql = withinBytes(
     `SELECT ${columns} FROM met WHERE complete AND ${IS_ALIVE_SQL} AND ${filterSql}`,
     rest.bytes,
@@ -272,9 +272,12 @@ function probeAmongFew(source: RowSource, rest: Search, columns: string): IndexP
 
 /** Returns a probe that scans the index of the query's sort field, or the primary key if the query has no order. */
 function probeSortIndex(query: DbQuery): IndexProbe {
-  const condition = query.where.find((candidate) => narrowsOrder(candidate, query.order));
-  const where = query.where.filter((other) => other !== condition);
-  return probeInOrder(indexScanSourceOf({ ...query, condition }), { ...query, where });
+  const narrowingCondition = query.where.find((candidate) => narrowsOrder(candidate, query.order));
+  const otherConditions = query.where.filter((other) => other !== narrowingCondition);
+  return probeInOrder(indexScanSourceOf({ ...query, condition: narrowingCondition }), {
+    ...query,
+    where: otherConditions,
+  });
 }
 
 /**
@@ -285,26 +288,26 @@ function probeInOrder(
   source: RowSource,
   { table, where, has, offset = 0, limit, bytes }: DbQuery,
 ): IndexProbe {
-  const { sql: filterSql, parameters } = filterOf(source, { table, where, has });
+  const { sql: filterSql, parameters } = filterSqlOf(source, { table, where, has });
   const pageSql = withinBytes(
-    `SELECT ${COLUMNS} FROM next WHERE ${IS_ALIVE_SQL} AND ${filterSql} LIMIT ${Number(limit)} OFFSET ${
-      Number(offset)
-    }`,
+    `SELECT ${ROW_COLUMNS_SQL} FROM next WHERE ${IS_ALIVE_SQL} AND ${filterSql} LIMIT ${
+      Number(limit)
+    } OFFSET ${Number(offset)}`,
     bytes,
   );
   const hasBytes = bytes === undefined ? "false" : `sum(octet_length(value)) >= ${Number(bytes)}`;
   return (maxRows) => {
     // Read enough rows that the first round succeeds if half of them match.
-    const rows = maxRows + 2 * (offset + limit);
+    const rowLimit = maxRows + 2 * (offset + limit);
     // The server evaluates `next` lazily, and reads only as many of its rows as are needed.
     const sql = `WITH next AS MATERIALIZED (
-        ${source.select(limitOf(rows))}
+        ${source.select(limitOf(rowLimit))}
       ), page AS MATERIALIZED (${pageSql})
       SELECT complete, page.* FROM (
         SELECT CASE WHEN count(*) = ${Number(limit)} OR ${hasBytes} THEN true
-          ELSE (SELECT count(*) < ${rows} FROM next) END AS complete FROM page
+          ELSE (SELECT count(*) < ${rowLimit} FROM next) END AS complete FROM page
       ) counted LEFT JOIN page ON complete`;
-    return { sql, parameters, rows };
+    return { sql, parameters, rows: rowLimit };
   };
 }
 
@@ -312,7 +315,7 @@ function probeInOrder(
  * Like {@link searchSql}, but for filtering the rows of a source. The returned parameters begin with the source's
  * parameters.
  */
-function filterOf(
+function filterSqlOf(
   source: RowSource,
   search: Search,
 ): { readonly sql: string; readonly parameters: unknown[] } {

@@ -40,7 +40,7 @@ interface PendingGet {
 export class SharedGets {
   readonly #client: PostgresStoreClient;
   readonly #platform: Pick<Platform, "endOfTurn">;
-  readonly #getAlone: GetAlone;
+  readonly #getWithoutBatching: GetAlone;
   /**
    * The buckets whose last value was too large for a batch. Their keys are read separately from the start, which saves
    * a second round trip.
@@ -53,14 +53,15 @@ export class SharedGets {
   constructor(client: PostgresStoreClient, platform: Pick<Platform, "endOfTurn">, getAlone: GetAlone) {
     this.#client = client;
     this.#platform = platform;
-    this.#getAlone = getAlone;
+    this.#getWithoutBatching = getAlone;
   }
 
   /** Implements `Kv.get`. If no other read is in progress, the read is sent at once, without waiting for a batch. */
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const skipsBatch = this.#runningReadCount++ === 0 || this.#bucketsWithLargeValues.has(bucketOf(key));
+    const shouldSkipBatch = this.#runningReadCount++ === 0 || this.#bucketsWithLargeValues.has(bucketOf(key));
     try {
-      const entry = await (skipsBatch ? this.#getAlone(key, options) : this.#getInBatch(key, options));
+      const entry =
+        await (shouldSkipBatch ? this.#getWithoutBatching(key, options) : this.#getInBatch(key, options));
       if (entry !== undefined && entry.value.length > BATCH_LIMITS.bytes) {
         this.#bucketsWithLargeValues.add(bucketOf(key));
       } else if (entry !== undefined && this.#bucketsWithLargeValues.size > 0) {
@@ -73,12 +74,12 @@ export class SharedGets {
   }
 
   #getInBatch(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
-    const entry = new Promise<KvEntry | undefined>((resolve, reject) => {
+    const entryPromise = new Promise<KvEntry | undefined>((resolve, reject) => {
       if (this.#waitingGets.push({ key, options, resolve, reject }) === 1) {
         this.#platform.endOfTurn(this.#sendWaitingGets);
       }
     });
-    return untilAborted(entry, options?.signal);
+    return untilAborted(entryPromise, options?.signal);
   }
 
   readonly #sendWaitingGets = (): void => {
@@ -91,7 +92,7 @@ export class SharedGets {
 
   async #sendGets(gets: readonly PendingGet[]): Promise<void> {
     const readSeparately = ({ key, options, resolve }: PendingGet): void =>
-      resolve(this.#getAlone(key, options));
+      resolve(this.#getWithoutBatching(key, options));
     if (gets.length === 1) return readSeparately(gets[0]!);
     const keys = JSON.stringify(gets.map(({ key }) => key));
     const reportProgress = (): void => gets.forEach(({ options }) => options?.progressed?.());

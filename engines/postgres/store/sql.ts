@@ -315,12 +315,12 @@ export const DIALECT: SqlSearchDialect = {
   among([rank, text], values, bind) {
     const anyOfSql = (list: readonly string[], type: string): string =>
       `ANY(ARRAY(SELECT json_array_elements_text(${bind(JSON.stringify(list))}::text::json)::${type}))`;
-    const texts = values.filter((value) => typeof value === "string");
-    const ranks = values.filter((value) => typeof value !== "string").map((value) =>
+    const textValues = values.filter((value) => typeof value === "string");
+    const sortRanks = values.filter((value) => typeof value !== "string").map((value) =>
       String(sortRankOf(value))
     );
-    const matchesTextSql = `${rank} = 'Infinity' AND ${text} = ${anyOfSql(texts, "text")}`;
-    return `(${matchesTextSql} OR ${rank} = ${anyOfSql(ranks, "float8")} AND ${text} = '')`;
+    const matchesTextSql = `${rank} = 'Infinity' AND ${text} = ${anyOfSql(textValues, "text")}`;
+    return `(${matchesTextSql} OR ${rank} = ${anyOfSql(sortRanks, "float8")} AND ${text} = '')`;
   },
 };
 

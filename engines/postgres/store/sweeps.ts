@@ -33,7 +33,7 @@ export class SweepSchedule {
   #nextFullSweepAt = -Infinity;
   #stepsSinceSweep = 0;
   /** The expiry time at which the next sweep begins, in ms since the epoch on the server's clock. */
-  #sweepFrom = 0;
+  #sweepStartExpiry = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -51,7 +51,7 @@ export class SweepSchedule {
 
   /** Makes the next write sweep, beginning no later than at `from`, which is a time on the server's clock. */
   request(from: number): void {
-    this.#sweepFrom = Math.min(this.#sweepFrom, from);
+    this.#sweepStartExpiry = Math.min(this.#sweepStartExpiry, from);
     this.#dueAt = -Infinity;
   }
 
@@ -62,15 +62,15 @@ export class SweepSchedule {
     this.#stepsSinceSweep = 0;
     if (now >= this.#nextFullSweepAt) {
       this.#nextFullSweepAt = now + FULL_SWEEP_INTERVAL;
-      this.#sweepFrom = 0;
+      this.#sweepStartExpiry = 0;
     }
-    return this.#sweepFrom;
+    return this.#sweepStartExpiry;
   }
 
   /** Records the result of a sweep. If the sweep has reached its row limit, the next write continues it. */
   end({ swept, reached }: Readonly<Record<"swept" | "reached", number>>): void {
     const isBehind = swept >= MAX_SWEPT_ROWS;
-    this.#sweepFrom = isBehind ? reached : reached - SWEEP_OVERLAP;
+    this.#sweepStartExpiry = isBehind ? reached : reached - SWEEP_OVERLAP;
     if (isBehind) this.#dueAt = -Infinity;
   }
 }

@@ -74,10 +74,10 @@ export class PostgresWatches {
   readonly #client: PostgresStoreClient;
   readonly #clock: Clock;
   /** The maximum time between two reads of a bucket's changes, in ms. */
-  readonly #longestWait: number;
+  readonly #maxReadInterval: number;
   readonly #listenPromisesBySession = new WeakMap<PostgresSession, Promise<unknown>>();
   /** The callbacks of {@link PostgresWatches.followAnnouncements}, with their buckets. */
-  readonly #followers = new Map<() => void, string>();
+  readonly #bucketsByFollower = new Map<() => void, string>();
   #isPolling = false;
 
   constructor(store: Pick<Kv, "get" | "list" | "commit">, client: PostgresStoreClient, clock: Clock) {
@@ -85,7 +85,7 @@ export class PostgresWatches {
     this.#store = store;
     this.#client = client;
     this.#clock = clock;
-    this.#longestWait = savesStatements(clock) ? LOW_TRAFFIC_MAX_POSITION_AGE : MAX_POSITION_AGE;
+    this.#maxReadInterval = savesStatements(clock) ? LOW_TRAFFIC_MAX_POSITION_AGE : MAX_POSITION_AGE;
     // Start listening early, so that the first watch does not have to wait a round trip for its notifications.
     if (savesStatements(clock)) void this.#listenIfDirect();
   }
@@ -93,7 +93,7 @@ export class PostgresWatches {
   /** Reports that a bucket may have changed. Without an argument, it applies to all buckets. */
   readonly wake = (bucket?: string): void => {
     this.shared.wake(bucket);
-    for (const [onAnnouncement, followedBucket] of this.#followers) {
+    for (const [onAnnouncement, followedBucket] of this.#bucketsByFollower) {
       if (followedBucket === (bucket ?? followedBucket)) onAnnouncement();
     }
   };
@@ -105,10 +105,10 @@ export class PostgresWatches {
     signal: AbortSignal,
   ): Promise<boolean> {
     if (signal.aborted) return false;
-    if (!this.#followers.has(onAnnouncement)) {
-      signal.addEventListener("abort", () => this.#followers.delete(onAnnouncement));
+    if (!this.#bucketsByFollower.has(onAnnouncement)) {
+      signal.addEventListener("abort", () => this.#bucketsByFollower.delete(onAnnouncement));
     }
-    this.#followers.set(onAnnouncement, bucket);
+    this.#bucketsByFollower.set(onAnnouncement, bucket);
     return await this.#listenIfDirect(signal);
   }
 
@@ -131,15 +131,15 @@ export class PostgresWatches {
     for (let mayWrite = true;;) {
       feed.beginRead();
       const ranges = rangesOf(feed);
-      const [head, ...changedRows] = await this.#readChangedRows(ranges, {
+      const [headerRow, ...changedRows] = await this.#readChangedRows(ranges, {
         seen: seenHeader,
         mayWrite,
         signal: feed.signal,
       });
-      if (head === undefined) return;
+      if (headerRow === undefined) return;
       if (
         seenHeader !== undefined &&
-        (head.origin !== seenHeader.origin || head.now - seenHeader.now > TOMBSTONE_RETENTION / 2)
+        (headerRow.origin !== seenHeader.origin || headerRow.now - seenHeader.now > TOMBSTONE_RETENTION / 2)
       ) return;
       const rows: ChangedRow[] = changedRows.filter(({ key }) => feed.wants(key));
       const unreportedRows = rows.filter(({ key, revision, alive }) =>
@@ -156,19 +156,26 @@ export class PostgresWatches {
       expiredRowsByKey = new Map(rows.filter((row) => row.expired).map((row) => [row.key, row]));
       readAheadRevisions = new Map();
       feed.endRead(await Array.fromAsync(this.#changesOf(unreportedRows, readAheadRevisions, feed)));
-      const untilExpiry = (head.expiry ?? Infinity) - head.now + (ranges.hasOthers ? EXPIRY_BATCH_DELAY : 0);
-      const wasSweepTried = seenHeader !== undefined && seenHeader.expiry === head.expiry &&
+      const timeUntilExpiry = (headerRow.expiry ?? Infinity) - headerRow.now +
+        (ranges.hasOthers ? EXPIRY_BATCH_DELAY : 0);
+      const wasSweepTried = seenHeader !== undefined && seenHeader.expiry === headerRow.expiry &&
         seenHeader.expiry! <= seenHeader.now;
-      seenHeader = head;
-      if (untilExpiry > 0) {
+      seenHeader = headerRow;
+      if (timeUntilExpiry > 0) {
         await this.#waitForChange(
           feed,
-          head,
-          Math.min(expiredRowsByKey.size > 0 ? FALLBACK_POLL_INTERVAL : this.#longestWait, untilExpiry + 1),
+          headerRow,
+          Math.min(
+            expiredRowsByKey.size > 0 ? FALLBACK_POLL_INTERVAL : this.#maxReadInterval,
+            timeUntilExpiry + 1,
+          ),
         );
       } else {
         if (wasSweepTried) await feed.wait(LOCKED_RETRY_DELAY);
-        const sweepOptions: CommitOptions = { signal: feed.signal, sweepFrom: Math.floor(head.expiry!) - 1 };
+        const sweepOptions: CommitOptions = {
+          signal: feed.signal,
+          sweepFrom: Math.floor(headerRow.expiry!) - 1,
+        };
         await this.#store.commit([], sweepOptions).catch((error) => {
           if (failureOf(error) !== "denied") throw error;
           mayWrite = false;
@@ -181,10 +188,13 @@ export class PostgresWatches {
   async #waitForChange(feed: BucketFeed, seen: ChangePosition, within: number): Promise<void> {
     const dueAt = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
-      const untilDue = dueAt - this.#clock.now();
-      const untilPoll = timeUntilPollTick(this.#clock, idlePollInterval(this.#clock, FALLBACK_POLL_INTERVAL));
-      await feed.wait(Math.min(untilDue, untilPoll));
-      if (untilDue <= untilPoll || feed.isWoken) return;
+      const timeUntilDue = dueAt - this.#clock.now();
+      const timeUntilPoll = timeUntilPollTick(
+        this.#clock,
+        idlePollInterval(this.#clock, FALLBACK_POLL_INTERVAL),
+      );
+      await feed.wait(Math.min(timeUntilDue, timeUntilPoll));
+      if (timeUntilDue <= timeUntilPoll || feed.isWoken) return;
       const condition = hasChangedCondition(seen, rangesOf(feed));
       mayHaveChanged = await this.#client.run(async (session) => {
         await this.#listen(session);
@@ -208,7 +218,7 @@ export class PostgresWatches {
     for (let start = 0; start < rows.length; start += LIST_PAGE_ENTRIES) {
       const batch = rows.slice(start, start + LIST_PAGE_ENTRIES);
       const missingKeys = batch.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
-      const pages = readInPages({ limit: missingKeys.length }, async (after, size) => {
+      const missingEntries = readInPages({ limit: missingKeys.length }, async (after, size) => {
         const parameters = [JSON.stringify(missingKeys), after, size];
         return (await this.#client.run((session) => session.query<Row>(READ_BY_KEYS_SQL, parameters), {
           signal,
@@ -217,7 +227,7 @@ export class PostgresWatches {
         );
       });
       const entriesByKey = new Map<string, KvEntry>();
-      for await (const entry of pages) {
+      for await (const entry of missingEntries) {
         entriesByKey.set(entry.key, entry);
         readAheadRevisions.set(entry.key, entry.revision);
       }
@@ -249,7 +259,7 @@ export class PostgresWatches {
           since: seen?.position,
           sweeps: canSweep,
           clearUntil: seen && Math.min(seen.now, seen.expiry ?? Infinity),
-          ahead: this.#longestWait,
+          ahead: this.#maxReadInterval,
         }),
       );
       if (rows[0]?.version === version) return rows;

@@ -67,7 +67,7 @@ export class PostgresWriter implements AsyncDisposable {
   /** The buckets with changes that are not announced yet. `#session` is the session that wrote those changes. */
   readonly #unannouncedBuckets = new Set<string>();
   #session: PostgresSession | undefined;
-  #lastAnnouncement: Promise<unknown> | undefined;
+  #lastNotifyPromise: Promise<unknown> | undefined;
   #announceTimer: Timer | undefined;
   #isWriting = false;
 
@@ -90,7 +90,7 @@ export class PostgresWriter implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#announceChanges();
     this.#announceTimer?.cancel();
-    await waitAtMost(this.#clock, 10 * ANNOUNCE_INTERVAL, this.#lastAnnouncement);
+    await waitAtMost(this.#clock, 10 * ANNOUNCE_INTERVAL, this.#lastNotifyPromise);
     await this.#client[Symbol.asyncDispose]();
   }
 
@@ -140,8 +140,8 @@ export class PostgresWriter implements AsyncDisposable {
             commit.resolve(rows[n]?.revision ? Number(rows[n].revision) : undefined);
           }
         });
-        if (activeCommits.some(({ steps }) => steps.some(deletesTransient))) {
-          await removeTransient(activeCommits, session);
+        if (activeCommits.some(({ steps }) => steps.some(isTransientDeletion))) {
+          await removeTransientRows(activeCommits, session);
         }
       }, { writes: true, sends: bytesToSend, progressed: reportProgress });
     } catch (error) {
@@ -176,7 +176,7 @@ export class PostgresWriter implements AsyncDisposable {
     }
     sweepSchedule.count(commits.reduce((sum, { steps }) => sum + steps.length, 0));
     const sweepFrom = sweepSchedule.isDue || !canApply ? sweepSchedule.begin() : null;
-    const json = JSON.stringify(
+    const commitsJson = JSON.stringify(
       commits.map(({ steps }) =>
         steps.map(({ key, value, revision, ttl, keepTtl: keep }) => (
           { key, revision, ttl, keep, remove: value === null, value: value && toBase64(value) }
@@ -191,9 +191,9 @@ export class PostgresWriter implements AsyncDisposable {
       `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;
     const setupCalls = [needsBatchLock && UNIQUE_BATCH_LOCK_SQL, path].filter(Boolean).join();
     const fromClause = setupCalls && ` FROM ${setupCalls}`;
-    if (!canApply) return await session.prepared(SQL_BY_FORMAT[version]!.write + fromClause, [json]);
+    if (!canApply) return await session.prepared(SQL_BY_FORMAT[version]!.write + fromClause, [commitsJson]);
     const rows = await session.prepared<{ revision: string | null }>(CALL_APPLY_SQL + fromClause, [
-      json,
+      commitsJson,
       sweepFrom,
     ]);
     const [swept, reached] = rows.slice(commits.length).map(({ revision }) => Number(revision));
@@ -222,7 +222,7 @@ export class PostgresWriter implements AsyncDisposable {
     this.#announceTimer = undefined;
     if (this.#unannouncedBuckets.size === 0) return;
     // Ignore a failure: watches then find the change at their next poll.
-    this.#lastAnnouncement = this.#session!.prepared(NOTIFY_SQL, [
+    this.#lastNotifyPromise = this.#session!.prepared(NOTIFY_SQL, [
       JSON.stringify([...this.#unannouncedBuckets]),
     ]).catch(() => {});
     this.#unannouncedBuckets.clear();
@@ -244,7 +244,7 @@ function tablesOf(commits: readonly PendingCommit[]): string[] {
   );
 }
 
-function deletesTransient({ key, value }: KvStep): boolean {
+function isTransientDeletion({ key, value }: KvStep): boolean {
   return value === null && isTransientKey(key);
 }
 
@@ -252,8 +252,11 @@ function deletesTransient({ key, value }: KvStep): boolean {
  * Removes the rows of deleted transient keys at once. If this fails, the rows are removed when they expire, like those
  * of other keys.
  */
-async function removeTransient(commits: readonly PendingCommit[], session: PostgresSession): Promise<void> {
-  const transientDeletions = commits.flatMap(({ steps }) => steps).filter(deletesTransient);
+async function removeTransientRows(
+  commits: readonly PendingCommit[],
+  session: PostgresSession,
+): Promise<void> {
+  const transientDeletions = commits.flatMap(({ steps }) => steps).filter(isTransientDeletion);
   await session.query(REMOVE_DELETED_SQL, [JSON.stringify(transientDeletions.map(({ key }) => key))]).catch(
     () => {},
   );

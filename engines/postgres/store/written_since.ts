@@ -29,12 +29,14 @@ export async function writtenSince(
   { prefix, since, limit }: RecentWritesQuery,
 ): Promise<RecentWrites> {
   const { position, changed } = SQL_BY_FORMAT[version]!;
-  const [head] = await session.prepared<ChangePosition>(
+  const [currentPosition] = await session.prepared<ChangePosition>(
     `SELECT head.version, ${SERVER_ORIGIN_SQL} AS origin, ${position} AS position FROM muon_kv_head head`,
     [],
   );
-  const origin = `postgres ${version} ${head!.origin}`;
-  const savedPosition = head!.version === version ? momentOfPosition(since, origin) : undefined;
+  const databaseIdentity = `postgres ${version} ${currentPosition!.origin}`;
+  const savedPosition = currentPosition!.version === version
+    ? momentOfPosition(since, databaseIdentity)
+    : undefined;
   // Do not prepare this statement: its best plan depends on whether there are fewer keys or fewer changes since the
   // position. Without `ORDER BY`, the planner would expect to reach the limit early, and scan all keys.
   const rows = savedPosition === undefined ? undefined : await session.query<Row>(
@@ -44,7 +46,7 @@ export async function writtenSince(
   );
   return {
     entries: rows === undefined || rows.length > limit ? undefined : rows.map(entryOf),
-    position: writePositionOf(origin, head!.position),
+    position: writePositionOf(databaseIdentity, currentPosition!.position),
     askAgainIn: REQUERY_INTERVAL,
   };
 }

@@ -11,8 +11,8 @@ import { type Keyspace, timeOfPosition } from "./keys.ts";
 /** Returns the state of each named queue. */
 export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]> {
   /** Counts the events after a position. Redis reports this number itself only since version 7, and not always. */
-  async function countAfter(topic: string, after: Uint8Array): Promise<number> {
-    for (let total = 0;;) {
+  async function countEventsAfter(topic: string, after: Uint8Array): Promise<number> {
+    for (let totalCount = 0;;) {
       const [count, lastPosition] = await keyspace.call("muonCount", [
         keyspace.key("events", topic),
         text(after),
@@ -20,13 +20,13 @@ export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]>
         number,
         Uint8Array,
       ];
-      if (count === 0) return total;
-      total += count;
+      if (count === 0) return totalCount;
+      totalCount += count;
       after = lastPosition;
     }
   }
 
-  async function stateOf(topic: string, queue: string): Promise<QueueState[]> {
+  async function readQueueState(topic: string, queue: string): Promise<QueueState[]> {
     const reply = await keyspace.call("muonState", [...keyspace.groupKeys(topic, queue), queue]);
     if (reply === null) return [];
     const [consumerCount, pendingCount, lag, lastDeliveredPosition, oldestPosition] = reply as [
@@ -36,7 +36,8 @@ export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]>
       Uint8Array,
       Uint8Array,
     ];
-    const waitingCount = pendingCount + (lag < 0 ? await countAfter(topic, lastDeliveredPosition) : lag);
+    const waitingCount = pendingCount +
+      (lag < 0 ? await countEventsAfter(topic, lastDeliveredPosition) : lag);
     return [{
       topic,
       queue,
@@ -50,7 +51,7 @@ export async function readQueueStates(keyspace: Keyspace): Promise<QueueState[]>
   const states = await Promise.all(topics.map(async (topic) => {
     const queues = (await keyspace.link.run((client) => client.hkeys(keyspace.key("queues", topic))))
       .toSorted();
-    return await Promise.all(queues.map((queue) => stateOf(topic, queue)));
+    return await Promise.all(queues.map((queue) => readQueueState(topic, queue)));
   }));
   return states.flat(2);
 }

@@ -53,7 +53,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
     topicSubscription[Symbol.dispose]();
     throw error;
   });
-  const acknowledgements = new Batches<string, void>({
+  const acknowledgementBatches = new Batches<string, void>({
     platform,
     sizeOf: () => 0,
     send: (positions) => store.acknowledge(consumer, positions),
@@ -71,7 +71,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
   /** Set if the server had no events: the change count that was seen, and the time at which the next retry is due. */
   let idleState: { readonly seen: number; readonly due: number } | undefined;
   /** Set while the subscription drains: events after this position are not taken. */
-  let drainLimit: string | undefined;
+  let drainEndPosition: string | undefined;
   /** Whether this consumer got the last event while the queue has other consumers. */
   let shouldYield = false;
   /** Whether this consumer has failed to handle its last event. */
@@ -80,12 +80,12 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
   let isOnLease = false;
 
   async function requestEvents(count: number, signal: AbortSignal): Promise<TakeResult> {
-    const currentConnections = store.connections;
-    acknowledgements.flush();
+    const connectionCount = store.connections;
+    acknowledgementBatches.flush();
     try {
-      if (currentConnections !== connections) await store.recover(consumer, heldPositions);
-      connections = currentConnections;
-      return await store.take(consumer, { count, share: retryShare, last: drainLimit, signal });
+      if (connectionCount !== connections) await store.recover(consumer, heldPositions);
+      connections = connectionCount;
+      return await store.take(consumer, { count, share: retryShare, last: drainEndPosition, signal });
     } catch (error) {
       if (!messageOf(error).includes("NOGROUP")) throw error;
       await store.join(consumer, lastTakenPosition);
@@ -94,7 +94,7 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
         queue,
       });
       connections = store.connections;
-      return await store.take(consumer, { count, share: retryShare, last: drainLimit, signal });
+      return await store.take(consumer, { count, share: retryShare, last: drainEndPosition, signal });
     }
   }
 
@@ -120,7 +120,9 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
         }
         : undefined,
       done: () =>
-        settle(message.key === undefined ? acknowledgements.add(position) : store.done(consumer, claim)),
+        settle(
+          message.key === undefined ? acknowledgementBatches.add(position) : store.done(consumer, claim),
+        ),
       retry(delay) {
         hasFailedLastEvent = true;
         return settle(store.retry(consumer, claim, { delay, uncounted: false }));
@@ -143,14 +145,14 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
 
     async take(count, signal) {
       eviction.refresh();
-      if (idleState !== undefined && drainLimit === undefined) {
+      if (idleState !== undefined && drainEndPosition === undefined) {
         await changeNotifier.after(idleState.seen, { within: idleState.due - clock.now(), signal });
-        const pause = idleState.seen === changeNotifier.count && hasFailedLastEvent
+        const yieldDelay = idleState.seen === changeNotifier.count && hasFailedLastEvent
           ? YIELD_DELAY_AFTER_FAILURE
           : shouldYield
           ? YIELD_DELAY
           : 0;
-        if (pause > 0) await sleep(clock, pause, { signal, background: true }).catch(() => {});
+        if (yieldDelay > 0) await sleep(clock, yieldDelay, { signal, background: true }).catch(() => {});
         shouldYield = false;
       }
       idleState = undefined;
@@ -182,14 +184,14 @@ export async function joinRedisQueue(store: RedisStore, options: RedisConsumerOp
     },
 
     async retire() {
-      drainLimit = await store.retire(consumer);
+      drainEndPosition = await store.retire(consumer);
       changeNotifier.wake();
     },
 
     leave() {
       topicSubscription[Symbol.dispose]();
       changeNotifier.close();
-      return store.leave(consumer, drainLimit);
+      return store.leave(consumer, drainEndPosition);
     },
   };
 }

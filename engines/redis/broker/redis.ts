@@ -102,7 +102,7 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";
   const loggedWarnings = new Set<string>();
   const checkRedisServer = (client: Client) => checkServer(client, { prefix, log, warned: loggedWarnings });
-  const settings = {
+  const connectionSettings = {
     address,
     tls,
     ...prefix !== "muon" && { slot: prefix },
@@ -111,10 +111,10 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
     check: checkRedisServer,
     clock: system.clock,
   };
-  const keyspace = new Keyspace(await RedisConnection.load({ ...settings, log }), prefix);
+  const keyspace = new Keyspace(await RedisConnection.load({ ...connectionSettings, log }), prefix);
   // This connection does not log, because the connection for events already reports an outage.
   const notifications = new Notifications(
-    await RedisConnection.load({ ...settings, log: SILENT }),
+    await RedisConnection.load({ ...connectionSettings, log: SILENT }),
     keyspace,
     system.clock,
   );
@@ -142,7 +142,7 @@ function redisDriver(
   const store = new RedisStore(keyspace, checkLease(options.lease));
   const sweeper = new Sweeper(keyspace, { retention, system, log });
   const evictionPolicy = new EvictionPolicy(keyspace.link, system.clock);
-  const schedule = redisSchedule(keyspace);
+  const delayedEventSchedule = redisSchedule(keyspace);
   const publishersByTopic = new Map<string, ReturnType<typeof createTopicPublisher>>();
 
   /** Waits for a write. The first write to a topic also stores the topic's retention. */
@@ -179,10 +179,10 @@ function redisDriver(
       }
       return from.after;
     }
-    const time = Math.max(1, Math.ceil(Number(from.time)));
-    const afterPosition = `${time - 1}-${MAX_SEQUENCE_NUMBER}`;
+    const startTime = Math.max(1, Math.ceil(Number(from.time)));
+    const afterPosition = `${startTime - 1}-${MAX_SEQUENCE_NUMBER}`;
     if (isAfter(deleted, afterPosition)) {
-      throw await createDeletedEventsError(topic, `since ${new Date(time).toISOString()}`);
+      throw await createDeletedEventsError(topic, `since ${new Date(startTime).toISOString()}`);
     }
     return afterPosition;
   }
@@ -202,19 +202,20 @@ function redisDriver(
     address,
     letters: store,
     schedule: {
-      ...schedule,
-      add: (topic, message, addOptions) => awaitWrite([topic], schedule.add(topic, message, addOptions)),
+      ...delayedEventSchedule,
+      add: (topic, message, addOptions) =>
+        awaitWrite([topic], delayedEventSchedule.add(topic, message, addOptions)),
     },
 
     publish(topic, message, { signal }) {
       let publishToTopic = publishersByTopic.get(topic);
       if (publishToTopic === undefined) {
         publishToTopic = createTopicPublisher(async (messages) => {
-          const [receivers] = await awaitWrite(
+          const [receiverCount] = await awaitWrite(
             [topic],
             store.publish(messages.map((message) => ({ topic, message }))),
           );
-          return receivers!;
+          return receiverCount!;
         }, system.platform);
         publishersByTopic.set(topic, publishToTopic);
       }
@@ -280,8 +281,8 @@ function redisDriver(
 /** Whether `position` comes after `other` in a stream. */
 function isAfter(position: string, other: string): boolean {
   const [ms = 0, sequenceNumber = 0] = position.split("-").map(Number);
-  const [otherMs = 0, otherN = 0] = other.split("-").map(Number);
-  return ms > otherMs || (ms === otherMs && sequenceNumber > otherN);
+  const [otherMs = 0, otherSequenceNumber = 0] = other.split("-").map(Number);
+  return ms > otherMs || (ms === otherMs && sequenceNumber > otherSequenceNumber);
 }
 
 /** The plugin for `--broker redis`. The address may be a URL with user and password. */

@@ -47,13 +47,13 @@ export type CheckableCommand = keyof typeof SAMPLE_ARGUMENTS;
  * script might use for the first time after a write. On Redis 6, which cannot check permissions, the Lua does nothing.
  */
 export function requirePermissions(...commands: readonly CheckableCommand[]): string {
-  const checks = commands.map((command) => {
-    const words = [...command.split(" ").map((word) => `'${word}'`), SAMPLE_ARGUMENTS[command]].filter(
+  const luaChecks = commands.map((command) => {
+    const luaArguments = [...command.split(" ").map((word) => `'${word}'`), SAMPLE_ARGUMENTS[command]].filter(
       Boolean,
     );
-    const channelSuffix = command === "PUBLISH" ? " .. ' on ' .. KEYS[1]" : "";
-    const errorReplyLua = `redis.error_reply('NOPERM This user may not run ${command}'${channelSuffix})`;
-    return `if not redis.acl_check_cmd(${words.join(", ")}) then return ${errorReplyLua} end`;
+    const channelSuffixLua = command === "PUBLISH" ? " .. ' on ' .. KEYS[1]" : "";
+    const errorReplyLua = `redis.error_reply('NOPERM This user may not run ${command}'${channelSuffixLua})`;
+    return `if not redis.acl_check_cmd(${luaArguments.join(", ")}) then return ${errorReplyLua} end`;
   });
-  return ["if redis.acl_check_cmd then", ...checks, "end"].join("\n");
+  return ["if redis.acl_check_cmd then", ...luaChecks, "end"].join("\n");
 }

@@ -21,11 +21,11 @@ const POLICY_CHECK_INTERVAL = 60_000;
  * expiry.
  */
 function evictionWarnings(serverInfo: string): string[] {
-  const [, policy] = /^maxmemory_policy:(allkeys\S*)/m.exec(serverInfo) ?? [];
+  const [, evictionPolicy] = /^maxmemory_policy:(allkeys\S*)/m.exec(serverInfo) ?? [];
   // Warn unless `maxmemory` is reported as 0, because a hosted server may have a limit without showing it.
-  if (policy === undefined || /^maxmemory:0\b/m.test(serverInfo)) return [];
+  if (evictionPolicy === undefined || /^maxmemory:0\b/m.test(serverInfo)) return [];
   return [
-    `Redis may delete events when its memory is full: change maxmemory-policy from ${policy} to noeviction`,
+    `Redis may delete events when its memory is full: change maxmemory-policy from ${evictionPolicy} to noeviction`,
   ];
 }
 
@@ -69,15 +69,17 @@ export async function checkServer(
     readonly warned: Set<string>;
   },
 ): Promise<void> {
-  const serverInfo = await ifAllowed(client.info()) ?? "";
+  const serverInfo = await replyIfAllowed(client.info()) ?? "";
   const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(serverInfo) ?? [];
-  const problem = Number(major) < 6 || (Number(major) === 6 && Number(minor) < 2)
+  const problemMessage = Number(major) < 6 || (Number(major) === 6 && Number(minor) < 2)
     ? `Redis ${version} is too old for events: it must be 6.2 or later`
     : /^cluster_enabled:1/m.test(serverInfo) && !prefix.startsWith("{")
     ? "This Redis is a node of a cluster: name several of its nodes in the address, or set --namespace"
     : undefined;
-  if (problem !== undefined) throw new MuonError("failed_precondition", problem, { id: "muon.broker" });
-  checkFormat("the events in Redis", await ifAllowed(client.get(`${prefix}:format`)));
+  if (problemMessage !== undefined) {
+    throw new MuonError("failed_precondition", problemMessage, { id: "muon.broker" });
+  }
+  checkFormat("the events in Redis", await replyIfAllowed(client.get(`${prefix}:format`)));
   for (
     const warning of [
       .../^aof_enabled:0/m.test(serverInfo) ? [NOT_PERSISTED_WARNING] : [],
@@ -97,11 +99,11 @@ export async function storedIdOf(
   client: Redis,
   { key, fresh }: { readonly key: string; readonly fresh: string },
 ): Promise<string | undefined> {
-  if (await ifAllowed(client.get(key)) === null) await ifAllowed(client.set(key, fresh, "NX"));
-  return await ifAllowed(client.get(key)) ?? undefined;
+  if (await replyIfAllowed(client.get(key)) === null) await replyIfAllowed(client.set(key, fresh, "NX"));
+  return await replyIfAllowed(client.get(key)) ?? undefined;
 }
 
 /** Returns the reply, or `undefined` if this user lacks the permission for the command. */
-function ifAllowed<T>(reply: Promise<T>): Promise<T | undefined> {
+function replyIfAllowed<T>(reply: Promise<T>): Promise<T | undefined> {
   return reply.catch((error) => /^NOPERM /.test(messageOf(error)) ? undefined : Promise.reject(error));
 }

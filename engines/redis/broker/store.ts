@@ -144,7 +144,7 @@ export class RedisStore implements LetterStore {
       this.#queueListKeyOf(consumer),
       this.#keyspace.key("topics"),
       consumer.topic,
-      groupOf(consumer),
+      consumerGroupNameOf(consumer),
       consumer.id,
       start,
       IDLE_CONSUMER_TTL,
@@ -167,7 +167,7 @@ export class RedisStore implements LetterStore {
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
       this.#keyspace.key("dead"),
-      groupOf(consumer),
+      consumerGroupNameOf(consumer),
       consumer.id,
       count,
       MAX_TAKE_WHEN_SHARED,
@@ -177,7 +177,7 @@ export class RedisStore implements LetterStore {
       isNamedFlag(consumer),
       share.prefersNew ? 1 : 0,
     ], { signal, patience: 2_000 }) as Reply[];
-    const [otherConsumers, due, deadLetterCount, more, retries] = reply as number[];
+    const [otherConsumerCount, timeUntilDue, deadLetterCount, hasMoreFlag, retryCount] = reply as number[];
     this.size = deadLetterCount!;
     const claims: Claim[] = [];
     for (let index = 5; index < reply.length; index += 6) {
@@ -201,8 +201,13 @@ export class RedisStore implements LetterStore {
         unreadable: unreadableReason,
       });
     }
-    share.record(retries!, claims.length);
-    return { claims, others: otherConsumers! > 0, due: due! < 0 ? Infinity : due!, more: more === 1 };
+    share.record(retryCount!, claims.length);
+    return {
+      claims,
+      others: otherConsumerCount! > 0,
+      due: timeUntilDue! < 0 ? Infinity : timeUntilDue!,
+      more: hasMoreFlag === 1,
+    };
   }
 
   /** How many connections have been opened so far. Call {@link recover} when this number has changed. */
@@ -214,7 +219,7 @@ export class RedisStore implements LetterStore {
   async recover(consumer: ConsumerId, heldPositions: Iterable<string>): Promise<void> {
     await this.#keyspace.call("muonRecover", [
       ...this.#keysOf(consumer),
-      groupOf(consumer),
+      consumerGroupNameOf(consumer),
       consumer.id,
       ...heldPositions,
     ]);
@@ -224,14 +229,14 @@ export class RedisStore implements LetterStore {
   async count(consumer: ConsumerId, { position, attempt }: Claim): Promise<void> {
     await this.#keyspace.call(
       "muonBegin",
-      [...this.#keysOf(consumer), groupOf(consumer), consumer.id, position, attempt],
+      [...this.#keysOf(consumer), consumerGroupNameOf(consumer), consumer.id, position, attempt],
       SHORT_RETRY_OPTIONS,
     );
   }
 
   /** Renews a consumer's lease: other consumers take over its events only after `ms` ms from now. */
   async renew(consumer: ConsumerId, ms: number): Promise<void> {
-    const args = [groupOf(consumer), consumer.id, ms, IDLE_CONSUMER_TTL, isNamedFlag(consumer)];
+    const args = [consumerGroupNameOf(consumer), consumer.id, ms, IDLE_CONSUMER_TTL, isNamedFlag(consumer)];
     await this.#keyspace.call("muonRenew", [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
@@ -243,14 +248,20 @@ export class RedisStore implements LetterStore {
   async acknowledge(consumer: ConsumerId, positions: readonly string[]): Promise<void> {
     const { topic } = consumer;
     await this.#keyspace.link.run(
-      (client) => client.xack(this.#keyspace.key("events", topic), groupOf(consumer), ...positions),
+      (client) =>
+        client.xack(this.#keyspace.key("events", topic), consumerGroupNameOf(consumer), ...positions),
       SHORT_RETRY_OPTIONS,
     );
   }
 
   /** Acknowledges an event with a key. Returns whether another event can be delivered now. */
   async done(consumer: ConsumerId, { position, storedKey }: Claim): Promise<boolean> {
-    const args = [...this.#keysOf(consumer), groupOf(consumer), position, commandArgumentOf(storedKey!)];
+    const args = [
+      ...this.#keysOf(consumer),
+      consumerGroupNameOf(consumer),
+      position,
+      commandArgumentOf(storedKey!),
+    ];
     return await this.#keyspace.call("muonDone", args, SHORT_RETRY_OPTIONS) === 1;
   }
 
@@ -260,14 +271,14 @@ export class RedisStore implements LetterStore {
     { position }: Claim,
     { delay, uncounted }: { readonly delay: number; readonly uncounted: boolean },
   ): Promise<void> {
-    const args = [groupOf(consumer), consumer.id, position, Math.round(delay), uncounted ? 0 : 1];
+    const args = [consumerGroupNameOf(consumer), consumer.id, position, Math.round(delay), uncounted ? 0 : 1];
     await this.#keyspace.call("muonRetry", [...this.#keysOf(consumer), ...args], SHORT_RETRY_OPTIONS);
   }
 
   /** Turns an event into a dead letter. */
   async bury(consumer: ConsumerId, { position, attempt }: Claim, reason: string): Promise<void> {
     const { topic, queue = "", id } = consumer;
-    const args = [groupOf(consumer), id, position, topic, queue, attempt, reason];
+    const args = [consumerGroupNameOf(consumer), id, position, topic, queue, attempt, reason];
     this.size = await this.#keyspace.call("muonBury", [
       ...this.#keysOf(consumer),
       this.#keyspace.key("dead"),
@@ -283,7 +294,7 @@ export class RedisStore implements LetterStore {
     const args = [
       this.#keyspace.key("events", consumer.topic),
       this.#queueListKeyOf(consumer),
-      groupOf(consumer),
+      consumerGroupNameOf(consumer),
     ];
     return text(await this.#keyspace.call("muonRetire", args, SHORT_RETRY_OPTIONS) as Uint8Array);
   }
@@ -293,7 +304,7 @@ export class RedisStore implements LetterStore {
     const args = [
       ...this.#keysOf(consumer),
       this.#queueListKeyOf(consumer),
-      groupOf(consumer),
+      consumerGroupNameOf(consumer),
       consumer.id,
       isNamedFlag(consumer),
       last,
@@ -304,7 +315,7 @@ export class RedisStore implements LetterStore {
   /** Returns the next events of a topic after a position. */
   async read(topic: string, after: string, count = 256): Promise<ReadResult> {
     const args = [this.#keyspace.key("events", topic), this.#keyspace.key("deleted"), topic, after, count];
-    const [deleted, foundEntries] = await this.#keyspace.call("muonRead", args) as [
+    const [deletedPosition, foundEntries] = await this.#keyspace.call("muonRead", args) as [
       Uint8Array,
       [Uint8Array, Uint8Array[]][],
     ];
@@ -315,7 +326,11 @@ export class RedisStore implements LetterStore {
       const { message, isRedriven } = messageOf(fields, nextPosition);
       if (!isRedriven) events.push({ position: nextPosition, time: timeOfPosition(nextPosition), message });
     }
-    return { deleted: deleted.length === 0 ? undefined : text(deleted), events, next: nextPosition };
+    return {
+      deleted: deletedPosition.length === 0 ? undefined : text(deletedPosition),
+      events,
+      next: nextPosition,
+    };
   }
 
   /** Returns the position of the newest event of a topic. */
@@ -378,7 +393,7 @@ export class RedisStore implements LetterStore {
   }
 
   #keysOf(consumer: ConsumerId): string[] {
-    return this.#keyspace.groupKeys(consumer.topic, groupOf(consumer));
+    return this.#keyspace.groupKeys(consumer.topic, consumerGroupNameOf(consumer));
   }
 
   /** Returns the key that lists the consumer's queue: `queues` for a named queue, and otherwise `alone`. */
@@ -388,7 +403,7 @@ export class RedisStore implements LetterStore {
 }
 
 /** Returns the name of the Redis consumer group. Without a queue, it is `~` and a UUID, which no queue has as its name. */
-function groupOf({ queue, id }: ConsumerId): string {
+function consumerGroupNameOf({ queue, id }: ConsumerId): string {
   return queue ?? `~${id}`;
 }
 

@@ -119,9 +119,9 @@ export class Sweeper {
   /** Schedules the next sweep. Sweeps run ten times in each retention period, but at least every 10 minutes on average. */
   #scheduleSweep(): Timer {
     const { retention = FALLBACK_RETENTION, system: { clock, random } } = this.#options;
-    const interval = Math.ceil(Math.min(600_000, Math.max(MIN_SWEEP_INTERVAL, retention / 10)));
-    return clock.after(interval * (0.5 + random.next()), async () => {
-      await this.#sweepTopics({ every: interval, full: false });
+    const sweepInterval = Math.ceil(Math.min(600_000, Math.max(MIN_SWEEP_INTERVAL, retention / 10)));
+    return clock.after(sweepInterval * (0.5 + random.next()), async () => {
+      await this.#sweepTopics({ every: sweepInterval, full: false });
       if (!this.#isStopped) this.#timer = this.#scheduleSweep();
     });
   }
@@ -163,7 +163,7 @@ export class Sweeper {
     { retention, full: isMemoryFull }: { readonly retention: number; readonly full: boolean },
   ): Promise<void> {
     const { log } = this.#options;
-    const deletesEarly = isMemoryFull && retention === UNSET_RETENTION;
+    const shouldDeleteEarly = isMemoryFull && retention === UNSET_RETENTION;
     const keys = [
       this.#keyspace.key("events", topic),
       this.#keyspace.key("queues", topic),
@@ -175,19 +175,19 @@ export class Sweeper {
       Math.round(retention || FALLBACK_RETENTION),
       QUEUE_TTL,
       UNNAMED_QUEUE_TTL,
-      deletesEarly ? 1 : 0,
+      shouldDeleteEarly ? 1 : 0,
     ];
     const reply = await this.#keyspace.call("muonSweep", [...keys, ...args]);
     const [unusedQueues, unnamedQueues, events] = reply as [Uint8Array[], Uint8Array[], number];
-    const queues = this.#mayDeleteQueues() ? unusedQueues : [];
-    for (const group of [...queues, ...unnamedQueues]) await this.drop(topic, text(group));
-    for (const queue of queues.map(text)) {
+    const deletableQueues = this.#mayDeleteQueues() ? unusedQueues : [];
+    for (const group of [...deletableQueues, ...unnamedQueues]) await this.drop(topic, text(group));
+    for (const queue of deletableQueues.map(text)) {
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
         topic,
         queue,
       });
     }
-    if (!deletesEarly || events === 0) return;
+    if (!shouldDeleteEarly || events === 0) return;
     log.warn(
       "Redis is full, so events that all queues have handled are deleted early: give it more memory, or keep them " +
         "with --broker_retention",

@@ -58,12 +58,12 @@ export class RedisAddress {
   /** How many replicas must confirm each operation, if the address sets `?wait=`. */
   readonly wait: number | undefined;
   readonly #address: Address;
-  readonly #tls: DialTlsOptions;
+  readonly #tlsOptions: DialTlsOptions;
 
   /** @throws {TypeError} If the address is invalid. The message contains no password. */
   constructor(written: string, tls: DialTlsOptions = {}) {
     const { options, path, servers, text } = this.#address = parseAddress(written, ADDRESS_FORMAT);
-    this.#tls = tls;
+    this.#tlsOptions = tls;
     this.masterName = options.get("master_name");
     this.nodes = servers;
     this.text = text;
@@ -90,13 +90,13 @@ export class RedisAddress {
       ? login.password || options.get("password")
       : options.get("sentinel_password");
     const isSecure = secure || options.get("tls") === "true" || options.has("servername");
-    const tls = withServerNames(this.#tls, this.#serverNamesOf(node));
+    const tlsOptions = withServerNames(this.#tlsOptions, this.#serverNamesOf(node));
     return {
       ...(socket === undefined ? { host, port } : { path: socket }),
       ...(options.has("family") ? { family: Number(options.get("family")) } : {}),
       ...(username ? { username } : {}),
       ...(password ? { password } : {}),
-      ...(isSecure ? { tls: nodeTlsOptions(host, tls) } : {}),
+      ...(isSecure ? { tls: nodeTlsOptions(host, tlsOptions) } : {}),
       connectionName: "muon",
       disableClientInfo: true,
       lazyConnect: true,

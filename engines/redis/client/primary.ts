@@ -69,10 +69,10 @@ export function clusterQueryFor(key: string): PrimaryQuery {
         port,
         hostname: fieldsOf(nodeMetadata).hostname as string | undefined,
       }));
-    const range = slotRanges.find(([first, last]) => first <= slot && slot <= last);
-    if (range === undefined) throw new Error(`CLUSTERDOWN No node serves the slot ${slot}`);
-    const epoch = Number(/cluster_current_epoch:(\d+)/.exec(clusterInfo)?.[1]);
-    return { primary: nodesOf(range)[0]!, epoch, others: slotRanges.flatMap(nodesOf) };
+    const slotRange = slotRanges.find(([first, last]) => first <= slot && slot <= last);
+    if (slotRange === undefined) throw new Error(`CLUSTERDOWN No node serves the slot ${slot}`);
+    const clusterEpoch = Number(/cluster_current_epoch:(\d+)/.exec(clusterInfo)?.[1]);
+    return { primary: nodesOf(slotRange)[0]!, epoch: clusterEpoch, others: slotRanges.flatMap(nodesOf) };
   };
 }
 
@@ -107,7 +107,7 @@ export class PrimaryTracker implements Disposable {
   readonly #closeController = new AbortController();
   /** The known servers, by `host:port`. Servers that have failed come last. */
   readonly #nodes = new Map<string, RedisNode>();
-  readonly #clients = new Map<string, Promise<Redis>>();
+  readonly #clientsByAddress = new Map<string, Promise<Redis>>();
   /** The running query for each server. A server is not queried again before it has responded. */
   readonly #runningQueries = new Map<string, Promise<PrimaryReport>>();
 
@@ -137,15 +137,15 @@ export class PrimaryTracker implements Disposable {
     await Promise.any(queries).catch(({ errors }: AggregateError) => Promise.reject(errors[0]));
     await waitAtMost(clock, OTHER_RESPONSES_WAIT, Promise.allSettled(queries));
     const { primary, others } = reports.reduce((best, report) => report.epoch > best.epoch ? report : best);
-    const names = new Set([...this.#options.nodes, ...others].map(hostAndPort));
-    for (const name of this.#nodes.keys()) if (!names.has(name)) this.#forgetClient(name);
+    const nodeAddresses = new Set([...this.#options.nodes, ...others].map(hostAndPort));
+    for (const name of this.#nodes.keys()) if (!nodeAddresses.has(name)) this.#forgetClient(name);
     for (const node of others) this.#nodes.set(hostAndPort(node), node);
     return primary;
   }
 
   [Symbol.dispose](): void {
     this.#closeController.abort();
-    for (const name of this.#clients.keys()) this.#forgetClient(name);
+    for (const name of this.#clientsByAddress.keys()) this.#forgetClient(name);
   }
 
   async #pollPrimary(): Promise<void> {
@@ -160,22 +160,24 @@ export class PrimaryTracker implements Disposable {
 
   async #queryNode(node: RedisNode): Promise<PrimaryReport> {
     this.#closeController.signal.throwIfAborted();
-    const name = hostAndPort(node);
-    if (!this.#clients.has(name)) this.#clients.set(name, this.#options.connect(node));
+    const nodeAddress = hostAndPort(node);
+    if (!this.#clientsByAddress.has(nodeAddress)) {
+      this.#clientsByAddress.set(nodeAddress, this.#options.connect(node));
+    }
     try {
-      const client = await this.#clients.get(name)!;
+      const client = await this.#clientsByAddress.get(nodeAddress)!;
       client.stream.unref();
       return await this.#options.question(client, node);
     } catch (error) {
-      this.#forgetClient(name);
-      this.#nodes.set(name, node);
+      this.#forgetClient(nodeAddress);
+      this.#nodes.set(nodeAddress, node);
       throw error;
     }
   }
 
   #forgetClient(name: string): void {
-    this.#clients.get(name)?.then((client) => client.stream.destroy(), () => {});
-    this.#clients.delete(name);
+    this.#clientsByAddress.get(name)?.then((client) => client.stream.destroy(), () => {});
+    this.#clientsByAddress.delete(name);
     this.#nodes.delete(name);
   }
 }

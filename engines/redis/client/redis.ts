@@ -127,7 +127,7 @@ export class RedisConnection implements AsyncDisposable {
   readonly server: string;
   /** How many times the connection has been opened. If this number has changed, responses may have been lost. */
   connections = 0;
-  readonly #library: IoredisPackage;
+  readonly #ioredisPackage: IoredisPackage;
   readonly #options: RedisConnectionOptions;
   readonly #address: RedisAddress;
   readonly #channels = new Map<string, Channel>();
@@ -145,7 +145,7 @@ export class RedisConnection implements AsyncDisposable {
   private constructor(library: IoredisPackage, options: RedisConnectionOptions) {
     this.#address = new RedisAddress(options.address ?? "127.0.0.1:6379", options.tls);
     this.server = this.#address.text;
-    this.#library = library;
+    this.#ioredisPackage = library;
     this.#transfers = new Transfers(options.clock);
     this.#options = options;
     const { nodes, masterName } = this.#address;
@@ -161,7 +161,7 @@ export class RedisConnection implements AsyncDisposable {
    * @throws {TypeError} If the address is invalid.
    */
   static async load(options: RedisConnectionOptions): Promise<RedisConnection> {
-    const library = await loadPackage<IoredisPackage>("ioredis", {
+    const ioredisPackage = await loadPackage<IoredisPackage>("ioredis", {
       neededBy: "Redis",
       load: async () => {
         try {
@@ -173,7 +173,7 @@ export class RedisConnection implements AsyncDisposable {
     });
     // Check the version here, because muon's npm package accepts `ioredis` 5, so that a project that uses it for other
     // things can still install muon.
-    if (new library.Redis({ lazyConnect: true }).options.protocol === undefined) {
+    if (new ioredisPackage.Redis({ lazyConnect: true }).options.protocol === undefined) {
       throw new PackageError(
         `Redis needs ioredis 6 or later, for RESP3. Run: ${
           installCommand(["ioredis@6"])
@@ -181,7 +181,7 @@ export class RedisConnection implements AsyncDisposable {
           "and pass it in the option packages: { ioredis }",
       );
     }
-    return new RedisConnection(library, options);
+    return new RedisConnection(ioredisPackage, options);
   }
 
   /** Whether no other work is running. Only meaningful inside the work of {@link RedisConnection.run}. */
@@ -285,8 +285,8 @@ export class RedisConnection implements AsyncDisposable {
       if (this.#address.database !== 0) await client.select(this.#address.database);
       await check?.(client);
       await this.#checkReplicas(client);
-      const channels = [...this.#channels.keys()];
-      if (channels.length > 0) await client.subscribe(...channels);
+      const channelNames = [...this.#channels.keys()];
+      if (channelNames.length > 0) await client.subscribe(...channelNames);
       if (this.#isClosed) throw new Error("the connection was closed");
     } catch (error) {
       client.disconnect();
@@ -317,7 +317,7 @@ export class RedisConnection implements AsyncDisposable {
     if (masterName !== undefined) this.#primaryTracker ??= this.#trackPrimary(sentinelQueryFor(masterName));
     else if (nodes.length > 1) this.#primaryTracker ??= this.#trackPrimary(clusterQueryFor(slot!));
     const node = await this.#primaryTracker?.find() ?? nodes[0]!;
-    const client = new this.#library.Redis({
+    const client = new this.#ioredisPackage.Redis({
       ...this.#address.settingsFor(node, "data"),
       scripts: { ...scripts },
       connectTimeout: CONNECT_TIMEOUT,
@@ -360,7 +360,7 @@ export class RedisConnection implements AsyncDisposable {
       question: query,
       connect: (node) =>
         connectClient(
-          new this.#library.Redis({ ...this.#address.settingsFor(node, role), ...timeoutOptions }),
+          new this.#ioredisPackage.Redis({ ...this.#address.settingsFor(node, role), ...timeoutOptions }),
         ),
       found: (node) =>
         void (node === this.#latestConnection?.node || this.#dropConnection(this.#latestConnection?.client)),
@@ -386,14 +386,14 @@ export class RedisConnection implements AsyncDisposable {
 
   /** Waits until the replicas have confirmed everything that this connection has written. */
   async #waitForReplicas(client: Redis): Promise<void> {
-    const requiredReplicas = this.#address.wait!;
-    const replicaCount = await client.wait(requiredReplicas, SHORT_TIMEOUT).catch((error) =>
+    const requiredReplicaCount = this.#address.wait!;
+    const replicaCount = await client.wait(requiredReplicaCount, SHORT_TIMEOUT).catch((error) =>
       isPermanentError(error) ? Promise.reject(error) : 0
     );
-    if (replicaCount >= requiredReplicas) return;
+    if (replicaCount >= requiredReplicaCount) return;
     this.#dropConnection(client);
     throw new Error(
-      `${replicaCount} of the ${requiredReplicas} replicas that ?wait= asks for have confirmed`,
+      `${replicaCount} of the ${requiredReplicaCount} replicas that ?wait= asks for have confirmed`,
     );
   }
 

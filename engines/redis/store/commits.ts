@@ -38,7 +38,7 @@ export class Commits {
    * wanted.
    */
   readonly client: ClientWithScripts;
-  readonly #layout: KeyLayout;
+  readonly #keyLayout: KeyLayout;
   readonly #clock: Clock;
   readonly #batches: Batches<PlainWrite, void>;
   #sweepAt = -Infinity;
@@ -49,12 +49,12 @@ export class Commits {
     { clock, platform }: Pick<System, "clock" | "platform">,
   ) {
     this.client = client;
-    this.#layout = layout;
+    this.#keyLayout = layout;
     this.#clock = clock;
     this.#batches = new Batches({
       platform,
       sizeOf: ({ key, value }) => key.length + value.length,
-      send: (writes) => this.#sendPlain(writes),
+      send: (writes) => this.#sendPlainWrites(writes),
     });
   }
 
@@ -72,8 +72,8 @@ export class Commits {
     }
     const { key, value } = steps[0];
     return new Promise((resolve, reject) => {
-      const write = { key, value, resolve, reject };
-      void (atOnce ? this.#sendPlain([write]) : this.#batches.add(write));
+      const plainWrite = { key, value, resolve, reject };
+      void (atOnce ? this.#sendPlainWrites([plainWrite]) : this.#batches.add(plainWrite));
     });
   }
 
@@ -82,9 +82,9 @@ export class Commits {
     this.#batches.flush();
   }
 
-  async #sendPlain(writes: readonly PlainWrite[]): Promise<void> {
+  async #sendPlainWrites(writes: readonly PlainWrite[]): Promise<void> {
     try {
-      const args: (string | Uint8Array)[] = [...this.#layout.keys, PLAIN_WRITES_MARKER];
+      const args: (string | Uint8Array)[] = [...this.#keyLayout.keys, PLAIN_WRITES_MARKER];
       for (const { key, value } of writes) args.push(key, commandArgumentOf(value));
       const [firstRevision, ...failures] = await this.client.muonKvCommit<PlainReply>(...args);
       for (const [index, error] of failures) writes[index]!.reject(error);
@@ -106,7 +106,7 @@ export class Commits {
     ]);
     try {
       const [revision, hasMoreToSweep] = await this.client.muonKvCommit<StepsReply>(
-        ...this.#layout.keys,
+        ...this.#keyLayout.keys,
         ...args,
       );
       if (hasMoreToSweep) this.#sweepAt = -Infinity;

@@ -82,8 +82,8 @@ export class RedisKv implements Kv {
     ranges: true,
   };
   readonly #connection: RedisConnection;
-  readonly #layout: KeyLayout;
-  readonly #watches: WatchRunner;
+  readonly #keyLayout: KeyLayout;
+  readonly #watchRunner: WatchRunner;
   readonly #sharedWatches: SharedWatches;
   /** Estimates page sizes from earlier pages. A script could measure each page exactly, but would slow down every list. */
   readonly #pageSizes = new PageSizeEstimator();
@@ -94,10 +94,10 @@ export class RedisKv implements Kv {
     connection: RedisConnection,
     { layout, system }: { readonly layout: KeyLayout; readonly system: System },
   ) {
-    this.#layout = layout;
+    this.#keyLayout = layout;
     this.#connection = connection;
     this.#system = system;
-    this.#watches = new WatchRunner(system.clock);
+    this.#watchRunner = new WatchRunner(system.clock);
     this.#sharedWatches = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
   }
 
@@ -108,7 +108,7 @@ export class RedisKv implements Kv {
   commit(steps: readonly KvStep[], caller: KvOptions = {}): Promise<number | undefined> {
     return this.#connection.run((client) => {
       if (this.#commits?.client !== client) {
-        this.#commits = new Commits(client as ClientWithScripts, this.#layout, this.#system);
+        this.#commits = new Commits(client as ClientWithScripts, this.#keyLayout, this.#system);
       }
       return this.#commits.add(steps, { atOnce: this.#connection.isAlone });
     }, { caller, progressed: caller.progressed, sends: valueBytesOf(steps), once: true });
@@ -122,8 +122,8 @@ export class RedisKv implements Kv {
     const dumpEntry = async (client: Redis, key: string): Promise<KvDumped | undefined> => {
       const [entryBefore, ttl, entryAfter] = await Promise.all([
         this.#readEntry(client, key),
-        client.pttl(this.#layout.entry + key),
-        client.hget(this.#layout.entry + key, "r"),
+        client.pttl(this.#keyLayout.entry + key),
+        client.hget(this.#keyLayout.entry + key, "r"),
       ]);
       if (Number(entryAfter) !== (entryBefore?.revision ?? 0)) return await dumpEntry(client, key);
       return entryBefore && { ...entryBefore, ttl: ttl < 0 ? undefined : Math.max(1, ttl) };
@@ -132,48 +132,52 @@ export class RedisKv implements Kv {
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
+    return this.#watchRunner.run((session) => this.#sharedWatches.follow(prefix, session, options), options);
   }
 
   async [WRITTEN_SINCE](
     { prefix, since, limit }: RecentWritesQuery,
     caller: KvOptions = {},
   ): Promise<RecentWrites> {
-    const [headKey, , changes] = this.#layout.keys;
+    const [headKey, , changes] = this.#keyLayout.keys;
     return await this.#run(async (client): Promise<RecentWrites> => {
-      const [first, revision] = await client.hmget(headKey, "first", "revision");
-      const origin = `redis ${first}`;
-      const from = Number(momentOfPosition(since, origin));
+      const [firstRevision, revision] = await client.hmget(headKey, "first", "revision");
+      const storeIdentity = `redis ${firstRevision}`;
+      const sinceRevision = Number(momentOfPosition(since, storeIdentity));
       const unknownWrites: RecentWrites = {
         entries: undefined,
-        position: writePositionOf(origin, revision ?? 0),
+        position: writePositionOf(storeIdentity, revision ?? 0),
         askAgainIn: WRITTEN_SINCE_LIMITS.askAgainIn,
       };
-      if (!(from <= Number(revision))) return unknownWrites;
-      const [names, forgotten] = await Promise.all([
-        client.zrangebyscore(changes, `(${from}`, "+inf", "LIMIT", 0, WRITTEN_SINCE_LIMITS.most),
+      if (!(sinceRevision <= Number(revision))) return unknownWrites;
+      const [names, forgottenRevision] = await Promise.all([
+        client.zrangebyscore(changes, `(${sinceRevision}`, "+inf", "LIMIT", 0, WRITTEN_SINCE_LIMITS.most),
         client.hget(headKey, "forgotten"),
       ]);
       const keys = names.filter((name) => name.startsWith(prefix));
-      if (from < Number(forgotten) || names.length === WRITTEN_SINCE_LIMITS.most || keys.length > limit) {
+      if (
+        sinceRevision < Number(forgottenRevision) || names.length === WRITTEN_SINCE_LIMITS.most ||
+        keys.length > limit
+      ) {
         return unknownWrites;
       }
       const entries = await Promise.all(keys.map((key) => this.#readEntry(client, key)));
       return {
         ...unknownWrites,
         entries: entries.filter((entry) => entry !== undefined),
-        ...keys.length === 0 && Number(revision) - from < WRITTEN_SINCE_LIMITS.lag && { position: since! },
+        ...keys.length === 0 && Number(revision) - sinceRevision < WRITTEN_SINCE_LIMITS.lag &&
+          { position: since! },
       };
     }, { caller });
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
     const { signal } = feed;
-    using _listening = await this.#connection.listen(this.#layout.channel + feed.bucket, feed.wake);
+    using _listening = await this.#connection.listen(this.#keyLayout.channel + feed.bucket, feed.wake);
     let seenPosition: WatchPosition | undefined;
     for (;;) {
       feed.beginRead();
-      const untilNextExpiry = await this.#run((client) => client.muonKvExpire(...this.#layout.keys), {
+      const untilNextExpiry = await this.#run((client) => client.muonKvExpire(...this.#keyLayout.keys), {
         signal,
       });
       const readResult = await this.#readChangesSince(feed, seenPosition);
@@ -187,7 +191,7 @@ export class RedisKv implements Kv {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#watches.close();
+    this.#watchRunner.close();
     await this.#connection[Symbol.asyncDispose]();
   }
 
@@ -200,7 +204,7 @@ export class RedisKv implements Kv {
   }
 
   async #readEntry(client: Redis, key: string): Promise<KvEntry | undefined> {
-    const [value, revision] = await client.hmgetBuffer(this.#layout.entry + key, "v", "r");
+    const [value, revision] = await client.hmgetBuffer(this.#keyLayout.entry + key, "v", "r");
     return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
   }
 
@@ -210,23 +214,23 @@ export class RedisKv implements Kv {
       readonly read: (client: Redis, key: string) => Promise<T | undefined>;
     },
   ): AsyncGenerator<T, void> {
-    const [, index] = this.#layout.keys;
+    const [, indexKey] = this.#keyLayout.keys;
     const bucket = bucketOf(prefix);
     const upperBound = `(${endOfRange(prefix, before)}`;
     let lowerBound = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
     for (let remainingCount = limit; remainingCount > 0;) {
       const size = Math.min(this.#pageSizes.next(bucket), remainingCount);
-      const { names, entries } = await this.#run(async (client) => {
-        const names = await client.zrangebylex(index, lowerBound, upperBound, "LIMIT", 0, size);
-        return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
+      const { names: keyNames, entries } = await this.#run(async (client) => {
+        const keyNames = await client.zrangebylex(indexKey, lowerBound, upperBound, "LIMIT", 0, size);
+        return { names: keyNames, entries: await Promise.all(keyNames.map((name) => read(client, name))) };
       }, { signal, progressed });
       // Skip missing entries, because the index may still list entries that have expired.
       const foundEntries = entries.filter((entry) => entry !== undefined);
       this.#pageSizes.note(bucket, foundEntries);
       yield* foundEntries;
-      if (names.length < size) return;
+      if (keyNames.length < size) return;
       remainingCount -= foundEntries.length;
-      lowerBound = `(${names.at(-1)!}`;
+      lowerBound = `(${keyNames.at(-1)!}`;
     }
   }
 
@@ -235,27 +239,30 @@ export class RedisKv implements Kv {
     { signal, wants }: BucketFeed,
     seen: WatchPosition | undefined,
   ): Promise<{ readonly now: WatchPosition; readonly changes: readonly KeyChange[] } | undefined> {
-    const [headKey, , changesKey] = this.#layout.keys;
-    const { now: currentPosition, forgotten, names } = await this.#run(async (client) => {
-      const [[first, revision, forgotten], names] = await Promise.all([
-        client.hmget(headKey, "first", "revision", "forgotten"),
-        seen === undefined ? [] : client.zrangebyscore(changesKey, `(${seen.revision}`, "+inf"),
-      ]);
-      return {
-        now: {
-          connection: this.#connection.connections,
-          first: Number(first ?? 0),
-          revision: Number(revision ?? 0),
-        },
-        forgotten: Number(forgotten ?? 0),
-        names,
-      };
-    }, { signal });
+    const [headKey, , changesKey] = this.#keyLayout.keys;
+    const { now: currentPosition, forgotten: forgottenRevision, names: changedKeyNames } = await this.#run(
+      async (client) => {
+        const [[firstRevision, revision, forgottenRevision], changedKeyNames] = await Promise.all([
+          client.hmget(headKey, "first", "revision", "forgotten"),
+          seen === undefined ? [] : client.zrangebyscore(changesKey, `(${seen.revision}`, "+inf"),
+        ]);
+        return {
+          now: {
+            connection: this.#connection.connections,
+            first: Number(firstRevision ?? 0),
+            revision: Number(revision ?? 0),
+          },
+          forgotten: Number(forgottenRevision ?? 0),
+          names: changedKeyNames,
+        };
+      },
+      { signal },
+    );
     if (seen === undefined) return { now: currentPosition, changes: [] };
     const mayHaveLostWrites = seen.connection !== currentPosition.connection ||
       seen.first !== 0 && seen.first !== currentPosition.first;
-    if (mayHaveLostWrites || seen.revision < forgotten) return undefined;
-    const pendingChanges = names.filter(wants).map(async (key): Promise<KeyChange> => {
+    if (mayHaveLostWrites || seen.revision < forgottenRevision) return undefined;
+    const pendingChanges = changedKeyNames.filter(wants).map(async (key): Promise<KeyChange> => {
       const entry = await this.get(key, { signal });
       return entry === undefined ? { type: "delete", key } : { type: "set", entry };
     });
@@ -281,8 +288,8 @@ export default definePlugin({
   name: "redis",
   namespaces: true,
   async create({ address, namespace, system, tls, log }) {
-    const layout = layoutOf(nameIn(namespace, "muon.kv"));
-    const { scripts, entry: slot } = layout;
+    const keyLayout = layoutOf(nameIn(namespace, "muon.kv"));
+    const { scripts, entry: slot } = keyLayout;
     const connection = await RedisConnection.load({
       address,
       tls,
@@ -293,6 +300,6 @@ export default definePlugin({
       clock: system.clock,
       log,
     });
-    return new RedisKv(connection, { layout, system });
+    return new RedisKv(connection, { layout: keyLayout, system });
   },
 });

@@ -129,7 +129,7 @@ export class ZooKeeperSession {
 
   async #connect(): Promise<ZooKeeperConnection> {
     const { address: { servers, text } } = this.#ensemble;
-    for (let serversLeft = servers.length;;) {
+    for (let remainingServerCount = servers.length;;) {
       if (this.#isClosed) {
         throw new EngineError("refused", "the session is closed", { engine: "ZooKeeper", servers: text });
       }
@@ -145,7 +145,7 @@ export class ZooKeeperSession {
         if (connection.hasExpired && this.#credentials !== undefined) {
           this.#credentials = undefined;
           this.#nextServerIndex--;
-        } else if (--serversLeft === 0) throw error;
+        } else if (--remainingServerCount === 0) throw error;
       }
     }
   }
@@ -162,9 +162,9 @@ export class ZooKeeperConnection {
   /** Whether the server has reported that the session has expired. */
   hasExpired = false;
   readonly #ensemble: Ensemble;
-  readonly #library: typeof Library;
+  readonly #zookeeperPackage: typeof Library;
   readonly #client: Library.Client;
-  readonly #manager: ConnectionManager;
+  readonly #connectionManager: ConnectionManager;
   readonly #server: Server;
   /** The `reject` function of each request that awaits its response. */
   readonly #pendingRejections = new Set<(error: EngineError) => void>();
@@ -185,10 +185,11 @@ export class ZooKeeperConnection {
     const { user, password, servers } = ensemble.address;
     this.#ensemble = ensemble;
     this.#server = settings.server;
-    this.#library = ensemble.library as typeof Library;
+    this.#zookeeperPackage = ensemble.library as typeof Library;
     const options = { sessionTimeout: settings.timeout, ...settings.credentials };
-    const client = this.#client = this.#library.createClient(hostAndPort(settings.server), options);
-    this.#manager = (client as unknown as { connectionManager: ConnectionManager }).connectionManager;
+    const client = this.#client = this.#zookeeperPackage.createClient(hostAndPort(settings.server), options);
+    this.#connectionManager =
+      (client as unknown as { connectionManager: ConnectionManager }).connectionManager;
     this.lost = this.#lossController.signal;
     if (user !== "") client.addAuthInfo("digest", this.#bufferOf(`${user}:${password}`));
     this.opened = this.#request<Credentials>(
@@ -204,14 +205,14 @@ export class ZooKeeperConnection {
    * the path is created.
    */
   async children(path: string, watch = false): Promise<readonly string[]> {
-    const names = await this.#request<string[]>(
+    const childNames = await this.#request<string[]>(
       path,
       (done) =>
         watch
           ? this.#client.getChildren(path, this.#onWatchEvent, done)
           : this.#client.getChildren(path, done),
     );
-    if (names !== undefined || !watch) return names ?? [];
+    if (childNames !== undefined || !watch) return childNames ?? [];
     const exists = await this.#request(path, (done) => this.#client.exists(path, this.#onWatchEvent, done));
     return exists ? await this.children(path, watch) : [];
   }
@@ -249,7 +250,7 @@ export class ZooKeeperConnection {
     if (replaces?.isOwn) transaction.setData(path, data, replaces.version);
     else {
       if (replaces !== undefined) transaction.remove(path, replaces.version);
-      transaction.create(path, data, this.#aclForNewNodes(), this.#library.CreateMode.EPHEMERAL);
+      transaction.create(path, data, this.#aclForNewNodes(), this.#zookeeperPackage.CreateMode.EPHEMERAL);
     }
     return await this.#request(
       path,
@@ -276,16 +277,17 @@ export class ZooKeeperConnection {
 
   #open(done: Callback<Credentials>): void {
     const client = this.#client;
-    const manager = this.#manager;
-    const onSocketData = manager.onSocketData.bind(manager);
+    const connectionManager = this.#connectionManager;
+    const onSocketData = connectionManager.onSocketData.bind(connectionManager);
     // Set the server directly, because the package's address parser does not support IPv6.
-    manager.servers = [{ host: this.#server.host, port: this.#server.port }];
-    manager.onSocketError = (error) => this.#endConnection(reasonOf(error) || String(Object(error).code));
+    connectionManager.servers = [{ host: this.#server.host, port: this.#server.port }];
+    connectionManager.onSocketError = (error) =>
+      this.#endConnection(reasonOf(error) || String(Object(error).code));
     // Disable the package's connect timer, which would outlive a failed attempt and keep the process alive. The request
     // has a timeout of its own.
-    manager.connectTimeout = 0;
-    manager.onSocketConnectTimeout = () => {};
-    manager.onSocketData = (bytes) => {
+    connectionManager.connectTimeout = 0;
+    connectionManager.onSocketConnectTimeout = () => {};
+    connectionManager.onSocketData = (bytes) => {
       try {
         onSocketData(bytes);
       } catch {
@@ -293,8 +295,8 @@ export class ZooKeeperConnection {
       }
     };
     client.once("connected", () => {
-      if (this.lost.aborted) return manager.socket?.destroy();
-      manager.socket?.unref();
+      if (this.lost.aborted) return connectionManager.socket?.destroy();
+      connectionManager.socket?.unref();
       this.#scheduleHeartbeat();
       done(null, { sessionId: client.getSessionId(), sessionPassword: client.getSessionPassword() });
     });
@@ -304,7 +306,7 @@ export class ZooKeeperConnection {
     });
     client.once("authenticationFailed", () => this.#endConnection("the login is refused", "login"));
     // Replace the package's handler, which would reconnect by itself.
-    manager.onSocketClosed = () =>
+    connectionManager.onSocketClosed = () =>
       this.#endConnection(
         this.#heartbeatTimer === undefined
           ? "it has closed the connection. Is it ZooKeeper, on a port without TLS, and has it a quorum?"
@@ -326,13 +328,14 @@ export class ZooKeeperConnection {
     await this.#createPath(path.slice(0, path.lastIndexOf("/")));
     await this.#request(
       path,
-      (done) => this.#client.create(path, this.#aclForNewNodes(), this.#library.CreateMode.PERSISTENT, done),
+      (done) =>
+        this.#client.create(path, this.#aclForNewNodes(), this.#zookeeperPackage.CreateMode.PERSISTENT, done),
     );
   }
 
   /** Returns the ACL for new nodes. With a login, other users may only read them. */
   #aclForNewNodes(): Library.ACL[] {
-    const { ACL, Id, Permission } = this.#library;
+    const { ACL, Id, Permission } = this.#zookeeperPackage;
     const anyoneId = new Id("world", "anyone");
     if (this.#ensemble.address.user === "") return [new ACL(Permission.ALL, anyoneId)];
     return [new ACL(Permission.ALL, new Id("auth", "")), new ACL(Permission.READ, anyoneId)];
@@ -349,7 +352,7 @@ export class ZooKeeperConnection {
     const onTimeout = () => this.#endConnection(`no response within ${timeout / 1_000} s`);
     const timer = this.#ensemble.clock.after(timeout, onTimeout, { background: false });
     this.#pendingRejections.add(reject);
-    const { NO_NODE, NODE_EXISTS, BAD_VERSION, NO_AUTH } = this.#library.Exception;
+    const { NO_NODE, NODE_EXISTS, BAD_VERSION, NO_AUTH } = this.#zookeeperPackage.Exception;
     try {
       send((error, result) => {
         const { code, name } = Object(error);
@@ -374,7 +377,7 @@ export class ZooKeeperConnection {
     const error = this.#errorOf(failure, reason);
     this.#lossController.abort(error);
     this.#heartbeatTimer?.cancel();
-    this.#manager.socket?.destroy();
+    this.#connectionManager.socket?.destroy();
     for (const reject of this.#pendingRejections) reject(error);
   }
 

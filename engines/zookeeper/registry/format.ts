@@ -16,7 +16,7 @@ import { hashOf } from "../../../runtime/registry/stored/format.ts";
  * replaced.
  */
 export function pathOfService(root: string, service: string): string {
-  return `${root}/${segmentOf(service)}`;
+  return `${root}/${pathSegmentOf(service)}`;
 }
 
 /**
@@ -28,7 +28,7 @@ export function pathsOfNode(
   { name, version, nodes }: ServiceRecord,
 ): readonly [string, string] {
   const { id } = nodes[0]!;
-  const plainPath = `${pathOfService(root, name)}/${segmentOf(id)}`;
+  const plainPath = `${pathOfService(root, name)}/${pathSegmentOf(id)}`;
   return [plainPath, `${plainPath}@${hashOf(name, version, id)}`];
 }
 
@@ -45,9 +45,9 @@ export function parseCurator(json: string, options: ReadonlyMap<string, string>)
   ) {
     throw new TypeError("it lacks a name, an id, an address or a port");
   }
-  const labels = Object.entries(isObject(payload?.metadata) ? payload.metadata : {})
+  const metadataEntries = Object.entries(isObject(payload?.metadata) ? payload.metadata : {})
     .filter((entry): entry is [string, string] => typeof entry[1] === "string");
-  const { version, ...metadata } = Object.fromEntries(labels);
+  const { version, ...metadata } = Object.fromEntries(metadataEntries);
   if (enabled === false || (metadata.instance_status ?? "UP") !== "UP") return [];
   if (sslPort > 0) metadata.secure = "true";
   const address = hostAndPort({ host, port: sslPort > 0 ? sslPort : port });
@@ -60,6 +60,6 @@ export function parseCurator(json: string, options: ReadonlyMap<string, string>)
  * Converts a name to a valid path segment. A slash becomes `-`, as in Go Micro. Control characters and the names `.`
  * and `..`, which ZooKeeper refuses, become `_`.
  */
-function segmentOf(text: string): string {
+function pathSegmentOf(text: string): string {
   return text.replaceAll("/", "-").replace(/[^ -~\u00a0-\ud7ff]|^\.\.?$|^$/g, "_");
 }

@@ -111,7 +111,7 @@ class ZooKeeperBackend implements FollowedBackend {
   readonly writer: RecordWriter;
   readonly #ephemeralWriter: EphemeralNodeWriter;
   readonly #session: ZooKeeperSession;
-  readonly #trees: readonly ServiceTree[];
+  readonly #serviceTrees: readonly ServiceTree[];
   readonly #clock: Clock;
   readonly #skippedRecords: SkippedRecordLog;
 
@@ -128,7 +128,7 @@ class ZooKeeperBackend implements FollowedBackend {
       connection: () => this.#session.connection(),
       log,
     });
-    this.#trees = [
+    this.#serviceTrees = [
       { root: rootPath, parse: (json) => [parseStored(json)] },
       ...curatorOption === undefined ? [] : [{
         root: basePathOf(address) + curatorOption,
@@ -151,10 +151,10 @@ class ZooKeeperBackend implements FollowedBackend {
     await sleep(this.#clock, 0, { signal, background: true });
     const watchCache: WatchCache = { names: new Map(), records: new Map() };
     let changeWaiter = Promise.withResolvers<void>();
-    const listener = (path: string) => {
+    const onPathChanged = (path: string) => {
       if (watchCache.names.delete(path) || watchCache.records.delete(path)) changeWaiter.resolve();
     };
-    connection.listeners.add(listener);
+    connection.listeners.add(onPathChanged);
     const stopSignal = AbortSignal.any([signal, connection.lost]);
     try {
       for (;;) {
@@ -163,7 +163,7 @@ class ZooKeeperBackend implements FollowedBackend {
         changeWaiter = Promise.withResolvers();
       }
     } finally {
-      connection.listeners.delete(listener);
+      connection.listeners.delete(onPathChanged);
     }
   }
 
@@ -199,7 +199,7 @@ class ZooKeeperBackend implements FollowedBackend {
         return this.#skippedRecords.note(path, error);
       }
     };
-    return await flatMap(this.#trees, async (tree) => {
+    return await flatMap(this.#serviceTrees, async (tree) => {
       const services = service === undefined
         ? await childPathsOf(tree.root)
         : [pathOfService(tree.root, service)];
