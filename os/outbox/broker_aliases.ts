@@ -39,8 +39,8 @@ export const ALIAS_OVERDUE_AFTER = 5_000;
  * includes its address.
  */
 export interface BrokerIdStore {
-  /** Returns the recorded ids by broker name: that of `ownBroker`, and those of the other brokers that have events. */
-  storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>>;
+  /** Returns the recorded ids by broker name: that of `ownBrokerName`, and those of the other brokers that have events. */
+  storedBrokerIds(ownBrokerName: string): Promise<ReadonlyMap<string, string>>;
   /** Records the id of a broker, and replaces any id that was recorded for that broker before. */
   noteId(broker: string, id: string): Promise<void>;
 }
@@ -84,7 +84,7 @@ export class BrokerAliases {
   readonly #idStore: BrokerIdStore;
   readonly #options: BrokerAliasesOptions;
   /** The names of all other brokers, aliases or not, that had events at the last update. */
-  #otherBrokers: readonly string[] = [];
+  #otherBrokerNames: readonly string[] = [];
   /**
    * Whether this process publishes events. If it does not, it asks its broker for the id only when other brokers have
    * events.
@@ -126,10 +126,12 @@ export class BrokerAliases {
    * @throws The same errors as {@link BrokerAliases.update}.
    */
   async current(): Promise<readonly string[]> {
-    const ownBroker = this.#options.broker?.name();
-    if (ownBroker === undefined) return [];
-    const storedIds = await this.#readStoredIds(ownBroker);
-    if ([...storedIds.keys()].some((name) => name !== ownBroker && !this.#otherBrokers.includes(name))) {
+    const ownBrokerName = this.#options.broker?.name();
+    if (ownBrokerName === undefined) return [];
+    const storedIds = await this.#readStoredIds(ownBrokerName);
+    if (
+      [...storedIds.keys()].some((name) => name !== ownBrokerName && !this.#otherBrokerNames.includes(name))
+    ) {
       await this.#pendingUpdate;
       this.#nextUpdateAt = -Infinity;
     }
@@ -137,8 +139,8 @@ export class BrokerAliases {
     return this.names.filter((name) => storedIds.has(name));
   }
 
-  #readStoredIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
-    return this.#idStore.storedBrokerIds(ownBroker).catch((error): ReadonlyMap<string, string> => {
+  #readStoredIds(ownBrokerName: string): Promise<ReadonlyMap<string, string>> {
+    return this.#idStore.storedBrokerIds(ownBrokerName).catch((error): ReadonlyMap<string, string> => {
       if (failureOf(error) === "denied" || MuonError.from(error).status === "permission_denied") {
         return new Map();
       }
@@ -148,33 +150,36 @@ export class BrokerAliases {
 
   async #updateAliases(broker: OwnBroker): Promise<void> {
     const { clock, log } = this.#options;
-    const ownBroker = broker.name();
-    const storedIds = await this.#readStoredIds(ownBroker);
-    const otherBrokers = [...storedIds.keys()].filter((name) => name !== ownBroker);
-    const isIdNeeded = otherBrokers.length > 0 && !storedIds.has(ownBroker);
-    let [id, pause] = [storedIds.get(ownBroker), UPDATE_INTERVAL];
+    const ownBrokerName = broker.name();
+    const storedIds = await this.#readStoredIds(ownBrokerName);
+    const otherBrokerNames = [...storedIds.keys()].filter((name) => name !== ownBrokerName);
+    const isIdNeeded = otherBrokerNames.length > 0 && !storedIds.has(ownBrokerName);
+    let [ownBrokerId, updateDelay] = [storedIds.get(ownBrokerName), UPDATE_INTERVAL];
     try {
-      if (this.#isPublisher || otherBrokers.length > 0) {
-        id = await this.#requestId(broker, isIdNeeded ? BROKER_ID_TIMEOUT.needed : BROKER_ID_TIMEOUT.usual) ??
-          id;
+      if (this.#isPublisher || otherBrokerNames.length > 0) {
+        ownBrokerId =
+          await this.#requestId(broker, isIdNeeded ? BROKER_ID_TIMEOUT.needed : BROKER_ID_TIMEOUT.usual) ??
+            ownBrokerId;
       }
-      if (this.#isPublisher && id !== storedIds.get(ownBroker)) await this.#idStore.noteId(ownBroker, id!);
+      if (this.#isPublisher && ownBrokerId !== storedIds.get(ownBrokerName)) {
+        await this.#idStore.noteId(ownBrokerName, ownBrokerId!);
+      }
     } catch (error) {
       // Fail the update. Otherwise, when the broker is reachable again, new events could overtake the events under its
       // old address.
-      if (isIdNeeded && id === undefined && isUnreachable(error)) throw error;
-      if (isUnreachable(error)) pause = RETRY_DELAY;
+      if (isIdNeeded && ownBrokerId === undefined && isUnreachable(error)) throw error;
+      if (isUnreachable(error)) updateDelay = RETRY_DELAY;
       log.debug("the outbox cannot note the id of its broker", { error });
     }
-    const names = otherBrokers.filter((name) => storedIds.get(name) === id);
-    for (const address of names.filter((name) => !this.names.includes(name))) {
+    const aliasNames = otherBrokerNames.filter((name) => storedIds.get(name) === ownBrokerId);
+    for (const address of aliasNames.filter((name) => !this.names.includes(name))) {
       log.info("the outbox has events for another address of this broker, and publishes them, too", {
         address,
       });
     }
-    this.names = names;
-    this.#otherBrokers = otherBrokers;
-    this.#nextUpdateAt = clock.now() + pause;
+    this.names = aliasNames;
+    this.#otherBrokerNames = otherBrokerNames;
+    this.#nextUpdateAt = clock.now() + updateDelay;
   }
 
   #requestId(broker: OwnBroker, ms: number): Promise<string | undefined> {

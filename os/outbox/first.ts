@@ -64,14 +64,14 @@ const EVENT_USAGE_HINT =
   "records if you neither rename nor reorder the methods for 30 days";
 
 /** A resource that remembers, for the whole process, whether {@link warnNotShared} has logged its warning. */
-const sharingWarning: Resource<{ isLogged: boolean }> = {
+const sharingWarningResource: Resource<{ isLogged: boolean }> = {
   name: "warning of first",
   lasting: true,
   open: () => ({ isLogged: false }),
 };
 
 /** A resource that remembers which queues {@link warnIfAmbiguous} has already checked. */
-const checkedQueues: Resource<Set<string>> = {
+const checkedQueuesResource: Resource<Set<string>> = {
   name: "queues of first",
   lasting: true,
   open: () => new Set(),
@@ -170,8 +170,8 @@ function claimOfKey(options: FirstOptions, caller: FirstCaller): KeyClaim {
   }
   // List the scope first, so that the key is recorded for the scope even if the method has already recorded it.
   const owners = scope === undefined
-    ? ownersOf(caller)
-    : [`scope ${scope}`, ...adopt ? ownersOf(caller) : []];
+    ? keyOwnerNamesOf(caller)
+    : [`scope ${scope}`, ...adopt ? keyOwnerNamesOf(caller) : []];
   return {
     ...baseClaimOf(key, caller),
     isScope: scope !== undefined,
@@ -212,7 +212,7 @@ function commonHandlerOf(call: ServerCall | undefined): string {
 }
 
 /** Returns the names of the owners under which a key without a scope is recorded. */
-function ownersOf({ call, context }: FirstCaller): readonly string[] {
+function keyOwnerNamesOf({ call, context }: FirstCaller): readonly string[] {
   if (call === undefined) {
     // Record the key for every service of the process. Any of them may be the caller, and may later move to its own
     // process.
@@ -229,7 +229,7 @@ function ownersOf({ call, context }: FirstCaller): readonly string[] {
 
 function warnIfAmbiguous(call: ServerCall, context: ResourceContext): void {
   const queue = call.subscription?.queue;
-  const checkedQueueSet = context.use(checkedQueues);
+  const checkedQueueSet = context.use(checkedQueuesResource);
   if (queue === undefined || checkedQueueSet.has(queue)) return;
   checkedQueueSet.add(queue);
   const topics = (meshInternalsOf(context).services ?? []).flatMap(({ subscriptions }) => subscriptions)
@@ -238,8 +238,8 @@ function warnIfAmbiguous(call: ServerCall, context: ResourceContext): void {
 }
 
 function warnNotShared({ call, context }: FirstCaller): void {
-  const warning = context.use(sharingWarning);
-  if (warning.isLogged) return;
-  warning.isLogged = true;
+  const warningState = context.use(sharingWarningResource);
+  if (warningState.isLogged) return;
+  warningState.isLogged = true;
   (call ?? context).log.warn(NOT_SHARED_WARNING);
 }

@@ -92,7 +92,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   readonly #openKv: () => Promise<Kv>;
   readonly #clock: Clock;
   readonly #services: readonly string[];
-  readonly #aliases: BrokerAliases;
+  readonly #brokerAliases: BrokerAliases;
   readonly #timers: KvTimers;
   readonly #closing = new Closing();
   /** The revisions of the leases that this process holds, by lane. */
@@ -126,8 +126,8 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     this.#openKv = open;
     this.#clock = clock;
     this.#services = services;
-    this.#aliases = new BrokerAliases(this, { broker, clock, log });
-    this.#timers = new KvTimers({ open, clock, aliases: this.#aliases, signal: this.#closing.signal });
+    this.#brokerAliases = new BrokerAliases(this, { broker, clock, log });
+    this.#timers = new KvTimers({ open, clock, aliases: this.#brokerAliases, signal: this.#closing.signal });
   }
 
   async storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
@@ -138,11 +138,13 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
       ids.set(brokerOfKey(key), text(value));
     }
     for (const broker of [...ids.keys()].filter((name) => name !== ownBroker)) {
-      const leftPrefixes = this.#services.map((service) => leftForServicePrefixOf({ service, broker }));
+      const leftForServicePrefixes = this.#services.map((service) =>
+        leftForServicePrefixOf({ service, broker })
+      );
       // Check the lane before the index, because a relay moves a timer from the lane to the index. In the other order,
       // both checks could miss the timer.
       if (await hasEntries(kv, outboxPrefixOf("lanes", broker), options)) continue;
-      const prefixes = [outboxPrefixOf("due", broker), ...leftPrefixes];
+      const prefixes = [outboxPrefixOf("due", broker), ...leftForServicePrefixes];
       const hasEntriesByPrefix = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
       if (!hasEntriesByPrefix.includes(true)) ids.delete(broker);
     }
@@ -194,8 +196,8 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
       pollForEntries(outboxPrefixOf("due", broker)),
     ]);
     if (pollResults.includes(true)) return true;
-    await this.#aliases.update({ publishes: false });
-    return this.#aliases.names.length > 0;
+    await this.#brokerAliases.update({ publishes: false });
+    return this.#brokerAliases.names.length > 0;
   }
 
   prepare(): Promise<void> {
@@ -204,8 +206,8 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
 
   async look(broker: string): Promise<OutboxPollResult> {
     const kv = await this.#openKv();
-    await this.#aliases.update({ publishes: true });
-    const aliases = this.#aliases.names;
+    await this.#brokerAliases.update({ publishes: true });
+    const aliases = this.#brokerAliases.names;
     if (await this.#isQuiet(kv, broker)) return { lanes: [], next: this.#timerSchedule.next, isQuiet: true };
     if (this.#timerSchedule.next <= this.#clock.wall() || this.#timerSchedule.stale <= this.#clock.now()) {
       let nextDueAt = await this.#timers.enqueueDue(broker, broker);
@@ -227,19 +229,22 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
     for (const position of this.#leftForWriter.keys()) {
       if (![...lanes, ...aliases].includes(brokerOfKey(position))) this.#leftForWriter.delete(position);
     }
-    const overdue: string[] = [];
+    const overdueAliases: string[] = [];
     let hasEarlierEvents = false;
     for (const alias of aliases) {
-      const state = await this.#aliasStateOf(kv, alias);
-      if (state === "overdue") overdue.push(alias);
-      hasEarlierEvents ||= state === "comes first";
+      const aliasState = await this.#aliasStateOf(kv, alias);
+      if (aliasState === "overdue") overdueAliases.push(alias);
+      hasEarlierEvents ||= aliasState === "comes first";
     }
     if (hasEarlierEvents) return { lanes: hasEvents[0] ? [ANY_BROKER] : [], next: this.#timerSchedule.next };
     // Events keep their order across all lanes of a broker. So the process that holds the lease of the broker's own
     // lane also publishes the lanes of its aliases.
     this.#ownLane = broker;
-    hasEvents[1] ||= overdue.length > 0;
-    return { lanes: [...lanes.filter((_, at) => hasEvents[at]), ...overdue], next: this.#timerSchedule.next };
+    hasEvents[1] ||= overdueAliases.length > 0;
+    return {
+      lanes: [...lanes.filter((_, at) => hasEvents[at]), ...overdueAliases],
+      next: this.#timerSchedule.next,
+    };
   }
 
   /**
@@ -248,7 +253,7 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
    */
   async #isQuiet(kv: Kv, broker: string): Promise<boolean> {
     const nextSlowPollAt = this.#clock.wall() + SLOW_POLL_INTERVAL;
-    const isBusy = this.#mayHaveEventsToTakeBack || this.#aliases.names.length > 0 ||
+    const isBusy = this.#mayHaveEventsToTakeBack || this.#brokerAliases.names.length > 0 ||
       this.#timerSchedule.next <= nextSlowPollAt;
     if (isBusy || !savesStatements(this.#clock)) return false;
     const pollResults = await Promise.all([
@@ -268,22 +273,24 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
    */
   async #aliasStateOf(kv: Kv, lane: string): Promise<"overdue" | "comes first" | undefined> {
     const firstCheckAt = this.#firstAliasCheckAt ??= this.#clock.wall();
-    let comesFirst = false;
+    let isFirstInOrder = false;
     for await (const { value } of kv.list(outboxPrefixOf("lanes", lane), { routine: true })) {
       const { time = -Infinity, key } = decodeOutboxEntry(value) ?? {};
       if (time <= this.#clock.wall() - ALIAS_OVERDUE_AFTER) return "overdue";
-      comesFirst ||= key !== undefined && time <= firstCheckAt;
+      isFirstInOrder ||= key !== undefined && time <= firstCheckAt;
     }
-    return comesFirst ? "comes first" : undefined;
+    return isFirstInOrder ? "comes first" : undefined;
   }
 
   async lease(lane: string): Promise<boolean> {
-    if (this.#aliases.names.includes(lane) && !this.#leaseRevisionsByLane.has(this.#ownLane)) return false;
+    if (this.#brokerAliases.names.includes(lane) && !this.#leaseRevisionsByLane.has(this.#ownLane)) {
+      return false;
+    }
     const kv = await this.#openKv();
-    const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(MIN_LEASE_DURATION, kv.can.minTtl) };
+    const leaseStep = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(MIN_LEASE_DURATION, kv.can.minTtl) };
     const heldRevision = this.#leaseRevisionsByLane.get(lane);
-    const revision = (heldRevision && await kv.commit([{ ...step, revision: heldRevision }])) ??
-      await kv.commit([{ ...step, revision: 0 }]);
+    const revision = (heldRevision && await kv.commit([{ ...leaseStep, revision: heldRevision }])) ??
+      await kv.commit([{ ...leaseStep, revision: 0 }]);
     if (revision === undefined) this.#leaseRevisionsByLane.delete(lane);
     else this.#leaseRevisionsByLane.set(lane, revision);
     return revision !== undefined;
@@ -384,23 +391,23 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
   async backlog(): Promise<Backlog> {
     const kv = await this.#openKv();
     const { signal } = this.#closing;
-    const counter = new BacklogCounter();
+    const backlogCounter = new BacklogCounter();
     const prefixes = [OUTBOX_PREFIXES.shared, OUTBOX_PREFIXES.lanes, OUTBOX_PREFIXES.later];
     if (savesStatements(this.#clock)) {
       const polls = [...prefixes, OUTBOX_PREFIXES.refused].map((prefix) =>
         hasEntries(kv, prefix, { signal, poll: true })
       );
-      if (!(await Promise.all(polls)).includes(true)) return counter.backlog;
+      if (!(await Promise.all(polls)).includes(true)) return backlogCounter.backlog;
     }
     for (const prefix of prefixes) {
       for await (const { key, value } of kv.list(prefix, { signal })) {
         const { time, at } = decodeOutboxEntry(value) ?? {};
-        if (at === undefined) counter.waiting(brokerOfKey(key), time);
-        else counter.scheduled(brokerOfKey(key), at);
+        if (at === undefined) backlogCounter.waiting(brokerOfKey(key), time);
+        else backlogCounter.scheduled(brokerOfKey(key), at);
       }
     }
-    for await (const _ of kv.list(OUTBOX_PREFIXES.refused, { signal })) counter.refused++;
-    return counter.backlog;
+    for await (const _ of kv.list(OUTBOX_PREFIXES.refused, { signal })) backlogCounter.refused++;
+    return backlogCounter.backlog;
   }
 
   async reassign(from: string, to: string): Promise<number> {
@@ -413,12 +420,12 @@ export class KvOutbox implements OutboxStore, BrokerIdStore {
         const entry = await kv.get(key);
         const event = entry && decodeOutboxEntry(entry.value);
         if (event === undefined || (event.at !== undefined && to === ANY_BROKER)) continue;
-        const index = kind === "later"
+        const indexDeletionSteps = kind === "later"
           ? [{ key: eventKeysOf(from, event).due(event.at ?? 0), value: null }]
           : [];
         const steps = [
           { key, value: null, revision: entry!.revision },
-          ...index,
+          ...indexDeletionSteps,
           enqueueStepOf({ ...event, broker: to }),
         ];
         if (await commitInChunks(kv, steps)) movedCount++;
@@ -478,8 +485,8 @@ async function readOldest(
 ): Promise<readonly EntryWithValue[]> {
   const isWanted = ({ topic, eventKey }: ListedEntry) =>
     topic === undefined || !(hasTopic(topic) || keys.has(eventKey));
-  const result: EntryWithValue[] = [];
-  for (const remainingEntries = entries.values(); result.length === 0;) {
+  const oldestEntries: EntryWithValue[] = [];
+  for (const remainingEntries = entries.values(); oldestEntries.length === 0;) {
     const batch: ListedEntry[] = [];
     let bytes = 0;
     for (
@@ -502,12 +509,14 @@ async function readOldest(
       listed.topic = event?.topic;
       listed.eventKey = event?.key;
       if (isWanted(listed)) {
-        result.push({ position: entry.key, order: entry.revision, event, value: entry.value });
+        oldestEntries.push({ position: entry.key, order: entry.revision, event, value: entry.value });
       }
     }
-    if (bytes >= PAGE_BYTES && result.length > 0) result.push({ ...result.pop()!, endsPage: true });
+    if (bytes >= PAGE_BYTES && oldestEntries.length > 0) {
+      oldestEntries.push({ ...oldestEntries.pop()!, endsPage: true });
+    }
   }
-  return result;
+  return oldestEntries;
 }
 
 async function listInCommitOrder(kv: Kv, prefix: string): Promise<readonly ListedEntry[]> {

@@ -57,21 +57,21 @@ interface TimerEntries {
 export class KvTimers {
   readonly #openKv: () => Promise<Kv>;
   readonly #clock: Clock;
-  readonly #aliases: BrokerAliases;
+  readonly #brokerAliases: BrokerAliases;
   readonly #signal: AbortSignal;
 
   constructor({ open, clock, aliases, signal }: KvTimersOptions) {
     this.#openKv = open;
     this.#clock = clock;
-    this.#aliases = aliases;
+    this.#brokerAliases = aliases;
     this.#signal = signal;
   }
 
   /** Moves the timers that the relay has read from their lanes to the index. */
   async moveToIndex(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
     if (entries.length === 0) return;
-    const addresses = await this.#brokerAddressesOf(ownBroker);
-    for (const entry of entries) await this.#moveToIndex(entry, addresses);
+    const brokerAddresses = await this.#brokerAddressesOf(ownBroker);
+    for (const entry of entries) await this.#moveToIndex(entry, brokerAddresses);
   }
 
   /**
@@ -80,7 +80,7 @@ export class KvTimers {
    */
   async #moveToIndex(
     { position, order: revision, event }: OutboxEntry,
-    addresses: readonly string[],
+    brokerAddresses: readonly string[],
   ): Promise<void> {
     const kv = await this.#openKv();
     const address = brokerOfKey(position);
@@ -88,7 +88,7 @@ export class KvTimers {
     const { time = 0 } = event!;
     for (;;) {
       const otherVersions: TimerEntries[] = [];
-      for (const otherAddress of addresses) {
+      for (const otherAddress of brokerAddresses) {
         if (otherAddress !== address) otherVersions.push(await readTimerEntries(kv, otherAddress, event!));
       }
       // For an indexed timer, compare the event's time as well as the revision. Its revision dates from its move to the
@@ -115,22 +115,22 @@ export class KvTimers {
    */
   async enqueueDue(address: string, ownBroker: string): Promise<number> {
     const kv = await this.#openKv();
-    let addresses: readonly string[] | undefined;
-    let count = 0;
-    for await (const index of kv.list(outboxPrefixOf("due", address), { routine: true })) {
-      const { at, later } = parseDueKey(address, index.key);
-      if (at > this.#clock.wall() || count === OUTBOX_BATCH_SIZE) return at;
+    let brokerAddresses: readonly string[] | undefined;
+    let enqueuedCount = 0;
+    for await (const indexEntry of kv.list(outboxPrefixOf("due", address), { routine: true })) {
+      const { at, later } = parseDueKey(address, indexEntry.key);
+      if (at > this.#clock.wall() || enqueuedCount === OUTBOX_BATCH_SIZE) return at;
       const entry = await kv.get(later);
       const event = entry && decodeOutboxEntry(entry.value);
-      const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
+      const steps: KvStep[] = [{ key: indexEntry.key, value: null, revision: indexEntry.revision }];
       // Move the timer only if it still has this due time. Otherwise it was rescheduled or canceled, and only the index
       // entry is deleted.
       if (event?.at !== undefined && Math.ceil(event.at) === at) {
-        addresses ??= [...new Set([address, ...await this.#brokerAddressesOf(ownBroker)])];
+        brokerAddresses ??= [...new Set([address, ...await this.#brokerAddressesOf(ownBroker)])];
         steps.push(
           // Fail the commit if the lane has a newer version that no relay has indexed yet, because that version
           // replaces this timer.
-          ...addresses.map((brokerAddress) => ({
+          ...brokerAddresses.map((brokerAddress) => ({
             key: eventKeysOf(brokerAddress, event).unseen,
             revision: 0,
           })),
@@ -140,7 +140,7 @@ export class KvTimers {
       }
       // Count only successful moves. A replaced timer stays in the index until a relay has read its new version, and
       // must not fill the batch and block other timers.
-      if (await commitInChunks(kv, steps)) count++;
+      if (await commitInChunks(kv, steps)) enqueuedCount++;
     }
     return Infinity;
   }
@@ -155,18 +155,18 @@ export class KvTimers {
   }
 
   async #brokerAddressesOf(ownBroker: string): Promise<readonly string[]> {
-    return [...await this.#aliases.current(), ownBroker];
+    return [...await this.#brokerAliases.current(), ownBroker];
   }
 
   /** Returns the timers that match a query, soonest first. */
   find(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
-    return soonestOf(this.#listAll(), query);
+    return soonestOf(this.#listAllDelayedEvents(), query);
   }
 
   /** Moves a timer to its lane before its due time, so that it is published now. Returns whether the timer existed. */
   async deliverNow(topic: string, id: string): Promise<boolean> {
     let wasFound = false;
-    for await (const timer of this.#listAll()) {
+    for await (const timer of this.#listAllDelayedEvents()) {
       if (!matchesScheduledQuery(timer, { topic, id })) continue;
       if (await this.#removeTimer(timer.broker, { topic, id }, { publishes: true })) wasFound = true;
     }
@@ -174,7 +174,7 @@ export class KvTimers {
   }
 
   /** Yields the delayed events of all brokers. */
-  async *#listAll(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
+  async *#listAllDelayedEvents(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
     const kv = await this.#openKv();
     // The keys of indexed timers to skip, because the lane has a newer version that the relay has not indexed yet.
     const replacedKeys = new Set<string>();

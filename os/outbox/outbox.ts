@@ -327,8 +327,8 @@ function openDatabaseOutbox(
  */
 function clientTrialOf(database: Resource<unknown>, { isolate }: ResourceContext): ClientTrial {
   if (isolate === undefined) return new ClientTrial();
-  const trials = sharedBy(isolate.memory, "outbox trials", () => new WeakMap<object, ClientTrial>());
-  return trials.get(database) ?? trials.set(database, new ClientTrial()).get(database)!;
+  const clientTrials = sharedBy(isolate.memory, "outbox trials", () => new WeakMap<object, ClientTrial>());
+  return clientTrials.get(database) ?? clientTrials.set(database, new ClientTrial()).get(database)!;
 }
 
 function trackOrm(orm: unknown): void {
@@ -353,12 +353,12 @@ interface OutboxDependencies {
 class DatabaseOutboxImpl {
   readonly store: TransactionalOutbox;
   readonly #dependencies: OutboxDependencies;
-  readonly #call: ServerCall | undefined;
+  readonly #serverCall: ServerCall | undefined;
 
   constructor(dependencies: OutboxDependencies, call?: ServerCall) {
     this.#dependencies = dependencies;
     this.store = dependencies.store;
-    this.#call = call;
+    this.#serverCall = call;
   }
 
   /** Returns the outbox for one handler call. The events that it writes belong to the trace of that call. */
@@ -385,7 +385,7 @@ class DatabaseOutboxImpl {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
-    const reportDroppedKey = onDroppedKey(this.#call, this.#dependencies.context.log);
+    const reportDroppedKey = onDroppedKey(this.#serverCall, this.#dependencies.context.log);
     const { codecs, context } = this.#dependencies;
     const capturedEvents = events.map((event) =>
       captureEvent(event, { codecs, report: reportDroppedKey, context })
@@ -426,7 +426,7 @@ class DatabaseOutboxImpl {
 
   first(transaction: unknown, ...args: readonly unknown[]): boolean | Promise<boolean> {
     const writer = this.#writerIn(transaction);
-    return writer.first(claimOf(args, { call: this.#call, context: this.#dependencies.context }));
+    return writer.first(claimOf(args, { call: this.#serverCall, context: this.#dependencies.context }));
   }
 
   caughtUp(): Promise<void> {
@@ -459,7 +459,7 @@ class DatabaseOutboxImpl {
   }
 
   #encodeEvent(event: CapturedEvent): NewEvent {
-    const encodeOptions = { ...this.#dependencies, parent: this.#call };
+    const encodeOptions = { ...this.#dependencies, parent: this.#serverCall };
     const waitingEvent = withWriterHeader(encodeWaitingEvent(event, encodeOptions), encodeOptions);
     meshInternalsOf(encodeOptions.context).countWritten?.(
       waitingEvent.topic,

@@ -70,12 +70,15 @@ export function eventKeysOf(
   broker: string,
   { topic, id }: EventName,
 ): Readonly<Record<"now" | "unseen" | "later", string>> & { due(at: number): string } {
-  const [lanePrefix, name] = [outboxPrefixOf("lanes", broker), `${encodeURIComponent(topic)}/${id}`];
+  const [lanePrefix, eventKeySuffix] = [
+    outboxPrefixOf("lanes", broker),
+    `${encodeURIComponent(topic)}/${id}`,
+  ];
   return {
-    now: `${lanePrefix}${broker === ANY_BROKER ? "" : "now/"}${name}`,
-    unseen: `${lanePrefix}later/${name}`,
-    later: outboxPrefixOf("later", broker) + name,
-    due: (at) => `${duePrefixOf(broker, at)}${name}`,
+    now: `${lanePrefix}${broker === ANY_BROKER ? "" : "now/"}${eventKeySuffix}`,
+    unseen: `${lanePrefix}later/${eventKeySuffix}`,
+    later: outboxPrefixOf("later", broker) + eventKeySuffix,
+    due: (at) => `${duePrefixOf(broker, at)}${eventKeySuffix}`,
   };
 }
 
@@ -96,11 +99,11 @@ export function parseDueKey(broker: string, key: string): { readonly at: number;
 /** Returns the broker name in the key of a lane entry or of a delayed event. */
 export function brokerOfKey(key: string): string {
   if (key.startsWith(OUTBOX_PREFIXES.shared)) return ANY_BROKER;
-  const name = key.split("/", 2)[1]!;
+  const brokerSegment = key.split("/", 2)[1]!;
   try {
-    return decodeURIComponent(name);
+    return decodeURIComponent(brokerSegment);
   } catch {
-    return name;
+    return brokerSegment;
   }
 }
 

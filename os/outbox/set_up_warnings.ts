@@ -44,10 +44,12 @@ export class SetUpWarnings {
    * the transaction, which starts the tracking.
    */
   onTransaction(transaction: unknown): void {
-    const orm = this.#hasWarnedOfOrm || this.#setUp.hasOwnLayer ? undefined : untrackedOrmOf(transaction);
-    if (orm === undefined) return;
+    const untrackedOrm = this.#hasWarnedOfOrm || this.#setUp.hasOwnLayer
+      ? undefined
+      : untrackedOrmOf(transaction);
+    if (untrackedOrm === undefined) return;
     this.#hasWarnedOfOrm = true;
-    this.#setUp.log.warn(UNTRACKED_ORM_WARNING, { orm });
+    this.#setUp.log.warn(UNTRACKED_ORM_WARNING, { orm: untrackedOrm });
   }
 
   /**

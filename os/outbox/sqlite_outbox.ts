@@ -46,10 +46,10 @@ import { notWritableError } from "./sql/write_check.ts";
 import type { NewEvent, OutboxWriter } from "./sql/writer.ts";
 
 /** The methods that `node:sqlite`, `bun:sqlite` and `better-sqlite3` have in common. */
-type Client = Omit<SqliteDatabase, "isTransaction">;
+type SqliteClient = Omit<SqliteDatabase, "isTransaction">;
 
 /** Whether a value is a database of `node:sqlite`, `bun:sqlite` or `better-sqlite3`. */
-export function isSqlite(candidate: unknown): candidate is Client {
+export function isSqlite(candidate: unknown): candidate is SqliteClient {
   return hasMethods(candidate, "prepare", "exec");
 }
 
@@ -62,7 +62,7 @@ function hasTransaction(database: unknown): boolean {
 const BUSY_RETRY_DELAY = 10;
 const MAX_BUSY_ATTEMPTS = 500;
 
-const EXPRESSIONS: SqlExpressions = {
+const SQL_EXPRESSIONS: SqlExpressions = {
   mark: "refused",
   body: "body",
   insertedAt: "NULL",
@@ -117,9 +117,9 @@ type PreparedStatement = (values: readonly unknown[]) => readonly Row[];
 export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   /** Always `undefined`: the outbox shares the program's connection, so it never waits for a pool. */
   readonly wait: undefined;
-  readonly #database: Client;
+  readonly #database: SqliteClient;
   readonly #clock: Clock;
-  readonly #owner: string;
+  readonly #leaseOwnerId: string;
   readonly #platform: Pick<Platform, "endOfTurn">;
   readonly #statementsBySql = new Map<string, PreparedStatement>();
   /**
@@ -131,11 +131,11 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   /** Whether the outbox has written since the last readiness check that was committed. */
   #hasWritten = false;
 
-  constructor(database: Client, options: SqlOutboxOptions) {
-    super(EXPRESSIONS, options);
+  constructor(database: SqliteClient, options: SqlOutboxOptions) {
+    super(SQL_EXPRESSIONS, options);
     this.#database = database;
     this.#clock = options.clock;
-    this.#owner = options.owner;
+    this.#leaseOwnerId = options.owner;
     this.#platform = options.platform;
   }
 
@@ -226,7 +226,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   async noteId(broker: string, id: string): Promise<void> {
-    await this.write(...EXPRESSIONS.brokerIds.replace(broker, id));
+    await this.write(...SQL_EXPRESSIONS.brokerIds.replace(broker, id));
   }
 
   async recordTimerChange(timer: EventName): Promise<void> {
@@ -243,15 +243,15 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   protected take({ own: exclusive, shared }: LaneLease): Promise<boolean> {
     const takeNamedLease = (name: string, owner: string): boolean =>
       this.#run([TAKE_LEASE, name, owner, this.#clock.wall()]).length > 0;
-    return this.#write(() =>
+    return this.#runInWriteTransaction(() =>
       (shared === undefined || takeNamedLease(shared, SHARED_LEASE_OWNER)) &&
-      takeNamedLease(exclusive, this.#owner)
+      takeNamedLease(exclusive, this.#leaseOwnerId)
     );
   }
 
   protected async free({ own: exclusive, shared }: LaneLease): Promise<void> {
     await this.write(
-      ["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", exclusive, this.#owner],
+      ["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", exclusive, this.#leaseOwnerId],
       ...shared === undefined ? [] : [[RELEASE_SHARED_LEASE, shared, this.#clock.wall()] as const],
     );
   }
@@ -267,8 +267,10 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
     // position, which a read after the remembered position would miss.
     const selectAnyLeftEvent = `SELECT 1 FROM muon_outbox WHERE ${isLeftForServiceSql("refused")} LIMIT 1`;
     if (hasSkips && (await this.read([selectAnyLeftEvent])).length > 0) return await super.page(query);
-    const topics = JSON.stringify([[...skip], skippedBrokers]);
-    if (this.#skippedUpTo.get(lane)?.topics !== topics) this.#skippedUpTo.set(lane, { topics, position: 0 });
+    const skippedTopicsJson = JSON.stringify([[...skip], skippedBrokers]);
+    if (this.#skippedUpTo.get(lane)?.topics !== skippedTopicsJson) {
+      this.#skippedUpTo.set(lane, { topics: skippedTopicsJson, position: 0 });
+    }
     const skippedUpTo = this.#skippedUpTo.get(lane)!;
     for (let hasMoreToSkip = hasSkips; hasMoreToSkip; await this.pause()) {
       const rows = await this.read([
@@ -319,7 +321,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
 
   protected async repair(): Promise<void> {
     if (!this.#hasCheckedTables || this.#missingTables().length > 0) {
-      await this.#write(() => this.#createTables());
+      await this.#runInWriteTransaction(() => this.#createTables());
     }
     this.#hasCheckedTables = true;
   }
@@ -332,11 +334,11 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   protected write(...statements: readonly Statement[]): Promise<readonly Row[]> {
-    return this.#write(() => statements.map((statement) => this.#run(statement)).at(-1)!);
+    return this.#runInWriteTransaction(() => statements.map((statement) => this.#run(statement)).at(-1)!);
   }
 
   async updatePage(update: RowUpdate): Promise<number> {
-    return (await this.write(pageUpdateOf(update, EXPRESSIONS))).length;
+    return (await this.write(pageUpdateOf(update, SQL_EXPRESSIONS))).length;
   }
 
   pause(): Promise<void> {
@@ -348,10 +350,10 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
   }
 
   protected async enqueueDueTimers({ lane, after, due }: DueTimerMarks): Promise<number> {
-    const columns = "id, topic, key, header, body";
+    const columnListSql = "id, topic, key, header, body";
     const movedRows = await this.write(
       [
-        `INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${FROM_DUE_TIMERS}`,
+        `INSERT INTO muon_outbox (${columnListSql}, refused) SELECT ${columnListSql}, $3 ${FROM_DUE_TIMERS}`,
         after,
         due,
         lane,
@@ -393,8 +395,8 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
     // Read the format version from a table of the outbox. SQLite's `user_version` is not used, because it belongs to
     // the program.
     if (this.#hasTable("muon_outbox_format")) {
-      const rows = this.#run(["SELECT version FROM muon_outbox_format"]);
-      for (const { version } of rows) checkFormat("the table muon_outbox", String(version));
+      const versionRows = this.#run(["SELECT version FROM muon_outbox_format"]);
+      for (const { version } of versionRows) checkFormat("the table muon_outbox", String(version));
     }
     const missingTables = this.#missingTables();
     if (missingTables.length > 0) this.lossDetector.recordMissingTables(missingTables);
@@ -417,7 +419,7 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
    * Runs `work` in a transaction of the outbox. It first waits while the program has a transaction open, or another
    * process is writing.
    */
-  async #write<T>(work: () => T): Promise<T> {
+  async #runInWriteTransaction<T>(work: () => T): Promise<T> {
     for (let attempt = 1;; attempt++) {
       for (let pauseCount = 0; hasTransaction(this.#database); pauseCount++) {
         await this.#waitForProgram(pauseCount);
@@ -460,9 +462,9 @@ export class SqliteOutbox extends SqlOutbox implements OutboxWriter {
  * Prepares a statement in a way that works with all three clients. `better-sqlite3` binds a list of values only to
  * unnumbered parameters, and allows `all` only on a statement whose `reader` is true.
  */
-function prepareStatement(database: Client, sql: string): PreparedStatement {
+function prepareStatement(database: SqliteClient, sql: string): PreparedStatement {
   const valueIndexes = Array.from(sql.matchAll(/\$(\d+)/g), ([, number]) => Number(number) - 1);
-  const statement: ReturnType<Client["prepare"]> & {
+  const statement: ReturnType<SqliteClient["prepare"]> & {
     reader?: boolean;
     setReturnArrays?(enabled: boolean): void;
   } = database.prepare(sql.replaceAll(/\$\d+/g, "?"));

@@ -118,12 +118,12 @@ export class StoreOutbox implements AsyncDisposable {
       context: this.#context,
       parent,
     });
-    const step = this.#stepFor(waitingEvent, parent);
+    const step = this.#kvStepFor(waitingEvent, parent);
     this.#uncountedEvents.set(step.value!, [waitingEvent.topic, parent?.invocation?.service]);
     return step;
   }
 
-  #stepFor(waitingEvent: WaitingEvent, parent: Parent | undefined): KvStep {
+  #kvStepFor(waitingEvent: WaitingEvent, parent: Parent | undefined): KvStep {
     if (this.#isPublishedByServer || this.#directPublishStore !== undefined) {
       return enqueueStepOf(waitingEvent);
     }

@@ -12,20 +12,20 @@
 import { transactionEndedError } from "../sql/writer.ts";
 
 /** A Drizzle session. On a pool, each transaction has its own session, which its savepoints share. */
-interface Session {
+interface DrizzleSession {
   readonly client: { readonly connection?: object };
   transaction(work: (transaction: DrizzleHandle) => unknown, config?: unknown): unknown;
 }
 
 /** A Drizzle database or transaction. */
 interface DrizzleHandle {
-  readonly session: Session;
+  readonly session: DrizzleSession;
 }
 
-const trackedClasses = new WeakSet<Session>();
-const endedTransactions = new WeakSet<DrizzleHandle | Session>();
+const trackedPrototypes = new WeakSet<DrizzleSession>();
+const endedTransactions = new WeakSet<DrizzleHandle | DrizzleSession>();
 /** For each pooled connection, the session of the last tracked transaction that used it. */
-const lastSessionByConnection = new WeakMap<object, Session>();
+const lastSessionByConnection = new WeakMap<object, DrizzleSession>();
 
 /**
  * Throws if a Drizzle object is a transaction that has ended. Also starts to track all later transactions of the
@@ -44,14 +44,14 @@ export function checkDrizzle(drizzle: object, { isSynchronous }: { readonly isSy
   if (endedTransactions.has(drizzle as DrizzleHandle) || endedTransactions.has(session)) {
     throw transactionEndedError();
   }
-  const prototype: Session = Object.getPrototypeOf(session);
-  if (trackedClasses.has(prototype)) return;
+  const prototype: DrizzleSession = Object.getPrototypeOf(session);
+  if (trackedPrototypes.has(prototype)) return;
   const { transaction } = prototype;
   if (typeof transaction !== "function") {
     throw new TypeError("The outbox cannot tell when a transaction ends in this version of Drizzle");
   }
-  trackedClasses.add(prototype);
-  prototype.transaction = function (this: Session, work, config): unknown {
+  trackedPrototypes.add(prototype);
+  prototype.transaction = function (this: DrizzleSession, work, config): unknown {
     const markEnded = (openTransaction: DrizzleHandle): void =>
       void endedTransactions.add(
         openTransaction.session === this ? openTransaction : openTransaction.session,
@@ -81,7 +81,7 @@ export function checkDrizzle(drizzle: object, { isSynchronous }: { readonly isSy
 
 /** Whether the outbox already tracks the transactions of the driver that this Drizzle database or transaction uses. */
 export function isDrizzleTracked(drizzle: object): boolean {
-  return trackedClasses.has(Object.getPrototypeOf((drizzle as DrizzleHandle).session));
+  return trackedPrototypes.has(Object.getPrototypeOf((drizzle as DrizzleHandle).session));
 }
 
 /**
@@ -89,11 +89,11 @@ export function isDrizzleTracked(drizzle: object): boolean {
  * would be committed with the outer transaction.
  */
 function trackSavepoints(openTransaction: DrizzleHandle, isSynchronous: boolean): void {
-  const prototype: Session = Object.getPrototypeOf(openTransaction);
-  if (trackedClasses.has(prototype)) return;
-  trackedClasses.add(prototype);
+  const prototype: DrizzleSession = Object.getPrototypeOf(openTransaction);
+  if (trackedPrototypes.has(prototype)) return;
+  trackedPrototypes.add(prototype);
   const { transaction } = prototype;
-  prototype.transaction = function (this: Session, work, config): unknown {
+  prototype.transaction = function (this: DrizzleSession, work, config): unknown {
     return transaction.call(this, (savepoint) => {
       const markEndedAndRethrow = (error: unknown): never => {
         endedTransactions.add(savepoint);
@@ -112,6 +112,6 @@ function trackSavepoints(openTransaction: DrizzleHandle, isSynchronous: boolean)
  * Returns the underlying connection of a session. The client itself cannot identify the connection, because
  * `mysql2/promise` creates a new wrapper for each caller.
  */
-function connectionOf({ client }: Session): object {
+function connectionOf({ client }: DrizzleSession): object {
   return client.connection ?? client;
 }

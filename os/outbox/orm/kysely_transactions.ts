@@ -30,7 +30,7 @@ interface TransactionState {
   hasEnded: boolean;
 }
 
-const trackedClasses = new WeakSet<object>();
+const trackedPrototypes = new WeakSet<object>();
 const statesByTransaction = new WeakMap<object, TransactionState>();
 /** For each connection, the state of the last tracked transaction that used it. */
 const lastStateByConnection = new WeakMap<object, TransactionState>();
@@ -46,11 +46,11 @@ export function checkKysely(kysely: object): void {
   const transaction = kysely as Transaction;
   // Inspect a copy, because the program may pass a proxy. The copy is an instance of Kysely's own class, and shares the
   // state of the original.
-  const copy = transaction.withoutPlugins?.();
-  trackClassOf(copy ?? {});
+  const transactionCopy = transaction.withoutPlugins?.();
+  trackClassOf(transactionCopy ?? {});
   if (!transaction.isTransaction) return;
-  if (!statesByTransaction.has(copy!)) markEndedIfConnectionReused(transaction);
-  const state = statesByTransaction.get(transaction) ?? statesByTransaction.get(copy!);
+  if (!statesByTransaction.has(transactionCopy!)) markEndedIfConnectionReused(transaction);
+  const state = statesByTransaction.get(transaction) ?? statesByTransaction.get(transactionCopy!);
   if (state?.hasEnded || transaction.isCommitted || transaction.isRolledBack) throw transactionEndedError();
 }
 
@@ -76,7 +76,7 @@ function markEndedIfConnectionReused(transaction: Transaction): void {
  * comes from.
  */
 export function isKyselyTracked(kysely: object): boolean {
-  return trackedClasses.has(basePrototypeOf((kysely as Transaction).withoutPlugins?.() ?? {}));
+  return trackedPrototypes.has(basePrototypeOf((kysely as Transaction).withoutPlugins?.() ?? {}));
 }
 
 /**
@@ -93,15 +93,17 @@ function basePrototypeOf(kysely: object): object {
 
 function trackClassOf(kysely: object): void {
   const basePrototype = basePrototypeOf(kysely);
-  if (trackedClasses.has(basePrototype)) return;
-  const builder = (basePrototype as { transaction?(): TransactionBuilder }).transaction?.call(kysely);
-  const prototype: Partial<TransactionBuilder> = Object.getPrototypeOf(builder ?? {});
-  const { execute } = prototype;
+  if (trackedPrototypes.has(basePrototype)) return;
+  const transactionBuilder = (basePrototype as { transaction?(): TransactionBuilder }).transaction?.call(
+    kysely,
+  );
+  const builderPrototype: Partial<TransactionBuilder> = Object.getPrototypeOf(transactionBuilder ?? {});
+  const { execute } = builderPrototype;
   if (execute === undefined) {
     throw new TypeError("The outbox cannot tell when a transaction ends in this version of Kysely");
   }
-  trackedClasses.add(basePrototype);
-  prototype.execute = function (this: TransactionBuilder, work, ...rest): unknown {
+  trackedPrototypes.add(basePrototype);
+  builderPrototype.execute = function (this: TransactionBuilder, work, ...rest): unknown {
     return execute.call(this, (transaction) => runTracked(transaction, work), ...rest);
   };
 }
@@ -128,8 +130,8 @@ async function runTracked(
  * methods are wrapped because the methods that create copies differ between versions of Kysely.
  */
 function trackCopies(prototype: Record<string, unknown>): void {
-  if (trackedClasses.has(prototype)) return;
-  trackedClasses.add(prototype);
+  if (trackedPrototypes.has(prototype)) return;
+  trackedPrototypes.add(prototype);
   for (const [name, { value: method }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
     if (typeof method !== "function" || name === "constructor") continue;
     prototype[name] = function (this: object, ...args: unknown[]): unknown {

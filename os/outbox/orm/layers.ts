@@ -106,8 +106,10 @@ const PRISMA_8: DatabaseLayer<Prisma8> = {
     hasMethods(candidate.raw, "sql") && typeof candidate.invalidated === "boolean",
   run(target, sql, values) {
     const sqlParts = sql.split(/\$\d+/);
-    const template = Object.assign(sqlParts, { raw: sqlParts });
-    return target.query(target.raw.sql(template, ...values).returnsRow({ result: "pg/text@1" }).build());
+    const templateStrings = Object.assign(sqlParts, { raw: sqlParts });
+    return target.query(
+      target.raw.sql(templateStrings, ...values).returnsRow({ result: "pg/text@1" }).build(),
+    );
   },
 };
 
@@ -121,7 +123,7 @@ const TYPEORM_LAYER: DatabaseLayer<{ query<Result>(sql: string, values?: string[
   change: async (target, sql) => (await target.query<{ affectedRows: number }>(sql)).affectedRows,
 };
 
-const LAYERS: readonly DatabaseLayer[] = [
+const DATABASE_LAYERS: readonly DatabaseLayer[] = [
   POSTGRES_LAYER,
   PG_LAYER,
   KYSELY_LAYER,
@@ -133,7 +135,7 @@ const LAYERS: readonly DatabaseLayer[] = [
 
 /** Returns the layer that a PostgreSQL pool belongs to, or `undefined` if the object is not such a pool. */
 export function layerOfPool(candidate: unknown): DatabaseLayer | undefined {
-  return LAYERS.find((layer) => layer.isPostgresPool(Object(candidate)));
+  return DATABASE_LAYERS.find((layer) => layer.isPostgresPool(Object(candidate)));
 }
 
 /**
@@ -147,7 +149,7 @@ export function isBunSqlWithoutPostgres(candidate: unknown): boolean {
 
 /** Returns the layer that a transaction belongs to, or `undefined` if the object is not a transaction. */
 export function layerOfTransaction(candidate: unknown): DatabaseLayer | undefined {
-  return LAYERS.find((layer) => layer.isTransaction(Object(candidate)));
+  return DATABASE_LAYERS.find((layer) => layer.isTransaction(Object(candidate)));
 }
 
 /**

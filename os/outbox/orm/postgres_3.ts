@@ -12,7 +12,7 @@ import type { Platform } from "../../../runtime/system/platform.ts";
 import { transactionEndedError } from "../sql/writer.ts";
 
 /** The type of `sql.begin`, and of a transaction's method `savepoint`. Both take the callback as their last argument. */
-type Begin = (...args: unknown[]) => Promise<unknown>;
+type BeginFunction = (...args: unknown[]) => Promise<unknown>;
 
 /** The state that a transaction and its savepoints share. */
 interface TransactionState {
@@ -31,12 +31,15 @@ const statesByTransaction = new WeakMap<object, TransactionState>();
 const trackedPools = new WeakSet<object>();
 
 /** Whether a pool comes from version 3 of the package `postgres`. Only version 4 has `stats`. */
-export function isPostgres3(pool: unknown): pool is { begin: Begin } {
+export function isPostgres3(pool: unknown): pool is { begin: BeginFunction } {
   return typeof pool === "function" && "largeObject" in pool && !("stats" in pool);
 }
 
 /** Wraps `pool.begin` to record when each later transaction ends, so that {@link checkConnected} can detect that. */
-export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platform, "endOfTurn">): void {
+export function trackTransactions(
+  pool: { begin: BeginFunction },
+  platform: Pick<Platform, "endOfTurn">,
+): void {
   if (trackedPools.has(pool)) return;
   trackedPools.add(pool);
   const { begin } = pool;
@@ -63,7 +66,7 @@ function withTrackedWork(
 ): readonly unknown[] {
   const work = args.at(-1);
   if (typeof work !== "function") return args;
-  async function trackedWork(transaction: { savepoint: Begin }): Promise<unknown> {
+  async function trackedWork(transaction: { savepoint: BeginFunction }): Promise<unknown> {
     statesByTransaction.set(transaction, state);
     const { savepoint } = transaction;
     transaction.savepoint = (...inner) => savepoint(...withTrackedWork(inner, state, { isSavepoint: true }));

@@ -19,16 +19,18 @@ const CLIENT_REQUIREMENT_MESSAGE =
  * @param problem What is wrong with the client, as a clause: "it does not return bytes unchanged".
  */
 export function unsuitableClient(database: unknown, problem: string, options?: ErrorOptions): TypeError {
-  const classNames = [...new Set([database, underlyingClientOf(database)])].map(classNameOf).filter(Boolean)
+  const classNamesText = [...new Set([database, underlyingClientOf(database)])].map(classNameOf).filter(
+    Boolean,
+  )
     .join(" on ");
-  const name = classNames === "" ? "this client" : `the client ${classNames}`;
+  const clientDescription = classNamesText === "" ? "this client" : `the client ${classNamesText}`;
   return new TypeError(
-    `The outbox cannot use ${name}, because ${problem}. An ${CLIENT_REQUIREMENT_MESSAGE}`,
+    `The outbox cannot use ${clientDescription}, because ${problem}. An ${CLIENT_REQUIREMENT_MESSAGE}`,
     options,
   );
 }
 
 function classNameOf(value: unknown): string | undefined {
-  const name: string | undefined = value?.constructor?.name;
-  return name === "Object" || name === "Function" ? undefined : name;
+  const className: string | undefined = value?.constructor?.name;
+  return className === "Object" || className === "Function" ? undefined : className;
 }

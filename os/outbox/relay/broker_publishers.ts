@@ -108,8 +108,11 @@ export class BrokerPublishers {
    */
   get longestSleep(): number {
     const nextRetryAt = Math.min(...this.#statesByBroker.values().map(({ retryAt = Infinity }) => retryAt));
-    const untilRetry = Math.max(0, Math.ceil(nextRetryAt - this.#dependencies.context.system.clock.now()));
-    return Math.min(untilRetry, this.isPublishing ? BROKER_ORDER_TIMEOUT : Infinity);
+    const timeUntilRetry = Math.max(
+      0,
+      Math.ceil(nextRetryAt - this.#dependencies.context.system.clock.now()),
+    );
+    return Math.min(timeUntilRetry, this.isPublishing ? BROKER_ORDER_TIMEOUT : Infinity);
   }
 
   get #readyBrokers(): readonly BrokerState[] {
@@ -135,7 +138,7 @@ export class BrokerPublishers {
       const { event } = entry;
       const followsHeldEntry = event !== undefined &&
         (heldKeys.has(event.key) || heldTopics.has(event.topic));
-      if (!followsHeldEntry && isReady(this.#stateOf(entry))) return true;
+      if (!followsHeldEntry && isReady(this.#brokerStateOf(entry))) return true;
       if (event?.key !== undefined) heldKeys.add(event.key);
       if (event !== undefined) heldTopics.add(event.topic);
       return false;
@@ -173,7 +176,7 @@ export class BrokerPublishers {
     const sections: OutboxEntry[][] = [[]];
     const brokerOfKey = new Map<string | undefined, BrokerState>();
     for (const entry of entries) {
-      const [key, state] = [entry.event?.key, this.#stateOf(entry)];
+      const [key, state] = [entry.event?.key, this.#brokerStateOf(entry)];
       if ((brokerOfKey.get(key) ?? state) !== state) {
         sections.push([]);
         brokerOfKey.clear();
@@ -190,13 +193,13 @@ export class BrokerPublishers {
   ): Promise<readonly BatchOutcome[]> {
     const { clock } = this.#dependencies.context.system;
     const indexesByEntry = new Map(entries.map((entry, index) => [entry, index]));
-    const byBroker = this.#byBroker(entries);
-    const healthyBrokers = [...byBroker].filter(([{ pause }]) => pause === 0);
+    const entriesByBroker = this.#groupByBroker(entries);
+    const healthyBrokers = [...entriesByBroker].filter(([{ pause }]) => pause === 0);
     const sequencer = new BrokerSequencer(
       clock,
       healthyBrokers.map(([state, [first]]) => [state, indexesByEntry.get(first!)!]),
     );
-    for (const [state, brokerEntries] of byBroker) {
+    for (const [state, brokerEntries] of entriesByBroker) {
       const pendingPublish = state.publisher.publish(
         brokerEntries,
         mayContinue,
@@ -211,7 +214,7 @@ export class BrokerPublishers {
       clock.track?.(whenEnded);
     }
     await sequencer.finished;
-    return [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
+    return [...entriesByBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
   }
 
   /**
@@ -221,7 +224,7 @@ export class BrokerPublishers {
    */
   findOverdue(lane: string, waiting: readonly OutboxEntry[]): readonly OverdueEntries[] {
     const now = this.#dependencies.context.system.clock.now();
-    return [...this.#byBroker(waiting)].flatMap(([state, entries]) => {
+    return [...this.#groupByBroker(waiting)].flatMap(([state, entries]) => {
       const { position } = entries[0]!;
       if (state.blocked.get(lane)?.position !== position) state.blocked.set(lane, { position, since: now });
       const isOverdue = now - state.blocked.get(lane)!.since >= PUBLISH_TIMEOUT;
@@ -276,11 +279,11 @@ export class BrokerPublishers {
     );
   }
 
-  #byBroker(entries: readonly OutboxEntry[]): ReadonlyMap<BrokerState, readonly OutboxEntry[]> {
-    return Map.groupBy(entries, (entry) => this.#stateOf(entry));
+  #groupByBroker(entries: readonly OutboxEntry[]): ReadonlyMap<BrokerState, readonly OutboxEntry[]> {
+    return Map.groupBy(entries, (entry) => this.#brokerStateOf(entry));
   }
 
-  #stateOf({ event }: OutboxEntry): BrokerState {
+  #brokerStateOf({ event }: OutboxEntry): BrokerState {
     const { own: ownBroker, find } = this.#routes;
     return this.#statesByBroker.get(event && (find(event.topic) ?? ownBroker))!;
   }
@@ -310,7 +313,7 @@ export class BrokerPublishers {
     if (state.pause === 0) {
       state.failedAt = clock.now();
       log.warn("events wait in the outbox until they can be published", {
-        broker: this.#nameOf(state),
+        broker: this.#brokerNameOf(state),
         error: state.publisher.lastError,
       });
     }
@@ -333,11 +336,11 @@ export class BrokerPublishers {
     state.pause = 0;
     state.isAway = false;
     this.#dependencies.context.log.info("the events of the outbox are published again", {
-      broker: this.#nameOf(state),
+      broker: this.#brokerNameOf(state),
     });
   }
 
-  #nameOf({ broker }: BrokerState): string {
+  #brokerNameOf({ broker }: BrokerState): string {
     const isOwn = broker === undefined || broker === this.#routes.own;
     return isOwn
       ? this.#dependencies.context.brokerName()

@@ -13,7 +13,7 @@ export const BROKER_ORDER_TIMEOUT = 250;
 interface BrokerProgress {
   /** The index in the page of the event that the broker is publishing, or is waiting to start. */
   index: number;
-  /** Lets the broker start that event. It is `undefined` while the broker is waiting for a response from its server. */
+  /** Lets the broker publish the event at `index`. It is `undefined` while the broker waits for its server. */
   begin?: (() => void) | undefined;
 }
 

@@ -21,7 +21,7 @@ const SKIPPED_TOPIC_RETRY_INTERVAL = 5_000;
 export class FailingTopics {
   readonly #clock: Clock;
   /** For each failing topic, the time at which it began to fail. */
-  readonly #failingSince = new Map<string, number>();
+  readonly #failingSinceByTopic = new Map<string, number>();
   readonly #skippedTopics = new Set<string>();
   #retryAt = 0;
   #hasSuccessSinceFailure = false;
@@ -37,12 +37,12 @@ export class FailingTopics {
 
   /** Whether the broker seems unreachable: it has accepted no event since a topic began to fail. */
   get isBrokerUnreachable(): boolean {
-    return this.#failingSince.size > 0 && !this.#hasSuccessSinceFailure;
+    return this.#failingSinceByTopic.size > 0 && !this.#hasSuccessSinceFailure;
   }
 
   /** Whether the last attempt to publish an event of this topic has failed. */
   has(topic: string): boolean {
-    return this.#failingSince.has(topic);
+    return this.#failingSinceByTopic.has(topic);
   }
 
   /**
@@ -51,11 +51,11 @@ export class FailingTopics {
    */
   recordFailure(topic: string): boolean {
     const now = this.#clock.now();
-    if (!this.#failingSince.has(topic)) {
-      this.#failingSince.set(topic, now);
+    if (!this.#failingSinceByTopic.has(topic)) {
+      this.#failingSinceByTopic.set(topic, now);
       this.#hasSuccessSinceFailure = false;
     }
-    if (now - this.#failingSince.get(topic)! < FAILURE_GRACE_PERIOD) return false;
+    if (now - this.#failingSinceByTopic.get(topic)! < FAILURE_GRACE_PERIOD) return false;
     if (this.#skippedTopics.size === 0) this.#retryAt = now + SKIPPED_TOPIC_RETRY_INTERVAL;
     this.#skippedTopics.add(topic);
     return true;
@@ -63,7 +63,7 @@ export class FailingTopics {
 
   /** Records that an event of a topic was published. */
   recordSuccess(topic: string): void {
-    this.#failingSince.delete(topic);
+    this.#failingSinceByTopic.delete(topic);
     this.#hasSuccessSinceFailure = true;
   }
 
@@ -77,8 +77,8 @@ export class FailingTopics {
    * only events of skipped topics are waiting.
    */
   prune(): void {
-    for (const topic of this.#failingSince.keys()) {
-      if (!this.#skippedTopics.has(topic)) this.#failingSince.delete(topic);
+    for (const topic of this.#failingSinceByTopic.keys()) {
+      if (!this.#skippedTopics.has(topic)) this.#failingSinceByTopic.delete(topic);
     }
   }
 }

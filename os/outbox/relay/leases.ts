@@ -38,7 +38,7 @@ export class LaneLeases {
     // If nothing changes, return without queuing, because a queued renewal may be waiting for a connection.
     const isUnchanged = lanes.length === this.#expiryByLane.size && lanes.every((lane) => this.holds(lane));
     if (isUnchanged && lanes.length > 0) return Promise.resolve(lanes);
-    return this.#enqueue(async () => {
+    return this.#enqueueOperation(async () => {
       for (const lane of [...this.#expiryByLane.keys()]) {
         if (lanes.includes(lane)) continue;
         this.#expiryByLane.delete(lane);
@@ -65,21 +65,24 @@ export class LaneLeases {
       this.#renewalTimer = undefined;
       return;
     }
-    this.#renewalTimer ??= this.#clock.after(MIN_LEASE_DURATION / 4, () =>
-      void this.#enqueue(async () => {
-        this.#renewalTimer = undefined;
-        // Ignore a failed renewal, because there is time for another attempt. Do not take an expired lease again: its
-        // expiry must stop the current batch.
-        for (const lane of [...this.#expiryByLane.keys()]) {
-          if (this.holds(lane)) await this.#takeLease(lane).catch(() => {});
-        }
-        this.#scheduleRenewal();
-      }));
+    this.#renewalTimer ??= this.#clock.after(
+      MIN_LEASE_DURATION / 4,
+      () =>
+        void this.#enqueueOperation(async () => {
+          this.#renewalTimer = undefined;
+          // Ignore a failed renewal, because there is time for another attempt. Do not take an expired lease again: its
+          // expiry must stop the current batch.
+          for (const lane of [...this.#expiryByLane.keys()]) {
+            if (this.holds(lane)) await this.#takeLease(lane).catch(() => {});
+          }
+          this.#scheduleRenewal();
+        }),
+    );
   }
 
-  #enqueue<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#lastOperation.then(work);
-    this.#lastOperation = result.catch(() => {});
-    return result;
+  #enqueueOperation<T>(work: () => Promise<T>): Promise<T> {
+    const pendingResult = this.#lastOperation.then(work);
+    this.#lastOperation = pendingResult.catch(() => {});
+    return pendingResult;
   }
 }

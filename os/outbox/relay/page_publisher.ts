@@ -68,7 +68,7 @@ export class PagePublisher {
    */
   #offeredEvent: { readonly id: string; readonly since: number } | undefined;
   /** Until when each service counts as absent, on the steady clock. */
-  readonly #absentUntil = new Map<string, number>();
+  readonly #absentUntilByService = new Map<string, number>();
 
   constructor(dependencies: PagePublisherDependencies) {
     this.#codecs = dependencies.codecs;
@@ -109,7 +109,7 @@ export class PagePublisher {
         else if (heldKeys.has(entry.event!.key)) continue;
         else if (failure === undefined) this.#recordPublished(entry, outcome);
         else if (failure.subscriberBroker !== undefined) this.#moveToOtherBroker(entry, failure, outcome);
-        else if (failure.kind === "passing" || !this.#tryRefuse(entry, failure, outcome)) {
+        else if (failure.kind === "passing" || !this.#tryMarkRefused(entry, failure, outcome)) {
           // Keep the later events in the lane even if the broker already has them. They are published again, so that
           // they follow this failed event.
           await Promise.all(startedEntries.map(({ publication }) => publication?.failure));
@@ -195,7 +195,7 @@ export class PagePublisher {
    * Marks an event as refused, so that it leaves its lane. Returns `false` if the event must stay for now, because the
    * limits of the service that wrote it may allow it.
    */
-  #tryRefuse(entry: OutboxEntry, { error, kind }: PublishFailure, outcome: BatchOutcome): boolean {
+  #tryMarkRefused(entry: OutboxEntry, { error, kind }: PublishFailure, outcome: BatchOutcome): boolean {
     const { log, brokerName } = this.#context;
     const { id, topic, header: { [WRITER_HEADER]: service } } = entry.event!;
     const reason = redact(error.detail).slice(0, MAX_REASON_LENGTH).toWellFormed().replaceAll("\0", "");
@@ -221,10 +221,10 @@ export class PagePublisher {
    */
   #isAbsent(service: string, id: string): boolean {
     const now = this.#context.system.clock.now();
-    if (now < (this.#absentUntil.get(service) ?? -Infinity)) return true;
+    if (now < (this.#absentUntilByService.get(service) ?? -Infinity)) return true;
     if (this.#offeredEvent?.id !== id) this.#offeredEvent = { id, since: now };
     if (now - this.#offeredEvent.since < FAILURE_GRACE_PERIOD) return false;
-    this.#absentUntil.set(service, now + ABSENCE_DURATION);
+    this.#absentUntilByService.set(service, now + ABSENCE_DURATION);
     return true;
   }
 

@@ -92,26 +92,29 @@ export class PublicationSequence {
     return new Promise((resolve) => {
       const resolveAsQueued = (): void => resolve({ failure: pendingFailure, isQueued: true });
       // Defer the callback by a microtask, because an interceptor or a broker may call it before `failure` is assigned.
-      const inSequence = { sequence: this, queued: (): void => void Promise.resolve().then(resolveAsQueued) };
-      const pendingFailure = this.#publishEvent(event, alone ? undefined : inSequence);
+      const sequenceOptions = {
+        sequence: this,
+        queued: (): void => void Promise.resolve().then(resolveAsQueued),
+      };
+      const pendingFailure = this.#publishEvent(event, alone ? undefined : sequenceOptions);
       void pendingFailure.then(() => resolve({ failure: pendingFailure, isQueued: false }));
     });
   }
 
   async #publishEvent(
     event: WaitingEvent,
-    inSequence: InSequence | undefined,
+    sequenceOptions: InSequence | undefined,
   ): Promise<PublishFailure | undefined> {
     const { id, topic, key, body } = event;
-    let stored: ReturnType<typeof splitRecordFormat>;
-    let value: unknown;
+    let formatAndHeader: ReturnType<typeof splitRecordFormat>;
+    let eventValue: unknown;
     try {
-      const { form, header } = stored = splitRecordFormat(event.header);
-      value = form.tombstone ? null : form.raw ? body : decodeEvent({ id, header, body }, this.#codecs);
+      const { form, header } = formatAndHeader = splitRecordFormat(event.header);
+      eventValue = form.tombstone ? null : form.raw ? body : decodeEvent({ id, header, body }, this.#codecs);
     } catch (cause) {
       return decodeFailureOf(cause);
     }
-    const { form: { external, ...form }, header } = stored;
+    const { form: { external, ...form }, header } = formatAndHeader;
     const isExternal = externalBrokerOf(meshInternalsOf(this.#context).broker, topic) !== undefined;
     if (external && !isExternal) return { error: missingRouteError(topic), kind: "passing" };
     const metadata = metadataOf(header);
@@ -121,14 +124,14 @@ export class PublicationSequence {
         keep: hasCredentials(metadata),
         occurrence: header[OCCURRENCE_HEADER],
         relayed: true,
-        inSequence,
+        inSequence: sequenceOptions,
       },
     };
     const timeout = new AbortController();
     this.#runningPublications.add(timeout);
     this.#recordProgress(body.length);
     try {
-      const receipt = await this.#context.caller.publish(topic, value, {
+      const receipt = await this.#context.caller.publish(topic, eventValue, {
         id,
         metadata,
         ...form,

@@ -62,14 +62,14 @@ export class Relay implements AsyncDisposable {
   readonly #brokerPublishers: BrokerPublishers | undefined;
   readonly #cleanUp: OutboxCleanUp;
   readonly #closeController = new AbortController();
-  readonly #caughtUp = Promise.withResolvers<void>();
+  readonly #caughtUpResolvers = Promise.withResolvers<void>();
   readonly #runningLoop: Promise<void>;
   #interruptSleep: (() => void) | undefined;
   #wasWoken = false;
   /** When a closing relay must stop, on the steady clock. */
   #closeDeadline = Infinity;
   /** How many events of the last page were published, and the average time for each event, in ms. */
-  #lastPage = { events: 0, eventTime: ASSUMED_EVENT_TIME };
+  #lastPageStats = { events: 0, eventTime: ASSUMED_EVENT_TIME };
   /**
    * The outcome of the last page, until the next round has written it to the store. This is used only for a store with
    * a connection pool.
@@ -109,7 +109,7 @@ export class Relay implements AsyncDisposable {
 
   /** Resolves when the relay first finds nothing that it can publish, or fails. */
   get caughtUp(): Promise<void> {
-    return this.#caughtUp.promise;
+    return this.#caughtUpResolvers.promise;
   }
 
   /** Makes the relay poll the outbox now. */
@@ -140,26 +140,26 @@ export class Relay implements AsyncDisposable {
     while (clock.now() <= this.#closeDeadline) {
       const wasClosing = signal.aborted;
       this.#wasWoken = false;
-      const round = await this.#tryRound();
-      if (round.state === "failed" && signal.aborted) {
+      const roundResult = await this.#tryRound();
+      if (roundResult.state === "failed" && signal.aborted) {
         log.warn("the outbox closes after a failure; events that are left wait for the next process", {
-          error: round.error,
+          error: roundResult.error,
         });
         return;
       }
-      if (round.state !== "more" && this.#brokerPublishers?.isPublishing) {
+      if (roundResult.state !== "more" && this.#brokerPublishers?.isPublishing) {
         if (signal.aborted) await this.#brokerPublishers.anyEnded();
-      } else if (round.state !== "more") {
-        this.#caughtUp.resolve();
+      } else if (roundResult.state !== "more") {
+        this.#caughtUpResolvers.resolve();
         // Release the leases. Another process may be able to reach the broker, or may just have written an event.
         const pendingRelease = this.#leases.hold([]);
         clock.track?.(pendingRelease);
         await pendingRelease;
         if (wasClosing) return;
       }
-      if (round.state === "failed") {
+      if (roundResult.state === "failed") {
         if (retryDelay === RELAY_RETRY_PAUSE.first) {
-          log.warn("events wait in the outbox until they can be published", { error: round.error });
+          log.warn("events wait in the outbox until they can be published", { error: roundResult.error });
         }
         await this.#sleepUntilNextPoll({ poll: Infinity, due: retryDelay }, { unlessWoken: false });
         retryDelay = Math.min(2 * retryDelay, RELAY_RETRY_PAUSE.longest);
@@ -170,19 +170,19 @@ export class Relay implements AsyncDisposable {
         log.info("the events of the outbox are published again");
         retryDelay = RELAY_RETRY_PAUSE.first;
       }
-      if (round.state !== "more") {
-        const untilNext = Math.ceil(round.next - clock.wall());
-        const isBusy = round.state === "busy" || untilNext <= 0;
+      if (roundResult.state !== "more") {
+        const timeUntilNextDue = Math.ceil(roundResult.next - clock.wall());
+        const isBusy = roundResult.state === "busy" || timeUntilNextDue <= 0;
         const timeUntilDue = Math.min(
           isBusy ? busyDelay : Infinity,
-          untilNext > 0 ? untilNext : Infinity,
+          timeUntilNextDue > 0 ? timeUntilNextDue : Infinity,
           this.#brokerPublishers?.longestSleep ?? Infinity,
         );
-        const quietPoll = savesStatements(clock)
+        const quietPollDelay = savesStatements(clock)
           ? timeUntilPollTick(clock, SLOW_POLL_INTERVAL)
           : QUIET_POLL_INTERVAL;
         await this.#sleepUntilNextPoll(
-          { poll: round.isQuiet ? quietPoll : POLL_INTERVAL, due: timeUntilDue },
+          { poll: roundResult.isQuiet ? quietPollDelay : POLL_INTERVAL, due: timeUntilDue },
           { unlessWoken: true },
         );
         busyDelay = isBusy ? Math.min(POLL_INTERVAL, 2 * busyDelay) : FIRST_BUSY_DELAY;
@@ -213,9 +213,9 @@ export class Relay implements AsyncDisposable {
     const pendingRound = this.#runRound();
     clock.track?.(pendingRound);
     try {
-      const round = await pendingRound;
+      const roundResult = await pendingRound;
       this.#stallDetector.recordStoreSuccess();
-      return round;
+      return roundResult;
     } catch (error) {
       this.#stallDetector.recordStoreFailure(error, startedAt);
       return { state: "failed", error };
@@ -298,16 +298,18 @@ export class Relay implements AsyncDisposable {
       clock.now() <= this.#closeDeadline && lanes.every((lane) => this.#leases.holds(lane));
     // During a backlog, read the next page while this page is published. If that read fails, the next round reads the
     // page again.
-    const readsAhead = store.wait !== undefined && entries.length >= OUTBOX_BATCH_SIZE &&
+    const shouldReadAhead = store.wait !== undefined && entries.length >= OUTBOX_BATCH_SIZE &&
       this.#skippedTopics.size === 0 &&
       this.#brokerPublishers?.areReady !== false;
-    const pendingReadAhead = readsAhead ? this.#readPage(lanes, entries).catch((): never[] => []) : undefined;
+    const pendingReadAhead = shouldReadAhead
+      ? this.#readPage(lanes, entries).catch((): never[] => [])
+      : undefined;
     const { relayed: outcome, mustWait } = await (this.#brokerPublishers ?? this.#publisher).publish(
       entries,
       mayContinue,
     );
     const events = outcome.published.length;
-    this.#lastPage = { events, eventTime: Math.max(clock.now() - startedAt, 1) / Math.max(events, 1) };
+    this.#lastPageStats = { events, eventTime: Math.max(clock.now() - startedAt, 1) / Math.max(events, 1) };
     const nextPage = await pendingReadAhead;
     if (nextPage?.length && outcome.published.length === entries.length) {
       this.#prefetchedPage = { lanes, entries: nextPage };
@@ -340,7 +342,7 @@ export class Relay implements AsyncDisposable {
    */
   #pageSize(): number {
     const { wait = 0, largestPage = OUTBOX_BATCH_SIZE } = this.#store;
-    const { events, eventTime } = this.#lastPage;
+    const { events, eventTime } = this.#lastPageStats;
     const growthLimit = Math.max(MAX_PAGE_GROWTH * events, wait / ASSUMED_EVENT_TIME);
     const size = Math.min((TARGET_PAGE_TIME + wait) / eventTime, growthLimit, largestPage);
     // Round down to the batch size times a power of two, so that a store has only a few different statements to
@@ -353,12 +355,12 @@ export class Relay implements AsyncDisposable {
     times: { readonly poll: number; readonly due: number },
     { unlessWoken }: { readonly unlessWoken: boolean },
   ): Promise<void> {
-    const wakeUp = new AbortController();
+    const wakeUpController = new AbortController();
     const { signal } = this.#closeController;
     if (signal.aborted || (unlessWoken && this.#wasWoken)) return;
-    if (unlessWoken) this.#interruptSleep = () => wakeUp.abort();
+    if (unlessWoken) this.#interruptSleep = () => wakeUpController.abort();
     await sleepUntilPoll(this.#context.system.clock, times, {
-      signal: AbortSignal.any([wakeUp.signal, signal]),
+      signal: AbortSignal.any([wakeUpController.signal, signal]),
       background: true,
     }).catch(() => {});
     this.#interruptSleep = undefined;

@@ -46,7 +46,7 @@ export async function countEvents(table: SqlTable): Promise<Backlog> {
     from: string,
     to: string,
   ): Statement => [`${mark} >= $1 AND ${mark} <= $2`, from, to];
-  const groups = [{ lowest: waitingMarkOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
+  const rowCountGroups = [{ lowest: waitingMarkOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
   for (let afterMark = WAITING_MARK_RANGE.from;;) {
     const [nextRow] = await table.read([
       `SELECT refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} LIMIT 1`,
@@ -57,26 +57,26 @@ export async function countEvents(table: SqlTable): Promise<Backlog> {
     if (typeof lowestMark !== "string" || lowestMark <= afterMark) throw unexpectedRowsError();
     const [, broker, until] = WAITING_MARK_PATTERN.exec(lowestMark) ?? [];
     afterMark = until !== undefined && until < "~" ? `${waitingMarkOf(broker!)} until ~` : lowestMark;
-    groups.push({
+    rowCountGroups.push({
       lowest: lowestMark,
       ...await countRows(table, markBetweenCondition(lowestMark, afterMark)),
     });
   }
-  const counter = new BacklogCounter();
-  counter.refused = (await countRows(table, [`${mark} <= $1`, WAITING_MARK_RANGE.from])).count +
+  const backlogCounter = new BacklogCounter();
+  backlogCounter.refused = (await countRows(table, [`${mark} <= $1`, WAITING_MARK_RANGE.from])).count +
     (await countRows(table, [`${mark} >= $1`, WAITING_MARK_RANGE.to])).count;
-  const nonEmptyGroups = groups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
+  const nonEmptyGroups = rowCountGroups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
   for (const { lowest: lowestMark, count, first } of nonEmptyGroups) {
     const [, broker, until] = WAITING_MARK_PATTERN.exec(lowestMark) ?? [];
-    if (broker === undefined) counter.refused += count;
-    else if (until !== undefined) counter.scheduled(broker, dueTimeOfMark(lowestMark), count);
-    else {counter.waiting(
+    if (broker === undefined) backlogCounter.refused += count;
+    else if (until !== undefined) backlogCounter.scheduled(broker, dueTimeOfMark(lowestMark), count);
+    else {backlogCounter.waiting(
         broker,
-        counter.hasWaiting(broker) ? undefined : await dueSinceOf(table, first),
+        backlogCounter.hasWaiting(broker) ? undefined : await dueSinceOf(table, first),
         count,
       );}
   }
-  return counter.backlog;
+  return backlogCounter.backlog;
 }
 
 async function countRows(table: SqlTable, [where, ...values]: Statement): Promise<RowCount> {
@@ -109,15 +109,15 @@ export async function makeTimerDueNow(table: SqlTable, timer: EventName, now: nu
   const oldMark = String(row.refused);
   if (dueTimeOfMark(oldMark) <= now) return true;
   await table.recordTimerChange(timer);
-  const timeHeader = (time: number): string => `"${TIME_HEADER}":"${time}"`;
+  const timeHeaderJsonOf = (time: number): string => `"${TIME_HEADER}":"${time}"`;
   const changedCount = await table.updatePage({
     set: "refused = $1, header = replace(replace(header, $2, $1), $3, $4)",
     where: `${table.sql.mark} = $2 AND position = CAST($5 AS bigint)`,
     values: [
       waitingMarkOf(WAITING_MARK_PATTERN.exec(oldMark)![1]!, now),
       oldMark,
-      timeHeader(dueTimeOfMark(oldMark)),
-      timeHeader(now),
+      timeHeaderJsonOf(dueTimeOfMark(oldMark)),
+      timeHeaderJsonOf(now),
       String(row.position),
     ],
   });
@@ -133,15 +133,15 @@ export function moveEvents(
   { from, to }: { readonly from: string; readonly to: string },
 ): Promise<number> {
   const [mark, oldMark] = [table.sql.mark, waitingMarkOf(from)];
-  const inHeader = (lane: string): string => `"${MARK_HEADER}":"${lane}`;
+  const markHeaderPrefixOf = (lane: string): string => `"${MARK_HEADER}":"${lane}`;
   return updateAll(table, {
     set: "refused = replace(refused, $2, $1), header = replace(header, $3, $4)",
     where: `${mark} >= $2 AND ${mark} <= $5`,
     values: [
       waitingMarkOf(to),
       oldMark,
-      inHeader(oldMark),
-      inHeader(waitingMarkOf(to)),
+      markHeaderPrefixOf(oldMark),
+      markHeaderPrefixOf(waitingMarkOf(to)),
       to === ANY_BROKER ? oldMark : `${oldMark} until ~`,
     ],
   });

@@ -67,7 +67,7 @@ export class BorrowedPool<On> {
   readonly #clock: Clock;
   readonly #borrowConnection: () => Promise<BorrowedConnection<On>>;
   /** The number of timeouts for each kind of statement. A quick response resets the count of its kind. */
-  readonly #timeoutCounts = new Map<string, number>();
+  readonly #timeoutCountsByKind = new Map<string, number>();
   #recentLatency = 0;
   #lastResponseAt = -Infinity;
   /** The connection of the last statement, while it is held for the next statement. */
@@ -101,7 +101,7 @@ export class BorrowedPool<On> {
    */
   async use<T>(kind: string, work: (on: On) => Promise<T>): Promise<T> {
     const startedAt = this.#clock.now();
-    const timeoutCount = this.#timeoutCounts.get(kind) ?? 0;
+    const timeoutCount = this.#timeoutCountsByKind.get(kind) ?? 0;
     const timeout = Math.min(
       MAX_TIMEOUT,
       BASE_TIMEOUT * 2 ** Math.floor(timeoutCount / TIMEOUTS_TO_DOUBLE) + 3 * this.#recentLatency,
@@ -109,7 +109,7 @@ export class BorrowedPool<On> {
     const reusedConnection = this.#idleConnection;
     reusedConnection?.timer.cancel();
     this.#idleConnection = undefined;
-    const heldConnection = reusedConnection ?? await this.#borrow(timeout);
+    const heldConnection = reusedConnection ?? await this.#borrowWithTimeout(timeout);
     let outcome: "failed" | "silent" = "failed";
     try {
       const pendingWork = work(heldConnection.borrowed.on);
@@ -122,12 +122,12 @@ export class BorrowedPool<On> {
         hasReceived: () => false,
         giveUp: () => {
           outcome = "silent";
-          this.#timeoutCounts.set(kind, timeoutCount + 1);
+          this.#timeoutCountsByKind.set(kind, timeoutCount + 1);
           return "gets no answer from the database";
         },
       });
-      if (this.#clock.now() - startedAt < BASE_TIMEOUT) this.#timeoutCounts.delete(kind);
-      this.#giveBack(heldConnection);
+      if (this.#clock.now() - startedAt < BASE_TIMEOUT) this.#timeoutCountsByKind.delete(kind);
+      this.#giveBackConnection(heldConnection);
       return result;
     } catch (error) {
       heldConnection.borrowed.end(outcome);
@@ -139,7 +139,7 @@ export class BorrowedPool<On> {
    * Borrows a connection. The wait continues beyond the timeout for as long as the database responds to other
    * statements, because a new attempt would only lose the position in the pool's queue.
    */
-  async #borrow(timeout: number): Promise<HeldConnection<On>> {
+  async #borrowWithTimeout(timeout: number): Promise<HeldConnection<On>> {
     const startedAt = this.#clock.now();
     const pendingBorrow = this.#borrowConnection();
     const borrowedConnection = await this.#withTimeout(pendingBorrow, {
@@ -164,7 +164,7 @@ export class BorrowedPool<On> {
     };
   }
 
-  #giveBack({ borrowed, reusableUntil }: HeldConnection<On>): void {
+  #giveBackConnection({ borrowed, reusableUntil }: HeldConnection<On>): void {
     if (this.#idleConnection !== undefined || this.#clock.now() >= reusableUntil) return borrowed.end("done");
     const release = (): void => {
       this.#idleConnection = undefined;

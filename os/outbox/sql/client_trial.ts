@@ -53,9 +53,9 @@ export class ClientTrial {
    * @throws {TypeError} If the client is refused.
    */
   repairAndTry(subject: TrialSubject): Promise<void> {
-    const attempt = subject.isSynchronous ? this.#tryClient(subject) : undefined;
+    const pendingTrial = subject.isSynchronous ? this.#tryClient(subject) : undefined;
     // Add no wait for a synchronous client: a program can rely on the tables as soon as it has opened the outbox.
-    if (attempt !== undefined) return attempt.then(() => this.#repairAndTry(subject));
+    if (pendingTrial !== undefined) return pendingTrial.then(() => this.#repairAndTry(subject));
     return this.#repairAndTry(subject);
   }
 
@@ -79,15 +79,17 @@ export class ClientTrial {
   #tryClient({ database, echo }: TrialSubject): Promise<void> | void {
     if (this.#attemptsLeft === 0) return;
     this.#attemptsLeft--;
-    const checkEchoedRows = (rows: unknown): void => {
+    const checkEchoedRows = (echoResult: unknown): void => {
       // Accept an empty result, which a program's fake client returns for a statement that it does not know.
-      const problem = Array.isArray(rows) && rows.length === 0 ? undefined : problemOf(rows);
+      const problem = Array.isArray(echoResult) && echoResult.length === 0
+        ? undefined
+        : problemOf(echoResult);
       this.#attemptsLeft = 0;
       if (problem !== undefined) this.#refusalError = unsuitableClient(database, problem);
     };
     try {
-      const rows = echo(TRIAL_TEXT, TRIAL_BYTES);
-      return isPromise(rows) ? rows.then(checkEchoedRows, () => {}) : checkEchoedRows(rows);
+      const echoResult = echo(TRIAL_TEXT, TRIAL_BYTES);
+      return isPromise(echoResult) ? echoResult.then(checkEchoedRows, () => {}) : checkEchoedRows(echoResult);
     } catch {
       // A synchronous client throws if its file is locked.
     }

@@ -71,21 +71,21 @@ type AnyRows = HandledRows<unknown, unknown>;
  * A generator that yields the return value of each statement, and is resumed with the resolved value. So the same
  * procedure works for synchronous and asynchronous databases.
  */
-type Steps<T> = Generator<unknown, T, unknown>;
+type StatementGenerator<T> = Generator<unknown, T, unknown>;
 
 /** Records a claim. Returns `false` if the event or key was handled before. */
 export async function recordClaim(claim: Claim, rows: HandledRows): Promise<boolean> {
-  const steps = stepsOf(claim, rows);
-  let step = steps.next();
-  while (!step.done) step = steps.next(await step.value);
+  const statementGenerator = claimStatementsOf(claim, rows);
+  let step = statementGenerator.next();
+  while (!step.done) step = statementGenerator.next(await step.value);
   return step.value;
 }
 
 /** The synchronous variant of {@link recordClaim}, for SQLite. */
 export function recordClaimSync(claim: Claim, rows: HandledRows<boolean, number | undefined>): boolean {
-  const steps = stepsOf(claim, rows);
-  let step = steps.next();
-  while (!step.done) step = steps.next(step.value);
+  const statementGenerator = claimStatementsOf(claim, rows);
+  let step = statementGenerator.next();
+  while (!step.done) step = statementGenerator.next(step.value);
   return step.value;
 }
 
@@ -94,18 +94,18 @@ export function timerHandlerNameOf(topic: string, namespace: string | undefined)
   return nameIn(namespace, `timer ${topic}`);
 }
 
-function stepsOf(claim: Claim, rows: AnyRows): Steps<boolean> {
+function claimStatementsOf(claim: Claim, rows: AnyRows): StatementGenerator<boolean> {
   return "uniqueId" in claim ? recordEvent(claim, rows) : recordKey(claim, rows);
 }
 
 function* recordEvent(
   { common: commonRow, now, uniqueId, notBefore, mayBeKey }: EventClaim,
   rows: AnyRows,
-): Steps<boolean> {
-  const time = now - now % MICROS_PER_SECOND + UNIQUE_ID_TIME_FRACTION;
-  if (!(yield rows.insert({ ...commonRow, id: uniqueId }, time))) return false;
-  if (yield rows.insert(commonRow, time)) {
-    if (!mayBeKey) yield markAsCopy(commonRow, time, rows);
+): StatementGenerator<boolean> {
+  const handledTime = now - now % MICROS_PER_SECOND + UNIQUE_ID_TIME_FRACTION;
+  if (!(yield rows.insert({ ...commonRow, id: uniqueId }, handledTime))) return false;
+  if (yield rows.insert(commonRow, handledTime)) {
+    if (!mayBeKey) yield markAsCopy(commonRow, handledTime, rows);
     return true;
   }
   const writtenAt = Number((yield rows.timeOf(commonRow)) ?? 0);
@@ -114,7 +114,7 @@ function* recordEvent(
   return belongsToOtherEvent || (!mayBeKey && (yield* isCopy(commonRow, rows)));
 }
 
-function* recordKey(claim: KeyClaim, rows: AnyRows): Steps<boolean> {
+function* recordKey(claim: KeyClaim, rows: AnyRows): StatementGenerator<boolean> {
   const { common: commonRow, now, owners, isScope, onChangedResult } = claim;
   const isNew = Boolean(yield rows.insert(commonRow, now));
   if (owners.length === 0) return isNew;
@@ -134,7 +134,10 @@ function* recordKey(claim: KeyClaim, rows: AnyRows): Steps<boolean> {
  * Copies an existing common row to the scope's own rows, so that the key counts as handled for all methods in the
  * scope. The new rows get the same time as the common row, so that they expire together.
  */
-function* adoptCommonRow({ common: commonRow, now, owners }: KeyClaim, rows: AnyRows): Steps<void> {
+function* adoptCommonRow(
+  { common: commonRow, now, owners }: KeyClaim,
+  rows: AnyRows,
+): StatementGenerator<void> {
   const writtenAt = Number((yield rows.timeOf(commonRow)) ?? now);
   for (const handlerName of owners) yield rows.insert({ ...commonRow, handler: handlerName }, writtenAt);
 }
@@ -147,7 +150,7 @@ function markAsCopy(commonRow: HandledRow, time: number, rows: AnyRows): unknown
   return rows.insert(copyMarkerOf(commonRow), time + MICROS_PER_SECOND);
 }
 
-function* isCopy(commonRow: HandledRow, rows: AnyRows): Steps<boolean> {
+function* isCopy(commonRow: HandledRow, rows: AnyRows): StatementGenerator<boolean> {
   return (yield rows.timeOf(copyMarkerOf(commonRow))) !== undefined;
 }
 

@@ -51,7 +51,7 @@ export class LaneFinder {
   readonly #table: Table;
   readonly #options: LaneFinderOptions;
   /** For each lane, the time until which it is searched for events. */
-  readonly #searchUntil = new Map<string, number>();
+  readonly #searchUntilByLane = new Map<string, number>();
   /** The lanes from whose last page events were published. These lanes probably have more events. */
   readonly #recentlyPublishedLanes = new Set<string>();
   /** The lanes of this process in which the last search found events. */
@@ -68,7 +68,7 @@ export class LaneFinder {
   /** Records that events are expected in a lane, so that the lane is searched for a while. */
   expectEvents(lane: string): void {
     const { clock, onInterest: onEventsExpected } = this.#options;
-    this.#searchUntil.set(lane, clock.now() + SEARCH_DURATION + leaseDurationFor(this.#table.wait));
+    this.#searchUntilByLane.set(lane, clock.now() + SEARCH_DURATION + leaseDurationFor(this.#table.wait));
     if (lane !== COMMON_LANE) onEventsExpected(lane);
   }
 
@@ -85,7 +85,7 @@ export class LaneFinder {
   async found(broker: string, head: LaneHead | undefined): Promise<void> {
     if (head === undefined) return this.#oldestEventByLane.clear();
     const { clock, own: ownLanes } = this.#options;
-    const isStuck = this.#recordHead(head);
+    const isStuck = this.#recordOldestEvent(head);
     const isOnlyCommonLaneActive = head.lane === COMMON_LANE && !isStuck && ownLanes.length === 0;
     const startedAt = clock.now();
     if (isOnlyCommonLaneActive || startedAt < this.#nextScanAt) return;
@@ -100,7 +100,7 @@ export class LaneFinder {
       startedAt + SCAN_PAUSE.times * (clock.now() - startedAt - wait),
     );
     for (const { lane, position } of rows) {
-      this.#recordHead({ lane: String(lane), position: String(position) });
+      this.#recordOldestEvent({ lane: String(lane), position: String(position) });
     }
   }
 
@@ -110,7 +110,7 @@ export class LaneFinder {
    */
   async hasEvents(broker: string, lane: string): Promise<boolean> {
     if (this.#recentlyPublishedLanes.delete(lane)) return true;
-    const isExpected = this.#options.clock.now() < (this.#searchUntil.get(lane) ?? -Infinity);
+    const isExpected = this.#options.clock.now() < (this.#searchUntilByLane.get(lane) ?? -Infinity);
     if (!isExpected && !this.#nonEmptyOwnLanes.has(lane)) return false;
     const { mark } = this.#table.sql;
     const rows = await this.#table.read([
@@ -134,7 +134,7 @@ export class LaneFinder {
    * Records the oldest event of a lane. Returns whether the lane is stuck: its oldest event has not changed for as long
    * as the lease of a dead process would last.
    */
-  #recordHead({ lane, position }: LaneHead): boolean {
+  #recordOldestEvent({ lane, position }: LaneHead): boolean {
     const now = this.#options.clock.now();
     if (this.#oldestEventByLane.get(lane)?.position !== position) {
       this.#oldestEventByLane.set(lane, { position, since: now });

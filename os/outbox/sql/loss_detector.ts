@@ -134,7 +134,7 @@ export class LossDetector {
   }
 
   async #checkTimers(broker: string): Promise<void> {
-    const expectedTimers = this.#sampledTimers.filter(({ due }) => this.#isFarAhead(due));
+    const expectedTimers = this.#sampledTimers.filter(({ due: dueAt }) => this.#isFarAhead(dueAt));
     const lostTimers: string[] = [];
     for (const timer of expectedTimers) {
       if (await this.#isLost(timer)) lostTimers.push(`${timer.topic} ${timer.id}`);
@@ -149,8 +149,8 @@ export class LossDetector {
       // Read the change record before the due time. If the timer changes between the two queries, the sample then has
       // an outdated change record, and never an outdated due time.
       const lastChange = await this.#sampleQueries.lastChangeOf(timer);
-      const due = await this.#sampleQueries.dueTimeOf(timer);
-      if (due !== undefined) this.#sampledTimers.push({ ...timer, due, lastChange });
+      const dueAt = await this.#sampleQueries.dueTimeOf(timer);
+      if (dueAt !== undefined) this.#sampledTimers.push({ ...timer, due: dueAt, lastChange });
     }
   }
 

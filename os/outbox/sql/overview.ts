@@ -47,22 +47,22 @@ export async function readOverview(
 ): Promise<OutboxOverview> {
   const { mark } = table.sql;
   const waitingMark = waitingMarkOf(broker);
-  const leftMarks = services.map((service) => leftForServiceMarkOf({ service, broker }));
+  const leftForServiceMarks = services.map((service) => leftForServiceMarkOf({ service, broker }));
   // Compare with `>=` and take the minimum. With `=`, PostgreSQL would scan the table if it expects the mark to be
   // common.
   const firstMarkFrom = (parameterNumber: number): string =>
     `(SELECT min(${mark}) FROM muon_outbox WHERE ${mark} >= $${parameterNumber})`;
-  const headColumn = (column: string): string =>
+  const oldestRowColumnSql = (column: string): string =>
     `(SELECT ${column} FROM muon_outbox WHERE ${mark} >= $2 ORDER BY ${mark}, muon_outbox.position LIMIT 1)`;
-  const columns = [
+  const columnExpressions = [
     `(SELECT 1 FROM muon_outbox WHERE ${adoptable} ORDER BY ${mark} LIMIT 1) AS unmarked`,
     `${firstMarkFrom(1)} AS shared, ${firstMarkFrom(2)} AS own, ${firstMarkFrom(3)} AS next`,
-    `${headColumn("position")} AS head, ${headColumn(LANE_OF_ROW)} AS lane`,
-    ...leftMarks.map((_, index) => `${firstMarkFrom(index + 4)} AS left${index}`),
+    `${oldestRowColumnSql("position")} AS head, ${oldestRowColumnSql(LANE_OF_ROW)} AS lane`,
+    ...leftForServiceMarks.map((_, index) => `${firstMarkFrom(index + 4)} AS left${index}`),
   ];
   const [row = {}] = await table.read([
-    `SELECT ${columns.join(", ")}`,
-    ...[waitingMarkOf(ANY_BROKER), waitingMark, `${waitingMark} until `, ...leftMarks],
+    `SELECT ${columnExpressions.join(", ")}`,
+    ...[waitingMarkOf(ANY_BROKER), waitingMark, `${waitingMark} until `, ...leftForServiceMarks],
   ]);
   const { unmarked, shared: sharedMark, own: ownMark, next: nextTimerMark } = row;
   if (
@@ -79,7 +79,7 @@ export async function readOverview(
       : undefined,
     next: String(nextTimerMark).startsWith(`${waitingMark} until `) ? dueTimeOfMark(nextTimerMark) : Infinity,
     servicesWithLeftEvents: services.filter((_, index) =>
-      String(row[`left${index}`]).startsWith(`${leftMarks[index]} `)
+      String(row[`left${index}`]).startsWith(`${leftForServiceMarks[index]} `)
     ),
   };
 }

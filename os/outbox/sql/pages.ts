@@ -60,16 +60,16 @@ export async function readOldestEntries(table: SqlTable, query: PageQuery): Prom
   if (lane === COMMON_LANE && aliases.length === 0) {
     const entries = await readPage(table, query, { ofAllLanes: true });
     if (!entries.some(({ event }) => event !== undefined && hasOwnLane(event))) {
-      return withoutSkipped(entries, query);
+      return withoutSkippedEntries(entries, query);
     }
   }
   const page = await readPage(table, query, { ofAllLanes: readsAllLanes });
-  const entries = withoutSkipped(page, query);
+  const entries = withoutSkippedEntries(page, query);
   const blockedEntries = new Set(await findBlockedEntries(table, { ...query, entries }));
-  for (const overdue of query.findOverdue?.([...blockedEntries]) ?? []) {
-    const stillBlocked = await findBlockedEntries(table, { ...query, ...overdue });
-    for (const entry of overdue.entries) blockedEntries.delete(entry);
-    for (const entry of stillBlocked) blockedEntries.add(entry);
+  for (const overdueGroup of query.findOverdue?.([...blockedEntries]) ?? []) {
+    const stillBlockedEntries = await findBlockedEntries(table, { ...query, ...overdueGroup });
+    for (const entry of overdueGroup.entries) blockedEntries.delete(entry);
+    for (const entry of stillBlockedEntries) blockedEntries.add(entry);
   }
   const isBlocked = (entry: OutboxEntry): boolean => blockedEntries.has(entry);
   if (!entries.some(isBlocked)) return entries;
@@ -95,23 +95,29 @@ export async function readEvents(
   [whereAndOrder, ...values]: Statement,
   { limit, bytes }: { readonly limit: number; readonly bytes: number },
 ): Promise<{ readonly rows: readonly Row[]; readonly isCut: boolean }> {
-  const selectRows = (contentColumns: string, count: number): Promise<readonly Row[]> =>
+  const selectRows = (contentColumns: string, eventCount: number): Promise<readonly Row[]> =>
     table.read([
       `SELECT position, id, topic, muon_outbox.key, refused, ${contentColumns} FROM muon_outbox ${whereAndOrder} LIMIT ${
-        table.sql.limit(count)
+        table.sql.limit(eventCount)
       }`,
       ...values,
     ]);
   const maxSmallSize = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
-  const ifSmall = (column: string): string => `CASE WHEN length(body) <= ${maxSmallSize} THEN ${column} END`;
+  const columnIfSmallSql = (column: string): string =>
+    `CASE WHEN length(body) <= ${maxSmallSize} THEN ${column} END`;
   const rows = await selectRows(
-    `length(body) AS size, ${ifSmall("header")} AS header, ${ifSmall(table.sql.body)} AS body`,
+    `length(body) AS size, ${columnIfSmallSql("header")} AS header, ${
+      columnIfSmallSql(table.sql.body)
+    } AS body`,
     limit,
   );
   const sizes = rows.map(({ size }) => Number(size));
   if (sizes.every((size) => size <= maxSmallSize)) return { rows, isCut: false };
-  const count = countToReachBytes(sizes, bytes);
-  return { rows: await selectRows(`header, ${table.sql.body} AS body`, count), isCut: count < rows.length };
+  const eventCount = countToReachBytes(sizes, bytes);
+  return {
+    rows: await selectRows(`header, ${table.sql.body} AS body`, eventCount),
+    isCut: eventCount < rows.length,
+  };
 }
 
 async function readPage(
@@ -121,7 +127,7 @@ async function readPage(
 ): Promise<readonly OutboxEntry[]> {
   const { broker, lane, skip, limit, after, except } = query;
   const { mark, keyIn } = table.sql;
-  const values: unknown[] = [waitingMarkOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
+  const sqlParameters: unknown[] = [waitingMarkOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
   // Leave out the keys that have an event which was left for its service. This must be part of the same statement,
   // because the service may move that event back into this lane at any time.
@@ -129,15 +135,17 @@ async function readPage(
     `(muon_outbox.key IS NULL OR ${keyIn("muon_outbox")} NOT IN (SELECT ${
       keyIn("aside")
     } FROM muon_outbox AS aside
-    WHERE ${leftForServiceCondition(table, query, values)} AND aside.key IS NOT NULL))`,
+    WHERE ${leftForServiceCondition(table, query, sqlParameters)} AND aside.key IS NOT NULL))`,
   );
-  if (!ofAllLanes) conditions.push(isInLaneSql(`$${values.push(lane)}`));
+  if (!ofAllLanes) conditions.push(isInLaneSql(`$${sqlParameters.push(lane)}`));
   if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
-  if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
-  conditions.push(...skipBrokersConditions(query.skippedBrokers, table.sql, values));
+  if (after === undefined) {
+    for (const topic of skip) conditions.push(`topic <> $${sqlParameters.push(topic)}`);
+  }
+  conditions.push(...skipBrokersConditions(query.skippedBrokers, table.sql, sqlParameters));
   const { rows, isCut } = await readEvents(
     table,
-    [`WHERE ${conditions.join(" AND ")} ORDER BY ${mark}, position`, ...values],
+    [`WHERE ${conditions.join(" AND ")} ORDER BY ${mark}, position`, ...sqlParameters],
     { limit, bytes: PAGE_BYTES },
   );
   if (rows.some(({ position }) => !Number.isFinite(Number(position)))) throw unexpectedRowsError();
@@ -158,15 +166,15 @@ function leftForServiceCondition(
   { broker, aliases }: PageQuery,
   values: unknown[],
 ): string {
-  const patterns = [broker, ...aliases].map((name) =>
+  const markPatterns = [broker, ...aliases].map((name) =>
     `${leftForServiceMarkOf({ service: "%", broker: name })} %`
   );
   return `${isLeftForServiceSql(mark)} AND (${
-    patterns.map((pattern) => `refused LIKE $${values.push(pattern)}`).join(" OR ")
+    markPatterns.map((pattern) => `refused LIKE $${values.push(pattern)}`).join(" OR ")
   })`;
 }
 
-function withoutSkipped(
+function withoutSkippedEntries(
   entries: readonly OutboxEntry[],
   { skip, skippedBrokers }: PageQuery,
 ): readonly OutboxEntry[] {
@@ -202,32 +210,36 @@ async function firstPositionsInOtherLanes(
   const { mark, isOneOf } = table.sql;
   // Treat the lane for any broker and the common lane as one, because the relay merges these two lanes by position.
   const mergedLane = lane === ANY_BROKER ? COMMON_LANE : lane;
-  const values: unknown[] = [String(after), entriesWithKey.at(-1)!.position];
-  const isForBroker = (name: string): string => `${mark} = $${values.push(waitingMarkOf(name))}`;
+  const sqlParameters: unknown[] = [String(after), entriesWithKey.at(-1)!.position];
+  const isForBroker = (name: string): string => `${mark} = $${sqlParameters.push(waitingMarkOf(name))}`;
   const otherLaneConditions = aliases.map(isForBroker);
   if (lane !== broker) {
-    otherLaneConditions.push(`${isForBroker(broker)} AND ${LANE_OF_ROW} <> $${values.push(mergedLane)}`);
+    otherLaneConditions.push(
+      `${isForBroker(broker)} AND ${LANE_OF_ROW} <> $${sqlParameters.push(mergedLane)}`,
+    );
   }
   if (mergedLane !== COMMON_LANE && table.namespace === undefined) {
     otherLaneConditions.push(isForBroker(ANY_BROKER));
   }
   const keys = [...new Set(entriesWithKey.map(({ event }) => event!.key!))];
-  const hasKey = isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`);
+  const hasKey = isOneOf("muon_outbox.key", keys, (value) => `$${sqlParameters.push(value)}`);
   const conditions = [
     "position > CAST($1 AS bigint) AND position < CAST($2 AS bigint)",
     hasKey,
-    ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
-    ...skipBrokersConditions(query.skippedBrokers, table.sql, values),
+    ...Array.from(skip, (topic) => `topic <> $${sqlParameters.push(topic)}`),
+    ...skipBrokersConditions(query.skippedBrokers, table.sql, sqlParameters),
     `(${otherLaneConditions.join(" OR ")})`,
   ];
   // Find the events that were left for a service with a separate `SELECT`. As another `OR` branch of the first
   // `SELECT`, this condition would make SQLite read past all timers.
-  const leftCondition = `${leftForServiceCondition(table, query, values)} AND ${hasKey}`;
-  const firstWhere = (condition: string): string =>
+  const leftForServiceSql = `${leftForServiceCondition(table, query, sqlParameters)} AND ${hasKey}`;
+  const firstPositionsSqlOf = (condition: string): string =>
     `SELECT muon_outbox.key, min(position) AS position FROM muon_outbox WHERE ${condition} GROUP BY muon_outbox.key`;
   const rows = await table.read([
-    `${firstWhere(conditions.join(" AND "))} UNION ALL ${firstWhere(leftCondition)} ORDER BY position DESC`,
-    ...values,
+    `${firstPositionsSqlOf(conditions.join(" AND "))} UNION ALL ${
+      firstPositionsSqlOf(leftForServiceSql)
+    } ORDER BY position DESC`,
+    ...sqlParameters,
   ]);
   // If a key appears in two rows, the later row overwrites the earlier. The rows are sorted in descending order, so the
   // lower position wins.

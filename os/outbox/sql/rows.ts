@@ -121,8 +121,8 @@ export function columnsOf(
 ): EventColumns {
   const mark = waitingMarkOf(broker, at);
   const headers = JSON.stringify({ ...header, [MARK_HEADER]: mark, [TIME_HEADER]: String(time) });
-  const withLane = lane === undefined ? headers : `${LANE_PREFIX}${lane}",${headers.slice(1)}`;
-  return { id, topic, key: key ?? null, header: withLane, body, mark };
+  const headerJsonWithLane = lane === undefined ? headers : `${LANE_PREFIX}${lane}",${headers.slice(1)}`;
+  return { id, topic, key: key ?? null, header: headerJsonWithLane, body, mark };
 }
 
 /**
@@ -181,12 +181,12 @@ export function refusalStatementOf(
  * header.
  */
 function moveStatementOf(position: string, { id, header }: WaitingEvent, broker: string): Statement {
-  const inHeader = (lane: string): string => `"${MARK_HEADER}":"${waitingMarkOf(lane)}`;
+  const markHeaderPrefixOf = (lane: string): string => `"${MARK_HEADER}":"${waitingMarkOf(lane)}`;
   return [
     "UPDATE muon_outbox SET refused = $1, header = replace(header, $2, $3) WHERE position = CAST($4 AS bigint) AND id = $5",
     waitingMarkOf(broker),
-    inHeader(WAITING_MARK_PATTERN.exec(header[MARK_HEADER] ?? "")?.[1] ?? ANY_BROKER),
-    inHeader(broker),
+    markHeaderPrefixOf(WAITING_MARK_PATTERN.exec(header[MARK_HEADER] ?? "")?.[1] ?? ANY_BROKER),
+    markHeaderPrefixOf(broker),
     position,
     id,
   ];

@@ -20,9 +20,9 @@ export function skipBrokersConditions(
 ): readonly string[] {
   if (skipped === undefined) return [];
   const addParameter = (value: string): string => `$${values.push(value)}`;
-  const topics = skipped.patterns.filter((topic) => !isPattern(topic));
+  const exactTopics = skipped.patterns.filter((topic) => !isPattern(topic));
   const topicConditions = [
-    topics.length > 0 ? isOneOf("topic", topics, addParameter) : "1 = 0",
+    exactTopics.length > 0 ? isOneOf("topic", exactTopics, addParameter) : "1 = 0",
     ...skipped.patterns.filter(isPattern).map((pattern) => topicMatchSql(pattern, indexOf, addParameter)),
   ];
   const isExternal = `((${topicConditions.join(" OR ")}) AND NOT ${
@@ -37,20 +37,21 @@ function topicMatchSql(pattern: string, indexOf: string, parameter: (value: stri
   let remainingTopicSql = "topic";
   // Split the pattern into wildcards and the literal text between them. A `*` that is not the last segment includes the
   // dot after it.
-  const pieces = pattern.split(/(\*\.?|(?<![^.])>$)/).filter((piece) => piece !== "");
-  for (const [index, piece] of pieces.entries()) {
+  const patternPieces = pattern.split(/(\*\.?|(?<![^.])>$)/).filter((piece) => piece !== "");
+  for (const [index, piece] of patternPieces.entries()) {
     const dotPositionSql = `${indexOf}(${remainingTopicSql}, '.')`;
     if (piece === ">") break;
     if (piece === "*") conditions.push(`${dotPositionSql} = 0`);
     else if (piece === "*.") {
       conditions.push(`${dotPositionSql} > 0`);
       remainingTopicSql = `substr(${remainingTopicSql}, ${dotPositionSql} + 1)`;
-    } else if (index === pieces.length - 1) conditions.push(`${remainingTopicSql} = ${parameter(piece)}`);
-    else {
+    } else if (index === patternPieces.length - 1) {
+      conditions.push(`${remainingTopicSql} = ${parameter(piece)}`);
+    } else {
       // Let the database compute the length, because MySQL counts bytes, and the other databases count characters.
-      const text = parameter(piece);
-      conditions.push(`substr(${remainingTopicSql}, 1, length(${text})) = ${text}`);
-      remainingTopicSql = `substr(${remainingTopicSql}, length(${text}) + 1)`;
+      const piecePlaceholder = parameter(piece);
+      conditions.push(`substr(${remainingTopicSql}, 1, length(${piecePlaceholder})) = ${piecePlaceholder}`);
+      remainingTopicSql = `substr(${remainingTopicSql}, length(${piecePlaceholder}) + 1)`;
     }
   }
   return `(${conditions.join(" AND ")})`;

@@ -128,7 +128,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   readonly #options: SqlOutboxOptions;
   readonly #ownLanes: readonly string[];
   readonly #laneFinder: LaneFinder;
-  readonly #aliases: BrokerAliases;
+  readonly #brokerAliases: BrokerAliases;
   /** The callbacks that wake the relays, by lane id. */
   readonly #wakeByLane = new Map<string, () => void>();
   #hasMarkedOldRows = false;
@@ -149,7 +149,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       own: this.#ownLanes,
       onInterest: (lane) => this.#startRelayOf(lane),
     });
-    this.#aliases = new BrokerAliases(this, options);
+    this.#brokerAliases = new BrokerAliases(this, options);
     this.#inspectedAt = clock.now();
   }
 
@@ -227,12 +227,12 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
         this.#tablesCheck = undefined;
         await this.prepare();
       }
-      await this.#aliases.update({ publishes: true });
+      await this.#brokerAliases.update({ publishes: true });
       let pollResult = await this.#findLanes(broker);
       if (isInspectionDue || this.lossDetector.isOutdated(pollResult.next)) {
         await this.lossDetector.check(broker);
       }
-      for (const alias of this.#aliases.names) pollResult = await this.#addAliasLane(pollResult, alias);
+      for (const alias of this.#brokerAliases.names) pollResult = await this.#addAliasLane(pollResult, alias);
       return pollResult;
     });
   }
@@ -246,10 +246,10 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
   }
 
   oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]> {
-    const ownBroker = this.#options.brokerName();
-    const broker = lane === ANY_BROKER ? ownBroker : lane;
-    const aliases = [ownBroker, ...this.#aliases.names].filter((name) => name !== broker);
-    return this.page({ broker, aliases, lane: lane === ownBroker ? COMMON_LANE : lane, skip, ...page });
+    const ownBrokerName = this.#options.brokerName();
+    const broker = lane === ANY_BROKER ? ownBrokerName : lane;
+    const aliases = [ownBrokerName, ...this.#brokerAliases.names].filter((name) => name !== broker);
+    return this.page({ broker, aliases, lane: lane === ownBrokerName ? COMMON_LANE : lane, skip, ...page });
   }
 
   storedBrokerIds(ownBroker: string): Promise<ReadonlyMap<string, string>> {
@@ -333,14 +333,14 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
 
   #tryClientAndRepair(): Promise<void> {
     const { trial, database } = this.#options;
-    const subject: TrialSubject = {
+    const trialSubject: TrialSubject = {
       database,
       // Only the outbox of SQLite waits for no pool.
       isSynchronous: this.wait === undefined,
       echo: (text, bytes) => this.echo(text, bytes),
       repair: () => this.repair(),
     };
-    return trial?.repairAndTry(subject) ?? this.repair();
+    return trial?.repairAndTry(trialSubject) ?? this.repair();
   }
 
   async #findLanes(broker: string): Promise<OutboxPollResult> {
@@ -376,7 +376,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
     await this.#laneFinder.found(broker, head);
     const hasCommon = head !== undefined &&
       (head.lane === COMMON_LANE || await this.#laneFinder.hasEvents(broker, COMMON_LANE));
-    // Only a process without a namespace publishes the events for any broker, because those events were written without
+    // Only a process without a namespace publishes the events of the lane `ANY_BROKER`, because they were written without
     // a namespace.
     const publishesAnyBrokerLane = hasAnyBrokerEvents && this.namespace === undefined;
     return {
@@ -445,13 +445,13 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerIdStore 
       largestPage: MAX_PAGE_SIZE,
       prepare: () => this.prepare(),
       look: async (broker) => {
-        await this.#aliases.update({ publishes: true });
+        await this.#brokerAliases.update({ publishes: true });
         return { lanes: await this.#laneFinder.hasEvents(broker, lane) ? [lane] : [], next: Infinity };
       },
       lease: (_, ms) => this.take(this.#leaseOf(lane), ms),
       release: () => this.free(this.#leaseOf(lane)),
       oldest: (_, skip, page) =>
-        this.page({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
+        this.page({ broker: brokerName(), aliases: this.#brokerAliases.names, lane, skip, ...page }),
       settle: (outcome) => {
         if (outcome.published.length > 0) this.#laneFinder.published(lane);
         return this.remove(outcome);

@@ -104,9 +104,9 @@ export function pageUpdateOf({ set, where, values }: RowUpdate, { mark }: SqlExp
 
 /** Repeats an update until it changes less than a full page. Returns the total number of changed rows. */
 export async function updateAll(table: SqlTable, update: RowUpdate): Promise<number> {
-  for (let total = 0;; await table.pause()) {
+  for (let totalChangedCount = 0;; await table.pause()) {
     const changedCount = await table.updatePage(update);
-    total += changedCount;
-    if (changedCount < ROWS_PER_STATEMENT) return total;
+    totalChangedCount += changedCount;
+    if (changedCount < ROWS_PER_STATEMENT) return totalChangedCount;
   }
 }

@@ -38,10 +38,10 @@ export function keysToLock(events: readonly NewEvent[]): string[] {
 
 /** Returns the events without the timers that a later event in the same list replaces. */
 export function withoutReplacedTimers(events: readonly NewEvent[]): readonly NewEvent[] {
-  const nameOf = ({ topic, id }: EventName): string => `${topic} ${id}`;
-  const timers = events.filter((event) => event.isNamedTimer);
-  const lastByName = new Map(timers.map((timer) => [nameOf(timer), timer]));
-  return events.filter((event) => !event.isNamedTimer || lastByName.get(nameOf(event)) === event);
+  const timerKeyOf = ({ topic, id }: EventName): string => `${topic} ${id}`;
+  const timerEvents = events.filter((event) => event.isNamedTimer);
+  const lastByName = new Map(timerEvents.map((timer) => [timerKeyOf(timer), timer]));
+  return events.filter((event) => !event.isNamedTimer || lastByName.get(timerKeyOf(event)) === event);
 }
 
 /**
