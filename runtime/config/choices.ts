@@ -71,19 +71,21 @@ export async function chooseParts(
 ): Promise<ChosenImplementations> {
   const options: Record<string, unknown> = {};
   const sourcesBySetting = new Map<Setting, string>();
-  const messages: string[] = [];
+  const logMessages: string[] = [];
   for (const kind of CHOICE_KINDS) {
-    const layers = layersOf(kind, sources, { notes: messages, catalog });
+    const layers = layersOf(kind, sources, { notes: logMessages, catalog });
     const winningLayer = layers.find(({ choice }) => choice !== undefined);
-    let chosen = winningLayer?.choice;
+    let winningChoice = winningLayer?.choice;
     // Do not load a default broker or transport yet. The default broker depends on the registry, and a tool that only
     // reads the registry needs no transport.
     const isDefaultDeferred = kind === "broker" || kind === "transport";
-    if (typeof chosen === "string" || (chosen === undefined && !isDefaultDeferred)) {
-      const found = chosen === undefined
+    if (typeof winningChoice === "string" || (winningChoice === undefined && !isDefaultDeferred)) {
+      const resolvedChoice = winningChoice === undefined
         ? await catalog.findDefault(kind as "registry" | "selector")
-        : await catalog.find(kind, chosen as string, winningLayer!.from.choice);
-      chosen = typeof found === "string" ? found : { plugin: found, settings: {} };
+        : await catalog.find(kind, winningChoice as string, winningLayer!.from.choice);
+      winningChoice = typeof resolvedChoice === "string"
+        ? resolvedChoice
+        : { plugin: resolvedChoice, settings: {} };
     }
     // Ignore an address if its source names an implementation that was not chosen: the address belongs to that other
     // implementation.
@@ -92,17 +94,26 @@ export async function chooseParts(
       (choice === undefined || winningLayer === undefined || nameOf(choice) === nameOf(winningLayer.choice))
     );
     let addressLayer = addressLayers.at(0);
-    if (addressLayer?.place === "other" && typeof chosen === "object" && !isConfigured(chosen)) {
-      messages.push(
-        `${addressLayer.from.address} has no effect: the program passes its own ${kind}, "${nameOf(chosen)}"`,
+    if (
+      addressLayer?.place === "other" && typeof winningChoice === "object" && !isConfigured(winningChoice)
+    ) {
+      logMessages.push(
+        `${addressLayer.from.address} has no effect: the program passes its own ${kind}, "${
+          nameOf(winningChoice)
+        }"`,
       );
       addressLayer = undefined;
     }
-    messages.push(...overrideMessages(layers, winningLayer, addressLayer === undefined ? [] : addressLayers));
-    if (isConfigured(chosen)) {
-      chosen = { ...chosen, settings: { ...chosen.settings, address: addressLayer?.address } };
+    logMessages.push(
+      ...overrideMessages(layers, winningLayer, addressLayer === undefined ? [] : addressLayers),
+    );
+    if (isConfigured(winningChoice)) {
+      winningChoice = {
+        ...winningChoice,
+        settings: { ...winningChoice.settings, address: addressLayer?.address },
+      };
     }
-    if (chosen !== undefined) options[kind] = chosen;
+    if (winningChoice !== undefined) options[kind] = winningChoice;
     if (winningLayer !== undefined && winningLayer.place !== "code") {
       sourcesBySetting.set(kind, winningLayer.from.choice);
     }
@@ -114,18 +125,20 @@ export async function chooseParts(
       if (addressLayer !== undefined && addressLayer.place !== "code") {
         sourcesBySetting.set(`${kind}Address`, addressLayer.from.address);
       }
-    } else if (addressLayer !== undefined && !isConfigured(chosen)) {
-      throw new UsageError(`The selector "${nameOf(chosen)}" has no address (${addressLayer.from.address})`);
+    } else if (addressLayer !== undefined && !isConfigured(winningChoice)) {
+      throw new UsageError(
+        `The selector "${nameOf(winningChoice)}" has no address (${addressLayer.from.address})`,
+      );
     }
   }
-  return { options, from: sourcesBySetting, notes: messages };
+  return { options, from: sourcesBySetting, notes: logMessages };
 }
 
 /** Returns one layer for each source of settings, in order of precedence. */
 function layersOf(
   kind: ChoiceKind,
   { line, others, code, codeOnly }: SettingSources,
-  { notes: messages, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
+  { notes: logMessages, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
 ): readonly SourceLayer[] {
   const isPlugin = (name: string) => catalog.has(kind, name);
   const readLayer = (lookup: Lookup, place: SourceLayer["place"]): SourceLayer => {
@@ -133,7 +146,7 @@ function layersOf(
     const address = kind === "selector" ? undefined : lookup(`${kind}_address`);
     const unusedReason = choice === undefined ? undefined : FLAGS[kind]!.unusedValues?.[choice.value];
     if (unusedReason !== undefined) {
-      messages.push(`${choice!.from} ${choice!.value} has no effect: ${unusedReason}`);
+      logMessages.push(`${choice!.from} ${choice!.value} has no effect: ${unusedReason}`);
     }
     return layerOf(place, { choice: unusedReason === undefined ? choice : undefined, address, isPlugin });
   };
@@ -146,7 +159,7 @@ function layersOf(
   const choice = codeOption === undefined ? undefined : { value: codeOption, from: `the option ${kind}` };
   const codeLayer = layerOf("code", { choice, address, isPlugin });
   if (codeOnly && kind !== "selector") {
-    messages.push(...ignoredInSandbox([kind, `${kind}_address`], [line, ...others]));
+    logMessages.push(...ignoredInSandbox([kind, `${kind}_address`], [line, ...others]));
     return [codeLayer];
   }
   const commandLineLayer = readLayer(line, "line");
@@ -192,25 +205,25 @@ function overrideMessages(
   winner: SourceLayer | undefined,
   [addressLayer, ...others]: readonly SourceLayer[],
 ): readonly string[] {
-  const messages: string[] = [];
+  const logMessages: string[] = [];
   const describeChoice = ({ choice, from }: SourceLayer) => `${from.choice} ("${nameOf(choice)}")`;
   const overriddenLayers = layers.filter(({ choice }) =>
     winner !== undefined && choice !== undefined && nameOf(choice) !== nameOf(winner.choice)
   );
   if (overriddenLayers.length > 0) {
-    messages.push(
+    logMessages.push(
       `${describeChoice(winner!)} overrides ${overriddenLayers.map(describeChoice).join(" and ")}`,
     );
   }
   const ignoredLayers = others.filter(({ address }) => address !== addressLayer!.address);
   if (ignoredLayers.length > 0) {
-    messages.push(
+    logMessages.push(
       `${addressLayer!.from.address} overrides ${
         ignoredLayers.map(({ from }) => from.address).join(" and ")
       }`,
     );
   }
-  return messages;
+  return logMessages;
 }
 
 function nameOf(choice: string | object | undefined): string {

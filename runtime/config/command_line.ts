@@ -54,8 +54,8 @@ function argsBeforeDoubleDash(args: readonly string[]): readonly string[] {
  * @param flag As written on the command line: `--registry-address`.
  */
 export function takesValue(flag: string): boolean | undefined {
-  const name = flag.replace(/^--/, "").replaceAll("-", "_");
-  return Object.hasOwn(FLAGS, name) ? FLAGS[name]!.kind !== "boolean" : undefined;
+  const flagName = flag.replace(/^--/, "").replaceAll("-", "_");
+  return Object.hasOwn(FLAGS, flagName) ? FLAGS[flagName]!.kind !== "boolean" : undefined;
 }
 
 /** Finds the first value of a flag, on a command line that has not been validated yet. */
@@ -85,15 +85,17 @@ export function flagsAsVariables(args: readonly string[]): Readonly<Record<strin
   const words = doubleDashIndex < 0 ? args : args.slice(0, doubleDashIndex);
   for (const [index, word] of words.entries()) {
     const [flag, ...valueParts] = word.split("=");
-    const name = flag!.slice(2).replaceAll("-", "_");
-    if (!flag!.startsWith("--") || !Object.hasOwn(FLAGS, name)) continue;
+    const flagName = flag!.slice(2).replaceAll("-", "_");
+    if (!flag!.startsWith("--") || !Object.hasOwn(FLAGS, flagName)) continue;
     const value = valueParts.length > 0
       ? valueParts.join("=")
-      : FLAGS[name]!.kind === "boolean"
+      : FLAGS[flagName]!.kind === "boolean"
       ? "true"
       : words[index + 1] ?? "";
-    const variable = `MUON_${name.toUpperCase()}`;
-    variables[variable] = variables[variable] === undefined ? value : `${variables[variable]},${value}`;
+    const variableName = `MUON_${flagName.toUpperCase()}`;
+    variables[variableName] = variables[variableName] === undefined
+      ? value
+      : `${variables[variableName]},${value}`;
   }
   return variables;
 }
@@ -115,11 +117,11 @@ export function parseLine(
   for (const [name, flag] of Object.entries(options.own ?? {})) kindsByFlag.set(name, kindOf(flag));
   for (const [name, { flag }] of options.catalog.flags) kindsByFlag.set(name, kindOf(flag));
 
-  const flags = argsBeforeDoubleDash(args);
+  const flagArguments = argsBeforeDoubleDash(args);
   const valuesByFlag = new Map<string, string[]>();
   const words: string[] = [];
-  for (let index = 0; index < flags.length; index++) {
-    const word = flags[index]!;
+  for (let index = 0; index < flagArguments.length; index++) {
+    const word = flagArguments[index]!;
     if (!word.startsWith("-") || word === "-") {
       words.push(word);
       continue;
@@ -127,27 +129,27 @@ export function parseLine(
     const equalsIndex = word.indexOf("=");
     const flagAsTyped = equalsIndex < 0 ? word : word.slice(0, equalsIndex);
     const name = flagAsTyped.slice(2).replaceAll("-", "_");
-    const kind = kindsByFlag.get(name);
-    if (!word.startsWith("--") || kind === undefined) {
+    const flagKind = kindsByFlag.get(name);
+    if (!word.startsWith("--") || flagKind === undefined) {
       if (name.startsWith("no_") && kindsByFlag.get(name.slice(3)) === "boolean") {
         throw unknownFlagError(`${flagAsTyped}: write --${name.slice(3)}=false`);
       }
       const suggestion = didYouMean(`--${name}`, [...kindsByFlag.keys()].map((one) => `--${one}`));
-      const [kind] = name.split("_");
+      const [choiceKind] = name.split("_");
       const pluginHint =
-        suggestion === "" && kindsByFlag.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
-          ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${flagAsTyped}.`
+        suggestion === "" && kindsByFlag.has(choiceKind!) && CHOICE_KINDS.includes(choiceKind as ChoiceKind)
+          ? ` If it belongs to a ${choiceKind}, name that, too: --${choiceKind} NAME ${flagAsTyped}.`
           : "";
       throw unknownFlagError(`${flagAsTyped}${suggestion || "."}${pluginHint} See --help`);
     }
     const values = valuesByFlag.get(name) ?? [];
     valuesByFlag.set(name, values);
-    const nextWord = flags[index + 1];
+    const nextWord = flagArguments[index + 1];
     if (equalsIndex >= 0) values.push(word.slice(equalsIndex + 1));
-    else if (kind !== "boolean") {
+    else if (flagKind !== "boolean") {
       if (nextWord === undefined || (nextWord.startsWith("-") && nextWord !== "-")) {
         const { names } = FLAGS[name] ?? {};
-        const choices = names === undefined ? kind : options.catalog.names[names];
+        const choices = names === undefined ? flagKind : options.catalog.names[names];
         throw new UsageError(missingValueMessage(flagAsTyped, { choices, next: nextWord }));
       }
       values.push(nextWord);
@@ -157,7 +159,7 @@ export function parseLine(
       throw new UsageError(`The value of ${flagAsTyped} comes after "=": write --${name}=${nextWord}`);
     } else values.push("true");
   }
-  words.push(...args.slice(flags.length + 1));
+  words.push(...args.slice(flagArguments.length + 1));
 
   if (words.length > 0 && options.words !== true) {
     throw new UsageError(
@@ -165,18 +167,18 @@ export function parseLine(
     );
   }
   const flagValues = new Map<string, Given>();
-  for (const [name, kind] of kindsByFlag) {
+  for (const [name, flagKind] of kindsByFlag) {
     const values = valuesByFlag.get(name);
     if (values === undefined) continue;
-    if (values.length > 1 && !isList(kind)) {
+    if (values.length > 1 && !isList(flagKind)) {
       const quotedValues = values.map((value) => JSON.stringify(value)).join(", then ");
       throw new UsageError(`--${name} is given ${values.length} times: ${quotedValues}`);
     }
     flagValues.set(name, { values, from: `--${name}` });
   }
   // A valid `--help` was handled before parsing. Parse its value only to reject an invalid one, such as `--help=x`.
-  const help = flagValues.get("help");
-  if (help !== undefined) parseValue("boolean", help.values, help.from);
+  const helpFlagValue = flagValues.get("help");
+  if (helpFlagValue !== undefined) parseValue("boolean", helpFlagValue.values, helpFlagValue.from);
   return { given: flagValues, words };
 }
 

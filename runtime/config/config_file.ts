@@ -52,13 +52,13 @@ export async function readConfig(
 function entriesOf({ values, texts }: ConfigContent, path: string): Config {
   const entries = new Map<string, ConfigEntry>();
   for (const [key, value] of Object.entries(values)) {
-    const name = key.replaceAll("-", "_");
+    const flagName = key.replaceAll("-", "_");
     const sourceText = `"${key}" in ${path}`;
-    if (entries.has(name)) throw new UsageError(`${sourceText} is there twice`);
-    if (name === "config_file") {
+    if (entries.has(flagName)) throw new UsageError(`${sourceText} is there twice`);
+    if (flagName === "config_file") {
       throw new UsageError(`${sourceText} cannot be: a file names no other; leave it out`);
     }
-    if (value !== null) entries.set(name, { value, typed: texts[key], from: sourceText });
+    if (value !== null) entries.set(flagName, { value, typed: texts[key], from: sourceText });
   }
   return entries;
 }
@@ -77,9 +77,9 @@ export function checkConfig(content: Config, { flags }: PluginCatalog): Map<stri
   const flagValues = new Map<string, Given>();
   for (const [name, entry] of content) {
     const { value, from } = entry;
-    const plugin = flags.get(name);
-    const flag = plugin !== undefined
-      ? { kind: kindOf(plugin.flag) }
+    const pluginFlag = flags.get(name);
+    const flag = pluginFlag !== undefined
+      ? { kind: kindOf(pluginFlag.flag) }
       : Object.hasOwn(FLAGS, name)
       ? FLAGS[name]
       : undefined;
@@ -89,7 +89,7 @@ export function checkConfig(content: Config, { flags }: PluginCatalog): Map<stri
     }
     // Accept a section that has the name of a flag marked `yields`: an existing program may have used the name before
     // muon added the flag.
-    if (plugin === undefined && FLAGS[name]!.yields && isSection(name, value)) continue;
+    if (pluginFlag === undefined && FLAGS[name]!.yields && isSection(name, value)) continue;
     flagValues.set(name, { values: configValues(flag, entry), from });
   }
   return flagValues;

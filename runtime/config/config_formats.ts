@@ -66,15 +66,15 @@ export async function parseConfig(
 ): Promise<ConfigContent> {
   const unreadableError = (reason: string) => new UsageError(`Cannot read ${what}: ${reason}`);
   const format = /\.ya?ml$/i.test(path) ? "YAML" : /\.toml$/i.test(path) ? "TOML" : "JSON";
-  const parse = await parserOf(format, `Reading ${what}`);
+  const parseText = await parserOf(format, `Reading ${what}`);
   const text = settingsText(bytes, unreadableError);
-  let parsed: ValuesAndTexts;
+  let valuesAndTexts: ValuesAndTexts;
   try {
-    parsed = parse(text);
+    valuesAndTexts = parseText(text);
   } catch (error) {
     throw unreadableError(`it is not ${format}: ${messageOf(error)}`);
   }
-  const [values, texts] = parsed;
+  const [values, texts] = valuesAndTexts;
   if (isObject(values) && isObject(texts)) return { values, texts };
   throw unreadableError(
     `it must be an object of flags, as { "registry": "memory" }, and sections of settings`,
@@ -144,12 +144,12 @@ function parseYamlValuesAndTexts(
     syntaxErrorIn(text, { line: lineCounter.linePos(offset).line, what });
   // Keep `logLevel` at "error": at other levels, the `yaml` package prints warnings that quote lines of the file.
   const document = parseDocument(text, { merge: true, intAsBigInt: true, logLevel: "error", lineCounter });
-  const [problem] = [
+  const [firstYamlError] = [
     ...document.errors,
     ...document.warnings.filter(({ code }) => code in YAML_ERROR_DESCRIPTIONS),
   ];
-  if (problem !== undefined) {
-    throw syntaxErrorAt(problem.pos[0], YAML_ERROR_DESCRIPTIONS[problem.code] ?? "a mistake");
+  if (firstYamlError !== undefined) {
+    throw syntaxErrorAt(firstYamlError.pos[0], YAML_ERROR_DESCRIPTIONS[firstYamlError.code] ?? "a mistake");
   }
   const nonStringScalars: Scalar[] = [];
   visit(document, {

@@ -18,13 +18,15 @@ export function overriddenFlags(option: readonly string[] = []): ReadonlySet<str
   if (!Array.isArray(option)) {
     throw new TypeError(`Option "overrideFlags" must be an array: current value is ${valueText(option)}`);
   }
-  const names = Object.keys(FLAGS);
+  const flagNames = Object.keys(FLAGS);
   return new Set(option.flatMap((name): readonly string[] => {
-    if (!names.includes(name)) {
-      const suggestion = names.find((flag) => FLAGS[flag]!.sets === name);
+    if (!flagNames.includes(name)) {
+      const suggestedFlag = flagNames.find((flag) => FLAGS[flag]!.sets === name);
       throw new TypeError(
         `Option "overrideFlags" must have names of muon's flags, and has ${valueText(name)}` +
-          (suggestion === undefined ? didYouMean(String(name), names) : `; did you mean "${suggestion}"?`),
+          (suggestedFlag === undefined
+            ? didYouMean(String(name), flagNames)
+            : `; did you mean "${suggestedFlag}"?`),
       );
     }
     const kind = name.replace(/_address$/, "");

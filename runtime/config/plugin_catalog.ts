@@ -100,7 +100,10 @@ export class PluginCatalog {
   readonly #platform: Pick<Platform, "importModule">;
   readonly #builtIn: BuiltIn;
   readonly #plugins: PluginDefinition[] = [];
-  readonly #flags = new Map<string, { readonly flag: OwnFlag; readonly plugin: PluginDefinition }>();
+  readonly #pluginFlagsByName = new Map<
+    string,
+    { readonly flag: OwnFlag; readonly plugin: PluginDefinition }
+  >();
   readonly #programFlags: OwnFlags;
 
   /**
@@ -139,12 +142,12 @@ export class PluginCatalog {
 
   /** The flags of all plugins. */
   get flags(): ReadonlyMap<string, { readonly flag: OwnFlag; readonly plugin: PluginDefinition }> {
-    return this.#flags;
+    return this.#pluginFlagsByName;
   }
 
   /** All names that can be chosen, by kind. */
   get names(): ImplementationNames {
-    const names = (kind: ChoiceKind) => {
+    const namesOfKind = (kind: ChoiceKind) => {
       const { strategies, plugins } = this.#builtIn;
       const builtInNames = kind === "selector" ? strategies : Object.keys(plugins[kind]);
       return [
@@ -155,10 +158,10 @@ export class PluginCatalog {
       ];
     };
     return {
-      registry: names("registry"),
-      broker: names("broker"),
-      transport: names("transport"),
-      selector: names("selector"),
+      registry: namesOfKind("registry"),
+      broker: namesOfKind("broker"),
+      transport: namesOfKind("transport"),
+      selector: namesOfKind("selector"),
     };
   }
 
@@ -182,7 +185,7 @@ export class PluginCatalog {
       this.#add(plugin);
       return plugin;
     }
-    return await this.#findCustom(kind, { name, from, names: () => this.names[kind] });
+    return await this.#findCustomPlugin(kind, { name, from, names: () => this.names[kind] });
   }
 
   /**
@@ -198,17 +201,17 @@ export class PluginCatalog {
   ): Promise<PluginDefinition> {
     const isReplaced = this.has(kind, name) && this.#builtIn.reserved?.[kind]?.includes(name) === false;
     if (Object.hasOwn(builtIn, name) && !isReplaced) return await loadPlugin(builtIn[name]!);
-    const addedNames = () =>
+    const listAddedNames = () =>
       this.#plugins.filter((plugin) => plugin.kind === kind).map((plugin) => plugin.name);
-    return await this.#findCustom(kind, {
+    return await this.#findCustomPlugin(kind, {
       name,
       from,
-      names: () => [...new Set([...Object.keys(builtIn), ...addedNames()])],
+      names: () => [...new Set([...Object.keys(builtIn), ...listAddedNames()])],
     });
   }
 
   /** Finds a plugin of the program, or loads one by path or package. */
-  async #findCustom(
+  async #findCustomPlugin(
     kind: PluginKind,
     { name, from, names }: {
       readonly name: string;
@@ -218,8 +221,8 @@ export class PluginCatalog {
   ): Promise<PluginDefinition> {
     const addedPlugin = this.#plugins.find((plugin) => plugin.kind === kind && plugin.name === name);
     if (addedPlugin !== undefined) return addedPlugin;
-    const deprecated = this.#builtIn.deprecated?.[kind] ?? {};
-    if (Object.hasOwn(deprecated, name)) return await loadPlugin(deprecated[name]!);
+    const deprecatedPlugins = this.#builtIn.deprecated?.[kind] ?? {};
+    if (Object.hasOwn(deprecatedPlugins, name)) return await loadPlugin(deprecatedPlugins[name]!);
     const isPath = PATH_PATTERN.test(name);
     if (name === "https" || (!isPath && !PACKAGE_PATTERN.test(name))) {
       throw unknownPluginError(kind, { name, from, names: names() });
@@ -278,12 +281,12 @@ export class PluginCatalog {
   /** Returns a built-in plugin without those of its flags whose names the program or another plugin already uses. */
   #withoutConflictingFlags(plugin: PluginDefinition): PluginDefinition {
     const allFlags = Object.entries(plugin.flags ?? {});
-    const freeFlags = allFlags.filter(([name, flag]) =>
-      !Object.hasOwn(this.#programFlags, name) && (this.#flags.get(name)?.flag ?? flag) === flag
+    const nonConflictingFlags = allFlags.filter(([name, flag]) =>
+      !Object.hasOwn(this.#programFlags, name) && (this.#pluginFlagsByName.get(name)?.flag ?? flag) === flag
     );
-    if (freeFlags.length === allFlags.length) return plugin;
+    if (nonConflictingFlags.length === allFlags.length) return plugin;
     return this.#plugins.find((addedPlugin) => Object.getPrototypeOf(addedPlugin) === plugin) ??
-      Object.create(plugin, { flags: { value: Object.fromEntries(freeFlags) } });
+      Object.create(plugin, { flags: { value: Object.fromEntries(nonConflictingFlags) } });
   }
 
   #add(plugin: PluginDefinition): void {
@@ -298,7 +301,7 @@ export class PluginCatalog {
       throw new TypeError(`The ${kind} plugin "${name}": ${messageOf(error)}`);
     }
     for (const [flag, spec] of Object.entries(flags)) {
-      const existingFlag = this.#flags.get(flag);
+      const existingFlag = this.#pluginFlagsByName.get(flag);
       // Plugins may share a flag by declaring the same flag object. For example, brokers share the flag for retention.
       if (existingFlag?.flag === spec) continue;
       const otherPlugin = existingFlag?.plugin;
@@ -310,7 +313,7 @@ export class PluginCatalog {
           `The flag --${flag} of the ${kind} plugin "${name}" is also a flag of ${ownerText}`,
         );
       }
-      this.#flags.set(flag, { flag: spec, plugin });
+      this.#pluginFlagsByName.set(flag, { flag: spec, plugin });
     }
     this.#plugins.push(plugin);
   }

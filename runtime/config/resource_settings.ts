@@ -80,7 +80,7 @@ export function resourceSettings(dependencies: {
   readonly configure: (plugin: ConfiguredPlugin) => ConfiguredPlugin;
   readonly isReplaced: (flag: string) => boolean;
 }): ResourceSettings {
-  const setting = (name: string) => {
+  const findSetting = (name: string) => {
     dependencies.asked?.(name);
     for (const lookup of dependencies.lookups) {
       const foundSetting = lookup(name);
@@ -89,21 +89,22 @@ export function resourceSettings(dependencies: {
     return undefined;
   };
   return {
-    setting,
+    setting: findSetting,
     isReplaced: dependencies.isReplaced,
     variables(prefix) {
-      const names = dependencies.variables.envNames?.().filter((name) => name.startsWith(prefix)) ?? [];
+      const variableNames = dependencies.variables.envNames?.().filter((name) => name.startsWith(prefix)) ??
+        [];
       return Object.fromEntries(
-        names.map((name) => [name, dependencies.variables.env(name)]).filter(([, value]) => value),
+        variableNames.map((name) => [name, dependencies.variables.env(name)]).filter(([, value]) => value),
       );
     },
     async plugin({ kind, url, builtIn }) {
       const { name, address } = splitUrl(url, (name) => dependencies.catalog.has(kind, name));
-      const kindSetting = setting(kind);
-      const source = kindSetting?.value === url ? kindSetting.from : `the URL of the ${kind}`;
-      const plugin = await dependencies.catalog.findIn(builtIn, { kind, name, from: source });
+      const kindSetting = findSetting(kind);
+      const sourceDescription = kindSetting?.value === url ? kindSetting.from : `the URL of the ${kind}`;
+      const plugin = await dependencies.catalog.findIn(builtIn, { kind, name, from: sourceDescription });
       if (address !== undefined && plugin.takesAddress === false) {
-        throw new UsageError(`The ${kind} "${name}" takes no address (${source})`);
+        throw new UsageError(`The ${kind} "${name}" takes no address (${sourceDescription})`);
       }
       return dependencies.configure({ plugin, settings: { address } });
     },

@@ -17,7 +17,7 @@ import { FLAGS } from "./flag_table.ts";
 /** The variables of the environment. */
 export type Variables = Pick<Platform, "env" | "envNames">;
 
-const PREFIX = "MUON_";
+const VARIABLE_PREFIX = "MUON_";
 
 /** Matches the flags of the `muon` command that variables can set: those that configure a server. */
 export const COMMAND_VARIABLES: RegExp =
@@ -48,12 +48,12 @@ const trackedVariablesBySource = new WeakMap<Variables, TrackedVariables>();
 
 /** Wraps the environment variables and records which of them were read. Each unknown variable is reported once. */
 export class TrackedVariables implements Variables {
-  readonly #source: Variables;
+  readonly #sourceVariables: Variables;
   readonly #knownNames = new Set<string>([...Object.keys(FLAGS).map(variableOf), ...SET_BY_MUON_COMMAND]);
   readonly #reportedNames = new Set<string>();
 
   private constructor(source: Variables) {
-    this.#source = source;
+    this.#sourceVariables = source;
   }
 
   /** Returns the tracker of an environment. All services and meshes of a process share it. */
@@ -65,16 +65,16 @@ export class TrackedVariables implements Variables {
 
   env(name: string): string | undefined {
     this.expect(name);
-    return this.#source.env(name);
+    return this.#sourceVariables.env(name);
   }
 
   envNames(): readonly string[] {
-    return this.#source.envNames?.() ?? [];
+    return this.#sourceVariables.envNames?.() ?? [];
   }
 
   /** Marks a variable as known, even though it may never be read because a flag overrides it. */
   expect(name: string): void {
-    if (name.startsWith(PREFIX)) this.#knownNames.add(name);
+    if (name.startsWith(VARIABLE_PREFIX)) this.#knownNames.add(name);
   }
 
   /**
@@ -98,7 +98,7 @@ export class TrackedVariables implements Variables {
    */
   takeUnread(): readonly string[] {
     const unreadNames = this.#unreportedUnknownNames().filter((name) =>
-      !COMMAND_VARIABLES.test(settingOf(name))
+      !COMMAND_VARIABLES.test(settingNameOf(name))
     );
     for (const name of unreadNames) this.#reportedNames.add(name);
     return unreadNames;
@@ -106,18 +106,18 @@ export class TrackedVariables implements Variables {
 
   #unreportedUnknownNames(): readonly string[] {
     return this.envNames().filter((name) => {
-      if (!name.startsWith(PREFIX) || this.#knownNames.has(name) || this.#reportedNames.has(name)) {
+      if (!name.startsWith(VARIABLE_PREFIX) || this.#knownNames.has(name) || this.#reportedNames.has(name)) {
         return false;
       }
-      return this.#isSet(name) && !TEST_SETTINGS.test(settingOf(name)) && !this.#isSetByKubernetes(name);
+      return this.#isSet(name) && !TEST_SETTINGS.test(settingNameOf(name)) && !this.#isSetByKubernetes(name);
     }).sort();
   }
 
   #isLikelyTypoOf(name: string, knownName: string): boolean {
     // Do not suggest the name of a setting that is set too: with `MUON_SQL` set, `MUON_SQL2` is probably the setting of
     // a second resource.
-    if (this.#isSet(knownName) && !Object.hasOwn(FLAGS, settingOf(knownName))) return false;
-    return isMisspelling(settingOf(name), settingOf(knownName));
+    if (this.#isSet(knownName) && !Object.hasOwn(FLAGS, settingNameOf(knownName))) return false;
+    return isMisspelling(settingNameOf(name), settingNameOf(knownName));
   }
 
   #isSetByKubernetes(name: string): boolean {
@@ -129,17 +129,17 @@ export class TrackedVariables implements Variables {
   }
 
   #isSet(name: string): boolean {
-    return Boolean(this.#source.env(name));
+    return Boolean(this.#sourceVariables.env(name));
   }
 }
 
 /** Returns the variable for a flag or setting: `MUON_SERVER_NAME` for `server-name`. */
 export function variableOf(setting: string): string {
-  return PREFIX + setting.replaceAll("-", "_").toUpperCase();
+  return VARIABLE_PREFIX + setting.replaceAll("-", "_").toUpperCase();
 }
 
-function settingOf(variable: string): string {
-  return variable.slice(PREFIX.length).toLowerCase();
+function settingNameOf(variable: string): string {
+  return variable.slice(VARIABLE_PREFIX.length).toLowerCase();
 }
 
 /**
@@ -147,8 +147,8 @@ function settingOf(variable: string): string {
  * because an unknown variable may be correct: `sender` is not a misspelling of `server`.
  */
 function isMisspelling(name: string, knownName: string): boolean {
-  const sortedLetters = (word: string): string => [...word].sort().join("");
-  const isReordered = sortedLetters(name) === sortedLetters(knownName);
+  const sortLetters = (word: string): string => [...word].sort().join("");
+  const isReordered = sortLetters(name) === sortLetters(knownName);
   const maxDistance = isReordered || knownName.length >= MIN_LENGTH_FOR_TWO_TYPOS
     ? 2
     : knownName.length > 3

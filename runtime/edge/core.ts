@@ -121,19 +121,20 @@ export class EdgeCore {
     const secret = this.settings.setting(EDGE_SECRET)?.value;
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
     const isRoutesOnly = (service: HasEdition): boolean => publicAccessOf(service, options) === "routes";
-    const partlyClosed = this.#hasRoutesOnlyService = options.public === "routes" ||
+    const isPartlyClosed = this.#hasRoutesOnlyService = options.public === "routes" ||
       coreOptions.services.some(({ definition }) => isRoutesOnly(definition));
-    const isClosed = partlyClosed && coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
+    const isClosed = isPartlyClosed &&
+      coreOptions.services.every(({ definition }) => isRoutesOnly(definition));
     this.#dispatcher = new EdgeDispatcher({
       closed: isClosed,
-      partlyClosed,
+      partlyClosed: isPartlyClosed,
       key,
       address: this.#advertisedAddress?.address,
       log,
     });
     const invocationOf = ({ peer }: Context): EdgeInvocation =>
       this.#invocationsByPeer.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
-    const debug = {
+    const debugOptions = {
       node: options.id ?? this.#advertisedAddress?.address ?? uuid(entropy),
       started: clock.wall(),
       now: () => clock.wall(),
@@ -158,7 +159,7 @@ export class EdgeCore {
         codecs,
         log,
         recorder,
-        debug,
+        debug: debugOptions,
         interceptors,
         outgoing: this.#outgoing,
         refusalOf: ({ peer }, service) =>
@@ -167,18 +168,18 @@ export class EdgeCore {
       coreOptions.loaders.protobuf ??
         (() => Promise.reject(missingPartError("This call needs protobuf", "withProtobuf"))),
     );
-    const uses = [...options.uses ?? []];
+    const usedResources = [...options.uses ?? []];
     for (const { definition, implementation } of coreOptions.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
       warnOfMistakes(definition, log);
-      uses.push(
+      usedResources.push(
         ...definition.uses ?? [],
         ...checkGuards(definition, { ...options, log }),
         ...prepareInterceptors(definition, { ...options, log }),
       );
     }
-    this.#resources = [...new Set(uses)];
+    this.#resources = [...new Set(usedResources)];
   }
 
   /** Returns the response to a request. */
@@ -332,20 +333,20 @@ export class EdgeCore {
     const { settings, parts: { system, log, options } } = this;
     const { codecs = [], cors = options.origins ?? [], advertise } = options;
     const { accept } = this.#server;
-    const advertisedHost = (): string | undefined => advertise && new URL(advertise).host;
+    const getAdvertisedHost = (): string | undefined => advertise && new URL(advertise).host;
     const protocolOptions = {
       clock: system.clock,
       limits: limitsOf(options.limits),
       accept,
       origins: cors,
-      advertised: advertisedHost,
+      advertised: getAdvertisedHost,
       routesByHost: system.platform.routesByHost,
       setting: "MUON_SERVER_CORS (or the option cors)",
       reconnectStreams: options.reconnectStreams,
     };
     const contentTypes = [...CONTENT_TYPES, ...codecs.map(({ contentType }) => contentType)];
     const advertisedInfo = {
-      address: advertisedHost,
+      address: getAdvertisedHost,
       secure: this.#advertisedAddress?.secure ?? false,
       cors,
     };
@@ -372,23 +373,23 @@ export class EdgeCore {
       interceptors: options.interceptors,
       process: () => ({ ...this.parts, services, outgoing: this.#outgoing, hasMeshPerRequest: true }),
     };
-    const web = this.#dispatcher.web = options.web?.[OPEN_ENTRY_POINT](services, siteOptions);
+    const webEntryPoint = this.#dispatcher.web = options.web?.[OPEN_ENTRY_POINT](services, siteOptions);
     log.debug("serves", {
-      paths: web?.paths ?? routesOf(services),
+      paths: webEntryPoint?.paths ?? routesOf(services),
       public: this.#hasRoutesOnlyService ? "routes" : "all",
     });
-    const routes = web === undefined && hasHttpRoutes(services)
+    const routes = webEntryPoint === undefined && hasHttpRoutes(services)
       ? (await importApart(loadRoutes)).serviceRoutes(services, { ...protocolOptions, log, local: false })
       : undefined;
     for (const protocol of protocols) this.#dispatcher.mount(protocol, "inner", routes);
     if (routes !== undefined) this.#dispatcher.mount(routes, "open");
-    this.#dispatcher.mount(this.#probeProtocol("/healthz"), "open");
-    this.#dispatcher.mount(this.#probeProtocol("/readyz"), "inner");
+    this.#dispatcher.mount(this.#createProbeProtocol("/healthz"), "open");
+    this.#dispatcher.mount(this.#createProbeProtocol("/readyz"), "inner");
     if (routes !== undefined) this.#dispatcher.mount(routes.otherMethods, "open");
     return protocols.map(({ name }) => name);
   }
 
-  #probeProtocol(probePath: string): Protocol {
+  #createProbeProtocol(probePath: string): Protocol {
     return {
       name: "ops",
       matches: ({ method, path }) =>

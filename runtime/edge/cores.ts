@@ -45,12 +45,12 @@ export class Cores {
     const secrets = await this.#secretReader.read(environment);
     let changedName: string | undefined;
     for (const { watched: watchedEnvironment, core: pendingCore } of this.#startedCores) {
-      const difference = watchedEnvironment.differenceTo(environment, secrets);
-      if (difference === undefined) {
+      const differingVariableName = watchedEnvironment.differenceTo(environment, secrets);
+      if (differingVariableName === undefined) {
         watchedEnvironment.latest = environment;
         return await pendingCore;
       }
-      changedName ??= difference;
+      changedName ??= differingVariableName;
     }
     const watchedEnvironment = new WatchedEnvironment(environment, secrets);
     const pendingCore = this.#start(watchedEnvironment, waitUntil);

@@ -71,7 +71,7 @@ export class EdgeDispatcher {
    * For each peer that reached an `inner` protocol without a valid proof, why its proof is missing or invalid. This is
    * used if only some of the services require a proof.
    */
-  readonly #proofProblems = new WeakMap<Peer, string>();
+  readonly #proofProblemsByPeer = new WeakMap<Peer, string>();
 
   constructor(options: EdgeDispatcherOptions) {
     this.#options = options;
@@ -112,9 +112,9 @@ export class EdgeDispatcher {
     const access = this.#accessByProtocol.get(protocol);
     const needsProof = access !== "inner" || this.#options.closed;
     if (!edgeRequest.trusted && access !== "open" && (needsProof || this.#options.partlyClosed)) {
-      const problem = await this.#proofProblemOf(edgeRequest);
-      if (problem !== undefined && needsProof) return forbiddenResponse(problem);
-      if (problem !== undefined) this.#proofProblems.set(peer, problem);
+      const proofProblem = await this.#proofProblemOf(edgeRequest);
+      if (proofProblem !== undefined && needsProof) return forbiddenResponse(proofProblem);
+      if (proofProblem !== undefined) this.#proofProblemsByPeer.set(peer, proofProblem);
     }
     try {
       if (socket === undefined) return await protocol.fetch!(request, peer);
@@ -135,17 +135,19 @@ export class EdgeDispatcher {
    * call it. This is used if only some of the services require a proof.
    */
   refusalOf(peer: Peer): MuonError | undefined {
-    const problem = this.#proofProblems.get(peer);
-    return problem === undefined ? undefined : notPublicError(problem);
+    const proofProblem = this.#proofProblemsByPeer.get(peer);
+    return proofProblem === undefined ? undefined : notPublicError(proofProblem);
   }
 
   async #proofProblemOf({ request, head }: EdgeRequest): Promise<string | undefined> {
     const { key, address = edgeAddressOf(new URL(request.url)).address } = this.#options;
-    const proof = head.header(EDGE_PROOF);
-    if (proof === null) {
+    const proofHeader = head.header(EDGE_PROOF);
+    if (proofHeader === null) {
       return "the caller needs a service binding, or the same MUON_EDGE_SECRET as the service";
     }
-    return key === undefined ? "the service has no MUON_EDGE_SECRET" : await key.problemOf(proof, address);
+    return key === undefined
+      ? "the service has no MUON_EDGE_SECRET"
+      : await key.problemOf(proofHeader, address);
   }
 }
 

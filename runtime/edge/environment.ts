@@ -21,16 +21,16 @@ export class WatchedEnvironment {
   readonly view: EdgeEnvironment;
   /** The environment of the latest invocation whose values matched the recorded values. */
   latest: EdgeEnvironment;
-  readonly #names: ReadonlySet<string>;
+  readonly #variableNames: ReadonlySet<string>;
   readonly #secrets: StoredSecrets;
   readonly #recordedValues = new Map<string, unknown>();
 
   constructor(environment: EdgeEnvironment, secrets: StoredSecrets) {
     this.latest = environment;
-    this.#names = new Set(Object.keys(environment));
+    this.#variableNames = new Set(Object.keys(environment));
     this.#secrets = secrets;
     this.view = Object.create(Object.getPrototypeOf(environment), { [STORED_SECRETS]: { value: secrets } });
-    for (const name of this.#names) {
+    for (const name of this.#variableNames) {
       Object.defineProperty(this.view, name, {
         enumerable: true,
         get: () => this.#readAndRecord(name),
@@ -47,9 +47,11 @@ export class WatchedEnvironment {
    * there is no difference.
    */
   differenceTo(environment: EdgeEnvironment, secrets: StoredSecrets): string | undefined {
-    const names = Object.keys(environment);
-    for (const name of names) if (!this.#names.has(name)) return name;
-    if (names.length < this.#names.size) return [...this.#names].find((name) => !names.includes(name));
+    const variableNames = Object.keys(environment);
+    for (const name of variableNames) if (!this.#variableNames.has(name)) return name;
+    if (variableNames.length < this.#variableNames.size) {
+      return [...this.#variableNames].find((name) => !variableNames.includes(name));
+    }
     for (const [name, recorded] of this.#recordedValues) {
       if (!isUnchanged(recorded, environment, name) || secrets.get(name) !== this.#secrets.get(name)) {
         return name;

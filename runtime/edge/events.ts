@@ -101,8 +101,8 @@ export function subscriptionsOf(
       timeout: methodSubscriptions.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),
       deliver: (delivery, invocation, can) =>
         invocation.keepOpenDuring(() => {
-          const handle = handlerFor(invocation);
-          return can.postpone ? handle(delivery) : withoutPostponing(handle, log)(delivery);
+          const handleDelivery = handlerFor(invocation);
+          return can.postpone ? handleDelivery(delivery) : withoutPostponing(handleDelivery, log)(delivery);
         }),
     };
   });

@@ -35,7 +35,7 @@ export class EdgeInvocation {
   readonly #options: EdgeInvocationOptions;
   #mesh: MeshCore | undefined;
   #holdCount = 0;
-  #idle: PromiseWithResolvers<void> | undefined;
+  #idleResolvers: PromiseWithResolvers<void> | undefined;
 
   constructor(options: EdgeInvocationOptions) {
     this.#options = options;
@@ -81,12 +81,12 @@ export class EdgeInvocation {
   #holdOpen(): () => void {
     // Call `waitUntil` at the first hold. Otherwise workerd stops a handler whose caller has disconnected, without
     // running its `finally` blocks.
-    if (this.#holdCount++ === 0) this.waitUntil((this.#idle = Promise.withResolvers()).promise);
+    if (this.#holdCount++ === 0) this.waitUntil((this.#idleResolvers = Promise.withResolvers()).promise);
     return () => {
       if (--this.#holdCount > 0) return;
-      const [mesh, idle] = [this.#mesh, this.#idle];
-      this.#mesh = this.#idle = undefined;
-      idle!.resolve(this.#options.close(mesh, this));
+      const [mesh, idleResolvers] = [this.#mesh, this.#idleResolvers];
+      this.#mesh = this.#idleResolvers = undefined;
+      idleResolvers!.resolve(this.#options.close(mesh, this));
     };
   }
 }

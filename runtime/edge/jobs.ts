@@ -31,13 +31,13 @@ export async function runDueJobs(
   const nextDueTimes = services.flatMap((service) =>
     (service.definition.jobs ?? []).map(async (definition) => {
       const { scheduler } = definition;
-      const name = `${service.definition.name}/${storedNameOf(definition)}`;
-      if (only !== undefined && name !== only) return Infinity;
+      const jobName = `${service.definition.name}/${storedNameOf(definition)}`;
+      if (only !== undefined && jobName !== only) return Infinity;
       try {
         const job = createHostedJob(service, definition, options);
         return await invocation.keepOpenDuring(() => invocation.mesh.use(scheduler).runIfDue!(job));
       } catch (error) {
-        log.error("a job cannot be scheduled", { job: name, error });
+        log.error("a job cannot be scheduled", { job: jobName, error });
         return system.clock.wall() + RETRY_DELAY;
       }
     })

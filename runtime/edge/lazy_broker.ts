@@ -70,13 +70,14 @@ export class LazyBroker implements Broker {
   }
 
   subscribe(topic: string): Promise<never> {
-    const text = `cannot subscribe to "${topic}" during a request: the edge gets events only for @Subscribe`;
-    return Promise.reject(new MuonError("failed_precondition", text, { id: "muon.broker" }));
+    const errorMessage =
+      `cannot subscribe to "${topic}" during a request: the edge gets events only for @Subscribe`;
+    return Promise.reject(new MuonError("failed_precondition", errorMessage, { id: "muon.broker" }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const created = await this.#createdBroker?.catch((): undefined => undefined);
-    await created?.closing[Symbol.asyncDispose]();
+    const createdPlugin = await this.#createdBroker?.catch((): undefined => undefined);
+    await createdPlugin?.closing[Symbol.asyncDispose]();
   }
 
   async #open(): Promise<Broker> {
@@ -97,10 +98,10 @@ export class LazyBroker implements Broker {
   }
 
   #missingAbilityError(ability: "schedule" | "replay"): MuonError {
-    const limitation = ability === "schedule" ? "keeps no events for later" : "does not keep events";
+    const limitationText = ability === "schedule" ? "keeps no events for later" : "does not keep events";
     return new MuonError(
       "unimplemented",
-      `The ${this.name} broker ${limitation}${brokersInsteadOf(this, ability)}`,
+      `The ${this.name} broker ${limitationText}${brokersInsteadOf(this, ability)}`,
       {
         id: "muon.broker",
         notProcessed: true,

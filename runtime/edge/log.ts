@@ -27,9 +27,9 @@ export async function waitForErrorReports(clock: Clock): Promise<void> {
   // Wait one tick first, because a failed call is logged just after its handler has ended.
   await sleep(clock, 0);
   if (PENDING_REPORTS.size === 0) return;
-  const reports = [...PENDING_REPORTS];
-  await waitAtMost(clock, REPORT_TIMEOUT, Promise.all(reports));
-  for (const report of reports) PENDING_REPORTS.delete(report);
+  const pendingReports = [...PENDING_REPORTS];
+  await waitAtMost(clock, REPORT_TIMEOUT, Promise.all(pendingReports));
+  for (const report of pendingReports) PENDING_REPORTS.delete(report);
 }
 
 /** Creates the logger of a service on the edge. On a platform that collects log lines, the default format is JSON. */

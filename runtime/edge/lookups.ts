@@ -101,38 +101,42 @@ export class LookupCache {
     const localRecords = this.#localRecordsOf(name);
     if (localRecords !== undefined) return localRecords;
     const { clock, log } = this.#options;
-    const cached = this.#cache.get(name);
-    if (cached === undefined || cached.records.length === 0) return await this.#readRecords(name, waitUntil);
+    const cacheEntry = this.#cache.get(name);
+    if (cacheEntry === undefined || cacheEntry.records.length === 0) {
+      return await this.#readRecords(name, waitUntil);
+    }
     const now = clock.now();
-    const isUsable = now - cached.at < MAX_LOOKUP_AGE;
-    const refreshInterval = cached.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : LOOKUP_REFRESH_INTERVAL;
-    if (now - cached.asked < refreshInterval) return isUsable ? cached.records : await this.#joinRead(cached);
-    cached.asked = now;
-    cached.hasFailed = false;
-    cached.reading = this.#readRecords(name, waitUntil).catch((error) => {
+    const isUsable = now - cacheEntry.at < MAX_LOOKUP_AGE;
+    const refreshInterval = cacheEntry.hasFailed ? REFRESH_INTERVAL_AFTER_FAILURE : LOOKUP_REFRESH_INTERVAL;
+    if (now - cacheEntry.asked < refreshInterval) {
+      return isUsable ? cacheEntry.records : await this.#awaitSharedRead(cacheEntry);
+    }
+    cacheEntry.asked = now;
+    cacheEntry.hasFailed = false;
+    cacheEntry.reading = this.#readRecords(name, waitUntil).catch((error) => {
       log.warn("registry is unreachable; known nodes are kept", { service: name, error });
-      return cached.records;
+      return cacheEntry.records;
     });
-    return isUsable ? cached.records : await cached.reading;
+    return isUsable ? cacheEntry.records : await cacheEntry.reading;
   }
 
   /** Records that a call to a service has failed, so that the service's records are read again sooner. */
   callFailed(name: string): void {
-    const cached = this.#cache.get(name);
-    if (cached !== undefined) cached.hasFailed = true;
+    const cacheEntry = this.#cache.get(name);
+    if (cacheEntry !== undefined) cacheEntry.hasFailed = true;
   }
 
   /**
    * Waits briefly for the read that another request has started, and falls back to the cached records. With a long
    * wait, an unresponsive registry would stall every request.
    */
-  async #joinRead({ records, asked, reading }: CacheEntry): Promise<ServiceRecord[]> {
+  async #awaitSharedRead({ records, asked, reading }: CacheEntry): Promise<ServiceRecord[]> {
     const { clock } = this.#options;
     const remainingMs = asked + SHARED_READ_TIMEOUT - clock.now();
     if (remainingMs <= 0) return records;
-    const fallback = Promise.withResolvers<ServiceRecord[]>();
-    const timer = clock.after(remainingMs, () => fallback.resolve(records));
-    return await Promise.race([reading!, fallback.promise]).finally(() => timer.cancel());
+    const fallbackResolvers = Promise.withResolvers<ServiceRecord[]>();
+    const timer = clock.after(remainingMs, () => fallbackResolvers.resolve(records));
+    return await Promise.race([reading!, fallbackResolvers.promise]).finally(() => timer.cancel());
   }
 
   async *#watch(
@@ -152,8 +156,8 @@ export class LookupCache {
    */
   #readRecords(name: string, waitUntil: WaitUntil): Promise<ServiceRecord[]> {
     const registry = this.#requireRegistry(name);
-    const lookup = this.#options.os.find(name).then((found) => found ?? registry.getService(name));
-    const pendingRead = lookup.then((records) => {
+    const pendingLookup = this.#options.os.find(name).then((found) => found ?? registry.getService(name));
+    const pendingRead = pendingLookup.then((records) => {
       const readAt = this.#options.clock.now();
       if (this.#cache.size >= MAX_CACHED_SERVICES) this.#cache.clear();
       this.#cache.set(name, { records, at: readAt, asked: readAt });

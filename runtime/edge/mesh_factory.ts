@@ -47,7 +47,7 @@ const HANDSHAKE_TTL = 60_000;
 /** The maximum number of cached handshake responses. */
 const MAX_CACHED_HANDSHAKES = 1_000;
 
-const plainCaller: Resource<Caller> = { name: "caller", open: ({ caller }) => caller };
+const plainCallerResource: Resource<Caller> = { name: "caller", open: ({ caller }) => caller };
 
 /** Options of {@link EdgeMeshFactory}. */
 export interface EdgeMeshFactoryOptions extends Pick<LookupCacheOptions, "registry" | "problem" | "log"> {
@@ -87,22 +87,22 @@ export class EdgeMeshFactory {
 
   constructor(options: EdgeMeshFactoryOptions) {
     this.#options = options;
-    let records: readonly ServiceRecord[] | undefined;
+    let cachedLocalRecords: readonly ServiceRecord[] | undefined;
     // Build the records on first use, because they describe every schema, and most isolates never need them.
     const localRecordsOf = (name: string): ServiceRecord[] => {
       if (!options.services.some((service) => service.name === name)) return [];
-      records ??= options.recordsAt({ address: SELF_ADDRESS, secure: false });
-      return records.filter((record) => record.name === name);
+      cachedLocalRecords ??= options.recordsAt({ address: SELF_ADDRESS, secure: false });
+      return cachedLocalRecords.filter((record) => record.name === name);
     };
     const { registry, settings, system: { clock } } = options;
-    const os = this.os = new EdgeOsClient({
+    const osClient = this.os = new EdgeOsClient({
       advice: settings.host?.advice,
       registry,
       clock,
       token: settings.setting("auth_token")?.value,
       publishes: options.broker?.name === "muon" && registry !== undefined,
     });
-    this.#lookupCache = new LookupCache({ ...options, own: localRecordsOf, os, clock });
+    this.#lookupCache = new LookupCache({ ...options, own: localRecordsOf, os: osClient, clock });
     // Take the abilities of the platform's broker from its plugin, because an outbox must know them before anything has
     // been published.
     const isChosen = ({ kind, name }: PluginDefinition): boolean =>
@@ -199,7 +199,7 @@ export class EdgeMeshFactory {
     );
     // Get the caller here, not on first use: an outbox may be the first to publish, at a time when the resources are
     // already closing.
-    const caller: Caller = mesh.use(plainCaller);
+    const caller: Caller = mesh.use(plainCallerResource);
     return mesh;
   }
 
@@ -207,7 +207,7 @@ export class EdgeMeshFactory {
   async learnBroker(invocation: EdgeInvocation): Promise<void> {
     if (!this.os.publishes) return;
     await invocation.keepOpenDuring(() =>
-      this.os.broker(invocation.mesh.use(plainCaller), invocation.mesh.registry)
+      this.os.broker(invocation.mesh.use(plainCallerResource), invocation.mesh.registry)
     )
       .catch((error) => this.#options.log.debug("the broker of muon os is not known", { error }));
   }

@@ -102,14 +102,14 @@ export class EdgeOsClient {
     using timeout = abortAfter(this.#clock, PROBE_TIMEOUT);
     const headers = { "content-type": "application/json" };
     try {
-      const init = {
+      const requestInit = {
         method: "POST",
         headers,
         body: "{}",
         redirect: "manual",
         signal: timeout.signal,
       } as const;
-      const response = await this.channel.send(`/${name}.Debug/Health`, init);
+      const response = await this.channel.send(`/${name}.Debug/Health`, requestInit);
       await response.arrayBuffer();
       if (response.status === 404 || response.status === 501) return undefined;
       if (!response.ok) throw new Error(`HTTP ${response.status}`);

@@ -61,7 +61,9 @@ export function pushProtocol(
       subscriptions.find((candidate) =>
         candidate.service === event.service && subscriptionName(candidate) === event.subscription
       );
-    if (subscription !== undefined) return await deliver(subscription, event!, { visit: invocation, signal });
+    if (subscription !== undefined) {
+      return await deliverPushedEvent(subscription, event!, { visit: invocation, signal });
+    }
     // Register again if asked to, or if the event is for an unknown subscription: then the record in the registry is
     // from another deployment.
     if (event !== undefined || pushRequest.register) await register();
@@ -83,7 +85,7 @@ export function pushProtocol(
   };
 }
 
-async function deliver(
+async function deliverPushedEvent(
   subscription: EdgeSubscription,
   { topic, attempt, canPostpone = false, message: { id, key, header, body } }: PushedEvent,
   { visit: invocation, signal }: { readonly visit: EdgeInvocation; readonly signal: AbortSignal },

@@ -98,20 +98,29 @@ export async function signAnnouncement(
   announcement: SubscriptionAnnouncement,
   key: EdgeKey,
 ): Promise<Record<string, string>> {
-  const text = JSON.stringify(announcement, function (this: Record<string, unknown>, name, value) {
-    return this[name] instanceof Date ? this[name].getTime() : value;
-  });
-  return { [METADATA_KEYS.text]: text, [METADATA_KEYS.signature]: await key.sign(`subscriptions ${text}`) };
+  const announcementJson = JSON.stringify(
+    announcement,
+    function (this: Record<string, unknown>, name, value) {
+      return this[name] instanceof Date ? this[name].getTime() : value;
+    },
+  );
+  return {
+    [METADATA_KEYS.text]: announcementJson,
+    [METADATA_KEYS.signature]: await key.sign(`subscriptions ${announcementJson}`),
+  };
 }
 
 /** Returns the part of a node's metadata that announces subscriptions; `undefined` if it has none. */
 export function announcementIn(
   metadata: Readonly<Record<string, string>>,
 ): Record<string, string> | undefined {
-  const [text, signature = ""] = [metadata[METADATA_KEYS.text], metadata[METADATA_KEYS.signature]];
-  return text === undefined
+  const [announcementJson, signature = ""] = [
+    metadata[METADATA_KEYS.text],
+    metadata[METADATA_KEYS.signature],
+  ];
+  return announcementJson === undefined
     ? undefined
-    : { [METADATA_KEYS.text]: text, [METADATA_KEYS.signature]: signature };
+    : { [METADATA_KEYS.text]: announcementJson, [METADATA_KEYS.signature]: signature };
 }
 
 /** Parses the announcement in a node's metadata. Returns `undefined` if the announcement is not signed with the key. */
@@ -119,8 +128,11 @@ export async function verifiedAnnouncement(
   metadata: Readonly<Record<string, string>>,
   key: EdgeKey,
 ): Promise<SubscriptionAnnouncement | undefined> {
-  const [text = "", signature = ""] = [metadata[METADATA_KEYS.text], metadata[METADATA_KEYS.signature]];
-  if (!await key.verify(`subscriptions ${text}`, signature)) return undefined;
+  const [announcementJson = "", signature = ""] = [
+    metadata[METADATA_KEYS.text],
+    metadata[METADATA_KEYS.signature],
+  ];
+  if (!await key.verify(`subscriptions ${announcementJson}`, signature)) return undefined;
   // Restore `Infinity`, which JSON writes as `null`.
-  return JSON.parse(text, (_, value) => value ?? Infinity);
+  return JSON.parse(announcementJson, (_, value) => value ?? Infinity);
 }

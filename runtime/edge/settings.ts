@@ -83,7 +83,7 @@ export class EdgeSettings implements ResourceSettings {
       // Ignore `MICRO_NAMESPACE`, because Go Micro's tools set it for another purpose.
       const foundSetting = flag === "namespace"
         ? this.#readVariable("MUON_NAMESPACE")
-        : this.#variableForFlag(flag, kind === "pairs" ? asPairs : asList);
+        : this.#variableForFlag(flag, kind === "pairs" ? formatAsPairs : formatAsList);
       const value = foundSetting && parseSetting(kind, foundSetting);
       if (value) options[option] = value;
     }
@@ -155,7 +155,7 @@ export class EdgeSettings implements ResourceSettings {
 
   /** Returns a plugin with the values of its flags added to its settings. */
   configure<K extends PluginKind>({ plugin, settings }: ConfiguredPlugin<K>): ConfiguredPlugin<K> {
-    const values = Object.entries(plugin.flags ?? {}).map(([name, flag]) => {
+    const flagEntries = Object.entries(plugin.flags ?? {}).map(([name, flag]) => {
       const foundSetting = this.#variableForFlag(name) ??
         (flag.env === undefined ? undefined : this.#readVariable(flag.env));
       const variableValue = foundSetting &&
@@ -165,7 +165,7 @@ export class EdgeSettings implements ResourceSettings {
         settings[name] ?? variableValue ?? flag.default ?? (flag.type === "boolean" ? false : undefined),
       ];
     });
-    return { plugin, settings: { ...settings, ...Object.fromEntries(values) } };
+    return { plugin, settings: { ...settings, ...Object.fromEntries(flagEntries) } };
   }
 
   #splitPluginUrl(kind: PluginKind, url: string): ReturnType<typeof splitUrl> {
@@ -199,8 +199,9 @@ export class EdgeSettings implements ResourceSettings {
   }
 
   #variableForFlag(flag: string, formatJson?: (json: object) => string): Written | undefined {
-    const name = flag.toUpperCase().replaceAll("-", "_");
-    return this.#readVariable(`MUON_${name}`, formatJson) ?? this.#readVariable(`MICRO_${name}`, formatJson);
+    const variableSuffix = flag.toUpperCase().replaceAll("-", "_");
+    return this.#readVariable(`MUON_${variableSuffix}`, formatJson) ??
+      this.#readVariable(`MICRO_${variableSuffix}`, formatJson);
   }
 
   /**
@@ -210,7 +211,7 @@ export class EdgeSettings implements ResourceSettings {
    * @throws {Error} If the variable is a secret that cannot be read. Continuing without the secret might expose what it
    *   protects.
    */
-  #readVariable(from: string, formatJson: (json: object) => string = asList): Written | undefined {
+  #readVariable(from: string, formatJson: (json: object) => string = formatAsList): Written | undefined {
     const { [STORED_SECRETS]: secrets } = this.#variables as { readonly [STORED_SECRETS]?: StoredSecrets };
     const value = secrets?.get(from) ?? this.#variables[from] ?? "";
     if (isError(value)) throw value;
@@ -221,13 +222,15 @@ export class EdgeSettings implements ResourceSettings {
 }
 
 /** Formats an array of plain values as a comma-separated list, as in a flag. Any other value is formatted as JSON. */
-function asList(json: object): string {
+function formatAsList(json: object): string {
   const isList = Array.isArray(json) && json.every((item) => typeof item !== "object");
   return isList ? json.join(",") : JSON.stringify(json);
 }
 
-function asPairs(json: object): string {
-  return asList(Array.isArray(json) ? json : Object.entries(json).map(([key, value]) => `${key}=${value}`));
+function formatAsPairs(json: object): string {
+  return formatAsList(
+    Array.isArray(json) ? json : Object.entries(json).map(([key, value]) => `${key}=${value}`),
+  );
 }
 
 function parseSetting(kind: PlainKind, { value, from }: Written): unknown {

@@ -67,20 +67,20 @@ export class SecretReader {
       isMuonVariableName(name) && !name.startsWith(SERVICE_BINDING_PREFIX) &&
       typeof Object(environment[name]).get === "function"
     );
-    return names.length === 0 ? NO_SECRETS : this.#readAll(names, environment);
+    return names.length === 0 ? NO_SECRETS : this.#readAllSecrets(names, environment);
   }
 
-  async #readAll(names: readonly string[], environment: EdgeEnvironment): Promise<StoredSecrets> {
+  async #readAllSecrets(names: readonly string[], environment: EdgeEnvironment): Promise<StoredSecrets> {
     const secrets = new Map<string, string | Error>();
     await Promise.all(names.map(async (name) => {
       const binding = environment[name] as SecretBinding;
       const now = this.#clock.now();
-      let cached = this.#cache.get(binding);
-      if (cached === undefined || now >= cached.until) {
-        cached = { value: await readSecret(name, binding), until: now + SECRET_TTL };
-        this.#cache.set(binding, cached);
+      let cacheEntry = this.#cache.get(binding);
+      if (cacheEntry === undefined || now >= cacheEntry.until) {
+        cacheEntry = { value: await readSecret(name, binding), until: now + SECRET_TTL };
+        this.#cache.set(binding, cacheEntry);
       }
-      if (cached.value !== undefined) secrets.set(name, cached.value);
+      if (cacheEntry.value !== undefined) secrets.set(name, cacheEntry.value);
     }));
     return secrets;
   }
@@ -88,8 +88,8 @@ export class SecretReader {
 
 async function readSecret(name: string, binding: SecretBinding): Promise<string | Error | undefined> {
   try {
-    const value = await binding.get();
-    return typeof value === "string" ? value : undefined;
+    const secretValue = await binding.get();
+    return typeof secretValue === "string" ? secretValue : undefined;
   } catch (cause) {
     // A `TypeError` means that the binding is not a secret. Other bindings, such as the namespace of a Durable Object,
     // have a `get` that needs an argument.

@@ -88,7 +88,7 @@ class SystemBroker implements Broker {
 
   async cancel(topic: string, id: string): Promise<boolean> {
     if (this.#osBroker instanceof MuonError) throw this.#osBroker;
-    return (await this.#call<{ readonly canceled: boolean }>("Event.Cancel", { topic, id })).canceled;
+    return (await this.#callOs<{ readonly canceled: boolean }>("Event.Cancel", { topic, id })).canceled;
   }
 
   subscribe(): Promise<never> {
@@ -113,7 +113,7 @@ class SystemBroker implements Broker {
       ...key === undefined ? {} : { key },
       ...at === undefined ? {} : { at },
     };
-    const result = await this.#call<EventPublishOutput>("Event.Publish", input, signal).catch((cause) => {
+    const result = await this.#callOs<EventPublishOutput>("Event.Publish", input, signal).catch((cause) => {
       const { status, detail } = MuonError.from(cause);
       const reason = errorReason(cause);
       const isTooLarge = status === "resource_exhausted" &&
@@ -126,7 +126,7 @@ class SystemBroker implements Broker {
     return result;
   }
 
-  #call<T>(endpoint: string, input: object, signal?: AbortSignal): Promise<T> {
+  #callOs<T>(endpoint: string, input: object, signal?: AbortSignal): Promise<T> {
     const { caller, [MESH_INTERNALS]: { os } } = this.#context;
     return os.call<T>(caller, [EVENT_SERVICE, endpoint], input, signal && { signal });
   }
@@ -142,16 +142,16 @@ class SystemBroker implements Broker {
 
   async #hasHttpSubscribers(): Promise<boolean> {
     const { registry, log, system: { clock }, [MESH_INTERNALS]: { os } } = this.#context;
-    const cached = HTTP_SUBSCRIBER_CACHE.get(os) ?? { exist: false, until: -Infinity };
-    HTTP_SUBSCRIBER_CACHE.set(os, cached);
-    if (clock.now() < cached.until) return cached.exist;
+    const cacheEntry = HTTP_SUBSCRIBER_CACHE.get(os) ?? { exist: false, until: -Infinity };
+    HTTP_SUBSCRIBER_CACHE.set(os, cacheEntry);
+    if (clock.now() < cacheEntry.until) return cacheEntry.exist;
     try {
-      cached.exist = (await registry.getService(BROKER_SERVICE)).length > 0;
+      cacheEntry.exist = (await registry.getService(BROKER_SERVICE)).length > 0;
     } catch (error) {
       log.debug("cannot look for subscribers of the http broker", { error });
     }
-    cached.until = clock.now() + LOOKUP_REFRESH_INTERVAL;
-    return cached.exist;
+    cacheEntry.until = clock.now() + LOOKUP_REFRESH_INTERVAL;
+    return cacheEntry.exist;
   }
 
   async #isSystemWithoutBroker(): Promise<boolean> {
@@ -171,9 +171,9 @@ class SystemBroker implements Broker {
   async #brokersInUse(): Promise<readonly string[]> {
     const { registry } = this.#context;
     const isOs = (name: string): boolean => name.startsWith("muon.");
-    const names = [...new Set((await registry.listServices()).map(({ name }) => name))]
+    const serviceNames = [...new Set((await registry.listServices()).map(({ name }) => name))]
       .sort((a, b) => Number(isOs(a)) - Number(isOs(b))).slice(0, MAX_SAMPLED_SERVICES);
-    const records = (await Promise.all(names.map((name) => registry.getService(name)))).flat();
+    const records = (await Promise.all(serviceNames.map((name) => registry.getService(name)))).flat();
     return records.flatMap(({ name, nodes }) =>
       name === BROKER_SERVICE ? [] : nodes.flatMap(({ metadata }): string | string[] => metadata.broker ?? [])
     );
@@ -190,8 +190,9 @@ export default definePlugin({
     const context = pluginContext as unknown as BrokerContext;
     const { caller, registry, [MESH_INTERNALS]: { os } } = context;
     if (registry.name === "none") {
-      const text = "An event would reach nobody: set MUON_REGISTRY to the address of muon os, or MUON_BROKER";
-      throw new MuonError("failed_precondition", text, { id: "muon.broker", notProcessed: true });
+      const errorMessage =
+        "An event would reach nobody: set MUON_REGISTRY to the address of muon os, or MUON_BROKER";
+      throw new MuonError("failed_precondition", errorMessage, { id: "muon.broker", notProcessed: true });
     }
     return new SystemBroker(context, await os.broker(caller, registry));
   },

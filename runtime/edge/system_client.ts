@@ -136,10 +136,10 @@ export class EdgeSystemClient {
       this.#spanSender = new SpanSender({ ...options, recorder, os: this.#meshFactory.os });
     }
     if (address === undefined) return;
-    const records = (): Promise<readonly ServiceRecord[]> => this.#signedRecords(address, ttl);
+    const getSignedRecords = (): Promise<readonly ServiceRecord[]> => this.#signedRecords(address, ttl);
     this.registration = new EdgeRegistration({
       registry,
-      records,
+      records: getSignedRecords,
       joined: (invocation) => this.#waitUntilSubscribed(invocation),
       subscribers: options.key === undefined
         ? []
@@ -154,22 +154,24 @@ export class EdgeSystemClient {
     await using mesh = this.#meshFactory.open(invocation, { records: false });
     // Use the plain caller, so that the program's interceptors do not run for this call.
     const caller = mesh.use({ name: "caller", open: ({ caller }) => caller });
-    const byService = Map.groupBy(this.#options.subscriptions, ({ service }) => service);
-    const problems = await Promise.all(Array.from(byService, async ([service, serviceSubscriptions]) => {
-      const input = { service, subscriptions: serviceSubscriptions.map(subscriptionName) };
-      const { problem } = await this.#meshFactory.os.call<{ problem?: string }>(caller, [
-        EVENT_SERVICE,
-        "Event.Joined",
-      ], input)
-        // Do not count `permission_denied` as a problem: a service that only subscribes may have no access rule for
-        // `Event.Joined`.
-        .catch((error) =>
-          Object(error).status === "permission_denied"
-            ? { problem: undefined }
-            : { problem: messageOf(error) }
-        );
-      return [service, problem] as const;
-    }));
+    const subscriptionsByService = Map.groupBy(this.#options.subscriptions, ({ service }) => service);
+    const problems = await Promise.all(
+      Array.from(subscriptionsByService, async ([service, serviceSubscriptions]) => {
+        const input = { service, subscriptions: serviceSubscriptions.map(subscriptionName) };
+        const { problem } = await this.#meshFactory.os.call<{ problem?: string }>(caller, [
+          EVENT_SERVICE,
+          "Event.Joined",
+        ], input)
+          // Do not count `permission_denied` as a problem: a service that only subscribes may have no access rule for
+          // `Event.Joined`.
+          .catch((error) =>
+            Object(error).status === "permission_denied"
+              ? { problem: undefined }
+              : { problem: messageOf(error) }
+          );
+        return [service, problem] as const;
+      }),
+    );
     return Object.fromEntries(
       problems.filter((entry): entry is readonly [string, string] => entry[1] !== undefined),
     );
@@ -231,7 +233,7 @@ export class EdgeSystemClient {
     } = this.#options;
     const records = this.recordsAt(address);
     if (key === undefined) return records;
-    const time = clock.wall();
+    const signedAt = clock.wall();
     return await Promise.all(records.map(async (record) => {
       const subscriptions = allSubscriptions.filter(({ service }) => service === record.name)
         .map(({ topic, member, options, timeout }) => ({ topic, member, options, timeout }));
@@ -239,8 +241,8 @@ export class EdgeSystemClient {
         service: record.name,
         namespace,
         ...address,
-        time,
-        until: time + ttl,
+        time: signedAt,
+        until: signedAt + ttl,
         subscriptions,
       }, key);
       return {

@@ -74,7 +74,7 @@ export async function warmUp({ definitions, host, system, loaders, headOf }: War
 }
 
 function createWarmUpService(hasRoutes: boolean, host: HostWarmUp | undefined): Handled {
-  const describe = (): Record<string, unknown> => ({
+  const createJsonSchema = (): Record<string, unknown> => ({
     type: "object",
     properties: { id: { type: "string" } },
   });
@@ -83,7 +83,7 @@ function createWarmUpService(hasRoutes: boolean, host: HostWarmUp | undefined): 
       version: 1,
       vendor: "muon",
       validate: (value) => ({ value }),
-      jsonSchema: { input: describe, output: describe },
+      jsonSchema: { input: createJsonSchema, output: createJsonSchema },
     },
   };
   const endpoint = {

@@ -18,10 +18,10 @@ export function checkWorkflows(
   options: Pick<EdgeOptions, "public">,
   host: EdgeHost | undefined,
 ): void {
-  const job = jobs.find(({ workflow }) => workflow !== undefined);
-  if (job !== undefined && !host?.wakesWorkflows) {
+  const workflowJob = jobs.find(({ workflow }) => workflow !== undefined);
+  if (workflowJob !== undefined && !host?.wakesWorkflows) {
     throw new StartError(
-      `The workflow ${name}/${job.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it` +
+      `The workflow ${name}/${workflowJob.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it` +
         (host?.advice ?? ""),
     );
   }

@@ -219,9 +219,9 @@ async function createTransports(
   },
 ): Promise<readonly Transport[]> {
   const selectedTransport = factory.create("transport", choice);
-  const name = isConfigured(choice) ? choice.plugin.name : "";
-  if (!sharedPort.includes(name)) return [await selectedTransport];
-  const otherTransports = sharedPort.filter((other) => other !== name).map(async (other) => {
+  const selectedTransportName = isConfigured(choice) ? choice.plugin.name : "";
+  if (!sharedPort.includes(selectedTransportName)) return [await selectedTransport];
+  const otherTransports = sharedPort.filter((other) => other !== selectedTransportName).map(async (other) => {
     const plugin = await loadPlugin(plugins.transport[other]!);
     return await factory.create("transport", { plugin, settings: {} }, { chosen: false });
   });

@@ -189,13 +189,13 @@ function missingMembersOf(
   implementation: unknown,
   methods: readonly string[],
 ): readonly string[] {
-  const members = Object(implementation) as Readonly<Record<string | symbol, unknown>>;
+  const implementationObject = Object(implementation) as Readonly<Record<string | symbol, unknown>>;
   const missingMembers = [
-    ...REQUIRED_PROPERTIES[kind].filter((name) => members[name] === undefined),
-    ...methods.filter((name) => typeof members[name] !== "function"),
+    ...REQUIRED_PROPERTIES[kind].filter((name) => implementationObject[name] === undefined),
+    ...methods.filter((name) => typeof implementationObject[name] !== "function"),
   ];
   const mustBeDisposable = kind === "registry" || kind === "broker";
-  if (mustBeDisposable && typeof members[Symbol.asyncDispose] !== "function") {
+  if (mustBeDisposable && typeof implementationObject[Symbol.asyncDispose] !== "function") {
     missingMembers.push("[Symbol.asyncDispose]");
   }
   return missingMembers;

@@ -28,9 +28,11 @@ export function registerGatewayTraffic(mesh: Mesh): Disposable {
 /** Returns the call and event statistics of a service's mesh, followed by the statistics of all gateways. */
 export function trafficWithGateways(serviceMesh: CountingMesh): OutgoingTraffic {
   const meshes = new Set([serviceMesh, ...Array.from(gateways, ({ mesh }) => mesh)]);
-  const traffics = Array.from(meshes, ({ traffic }) => traffic).filter((traffic) => traffic !== undefined);
+  const trafficPerMesh = Array.from(meshes, ({ traffic }) => traffic).filter((traffic) =>
+    traffic !== undefined
+  );
   return {
-    calls: traffics.flatMap(({ calls }) => calls),
-    published: traffics.flatMap(({ published }) => published),
+    calls: trafficPerMesh.flatMap(({ calls }) => calls),
+    published: trafficPerMesh.flatMap(({ published }) => published),
   };
 }

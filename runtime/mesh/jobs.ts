@@ -79,14 +79,14 @@ export async function runJobs(options: JobsOptions): Promise<void> {
   await Promise.all(
     handled.flatMap((service) =>
       (service.definition.jobs ?? []).map(async (job) => {
-        const name = `${service.definition.name}/${storedNameOf(job)}`;
+        const jobName = `${service.definition.name}/${storedNameOf(job)}`;
         try {
           await mesh.use(job.scheduler).schedule({
             ...createHostedJob(service, job, options),
             isLeftToOthers: () => options.isLeftToOthers(service.definition, job),
           });
         } catch (error) {
-          log.error("a job is no longer scheduled on this node", { job: name, error });
+          log.error("a job is no longer scheduled on this node", { job: jobName, error });
         }
       })
     ),
@@ -142,23 +142,23 @@ export function createHostedJob(
     recorder,
     inScope,
   };
-  const name = `${definition.name}/${storedNameOf(job)}`;
+  const jobName = `${definition.name}/${storedNameOf(job)}`;
   const stats: JobStats = {
     labels: { service: definition.name, method: member },
-    name,
+    name: jobName,
     runs: new CallStats(),
   };
   if (workflow === undefined) options.stats.push(stats);
   return {
-    name,
+    name: jobName,
     stopping,
     host,
-    run: scoped(inScope, createRunner(host, member, stats)),
+    run: scoped(inScope, createJobRunner(host, member, stats)),
   };
 }
 
 /** Returns the function that runs a job. */
-function createRunner(
+function createJobRunner(
   { service: definition, method, server, recorder }: JobHost,
   member: string,
   stats: JobStats,
@@ -178,7 +178,7 @@ function createRunner(
     const beganAt = clock.now();
     const runMethod = async () => await method(input, call);
     let spanEnd: SpanEnd = {};
-    let thrown: unknown;
+    let thrownError: unknown;
     try {
       await untilAborted(span?.within?.(runMethod) ?? runMethod(), signal);
       stats.runs.ok++;
@@ -188,14 +188,14 @@ function createRunner(
       const { status, detail } = MuonError.from(error);
       stats.runs.fail(status);
       spanEnd = { status, detail };
-      thrown = error;
+      thrownError = error;
       call.log.error("job failed", { error });
       if (span === undefined) {
         recorder?.keep({ ...spanStart, ...spanEnd, ms: clock.now() - beganAt }, call.traceparent);
       }
     }
     stats.last = { time: clock.wall(), status: spanEnd.status ?? "ok" };
-    span?.end(spanEnd, thrown);
+    span?.end(spanEnd, thrownError);
     ended?.({
       status: spanEnd.status ?? "ok",
       detail: spanEnd.detail && redactError(spanEnd.detail),

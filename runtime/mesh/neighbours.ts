@@ -108,8 +108,8 @@ export class Neighbour implements AsyncDisposable {
    */
   pick(call: PickContext): NearPick | undefined {
     for (const neighbour of this.#options.neighbours.stopping) {
-      const pick = neighbour.offer(call, this.#options.filters);
-      if (pick !== undefined) return pick;
+      const offeredPick = neighbour.offer(call, this.#options.filters);
+      if (offeredPick !== undefined) return offeredPick;
     }
     return undefined;
   }

@@ -67,10 +67,10 @@ export class InProcessServices implements OwnNodes {
 
   pick(call: PickContext): NearPick | undefined {
     for (const neighbour of this.#callableNeighbours()) {
-      const pick = neighbour.offer(call, this.#options.filters);
-      if (pick === undefined) continue;
-      call.explain?.(this.#describeDecision(call, pick));
-      return pick;
+      const offeredPick = neighbour.offer(call, this.#options.filters);
+      if (offeredPick === undefined) continue;
+      call.explain?.(this.#describeDecision(call, offeredPick));
+      return offeredPick;
     }
     return undefined;
   }

@@ -135,16 +135,23 @@ export class ComponentFactory {
   #refuseAddress(kind: PluginKind, choice: unknown): void {
     if (kind !== "registry" && kind !== "broker" && kind !== "transport") return;
     const settingName = `${kind}Address` as const;
-    const plugin = isConfigured(choice) ? choice : undefined;
-    const address = plugin === undefined ? this.#options[settingName] : plugin.settings.address;
-    if (address === undefined || (plugin !== undefined && plugin.plugin.takesAddress !== false)) return;
-    const name = plugin?.plugin.name ?? (choice as { readonly name: string }).name;
+    const configuredPlugin = isConfigured(choice) ? choice : undefined;
+    const address = configuredPlugin === undefined
+      ? this.#options[settingName]
+      : configuredPlugin.settings.address;
+    if (
+      address === undefined ||
+      (configuredPlugin !== undefined && configuredPlugin.plugin.takesAddress !== false)
+    ) return;
+    const implementationName = configuredPlugin?.plugin.name ?? (choice as { readonly name: string }).name;
     const { origins = new Origins() } = this.#context;
     throw origins.wrong(
       [settingName],
-      `The ${kind} "${name}" takes no address: current value of ${origins.nameOf(settingName)} is ${
-        JSON.stringify(redactAddress(String(address)))
-      }${name === "ws" ? ". For NATS over WebSocket, write nats:ws://host" : ""}`,
+      `The ${kind} "${implementationName}" takes no address: current value of ${
+        origins.nameOf(settingName)
+      } is ${JSON.stringify(redactAddress(String(address)))}${
+        implementationName === "ws" ? ". For NATS over WebSocket, write nats:ws://host" : ""
+      }`,
     );
   }
 }

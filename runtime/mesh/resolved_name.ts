@@ -30,17 +30,17 @@ export type NameSelectorOptions =
 export function createNameSelector(namedNode: Node, options: NameSelectorOptions): NameSelector {
   const { system: { clock, platform }, log } = options;
   const colonIndex = namedNode.address.lastIndexOf(":");
-  const name = namedNode.address.slice(0, colonIndex).replace(/^\[|\]$/g, "");
+  const hostName = namedNode.address.slice(0, colonIndex).replace(/^\[|\]$/g, "");
   const port = Number(namedNode.address.slice(colonIndex + 1));
   const metadata = { [AUTHORITY]: namedNode.address, ...namedNode.metadata };
 
   async function resolveRecords(service: string | undefined): Promise<readonly ServiceRecord[]> {
     if (service === undefined) return [];
-    const ips = await platform.lookUpHost!(name).catch((cause) => {
-      const detail = `no answer for ${name}: ${Object(cause).code ?? messageOf(cause)}`;
+    const ipAddresses = await platform.lookUpHost!(hostName).catch((cause) => {
+      const detail = `no answer for ${hostName}: ${Object(cause).code ?? messageOf(cause)}`;
       throw new MuonError("unavailable", detail, { id: "muon.client", cause });
     });
-    return ips.map((host): ServiceRecord => {
+    return ipAddresses.map((host): ServiceRecord => {
       const address = hostAndPort({ host, port });
       const nodes = [{ id: address, address, metadata }];
       return { name: service, version: "", metadata: { [UNLISTED]: "true" }, endpoints: [], nodes };

@@ -74,14 +74,14 @@ export class Resources implements AsyncDisposable {
    */
   readonly #runInMeshContext: RunInContext;
   /** For each resource without `ready` that was opened during the start, the other resources that it has used. */
-  readonly #dependencies = new Map<AnyResource, Set<AnyResource>>();
+  readonly #dependenciesByResource = new Map<AnyResource, Set<AnyResource>>();
   #isClosed = false;
   #isStarting = false;
 
   constructor(options: ResourcesOptions) {
     this.#options = options;
-    for (const listed of options.uses ?? []) {
-      if (REPLACES in listed) this.#replacements.set(listed[REPLACES], listed);
+    for (const listedResource of options.uses ?? []) {
+      if (REPLACES in listedResource) this.#replacements.set(listedResource[REPLACES], listedResource);
     }
     const { settings, caller, plugins: { system, log } } = options;
     // muon's built-in resources request a setting as `--NAME`. That form is ignored if the program has its own flag
@@ -171,17 +171,17 @@ export class Resources implements AsyncDisposable {
    * check.
    */
   checks(resources: readonly AnyResource[]): Record<string, () => Promise<void>> {
-    const checks: Record<string, () => Promise<void>> = {};
+    const checksByName: Record<string, () => Promise<void>> = {};
     for (const resource of resources) {
-      const previousCheck = checks[resource.name];
-      checks[resource.name] = async () => {
+      const previousCheck = checksByName[resource.name];
+      checksByName[resource.name] = async () => {
         await previousCheck?.();
         await this.check(resource).catch((cause) => {
           throw new Error(reasonOf(cause), { cause });
         });
       };
     }
-    return checks;
+    return checksByName;
   }
 
   /** The resources that are open. */
@@ -204,16 +204,16 @@ export class Resources implements AsyncDisposable {
   /** Closes all resources in the reverse order of opening. Waits for 5 seconds at most, and logs failures. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
-    const opened = [...this.#instancesByResource].reverse();
+    const openedEntries = [...this.#instancesByResource].reverse();
     this.#instancesByResource.clear();
-    if (opened.length === 0) return;
+    if (openedEntries.length === 0) return;
     const { system: { clock }, log } = this.#options.plugins;
     // Use a plain promise for the timeout instead of an abort signal, whose listeners would slow down each request on
     // the edge.
     const timeout = Promise.withResolvers<never>();
     const reason = `it is not closed after ${CLOSE_TIMEOUT / 1_000} seconds`;
     const timer = clock.after(CLOSE_TIMEOUT, () => timeout.reject(reason), { background: false });
-    for (const [resource, value] of opened) {
+    for (const [resource, value] of openedEntries) {
       try {
         await Promise.race([close(resource, value), timeout.promise]);
       } catch (error) {
@@ -248,11 +248,14 @@ export class Resources implements AsyncDisposable {
     } finally {
       this.#openingResources.pop();
     }
-    const cache = isolateMemory ?? this.#instancesByResource;
-    cache.set(resource, instance);
+    const instanceCache = isolateMemory ?? this.#instancesByResource;
+    instanceCache.set(resource, instance);
     if (isPromise(instance)) {
       // Forget a resource that failed to open, so that its next use tries again.
-      instance.then(undefined, () => cache.get(resource) === instance && cache.delete(resource));
+      instance.then(
+        undefined,
+        () => instanceCache.get(resource) === instance && instanceCache.delete(resource),
+      );
     }
     return instance;
   }
@@ -264,7 +267,7 @@ export class Resources implements AsyncDisposable {
   #contextFor(resource: AnyResource): ResourceContext {
     if (!this.#isStarting || resource.ready !== undefined) return this.#context;
     const dependencies = new Set<AnyResource>();
-    this.#dependencies.set(resource, dependencies);
+    this.#dependenciesByResource.set(resource, dependencies);
     const use: ResourceContext["use"] = (dependency) => {
       const instance = this.use(dependency);
       if (this.#isStarting) dependencies.add(this.actual(dependency));
@@ -280,11 +283,11 @@ export class Resources implements AsyncDisposable {
   #warnOfUncheckedReady(resources: readonly AnyResource[]): void {
     const listedResources = resources.map((resource) => this.actual(resource));
     const seenResources = new Set(listedResources);
-    const visit = (resource: AnyResource, root: AnyResource): void => {
-      for (const dependency of this.#dependencies.get(resource) ?? []) {
+    const visitDependencies = (resource: AnyResource, root: AnyResource): void => {
+      for (const dependency of this.#dependenciesByResource.get(resource) ?? []) {
         if (seenResources.has(dependency)) continue;
         seenResources.add(dependency);
-        if (dependency.ready === undefined) visit(dependency, root);
+        if (dependency.ready === undefined) visitDependencies(dependency, root);
         else if (!("isBuiltIn" in dependency)) {
           this.#options.plugins.log.warn(UNCHECKED_READY_WARNING, {
             resource: dependency.name,
@@ -293,7 +296,7 @@ export class Resources implements AsyncDisposable {
         }
       }
     };
-    for (const resource of listedResources) visit(resource, resource);
+    for (const resource of listedResources) visitDependencies(resource, resource);
   }
 
   async #checkReady(resource: AnyResource): Promise<void> {
@@ -338,27 +341,27 @@ class OpenError extends MuonError {
 }
 
 async function close(resource: AnyResource, value: unknown): Promise<void> {
-  let opened: unknown;
+  let instance: unknown;
   try {
-    opened = await value;
+    instance = await value;
   } catch {
     return; // The resource never opened, so there is nothing to close.
   }
   if (resource.close !== undefined) {
-    await resource.close(opened);
+    await resource.close(instance);
     return;
   }
-  const { [Symbol.asyncDispose]: asyncDispose, [Symbol.dispose]: syncDispose } = Object(opened) as Partial<
+  const { [Symbol.asyncDispose]: asyncDispose, [Symbol.dispose]: syncDispose } = Object(instance) as Partial<
     AsyncDisposable & Disposable
   >;
-  if (typeof asyncDispose === "function") await asyncDispose.call(opened);
-  else if (typeof syncDispose === "function") syncDispose.call(opened);
+  if (typeof asyncDispose === "function") await asyncDispose.call(instance);
+  else if (typeof syncDispose === "function") syncDispose.call(instance);
 }
 
 function throwMissingSetting(name: string): never {
-  const variable = `MUON_${name.toUpperCase().replaceAll("-", "_")}`;
+  const variableName = `MUON_${name.toUpperCase().replaceAll("-", "_")}`;
   throw new TypeError(
-    `the setting "${name}" is missing. Set the variable ${variable}, or write --setting ${name}=VALUE`,
+    `the setting "${name}" is missing. Set the variable ${variableName}, or write --setting ${name}=VALUE`,
   );
 }
 

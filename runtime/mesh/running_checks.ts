@@ -26,10 +26,10 @@ export class RunningChecks<Key, Result> {
     const now = this.#clock.now();
     const runningCheck = this.#runningChecksByKey.get(key);
     if (runningCheck !== undefined && now - runningCheck.began < ABANDON_AFTER) return runningCheck.result;
-    const result: Promise<Result> = check().finally(() => {
-      if (this.#runningChecksByKey.get(key)?.result === result) this.#runningChecksByKey.delete(key);
+    const pendingResult: Promise<Result> = check().finally(() => {
+      if (this.#runningChecksByKey.get(key)?.result === pendingResult) this.#runningChecksByKey.delete(key);
     });
-    this.#runningChecksByKey.set(key, { began: now, result });
-    return result;
+    this.#runningChecksByKey.set(key, { began: now, result: pendingResult });
+    return pendingResult;
   }
 }

@@ -54,6 +54,6 @@ function restoreNativeTypes(value: unknown, types: NativeTypes | undefined): unk
 
 /** Decodes base64. It is written to be as small as possible, because web pages load this code. */
 export function bytesOfBase64(text: string): Uint8Array {
-  const binary = atob(text);
-  return new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index));
+  const binaryString = atob(text);
+  return new Uint8Array(binaryString.length).map((_, index) => binaryString.charCodeAt(index));
 }

@@ -18,8 +18,8 @@ const MAX_NAME_LENGTH = 100;
  * error is not a declared error.
  */
 export function shortDetails({ details }: MuonError): ErrorDetail[] | undefined {
-  const type = errorNameIn(details, DECLARED_ERROR_DETAIL) ?? errorNameIn(details, WITHOUT_DATA_DETAIL);
-  return type === undefined ? undefined : [{ type: WITHOUT_DATA_DETAIL, value: { type } }];
+  const errorName = errorNameIn(details, DECLARED_ERROR_DETAIL) ?? errorNameIn(details, WITHOUT_DATA_DETAIL);
+  return errorName === undefined ? undefined : [{ type: WITHOUT_DATA_DETAIL, value: { type: errorName } }];
 }
 
 /** Returns the name of a declared error that has arrived without its data, or `undefined` for any other error. */

@@ -278,7 +278,7 @@ export interface Redriven {
   readonly notRemoved?: readonly Pick<ListedDeadLetter, "id" | "letterId" | "reason">[];
 }
 
-/** Options for how a subscription or a read decodes records that other programs have written. */
+/** Options with which a subscription or a read decodes the events of other programs, such as Kafka's records. */
 export interface RecordOptions<Tombstones extends boolean = boolean, Raw extends boolean = boolean> {
   /**
    * Whether a tombstone arrives as `null`, which the schema then does not check. A tombstone is a record without a

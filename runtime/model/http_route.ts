@@ -107,8 +107,8 @@ export function withHttpOptions(
     throw new TypeError(`download must be true or false: current value is ${valueText(download)}`);
   }
   if (body !== undefined) {
-    const shape = Shape.of(jsonSchema(input, "input").schema);
-    if (typeof body !== "string" || shape.field(body) === undefined) {
+    const inputShape = Shape.of(jsonSchema(input, "input").schema);
+    if (typeof body !== "string" || inputShape.field(body) === undefined) {
       throw new TypeError(
         `body must be a field in the JSON Schema of the input: current value is ${valueText(body)}`,
       );
@@ -166,10 +166,12 @@ export function parseHttpRoute(text: unknown): HttpRoute {
       } is neither a name nor a parameter as ":id"`,
     );
   }
-  const parameters = segments.filter((segment) => segment.startsWith(":")).map((segment) => segment.slice(1));
-  const duplicate = parameters.find((name, index) => parameters.indexOf(name) !== index);
-  if (duplicate !== undefined) {
-    throw new TypeError(`http: ${JSON.stringify(path)} has the parameter ":${duplicate}" twice`);
+  const parameterNames = segments.filter((segment) => segment.startsWith(":")).map((segment) =>
+    segment.slice(1)
+  );
+  const duplicateParameterName = parameterNames.find((name, index) => parameterNames.indexOf(name) !== index);
+  if (duplicateParameterName !== undefined) {
+    throw new TypeError(`http: ${JSON.stringify(path)} has the parameter ":${duplicateParameterName}" twice`);
   }
-  return { method: method as HttpMethod, path, parameters };
+  return { method: method as HttpMethod, path, parameters: parameterNames };
 }

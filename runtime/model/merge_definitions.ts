@@ -30,13 +30,13 @@ function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): st
   if (definition.handler === other.handler) {
     return "; put its methods into one class, or give each class a service name of its own";
   }
-  const bothHandlers = `: ${other.handler} and ${definition.handler}`;
+  const handlerNamesSuffix = `: ${other.handler} and ${definition.handler}`;
   if (definition.edition !== other.edition) {
-    return `${bothHandlers} have different editions. Give both the same`;
+    return `${handlerNamesSuffix} have different editions. Give both the same`;
   }
   for (const [key, value] of Object.entries(definition.metadata)) {
     if ((other.metadata[key] ?? value) !== value) {
-      return `${bothHandlers} have different values for the metadata "${key}"`;
+      return `${handlerNamesSuffix} have different values for the metadata "${key}"`;
     }
   }
   // Two handlers must not have a workflow of the same name: its runs are stored under the names of the service and the
@@ -46,7 +46,7 @@ function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): st
     (findWorkflow(other.jobs, job.member) ?? findWorkflow(other.jobs, storedNameOf(job)))
   );
   if (sharedWorkflow !== undefined && (definition.type ?? other.type) !== undefined) {
-    return `${bothHandlers} both have the workflow "${sharedWorkflow.member}". Rename one of them`;
+    return `${handlerNamesSuffix} both have the workflow "${sharedWorkflow.member}". Rename one of them`;
   }
   // Compare method names (`member`) unless both definitions come from a `.proto` file. A client that has only the type
   // of a class finds endpoints by method name, while a `.proto` client has the definition.
@@ -54,7 +54,8 @@ function conflictOf(definition: ServiceDefinition, other: ServiceDefinition): st
   const clashingEndpoint = definition.endpoints.find((a) =>
     other.endpoints.some((b) => a[key] === b[key] || a.name === b.name)
   );
-  return clashingEndpoint && `${bothHandlers} both have "${clashingEndpoint.member}". Rename one of them`;
+  return clashingEndpoint &&
+    `${handlerNamesSuffix} both have "${clashingEndpoint.member}". Rename one of them`;
 }
 
 /**
@@ -70,8 +71,11 @@ export function mergeDefinitions(definitions: readonly ServiceDefinition[]): Ser
 function merge(definitions: readonly ServiceDefinition[]): ServiceDefinition {
   if (definitions.length === 1) return definitions[0]!;
   const { name, version, edition, handler } = definitions[0]!;
-  const byMember = Map.groupBy(definitions.flatMap(({ endpoints }) => endpoints), ({ member }) => member);
-  const uses = [...new Set(definitions.flatMap((definition) => definition.uses ?? []))];
+  const endpointsByMember = Map.groupBy(
+    definitions.flatMap(({ endpoints }) => endpoints),
+    ({ member }) => member,
+  );
+  const usedResources = [...new Set(definitions.flatMap((definition) => definition.uses ?? []))];
   return {
     name,
     version,
@@ -81,13 +85,13 @@ function merge(definitions: readonly ServiceDefinition[]): ServiceDefinition {
     forward: [],
     endpoints: definitions.flatMap(({ handler, endpoints }) =>
       endpoints.map((endpoint) =>
-        byMember.get(endpoint.member)!.length === 1 ? endpoint : {
+        endpointsByMember.get(endpoint.member)!.length === 1 ? endpoint : {
           ...endpoint,
           member: qualifiedMember(handler, endpoint.member),
         }
       )
     ),
     subscriptions: definitions.flatMap(({ subscriptions }) => subscriptions),
-    ...(uses.length === 0 ? {} : { uses }),
+    ...(usedResources.length === 0 ? {} : { uses: usedResources }),
   };
 }

@@ -58,7 +58,7 @@ const MAX_STACKS = 1_000;
  */
 let transactionVariable: AsyncVariable | undefined;
 let transactionSupport: TransactionSupport | undefined;
-const loggedStacks = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
+const loggedCallSitesByLogger = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
 
 /**
  * Registers what transactions need of the runtime. Each platform adapter calls this in advance, because a transaction
@@ -104,13 +104,13 @@ export function warnOfEscape(
 ): void {
   if (transaction.hasEnded) return;
   const error = new Error(`The function of a transaction has begun ${effect} without tx`);
-  const logged = loggedStacks.get(log) ?? new Set();
+  const loggedCallSites = loggedCallSitesByLogger.get(log) ?? new Set();
   // Remove the runtime's own frames before comparing stacks, because the frames of the event loop differ from run to
   // run.
   const callSite = error.stack?.replaceAll(/\n.*\b(?:node|native|ext):.*/g, "");
-  if (logged.has(callSite)) return;
-  if (logged.size === MAX_STACKS) logged.clear();
-  loggedStacks.set(log, logged.add(callSite));
+  if (loggedCallSites.has(callSite)) return;
+  if (loggedCallSites.size === MAX_STACKS) loggedCallSites.clear();
+  loggedCallSitesByLogger.set(log, loggedCallSites.add(callSite));
   (context?.log ?? log).warn(
     `${effect} escapes its transaction: a conflict repeats it, and a failure does not undo it. ${cure}`,
     {

@@ -62,9 +62,11 @@ export function withOriginOf(original: MuonError, error: MuonError): MuonError {
  * taken effect. After the `ttl` of `once`, the repeated call would run.
  */
 export function hasUnknownOutcome(thrown: unknown): boolean {
-  const chain = new Set<Error>();
-  for (let error = thrown; isError(error) && !chain.has(error); error = error.cause) chain.add(error);
-  return [...chain].some(isRefusedRepeat);
+  const causeChain = new Set<Error>();
+  for (let error = thrown; isError(error) && !causeChain.has(error); error = error.cause) {
+    causeChain.add(error);
+  }
+  return [...causeChain].some(isRefusedRepeat);
 }
 
 function isRefusedRepeat(thrown: Error): boolean {

@@ -24,7 +24,7 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
   #wasLent = false;
   #isUnencodable = false;
   /** The position in the chain of the last interceptor that has called `next`. */
-  #position = -1;
+  #interceptorPosition = -1;
 
   constructor(value: unknown) {
     this.value = value;
@@ -100,7 +100,7 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
 
   /** Records that the interceptors from this position on are about to run. */
   enter(position: number): void {
-    this.#position = position - 1;
+    this.#interceptorPosition = position - 1;
   }
 
   /**
@@ -108,8 +108,8 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
    * changed the value in between, so the snapshot is discarded.
    */
   handOn(position: number): void {
-    if (this.#wasLent && position <= this.#position) this.#isLent = true;
-    this.#position = position;
+    if (this.#wasLent && position <= this.#interceptorPosition) this.#isLent = true;
+    this.#interceptorPosition = position;
     this.takeBack();
   }
 

@@ -7,7 +7,7 @@
 import { isCallersMistake } from "./call_stats.ts";
 
 /** The length of the sliding window, and the size of the steps in which old counts expire, in ms. */
-const WINDOW = { length: 60_000, step: 10_000 } as const;
+const SLIDING_WINDOW = { length: 60_000, step: 10_000 } as const;
 /** The duration from which a call counts as slow, in ms. */
 export const SLOW_CALL_THRESHOLD = 1_000;
 
@@ -30,7 +30,7 @@ export interface RecentTotals {
  * idle.
  */
 export class RecentCounts {
-  #steps: (RecentTotals & { readonly until: number })[] = [];
+  #totalsPerTimeStep: (RecentTotals & { readonly until: number })[] = [];
 
   /**
    * Counts a call or a delivery that has ended.
@@ -39,16 +39,16 @@ export class RecentCounts {
    * @param ms How long the call or delivery took.
    */
   add(now: number, status: string, ms: number = 0): void {
-    let step = this.#steps[0];
-    if (step === undefined || step.until <= now) {
-      step = { ...emptyTotals(), until: now + WINDOW.step };
-      this.#steps = [step, ...this.#stepsAt(now)];
+    let timeStepTotals = this.#totalsPerTimeStep[0];
+    if (timeStepTotals === undefined || timeStepTotals.until <= now) {
+      timeStepTotals = { ...emptyTotals(), until: now + SLIDING_WINDOW.step };
+      this.#totalsPerTimeStep = [timeStepTotals, ...this.#stepsAt(now)];
     }
-    step.requests++;
-    if (status === "ok") step.slow += Number(ms >= SLOW_CALL_THRESHOLD);
-    else if (!isCallersMistake(status)) step.errors++;
-    else if (status !== "canceled") step.refused++;
-    if (status === "deadline_exceeded") step.timeouts++;
+    timeStepTotals.requests++;
+    if (status === "ok") timeStepTotals.slow += Number(ms >= SLOW_CALL_THRESHOLD);
+    else if (!isCallersMistake(status)) timeStepTotals.errors++;
+    else if (status !== "canceled") timeStepTotals.refused++;
+    if (status === "deadline_exceeded") timeStepTotals.timeouts++;
   }
 
   /** Returns the totals at a time on the monotonic clock, or `undefined` if nothing has ended in the last minute. */
@@ -58,7 +58,9 @@ export class RecentCounts {
   }
 
   #stepsAt(now: number): (RecentTotals & { readonly until: number })[] {
-    return this.#steps.filter(({ until }) => until > now - WINDOW.length + WINDOW.step);
+    return this.#totalsPerTimeStep.filter(({ until }) =>
+      until > now - SLIDING_WINDOW.length + SLIDING_WINDOW.step
+    );
   }
 }
 

@@ -46,8 +46,8 @@ export function parseOldRunReason(
   const taskPattern = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;
   const pattern =
     `^(?:The run has failed(?: in ${taskPattern})?|(?:An|The last) attempt of ${taskPattern} has failed): `;
-  const [prefix = "", failedIn, blockedIn] = new RegExp(pattern).exec(reason) ?? [];
-  const quotedStepName = failedIn ?? blockedIn;
+  const [prefix = "", failedTaskJson, blockedTaskJson] = new RegExp(pattern).exec(reason) ?? [];
+  const quotedStepName = failedTaskJson ?? blockedTaskJson;
   try {
     return { step: quotedStepName && JSON.parse(quotedStepName), errorAt: prefix.length };
   } catch {

@@ -16,8 +16,8 @@ export const LACKS = "muon.lacks";
 
 /** Whether this node lacks an endpoint that the merged record lists because other nodes have it. */
 export function lacks({ metadata }: Node, endpoint: string): boolean {
-  const names = metadata[LACKS];
-  return names !== undefined && `,${names},`.includes(`,${endpoint},`);
+  const lackedEndpointNames = metadata[LACKS];
+  return lackedEndpointNames !== undefined && `,${lackedEndpointNames},`.includes(`,${endpoint},`);
 }
 
 /** Returns the node with metadata that lists exactly these endpoints as missing. `endpoints` is a comma-separated list. */
@@ -34,10 +34,13 @@ export function withLacking(node: Node, endpoints: string): Node {
 export function calledNames({ name: service, endpoints }: ServiceRecord): ReadonlyMap<string, string> {
   let names = CALLED_NAMES_CACHE.get(endpoints);
   if (names?.service !== service) {
-    const derived = endpoints.flatMap(({ name, metadata: { member } }) =>
+    const derivedNameEntries = endpoints.flatMap(({ name, metadata: { member } }) =>
       member === undefined ? [] : [[endpointOf(service, member), name] as const]
     );
-    names = { service, all: new Map([...derived, ...endpoints.map(({ name }) => [name, name] as const)]) };
+    names = {
+      service,
+      all: new Map([...derivedNameEntries, ...endpoints.map(({ name }) => [name, name] as const)]),
+    };
     CALLED_NAMES_CACHE.set(endpoints, names);
   }
   return names.all;
@@ -53,8 +56,8 @@ export function hasEndpoint(
   { service, node }: { readonly service: ServiceRecord; readonly node: Node },
   calledName: string,
 ): boolean {
-  const name = calledNames(service).get(calledName);
-  return name !== undefined && !lacks(node, name);
+  const endpointName = calledNames(service).get(calledName);
+  return endpointName !== undefined && !lacks(node, endpointName);
 }
 
 /** Groups the nodes of a record by the set of endpoints that they have. Usually there is only one group. */

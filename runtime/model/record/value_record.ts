@@ -59,10 +59,14 @@ interface DescribeState {
 function describeValue(name: string, unresolved: unknown, { root, levels }: DescribeState): ValueRecord {
   const schema = resolveSchema(unresolved, root);
   const fields = Object.entries(propertiesOf(schema, root)).slice(0, MAX_FIELDS);
-  const values = levels <= 1
+  const fieldDescriptions = levels <= 1
     ? []
     : fields.map(([field, fieldSchema]) => describeValue(field, fieldSchema, { root, levels: levels - 1 }));
-  return { name, type: typeOf(schema, root), values: values.length === 0 ? null : values };
+  return {
+    name,
+    type: typeOf(schema, root),
+    values: fieldDescriptions.length === 0 ? null : fieldDescriptions,
+  };
 }
 
 function typeOf(schema: Readonly<Record<string, unknown>>, root: unknown, depth = 0): string {
@@ -77,10 +81,10 @@ function typeOf(schema: Readonly<Record<string, unknown>>, root: unknown, depth 
     return typeof schema.title === "string" ? schema.title : "object";
   }
   if (typeof type === "string") return GO_TYPES[type] ?? "any";
-  const values = Array.isArray(schema.enum) ? schema.enum : "const" in schema ? [schema.const] : [];
-  if (values.length > 0 && values.every((value) => typeof value === "string")) return "string";
-  const choices = choicesOf(schema);
-  const types = new Set(choices.map(innerTypeOf));
+  const allowedValues = Array.isArray(schema.enum) ? schema.enum : "const" in schema ? [schema.const] : [];
+  if (allowedValues.length > 0 && allowedValues.every((value) => typeof value === "string")) return "string";
+  const unionMembers = unionMembersOf(schema);
+  const types = new Set(unionMembers.map(innerTypeOf));
   return types.size === 1 ? [...types][0]! : "any";
 }
 
@@ -101,21 +105,21 @@ function resolveSchema(unresolved: unknown, root: unknown): Readonly<Record<stri
     const { $ref, type } = schema;
     if (typeof $ref === "string") schema = resolveJsonPointer($ref, root);
     else if (Array.isArray(type)) {
-      const types = type.filter((item) => item !== "null");
-      return { ...schema, type: types.length === 1 ? types[0] : undefined };
+      const nonNullTypes = type.filter((item) => item !== "null");
+      return { ...schema, type: nonNullTypes.length === 1 ? nonNullTypes[0] : undefined };
     } else {
-      const choices = choicesOf(schema);
-      if (choices.length !== 1) return schema;
-      schema = choices[0];
+      const unionMembers = unionMembersOf(schema);
+      if (unionMembers.length !== 1) return schema;
+      schema = unionMembers[0];
     }
   }
   return isObject(schema) ? schema : {};
 }
 
-function choicesOf(schema: Readonly<Record<string, unknown>>): readonly unknown[] {
-  const choices = schema.anyOf ?? schema.oneOf;
-  if (!Array.isArray(choices)) return [];
-  return choices.filter((choice) => !isObject(choice) || choice.type !== "null");
+function unionMembersOf(schema: Readonly<Record<string, unknown>>): readonly unknown[] {
+  const unionMembers = schema.anyOf ?? schema.oneOf;
+  if (!Array.isArray(unionMembers)) return [];
+  return unionMembers.filter((choice) => !isObject(choice) || choice.type !== "null");
 }
 
 /** Returns the target of a reference such as `#/$defs/User`. */

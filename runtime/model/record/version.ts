@@ -63,11 +63,11 @@ export function parseVersionRange(range: string): VersionRange {
   if (typeof range !== "string" || range.length > MAX_LENGTH) throw invalidRangeError(range);
   const alternatives = range.split("||").map((part) => parseAlternative(part.trim(), range));
   return (version) => {
-    const parsed = parseVersion(version);
+    const parsedVersion = parseVersion(version);
     return alternatives.some((alternative) =>
       typeof alternative === "string"
         ? alternative === version
-        : parsed !== undefined && isWithin(parsed, alternative)
+        : parsedVersion !== undefined && isWithin(parsedVersion, alternative)
     );
   };
 }
@@ -129,7 +129,7 @@ function comparatorsOf(operator: string, { given, prerelease }: PartialVersion):
    * Returns the upper bound that excludes the next major (`position` 0), minor (1) or patch (2) version and its
    * prereleases.
    */
-  const upperBound = (position: number): Comparator => ({
+  const upperBoundAt = (position: number): Comparator => ({
     operator: "<",
     version: nextVersion(version, position),
   });
@@ -139,11 +139,11 @@ function comparatorsOf(operator: string, { given, prerelease }: PartialVersion):
   switch (operator) {
     case "^": {
       const firstNonZeroIndex = given.findIndex((number) => number > 0);
-      return [lowerBound, upperBound(firstNonZeroIndex === -1 ? given.length - 1 : firstNonZeroIndex)];
+      return [lowerBound, upperBoundAt(firstNonZeroIndex === -1 ? given.length - 1 : firstNonZeroIndex)];
     }
     case "~":
     case "~>":
-      return [lowerBound, upperBound(Math.min(given.length - 1, 1))];
+      return [lowerBound, upperBoundAt(Math.min(given.length - 1, 1))];
     case ">":
       return isComplete
         ? [{ operator, version }]
@@ -153,9 +153,9 @@ function comparatorsOf(operator: string, { given, prerelease }: PartialVersion):
     case "<":
       return [{ operator, version: isComplete ? version : { ...version, prerelease: [0] } }];
     case "<=":
-      return isComplete ? [{ operator, version }] : [upperBound(given.length - 1)];
+      return isComplete ? [{ operator, version }] : [upperBoundAt(given.length - 1)];
     default:
-      return isComplete ? [{ operator: "=", version }] : [lowerBound, upperBound(given.length - 1)];
+      return isComplete ? [{ operator: "=", version }] : [lowerBound, upperBoundAt(given.length - 1)];
   }
 }
 
@@ -174,17 +174,17 @@ function nextVersion({ numbers }: Version, position: number): Version {
  * version, so `^1.2` never matches a beta.
  */
 function isWithin(version: Version, comparators: readonly Comparator[]): boolean {
-  if (!comparators.every((comparator) => fulfils(version, comparator))) return false;
+  if (!comparators.every((comparator) => satisfiesComparator(version, comparator))) return false;
   return version.prerelease.length === 0 ||
     comparators.some(({ version: { numbers, prerelease } }) =>
       prerelease.length > 0 && numbers.every((number, i) => number === version.numbers[i])
     );
 }
 
-function fulfils(version: Version, { operator, version: bound }: Comparator): boolean {
-  const order = compareVersions(version, bound);
-  if (order === 0) return operator.endsWith("=");
-  return operator.startsWith(order < 0 ? "<" : ">");
+function satisfiesComparator(version: Version, { operator, version: bound }: Comparator): boolean {
+  const comparison = compareVersions(version, bound);
+  if (comparison === 0) return operator.endsWith("=");
+  return operator.startsWith(comparison < 0 ? "<" : ">");
 }
 
 function compareVersions(a: Version, b: Version): number {

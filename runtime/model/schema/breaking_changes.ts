@@ -76,12 +76,12 @@ export interface BreakingChange {
 export function breakingChanges(old: DescribedService, now: DescribedService): BreakingChange[] {
   const changes: BreakingChange[] = [];
   for (const oldEndpoint of old.endpoints) {
-    const endpoint = oldEndpoint.name;
-    const newEndpoint = now.endpoints.find(({ name }) => name === endpoint);
+    const endpointName = oldEndpoint.name;
+    const newEndpoint = now.endpoints.find(({ name }) => name === endpointName);
     const differences = newEndpoint === undefined
       ? [{ path: "", reason: "is gone" }]
       : endpointDifferences(oldEndpoint, newEndpoint);
-    for (const { path, reason } of differences) changes.push({ endpoint, path, reason });
+    for (const { path, reason } of differences) changes.push({ endpoint: endpointName, path, reason });
   }
   return changes;
 }

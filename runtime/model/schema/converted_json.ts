@@ -21,7 +21,7 @@ import { runBounded } from "./large_values.ts";
 import { runSchema } from "./rejections.ts";
 import { type AnySchema, expectsDate, type StandardResult, valueOfResult } from "./schema.ts";
 
-type Result = StandardResult<unknown> | Promise<StandardResult<unknown>>;
+type ValidationResult = StandardResult<unknown> | Promise<StandardResult<unknown>>;
 
 /** A decoded JSON value that can be decoded again for a second validation. */
 export interface Decoded {
@@ -33,7 +33,7 @@ export interface Decoded {
 
 interface Conversion {
   readonly replacements: readonly Replacement[];
-  readonly run: (schema: AnySchema, value: unknown) => Result;
+  readonly run: (schema: AnySchema, value: unknown) => ValidationResult;
   /**
    * Whether the value is about to be written. A write is rejected if it fits the schema only with its dates left as
    * strings. A read is not, because values that are already stored or published must stay readable.
@@ -56,7 +56,7 @@ export function decodedJson(json: string): Decoded {
 }
 
 /** Runs the schema of a bucket on a stored value. */
-export function parseStored(schema: AnySchema, stored: Decoded): Result {
+export function parseStored(schema: AnySchema, stored: Decoded): ValidationResult {
   return validateStoredValue(schema, stored, READ_CONVERSION);
 }
 
@@ -84,11 +84,11 @@ export class StoredValueValidator {
    */
   validate(candidate: Decoded): unknown {
     const original = this.#original ??= candidate;
-    const run = (schema: AnySchema, value: unknown): Result => {
+    const run = (schema: AnySchema, value: unknown): ValidationResult => {
       this.#hasDates ||= candidate === original && value !== candidate.value;
       return runBounded(schema, value);
     };
-    const validateConverted = (value: unknown): Result =>
+    const validateConverted = (value: unknown): ValidationResult =>
       validateStoredValue(this.#schema, { value, again: candidate.again }, {
         ...READ_CONVERSION,
         run,
@@ -154,7 +154,7 @@ function copyOf(value: unknown, copies: Map<unknown, unknown> = new Map()): unkn
  * Validates a stored value. If the schema can accept each date string only as a date, the strings are converted first,
  * so that one run is enough.
  */
-function validateStoredValue(schema: AnySchema, row: Decoded, conversion: Conversion): Result {
+function validateStoredValue(schema: AnySchema, row: Decoded, conversion: Conversion): ValidationResult {
   const { run, isWrite } = conversion;
   const { convertsFirst, hasPreprocess } = dateUseOf(schema);
   const withConvertedDates = convertsFirst && !hasPreprocess ? withDates(schema, row.value) : undefined;
@@ -163,11 +163,15 @@ function validateStoredValue(schema: AnySchema, row: Decoded, conversion: Conver
   }
   const result = run(schema, withConvertedDates.value);
   if (isWrite || withConvertedDates.value === row.value) return result;
-  return andThen(result, (first) => isValid(first) ? first : validOr(run(schema, row.again()), first));
+  return andThen(result, (first) => isValid(first) ? first : validResultOr(run(schema, row.again()), first));
 }
 
 /** Runs the schema on the unconverted value, and then on the converted value if a conversion may change the result. */
-function validateThenConvert(schema: AnySchema, { value, again }: Decoded, conversion: Conversion): Result {
+function validateThenConvert(
+  schema: AnySchema,
+  { value, again }: Decoded,
+  conversion: Conversion,
+): ValidationResult {
   const { replacements, run, isWrite } = conversion;
   const { convertsFirst, hasPreprocess } = dateUseOf(schema);
   const hasDates = convertsFirst && withDates(schema, value).value !== value;
@@ -177,21 +181,21 @@ function validateThenConvert(schema: AnySchema, { value, again }: Decoded, conve
       // Run the schema again with dates: it cannot accept these strings, so the first run succeeded only because a
       // union or a `catch` dropped them.
       const secondResult = run(schema, withDates(schema, again()).value);
-      return isWrite ? secondResult : validOr(secondResult, first);
+      return isWrite ? secondResult : validResultOr(secondResult, first);
     }
-    let [converted, hasChanged] = [again(), false];
+    let [convertedValue, hasChanged] = [again(), false];
     for (const { where, replace } of replacements) {
-      converted = replaceScalars(inputShapeOf(schema), converted, {
+      convertedValue = replaceScalars(inputShapeOf(schema), convertedValue, {
         where,
         replace(part, at): unknown {
-          const replaced = replace(part, at);
-          hasChanged ||= replaced !== part;
-          return replaced;
+          const replacedPart = replace(part, at);
+          hasChanged ||= replacedPart !== part;
+          return replacedPart;
         },
       });
     }
     if (!hasChanged) return first;
-    const secondResult = run(schema, converted);
+    const secondResult = run(schema, convertedValue);
     // Let a rejection through for an event, so that it is retried: an event that is reported as invalid gets no further
     // attempt.
     if (!isPromise(secondResult) || !hasPreprocess || conversion === EVENT_CONVERSION) return secondResult;
@@ -204,11 +208,14 @@ function validateThenConvert(schema: AnySchema, { value, again }: Decoded, conve
   });
 }
 
-function andThen(result: Result, next: (settled: StandardResult<unknown>) => Result): Result {
+function andThen(
+  result: ValidationResult,
+  next: (settled: StandardResult<unknown>) => ValidationResult,
+): ValidationResult {
   return isPromise(result) ? Promise.resolve(result).then(next) : next(result);
 }
 
-function validOr(result: Result, fallback: StandardResult<unknown>): Result {
+function validResultOr(result: ValidationResult, fallback: StandardResult<unknown>): ValidationResult {
   return andThen(result, (settled) => isValid(settled) ? settled : fallback);
 }
 

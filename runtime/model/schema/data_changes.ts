@@ -78,8 +78,8 @@ export function dataChanges(old: DescribedData, now: DescribedData): DataChanges
     compareBuckets(old.buckets, now.buckets, changes);
   } else {
     const side = old.buckets === undefined ? "old" : "new";
-    const subjects = (old.buckets ?? now.buckets)?.map(({ kind, name }) => `${kind} ${name} is`);
-    for (const subject of subjects ?? ["buckets and tables are"]) {
+    const subjectPhrases = (old.buckets ?? now.buckets)?.map(({ kind, name }) => `${kind} ${name} is`);
+    for (const subject of subjectPhrases ?? ["buckets and tables are"]) {
       changes.warnings.push(
         `${subject} not compared: the muon of the ${side} version does not describe stored values`,
       );
@@ -138,8 +138,8 @@ function compareBuckets(
   for (const { kind, name, value } of before) {
     // There may be several buckets with this name, because during a migration a program declares one name with several
     // schemas.
-    const readers = after.filter((bucket) => bucket.name === name);
-    if (readers.length === 0) {
+    const sameNameBuckets = after.filter((bucket) => bucket.name === name);
+    if (sameNameBuckets.length === 0) {
       if (addedNames.length === 0) {
         warnings.push(`${kind} ${name} is no longer declared. Its values stay in the store`);
       } else {
@@ -148,14 +148,14 @@ function compareBuckets(
       }
       continue;
     }
-    if (readers.every((reader) => reader.kind !== kind)) {
+    if (sameNameBuckets.every((reader) => reader.kind !== kind)) {
       warnings.push(
         `${kind} ${name} is a ${
-          readers[0]!.kind
+          sameNameBuckets[0]!.kind
         } now. It keeps its values only if --kv and --db name one store`,
       );
     }
-    const schemas = readers.map((reader) => reader.value).filter(isDescribed);
+    const schemas = sameNameBuckets.map((reader) => reader.value).filter(isDescribed);
     if (schemas.length === 0 || !isDescribed(value)) {
       warnings.push(`${kind} ${name} is not compared: it has no JSON Schema`);
       continue;
@@ -163,7 +163,7 @@ function compareBuckets(
     const reasons = shortestListOf(schemas.map((to) => incompatibilities("value", value, to)));
     reportDifferences({ kind, name }, reasons, { breaking, warnings });
     const rewriteWarnings = shortestListOf(
-      schemas.map((to) => rewriteWarningsOf(value, to, readers[0]!.kind)),
+      schemas.map((to) => rewriteWarningsOf(value, to, sameNameBuckets[0]!.kind)),
     );
     for (const warning of rewriteWarnings) warnings.push(`${kind} ${name}: ${warning}`);
     if (reasons.length === 0 && schemas.every((from) => incompatibilities("value", from, value).length > 0)) {
@@ -182,7 +182,7 @@ function compareWorkflow(
   const subject = { kind: "workflow", name: before.name } as const;
   const reportAbandoned = (reason: string): void =>
     void changes.breaking.push({ ...subject, effect: "abandoned", reason });
-  const compare = (root: string, from: JsonSchemaObject, to: JsonSchemaObject): void => {
+  const compareSchemas = (root: string, from: JsonSchemaObject, to: JsonSchemaObject): void => {
     if (isDescribed(from) && isDescribed(to)) {
       reportDifferences(subject, incompatibilities(root, from, forUnparsedValues(to)), changes);
     } else {changes.warnings.push(
@@ -195,14 +195,15 @@ function compareWorkflow(
       `has version ${after.version} now, so no node continues the runs of version ${before.version}`,
     );
   }
-  if (after.input !== null) compare("input", before.input ?? {}, after.input);
+  if (after.input !== null) compareSchemas("input", before.input ?? {}, after.input);
   if (after.output !== undefined && isDescribed(after.output)) {
-    compare("output", before.output ?? {}, after.output);
+    compareSchemas("output", before.output ?? {}, after.output);
   }
   for (const [signal, schema] of Object.entries(before.signals)) {
     if (after.voidSignals?.includes(signal) && !isDescribed(schema)) continue;
-    if (Object.hasOwn(after.signals, signal)) compare(`signals.${signal}`, schema, after.signals[signal]!);
-    else reportAbandoned(`the signal ${signal} is gone, but runs may wait for it or have taken it`);
+    if (Object.hasOwn(after.signals, signal)) {
+      compareSchemas(`signals.${signal}`, schema, after.signals[signal]!);
+    } else reportAbandoned(`the signal ${signal} is gone, but runs may wait for it or have taken it`);
   }
 }
 

@@ -10,7 +10,7 @@ import { Shape } from "./json_shape.ts";
 import { type AnySchema, jsonSchema, LENIENT, LENIENT_VALIBOT } from "./schema.ts";
 import { innerSchemasOf, isZod, SCHEMA_SIZE_LIMITS, type ZodSchema } from "./zod_parts.ts";
 
-type Definition = ZodSchema["_zod"]["def"];
+type ZodDefinition = ZodSchema["_zod"]["def"];
 
 /** How a schema uses dates, as far as that is known without converting it to JSON Schema. */
 export interface DateUse {
@@ -66,13 +66,15 @@ function findDateUse(schema: AnySchema): DateUse {
   }
   const definitions = definitionsIn(schema, () => true);
   const hasType = (wantedType: string): boolean => definitions.some(({ type }) => type === wantedType);
-  const isStrictDate = ({ type, coerce }: Definition): boolean => type === "date" && coerce !== true;
+  const isStrictDate = ({ type, coerce }: ZodDefinition): boolean => type === "date" && coerce !== true;
   const hasPreprocess = definitions.some(isPreprocess);
-  const outsidePreprocess = hasPreprocess ? definitionsIn(schema, (def) => !isPreprocess(def)) : definitions;
+  const definitionsOutsidePreprocess = hasPreprocess
+    ? definitionsIn(schema, (def) => !isPreprocess(def))
+    : definitions;
   return {
     hasDates: hasType("date"),
     needsDates: definitions.some(isStrictDate),
-    convertsFirst: outsidePreprocess.some(isStrictDate) &&
+    convertsFirst: definitionsOutsidePreprocess.some(isStrictDate) &&
       (!hasPreprocess || hasType("union") || hasType("catch")),
     hasPreprocess,
     isExact: !hasPreprocess && !hasType("catch"),
@@ -84,8 +86,10 @@ function findDateUse(schema: AnySchema): DateUse {
  * first run.
  */
 function dateShapesFor(schema: AnySchema, value: unknown): DateShapes | undefined {
-  const cached = dateShapesCache.get(schema);
-  if (cached !== undefined || !dateUseOf(schema).convertsFirst || !hasDateText(value)) return cached;
+  const cachedShapes = dateShapesCache.get(schema);
+  if (cachedShapes !== undefined || !dateUseOf(schema).convertsFirst || !hasDateText(value)) {
+    return cachedShapes;
+  }
   const declaredShape = inputShapeOf(schema);
   const isExact = dateUseOf(schema).isExact || !declaredShape.contains(DATE_REPLACEMENT.where);
   dateShapesCache.set(schema, {
@@ -100,7 +104,7 @@ function hasDateText(value: unknown): boolean {
   for (const part of valuesToVisit) {
     if (typeof part === "string" && dateOf(part) !== undefined) return true;
     if (Array.isArray(part) || isPlainObject(part)) {
-      for (const inner of Object.values(part)) valuesToVisit.add(inner);
+      for (const nestedValue of Object.values(part)) valuesToVisit.add(nestedValue);
     }
   }
   return false;
@@ -115,7 +119,7 @@ function acceptedShapeOf(schema: AnySchema): Shape {
  * Returns the definitions of all parts of a zod schema. Returns an empty list if the schema is infinite, or if a lazy
  * part throws. Such a schema has no JSON Schema either.
  */
-function definitionsIn(schema: ZodSchema, shouldEnter: (def: Definition) => boolean): Definition[] {
+function definitionsIn(schema: ZodSchema, shouldEnter: (def: ZodDefinition) => boolean): ZodDefinition[] {
   const depthsBySchema = new Map([[schema, 0]]);
   try {
     for (const [part, depth] of depthsBySchema) {
@@ -131,7 +135,7 @@ function definitionsIn(schema: ZodSchema, shouldEnter: (def: Definition) => bool
   return Array.from(depthsBySchema.keys(), (part) => part._zod.def);
 }
 
-function isPreprocess({ in: first }: Definition): boolean {
+function isPreprocess({ in: first }: ZodDefinition): boolean {
   return isZod(first) && first._zod.def.type === "transform";
 }
 
@@ -183,7 +187,7 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
   }
   let hasDoubts = false;
   const ancestors: unknown[] = [];
-  const visit = (value: unknown, declared: Shape, accepted: Shape): unknown => {
+  const convertDates = (value: unknown, declared: Shape, accepted: Shape): unknown => {
     if (typeof value === "string") {
       const date = dateAt(declared, value);
       if (date === value || accepted === declared || dateAt(accepted, value) !== value) return date;
@@ -196,21 +200,24 @@ export function withDates(schema: AnySchema, rootValue: unknown): WithDates {
     if (!isList && !isPlainObject(value) || ancestors.includes(value)) return value;
     ancestors.push(value);
     let container = value as Record<string | number, unknown>;
-    const [declaredHere, acceptedHere] = [declared.narrowed(value), accepted.narrowed(value)];
+    const [narrowedDeclaredShape, narrowedAcceptedShape] = [
+      declared.narrowed(value),
+      accepted.narrowed(value),
+    ];
     for (const key of isList ? value.keys() : Object.keys(container)) {
       const innerShape = typeof key === "number"
-        ? declaredHere.item(key)
-        : declaredHere.field(key) ?? declaredHere.others;
+        ? narrowedDeclaredShape.item(key)
+        : narrowedDeclaredShape.field(key) ?? narrowedDeclaredShape.others;
       if (innerShape === undefined || !innerShape.contains(DATE_REPLACEMENT.where)) continue;
-      const part = visit(container[key], innerShape, acceptedHere.part(key));
-      if (part === container[key]) continue;
+      const convertedPart = convertDates(container[key], innerShape, narrowedAcceptedShape.part(key));
+      if (convertedPart === container[key]) continue;
       if (container === value) container = Object(isList ? [...value] : { ...container });
-      container[key] = part;
+      container[key] = convertedPart;
     }
     ancestors.pop();
     return container;
   };
-  const value = visit(rootValue, rootShapes.declared, rootShapes.accepted);
+  const value = convertDates(rootValue, rootShapes.declared, rootShapes.accepted);
   return { value, hasAmbiguousStrings: hasDoubts };
 }
 

@@ -31,7 +31,7 @@ export interface BucketDescription extends Omit<DeclaredBucket, "schema"> {
 const MAX_DECLARATIONS = 1_000;
 
 const processBuckets: DeclaredBucket[] = [];
-const byResource = new WeakMap<AnyResource, DeclaredBucket>();
+const bucketsByResource = new WeakMap<AnyResource, DeclaredBucket>();
 
 /**
  * Records the declaration of a bucket or table. muon's own buckets are left out, because muon migrates their values
@@ -39,15 +39,15 @@ const byResource = new WeakMap<AnyResource, DeclaredBucket>();
  */
 export function declareBucket(resource: AnyResource, bucket: DeclaredBucket): void {
   if (bucket.name.startsWith("muon.")) return;
-  byResource.set(resource, bucket);
+  bucketsByResource.set(resource, bucket);
   if (processBuckets.length < MAX_DECLARATIONS) processBuckets.push(bucket);
 }
 
 /** Returns the buckets and tables in `uses`, and those with other names that the process has declared so far. */
 export function declaredBuckets(uses: readonly AnyResource[] = []): readonly DeclaredBucket[] {
-  const listedBuckets = uses.map((resource) => byResource.get(resource)).filter((bucket) =>
+  const listedBuckets = uses.map((resource) => bucketsByResource.get(resource)).filter((bucket) =>
     bucket !== undefined
   );
-  const names = new Set(listedBuckets.map(({ name }) => name));
-  return [...listedBuckets, ...processBuckets.filter(({ name }) => !names.has(name))];
+  const listedBucketNames = new Set(listedBuckets.map(({ name }) => name));
+  return [...listedBuckets, ...processBuckets.filter(({ name }) => !listedBucketNames.has(name))];
 }

@@ -118,7 +118,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
   const input = jsonSchema(endpoint.input, "input");
   const output = jsonSchema(endpoint.output, "output");
   const { [HTTP_BODY]: body, [HTTP_DOWNLOAD]: download } = endpoint.metadata ?? {};
-  const httpStatus = declaredStatuses(endpoint.metadata);
+  const httpStatuses = declaredStatuses(endpoint.metadata);
   const { errors, ...schemas } = schemasOf(endpoint, { input, output });
   const notes = [
     ...(input.note === undefined ? [] : [`input: ${input.note}`]),
@@ -131,7 +131,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(body === undefined ? {} : { body }),
     ...(download === "true" ? { download: true } : {}),
-    ...(httpStatus.length === 0 ? {} : { httpStatus }),
+    ...(httpStatuses.length === 0 ? {} : { httpStatus: httpStatuses }),
     ...(endpoint.metadata?.[HTTP_CROSS_SITE] === "true" ? { crossSite: true } : {}),
     ...(endpoint.metadata?.[HTTP_EVENTS] === "true" ? { serverSentEvents: true } : {}),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
@@ -157,42 +157,42 @@ function schemasOf(
   endpoint: EndpointDefinition,
   { input, output }: Readonly<Record<"input" | "output", JsonSchema>>,
 ): EndpointSchemas {
-  const errors = Object.entries(endpoint.errors ?? {}).map(([name, { data, ...rest }]) =>
+  const errorEntries = Object.entries(endpoint.errors ?? {}).map(([name, { data, ...rest }]) =>
     [name, { ...rest, data: data === undefined ? null : jsonSchema(data, "output").schema }] as const
   );
   return {
     input: endpoint.input === undefined ? null : input.schema,
     ...(endpoint.input !== undefined && accepts(endpoint.input, undefined) ? { inputOptional: true } : {}),
     output: endpoint.output === undefined ? null : output.schema,
-    ...(errors.length === 0 ? {} : { errors: Object.fromEntries(errors) }),
+    ...(errorEntries.length === 0 ? {} : { errors: Object.fromEntries(errorEntries) }),
   };
 }
 
-const sharedInputs = new WeakMap<AnySchema, JsonSchema>();
+const sharedInputSchemaCache = new WeakMap<AnySchema, JsonSchema>();
 
 /**
  * Converts an input schema to JSON Schema, and caches the result where that is safe, because both the warnings at the
  * start and the record need it. The caller must not change the result.
  */
 export function sharedInputSchema(input: AnySchema | undefined): JsonSchema {
-  const cached = input && sharedInputs.get(input);
-  if (cached !== undefined) return cached;
-  const converted = jsonSchema(input, "input");
+  const cachedJsonSchema = input && sharedInputSchemaCache.get(input);
+  if (cachedJsonSchema !== undefined) return cachedJsonSchema;
+  const convertedSchema = jsonSchema(input, "input");
   // Cache only zod schemas without defaults. They are immutable, but the function of a default may fail or return
   // another value until the start hooks have run.
-  const isConstant = input?.["~standard"].vendor === "zod" && converted.note === undefined &&
-    !hasKey(converted.schema, "default");
-  if (isConstant) sharedInputs.set(input, converted);
-  return converted;
+  const isConstant = input?.["~standard"].vendor === "zod" && convertedSchema.note === undefined &&
+    !hasKey(convertedSchema.schema, "default");
+  if (isConstant) sharedInputSchemaCache.set(input, convertedSchema);
+  return convertedSchema;
 }
 
 /** Whether any object within a JSON Schema has a key. */
 export function hasKey(schema: object, key: string): boolean {
-  const objects = new Set([schema]);
-  for (const object of objects) {
+  const objectsToVisit = new Set([schema]);
+  for (const object of objectsToVisit) {
     if (key in object) return true;
     for (const value of Object.values(object)) {
-      if (typeof value === "object" && value !== null) objects.add(value);
+      if (typeof value === "object" && value !== null) objectsToVisit.add(value);
     }
   }
   return false;

@@ -26,7 +26,7 @@ import type { AnySchema, StandardSchemaV1 } from "./schema.ts";
  * ```
  */
 export type Input<S extends AnySchema> = S extends StandardSchemaV1<infer I, infer O>
-  ? (IsSameType<I, O> extends true ? O : Marked<O, I>)
+  ? (IsSameType<I, O> extends true ? O : MarkedWithInputType<O, I>)
   : never;
 
 /**
@@ -34,7 +34,7 @@ export type Input<S extends AnySchema> = S extends StandardSchemaV1<infer I, inf
  * because their intersections are `never`; `unknown`, because an intersection would hide it; and literals, because a
  * `switch` over them would no longer be exhaustive.
  */
-type Marked<O, I> = O extends undefined | null ? O
+type MarkedWithInputType<O, I> = O extends undefined | null ? O
   : unknown extends O ? O
   : O extends string | number ? (Record<never, never> extends Record<O, unknown> ? O & SentAs<I> : O)
   : O & SentAs<I>;

@@ -10,12 +10,12 @@ import { MuonError } from "../errors.ts";
 import { Shape, typesOf, valuesOf } from "./json_shape.ts";
 import { type AnySchema, jsonSchema } from "./schema.ts";
 
-const inputShapes = new WeakMap<AnySchema, Shape>();
+const inputShapeCache = new WeakMap<AnySchema, Shape>();
 
 /** Returns the shape of what a schema accepts. */
 export function inputShapeOf(schema: AnySchema): Shape {
-  if (!inputShapes.has(schema)) inputShapes.set(schema, Shape.of(jsonSchema(schema, "input").schema));
-  return inputShapes.get(schema)!;
+  if (!inputShapeCache.has(schema)) inputShapeCache.set(schema, Shape.of(jsonSchema(schema, "input").schema));
+  return inputShapeCache.get(schema)!;
 }
 
 /** A conversion that {@link replaceScalars} applies to the strings and numbers of a value. */
@@ -41,7 +41,7 @@ export function replaceScalars(root: Shape, rootValue: unknown, { where, replace
   const path = () =>
     keys.map((key, at) => typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`).join("")
       .slice(0, 200) || "the input";
-  const visit = (shape: Shape | undefined, value: unknown): unknown => {
+  const replaceIn = (shape: Shape | undefined, value: unknown): unknown => {
     if (shape === undefined || !shape.contains(where)) return value;
     if (typeof value === "string" || typeof value === "number" || typeof value === "bigint") {
       return where(shape) ? replace(value, { shape, path }) : value;
@@ -54,13 +54,13 @@ export function replaceScalars(root: Shape, rootValue: unknown, { where, replace
       const innerShape = typeof key === "number"
         ? narrowedShape.item(key)
         : narrowedShape.field(key) ?? narrowedShape.others;
-      const replaced = visit(innerShape, container[key]);
-      if (replaced !== container[key]) container[key] = replaced;
+      const replacedValue = replaceIn(innerShape, container[key]);
+      if (replacedValue !== container[key]) container[key] = replacedValue;
       keys.pop();
     }
     return value;
   };
-  return visit(root, rootValue);
+  return replaceIn(root, rootValue);
 }
 
 const NATIVE_TYPE_NAMES = ["Uint8Array", "Date", "bigint"];

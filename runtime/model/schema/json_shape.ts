@@ -32,7 +32,7 @@ interface SchemaDocument {
 
 const ANY_VALUE_SCHEMA: Schema = {};
 const COMBINATOR_KEYWORDS = ["anyOf", "oneOf", "allOf"];
-const rootShapes = new WeakMap<Schema, Shape>();
+const rootShapeCache = new WeakMap<Schema, Shape>();
 
 /** What a schema allows at one position in a value, such as a field or an item. */
 export class Shape {
@@ -44,7 +44,7 @@ export class Shape {
   readonly isAny: boolean;
   readonly #document: SchemaDocument;
   #fields: ReadonlyMap<string, Shape> | undefined;
-  #nested: { readonly others: Shape | undefined; readonly items: Shape | undefined } | undefined;
+  #nestedShapeCache: { readonly others: Shape | undefined; readonly items: Shape | undefined } | undefined;
   #tags: readonly string[] | undefined;
   readonly #containsCache = new Map<unknown, boolean>();
   readonly #partCache = new Map<string | number, Shape>();
@@ -66,10 +66,10 @@ export class Shape {
 
   /** Returns the shape of a whole schema. */
   static of(root: Schema): Shape {
-    let shape = rootShapes.get(root);
+    let shape = rootShapeCache.get(root);
     if (shape === undefined) {
       shape = Shape.#fromSchemas([root], { root, ids: new Map(), shapes: new Map() });
-      rootShapes.set(root, shape);
+      rootShapeCache.set(root, shape);
     }
     return shape;
   }
@@ -163,8 +163,8 @@ export class Shape {
 
   /** Returns the shape of the item at an index. The index matters only in a tuple. */
   item(at: number): Shape {
-    const tuple = this.members.find(({ prefixItems }) => Array.isArray(prefixItems));
-    const itemSchema = (tuple?.prefixItems as readonly unknown[] | undefined)?.[at];
+    const tupleSchema = this.members.find(({ prefixItems }) => Array.isArray(prefixItems));
+    const itemSchema = (tupleSchema?.prefixItems as readonly unknown[] | undefined)?.[at];
     return itemSchema === undefined
       ? this.items ?? Shape.ANY
       : Shape.#fromSchemas([itemSchema], this.#document);
@@ -177,8 +177,8 @@ export class Shape {
   part(key: string | number): Shape {
     let shape = this.#partCache.get(key);
     if (shape !== undefined) return shape;
-    const parts = this.members.map((member) => partOf(member, key));
-    shape = Shape.#fromSchemas(this.members.length === 0 ? [ANY_VALUE_SCHEMA] : parts, this.#document);
+    const partSchemas = this.members.map((member) => partSchemaOf(member, key));
+    shape = Shape.#fromSchemas(this.members.length === 0 ? [ANY_VALUE_SCHEMA] : partSchemas, this.#document);
     // Cache only declared fields: other keys come from values, so their number is unlimited.
     if (typeof key === "string" && this.fields.has(key)) this.#partCache.set(key, shape);
     return shape;
@@ -204,11 +204,11 @@ export class Shape {
     const bytes = [...fields].filter(([, field]) => field.isBytes).map(([name]) => name);
     const dataFieldName = bytes.length === 0 && fields.get("data")?.types.has("string") ? "data" : bytes[0];
     if (dataFieldName === undefined || bytes.length > 1) return undefined;
-    const firstDeclared = (...names: readonly string[]) => names.find((name) => fields.has(name));
+    const findFirstDeclaredField = (...names: readonly string[]) => names.find((name) => fields.has(name));
     return {
       data: dataFieldName,
-      name: firstDeclared("filename", "fileName", "name"),
-      type: firstDeclared("contentType", "type"),
+      name: findFirstDeclaredField("filename", "fileName", "name"),
+      type: findFirstDeclaredField("contentType", "type"),
     };
   }
 
@@ -218,14 +218,20 @@ export class Shape {
     if (isContained === undefined) {
       const reachableShapes = new Set<Shape>([this]);
       for (const shape of reachableShapes) {
-        const tuple = shape.#subschemasAt("prefixItems").flat().map((subschema) =>
+        const tupleItemShapes = shape.#subschemasAt("prefixItems").flat().map((subschema) =>
           Shape.#fromSchemas([subschema], this.#document)
         );
         const memberShapes = shape.tags.length === 0
           ? []
           : shape.members.map((subschema) => Shape.#fromMembers([subschema], this.#document));
         for (
-          const innerShape of [...shape.fields.values(), ...tuple, ...memberShapes, shape.others, shape.items]
+          const innerShape of [
+            ...shape.fields.values(),
+            ...tupleItemShapes,
+            ...memberShapes,
+            shape.others,
+            shape.items,
+          ]
         ) {
           if (innerShape !== undefined) reachableShapes.add(innerShape);
         }
@@ -242,7 +248,7 @@ export class Shape {
   #nestedShapes(): { readonly others: Shape | undefined; readonly items: Shape | undefined } {
     const shapeOf = (schemas: readonly unknown[]) =>
       schemas.length === 0 ? undefined : Shape.#fromSchemas(schemas, this.#document);
-    return this.#nested ??= {
+    return this.#nestedShapeCache ??= {
       others: shapeOf(this.#subschemasAt("additionalProperties")),
       items: shapeOf(this.#subschemasAt("items")),
     };
@@ -274,7 +280,7 @@ function constantsOf({ properties }: Schema, name: string): readonly unknown[] |
  * Returns the schema of a field or an item of a member, or `false` if the member rejects or removes that part. An
  * object with declared fields keeps other fields only if its schema says so.
  */
-function partOf(member: Schema, key: string | number): unknown {
+function partSchemaOf(member: Schema, key: string | number): unknown {
   const types = typesOf(member);
   if (types.length === 0) return ANY_VALUE_SCHEMA;
   if (!types.includes(typeof key === "number" ? "array" : "object")) return false;
@@ -289,11 +295,11 @@ function isBytes(shape: Shape): boolean {
 }
 
 function membersOf(schemas: readonly unknown[], root: Schema): readonly Schema[] {
-  const seen = new Set<unknown>();
+  const seenSchemas = new Set<unknown>();
   const collectMembers = (schema: unknown): readonly Schema[] => {
     if (!isObject(schema)) return schema === false ? [] : [ANY_VALUE_SCHEMA];
-    if (seen.has(schema)) return [];
-    seen.add(schema);
+    if (seenSchemas.has(schema)) return [];
+    seenSchemas.add(schema);
     const subschemas = COMBINATOR_KEYWORDS.flatMap((name) => Array.isArray(schema[name]) ? schema[name] : []);
     if (typeof schema.$ref === "string") subschemas.push(resolveReference(schema.$ref, root));
     return [

@@ -23,7 +23,7 @@ import {
  * full interface imports this file.
  */
 interface Validator {
-  readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => Result };
+  readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => ValidationResult };
 }
 
 interface Issue {
@@ -34,7 +34,7 @@ interface Issue {
 type SettledResult = { readonly value: unknown; readonly issues?: undefined } | {
   readonly issues: readonly Issue[];
 };
-type Result = SettledResult | Promise<SettledResult>;
+type ValidationResult = SettledResult | Promise<SettledResult>;
 
 /** The number of items and fields, at any depth, above which a value counts as large. */
 const LARGE_VALUE_SIZE = 1_000;
@@ -56,7 +56,7 @@ const MAX_PIECE_ISSUES = 100_000;
 const MAX_SPLIT_DEPTH = 1_000;
 
 /** Runs a schema on an untrusted value, and limits the memory that its issues can use. */
-export function runBounded(schema: Validator, value: unknown): Result {
+export function runBounded(schema: Validator, value: unknown): ValidationResult {
   if (weightOf(value) <= LARGE_VALUE_SIZE) return runSchema(schema, value);
   if (isZod(schema)) return runZod(schema, value);
   if (isValibot(schema)) return schema["~run"]({ value }, { abortEarly: true });
@@ -73,14 +73,14 @@ export function sizeOf(value: unknown, limit: number, perItem = Infinity): numbe
   let size = lengthOf(value) / perItem;
   let pendingContainers: object[] | undefined;
   for (let container = value; isContainer(container); container = pendingContainers?.pop()) {
-    const parts = Array.isArray(container) ? container : partsOf(container);
-    size += parts.length;
+    const childValues = Array.isArray(container) ? container : childValuesOf(container);
+    size += childValues.length;
     if (size > limit) break;
-    for (let i = 0; i < parts.length; i++) {
-      const part = parts[i];
-      if (typeof part === "string") size += part.length / perItem;
-      else if (isContainer(part)) (pendingContainers ??= []).push(part);
-      else size += lengthOf(part) / perItem;
+    for (let i = 0; i < childValues.length; i++) {
+      const childValue = childValues[i];
+      if (typeof childValue === "string") size += childValue.length / perItem;
+      else if (isContainer(childValue)) (pendingContainers ??= []).push(childValue);
+      else size += lengthOf(childValue) / perItem;
     }
   }
   return size;
@@ -99,13 +99,13 @@ function isContainer(value: unknown): value is object {
   return typeof value === "object" && value !== null && !ArrayBuffer.isView(value);
 }
 
-function partsOf(value: object): readonly unknown[] {
+function childValuesOf(value: object): readonly unknown[] {
   return value instanceof Map || value instanceof Set ? [...value] : Object.values(value);
 }
 
 /** A schema of valibot. */
 interface ValibotSchema {
-  "~run"(dataset: { readonly value: unknown }, config: { readonly abortEarly: true }): Result;
+  "~run"(dataset: { readonly value: unknown }, config: { readonly abortEarly: true }): ValidationResult;
 }
 
 function isValibot(schema: Validator): schema is Validator & ValibotSchema {
@@ -135,7 +135,7 @@ let startingSchema: ZodSchema | undefined;
  * Runs a zod schema with a limit on its issues. zod's own `abortEarly` is not enough: it does not stop at failed checks
  * such as `min`, nor in records.
  */
-function runZod(schema: Validator & ZodSchema, value: unknown): Result {
+function runZod(schema: Validator & ZodSchema, value: unknown): ValidationResult {
   patchToLimitIssues(schema);
   const outerSchema = startingSchema;
   startingSchema = schema;
@@ -237,16 +237,19 @@ async function runInSlices(
     return payload;
   }
   const parsedItems: unknown[] = [];
-  for (let from = 0, to = 0; from < parts.length; from = to) {
-    for (let weight = 0; to < parts.length && weight < LARGE_VALUE_SIZE; to++) {
-      weight += 1 + weightOf(parts[to]);
+  for (let sliceStart = 0, sliceEnd = 0; sliceStart < parts.length; sliceStart = sliceEnd) {
+    for (let weight = 0; sliceEnd < parts.length && weight < LARGE_VALUE_SIZE; sliceEnd++) {
+      weight += 1 + weightOf(parts[sliceEnd]);
     }
-    const slice = await zod.parse({ value: of(parts.slice(from, to)), issues: [] }, context);
-    for (const issue of slice.issues as { path?: unknown[] }[]) {
-      if (zod.def.type === "array" && typeof issue.path?.[0] === "number") issue.path[0] += from;
+    const parsedSlice = await zod.parse(
+      { value: of(parts.slice(sliceStart, sliceEnd)), issues: [] },
+      context,
+    );
+    for (const issue of parsedSlice.issues as { path?: unknown[] }[]) {
+      if (zod.def.type === "array" && typeof issue.path?.[0] === "number") issue.path[0] += sliceStart;
       if (payload.issues.push(issue) > MAX_ISSUES + 1) return stopChecking(payload);
     }
-    for (const part of entriesOf(slice.value as object)) parsedItems.push(part);
+    for (const part of entriesOf(parsedSlice.value as object)) parsedItems.push(part);
   }
   payload.value = of(parsedItems);
   if (checks.length === 0) return payload;
@@ -289,13 +292,13 @@ function stopChecking(payload: ZodPayload): ZodPayload {
 function runInPieces(
   schema: Validator,
   state: { readonly value: unknown; readonly pieces: Iterator<unknown>; found: number },
-): Result {
+): ValidationResult {
   const failureIfTooManyIssues = (result: SettledResult | undefined) =>
     (state.found += result?.issues?.length ?? 0) > MAX_PIECE_ISSUES
       ? { issues: result!.issues!.slice(0, MAX_ISSUES).map(withoutIndexes) }
       : undefined;
   for (let piece = state.pieces.next(); piece.done !== true; piece = state.pieces.next()) {
-    let result: Result | undefined;
+    let result: ValidationResult | undefined;
     try {
       result = runSchema(schema, piece.value);
     } catch {
@@ -325,7 +328,11 @@ function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
   if (!isContainer(value) || depth > MAX_SPLIT_DEPTH) return yield value;
   const isList = Array.isArray(value) || value instanceof Set;
   const keys = isList ? [] : value instanceof Map ? [...value.keys()] : Object.keys(value);
-  const parts = Array.isArray(value) ? value : value instanceof Map ? [...value.values()] : partsOf(value);
+  const parts = Array.isArray(value)
+    ? value
+    : value instanceof Map
+    ? [...value.values()]
+    : childValuesOf(value);
   // Put the primitive fields of an object into each of its pieces, because one of them may select the member of a
   // union.
   const primitiveFields = keys.length > LARGE_VALUE_SIZE
@@ -347,7 +354,7 @@ function* piecesOf(value: unknown, depth: number): Generator<unknown, void> {
     }
     size += partSize;
     if (partSize <= PIECE_SIZE) continue;
-    for (const inner of piecesOf(parts[index], depth + 1)) yield createPiece(index, [inner]);
+    for (const innerPiece of piecesOf(parts[index], depth + 1)) yield createPiece(index, [innerPiece]);
     [from, size] = [index + 1, 0];
   }
   if (from < parts.length) yield createPiece(from, parts.slice(from));
