@@ -21,7 +21,8 @@ async function same(...request) {
   const all = new Set(await Promise.all(Array.from({ length: 8 }, () => ask(...request))));
   all.add(await ask(...request));
   assert.equal(all.size, 1);
-  assert.doesNotMatch(workers.output(), /warn|error/i);
+  // The start rightly warns that an event cannot drop the responses in the memory of other isolates.
+  assert.doesNotMatch(workers.output(), /warn(?! +everyNode)|error/i);
   return [...all][0];
 }
 
