@@ -54,7 +54,7 @@ export function classNamesOf(name: string): { readonly type: string; readonly ha
 }
 
 /**
- * Returns the source files for a service of this name: the service, its test, its site, and `muon.jsonFileText`.
+ * Returns the source files for a service of this name: the service, its test, its site, and `muon.json`.
  *
  * @param options `route`: whether the method gets an `http` route and the constructor a setting, as in the edge
  *   templates.

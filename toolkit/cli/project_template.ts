@@ -96,7 +96,7 @@ export const TEMPLATES: Readonly<Record<string, ProjectTemplate>> = {
   },
 };
 
-/** The parts of a `deno.jsonFileText` that a template extends. */
+/** The parts of a `deno.json` that a template extends. */
 type DenoConfig = Readonly<Record<string, unknown> & Record<"imports" | "tasks", object>>;
 
 function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {

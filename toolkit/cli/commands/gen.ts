@@ -84,7 +84,7 @@ function checkDeclarations(io: Io, image: BufImage, folder: string): void {
   const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport);
   for (const { name } of sourceFiles) {
     const path = join(folder, name);
-    // Skip a file that is not at this path: with a `runBuf.yaml`, file names are relative to their module, and not to the
+    // Skip a file that is not at this path: with a `buf.yaml`, file names are relative to their module, and not to the
     // folder.
     if (!pathExists(path)) continue;
     const text = readFileSync(path, "utf8");

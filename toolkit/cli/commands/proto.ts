@@ -98,7 +98,7 @@ async function breakingChanges(
   try {
     const oldImage = await compileProto("old", await readInputFile(against));
     const newImage = await compileProto("new", text);
-    // Pass an empty configuration, so that buf ignores the project's `runBuf.yaml`, which is meant for other files.
+    // Pass an empty configuration, so that buf ignores the project's `buf.yaml`, which is meant for other files.
     const args = [
       "breaking",
       newImage,
