@@ -40,4 +40,6 @@ export const DNS: ServerKind = {
     resolver.setServers([`127.0.0.1:${port}`]);
     return resolver.resolve4("ready.test.").then(() => true, () => false);
   },
+  // The port can stay in use for a moment after the server has ended, because dnsmasq forks a child for each TCP query.
+  tooEarly: (output) => output.trimEnd().endsWith("Address already in use"),
 };
