@@ -75,14 +75,14 @@ export async function servePublic(
   },
 ): Promise<Host> {
   const limits = limitsOf(options.limits);
-  const native = routes[0]?.native;
-  if (native !== undefined) {
-    (await import("./native_port.ts")).checkNativePort(native, { platform, options, tls });
+  const nativeSite = routes[0]?.native;
+  if (nativeSite !== undefined) {
+    (await import("./native_port.ts")).checkNativePort(nativeSite, { platform, options, tls });
   }
   try {
     const hostOptions: SiteHostOptions = {
       ...address,
-      native,
+      native: nativeSite,
       keepsContext: options.withScope !== undefined && options.web !== undefined,
       exposed: true,
       upgrades: routes.some(({ upgrade }) => upgrade !== undefined),
@@ -94,16 +94,17 @@ export async function servePublic(
       ...(tls === undefined ? {} : { tls }),
     };
     const host = await platform.serve(hostOptions);
-    if (native !== undefined && tls?.renewable && host.renew === undefined) {
+    if (nativeSite !== undefined && tls?.renewable && host.renew === undefined) {
       log.warn('with server: "native", the public port needs a restart to use a renewed certificate');
     }
     for (const protocol of routes) host.mount(protocol);
     return host;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
-    const sharingHint = errorReason(error) === "address_in_use" && !address.reusePort && native === undefined
-      ? "; if processes should share the port, as the workers of node:cluster, start each with --public_reuse_port"
-      : "";
+    const sharingHint =
+      errorReason(error) === "address_in_use" && !address.reusePort && nativeSite === undefined
+        ? "; if processes should share the port, as the workers of node:cluster, start each with --public_reuse_port"
+        : "";
     throw new StartError(error.message.replaceAll("--server_address", "--public_address") + sharingHint, {
       cause: error,
     });

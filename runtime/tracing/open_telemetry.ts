@@ -246,8 +246,8 @@ export class OpenTelemetry {
       get: (_, key) => (read?.push(key), headers[key]),
     });
     const callerSpanContext = trace.getSpanContext(extractedContext);
-    // Do not use the request's span as the parent if the trace is synthetic, because that span mistakes a synthetic
-    // trace for a trace that is not sampled.
+    // Do not use the request's span as the parent of a synthetic trace, which has an id but no sampling decision. That
+    // span was started as if the trace were not sampled.
     const request = isInRequest && (hasSamplingDecision || traceparent === undefined)
       ? this.#requestSpan(callerSpanContext?.traceId ?? traceIdOf(traceparent))
       : undefined;

@@ -147,7 +147,7 @@ function encodeElement(value: unknown, shape: Shape | undefined): readonly [numb
       return [value < 2n ** 63n ? INT64 : UINT64, int64Of(value)];
     case "number":
       if (!Number.isSafeInteger(value) || Object.is(value, -0) || shape?.types.has("number")) {
-        return [DOUBLE_TYPE, bytesFilledBy(8, (view) => view.setFloat64(0, value, true))];
+        return [DOUBLE_TYPE, createFilledBytes(8, (view) => view.setFloat64(0, value, true))];
       }
       return (value | 0) === value ? [INT32, int32Of(value)] : [INT64, int64Of(BigInt(value))];
   }
@@ -158,14 +158,14 @@ function encodeElement(value: unknown, shape: Shape | undefined): readonly [numb
 }
 
 function int32Of(value: number): Uint8Array {
-  return bytesFilledBy(4, (view) => view.setInt32(0, value, true));
+  return createFilledBytes(4, (view) => view.setInt32(0, value, true));
 }
 
 function int64Of(value: bigint): Uint8Array {
-  return bytesFilledBy(8, (view) => view.setBigInt64(0, value, true));
+  return createFilledBytes(8, (view) => view.setBigInt64(0, value, true));
 }
 
-function bytesFilledBy(length: number, fill: (view: DataView) => void): Uint8Array {
+function createFilledBytes(length: number, fill: (view: DataView) => void): Uint8Array {
   const bytes = new Uint8Array(length);
   fill(new DataView(bytes.buffer));
   return bytes;

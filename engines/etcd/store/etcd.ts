@@ -269,19 +269,19 @@ export class EtcdKv implements Kv {
         progressed,
       });
     };
-    const extensionSteps = steps.filter(isExtension);
+    const ttlOnlySteps = steps.filter(isExtension);
     const replacingSteps = steps.filter(({ value }) => value !== undefined);
     // Limit the reads to the capacity that is left in the transaction. Reserve one operation, because the operations
     // nested in a write with `keepTtl` also count toward etcd's limit.
     const spareOperationCount = Math.max(
       0,
-      this.can.steps - 1 - extensionSteps.length - writeOperations.length,
+      this.can.steps - 1 - ttlOnlySteps.length - writeOperations.length,
     );
     try {
-      return await sendTransaction([...extensionSteps, ...replacingSteps.slice(0, spareOperationCount)]);
+      return await sendTransaction([...ttlOnlySteps, ...replacingSteps.slice(0, spareOperationCount)]);
     } catch (error) {
       // Retry without reading the replaced entries, because an account may be allowed to write but not to read.
-      if (failureOf(error) === "denied") return await sendTransaction(extensionSteps);
+      if (failureOf(error) === "denied") return await sendTransaction(ttlOnlySteps);
       if (failureOf(error) !== "full" || steps.length !== 1) throw error;
       return await this.#runWithoutTransaction(steps[0]!, signal) ?? Promise.reject(error);
     }

@@ -1,5 +1,5 @@
 /**
- * The interface through which the code that all SQL outboxes share accesses a specific database.
+ * The interface between the shared code of all SQL outboxes and a specific database.
  *
  * @module
  */

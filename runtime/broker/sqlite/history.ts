@@ -144,12 +144,12 @@ export class EventHistory {
     sql("DELETE FROM member WHERE until<=? OR queue NOT IN (SELECT id FROM queue)").run(
       now - UNNAMED_QUEUE_TTL,
     );
-    const nextQueue = sql("SELECT min(queue) AS id FROM work WHERE queue>?");
+    const selectNextQueueId = sql("SELECT min(queue) AS id FROM work WHERE queue>?");
     const deleteOrphanedWork = sql(
       `DELETE FROM work WHERE queue=? AND NOT EXISTS(SELECT 1 FROM queue WHERE id=?) AND
       position IN (SELECT position FROM work WHERE queue=? LIMIT ?)`,
     );
-    for (let id = nextQueue.get(0)!.id!; id !== null; id = nextQueue.get(id)!.id!) {
+    for (let id = selectNextQueueId.get(0)!.id!; id !== null; id = selectNextQueueId.get(id)!.id!) {
       while (deleteOrphanedWork.run(id, id, id, STEP_LIMITS.rows).changes > 0) yield;
     }
     const deleteOldDeadLetters = sql(

@@ -164,8 +164,9 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
 }
 
 /**
- * Patches the refinements and transforms of a zod 3 schema, because zod 3 drops only the promises that these functions
- * return. Returns `false` if the schema is infinite: then only its upper levels are patched.
+ * Patches a zod 3 schema, so that its promises cause no unhandled rejections. Only refinements and transforms need the
+ * patch, because zod 3 leaves no other promise unawaited. Returns `false` if the schema is infinite: then only its
+ * upper levels are patched.
  */
 function patchZod3(schema: unknown): boolean {
   const depthsBySchema = new Map([[schema, 0]]);
