@@ -73,7 +73,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     excuses: {
       bounded: UNBOUNDED,
       counts: UNCOUNTED,
-      lateSuccess: ["keyless", "If the event has a key, a late success does not stop its retry"],
+      lateSuccess: ["keyless", "the event is handled again, even if the first handler succeeds after all"],
       avoidsMember: [false, "Every retry of an event may go to the member that has just failed"],
       suspects: [false, "uses up an attempt of every event that the process had"],
     },
@@ -209,12 +209,12 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     has: ["deadLetters", "queues"],
     excuses: {
       bounded: UNBOUNDED,
-      counts: ["any", "`accepted` is then 0, and otherwise 1"],
+      counts: ["any", "If any queue takes the event, `accepted` is 1"],
       backlog: [
         "ready",
-        "counts only events that no member has, leaves out retries, and does not know how old",
+        "counts only the events that no member has reserved, and leaves out retries. It does not know the age",
       ],
-      lateSuccess: [false, "A success after that does not count"],
+      lateSuccess: [false, "A success after the reservation has ended does not count"],
     },
     page: "servers/rabbitmq.md",
   },
