@@ -215,7 +215,7 @@ export class MysqlPool implements Disposable {
  */
 function idleTimeOf(slot: PooledConnection): number {
   const { waitTimeout } = slot.connection;
-  // Close a connection that was never used soon: the work for which it was opened has got another connection.
+  // If the connection was never used, close it soon: the work for which it was opened has got another connection.
   if (waitTimeout === undefined) return SWEEP_INTERVAL;
   return isShared(slot) ? Math.min(MAX_IDLE_TIME, waitTimeout / 2) : Infinity;
 }

@@ -1,5 +1,5 @@
 /**
- * Connections to one nsqd, with the package `nsqjs`. The package's `Reader` and `NsqWriter` are not used, because they do
+ * Connections to one nsqd, with the package `nsqjs`. The package's `Reader` and `Writer` are not used, because they do
  * not detect an unresponsive server, and they decide on retries and backoff themselves.
  *
  * @module
