@@ -38,27 +38,27 @@ interface NodeCounters extends RecentTotals {
 
 /** Returns a finding for each method whose calls fail, time out, are refused or are slow. */
 export function checkCalls(snapshot: MeshSnapshot): readonly Finding[] {
-  const { share, least } = snapshot.watching === undefined
+  const { share: minRefusedFraction, least: minRefusedCount } = snapshot.watching === undefined
     ? REFUSAL_THRESHOLDS.once
     : REFUSAL_THRESHOLDS.watching;
   return counterGroupsOf(snapshot, "calls").flatMap((nodeCounters): Finding | [] => {
     const { name, answer: { record } } = nodeCounters[0]!;
-    const { requests, refused, slow } = sumOfTotals(nodeCounters);
+    const { requests, refused: refusedCount, slow: slowCount } = sumOfTotals(nodeCounters);
     const failureFinding = failureFindingOf(nodeCounters, { survey: snapshot, noun: "calls" });
-    const isRefusing = refused >= Math.max(least, share * requests);
+    const isRefusing = refusedCount >= Math.max(minRefusedCount, minRefusedFraction * requests);
     if (
       failureFinding === undefined && !isRefusing &&
-      slow < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requests)
+      slowCount < Math.max(MIN_SLOW_CALLS, MIN_FAILURE_RATE * requests)
     ) return [];
-    const method = methodsOf([record]).find((one) => one.name === name);
+    const method = methodsOf([record]).find((candidate) => candidate.name === name);
     const methodLabel = `${record.name} ${method === undefined ? name : memberOf(method)}`;
     const findingSubject = { kind: "failure", service: record.name, name } as const;
     if (failureFinding !== undefined) {
       return { ...failureFinding, what: `${methodLabel}: ${failureFinding.what}`, about: findingSubject };
     }
     const [count, problem] = isRefusing
-      ? [refused, "failed through mistakes of their callers"]
-      : [slow, `took ${SLOW_CALL_THRESHOLD / 1_000} s or longer`];
+      ? [refusedCount, "failed through mistakes of their callers"]
+      : [slowCount, `took ${SLOW_CALL_THRESHOLD / 1_000} s or longer`];
     return {
       ok: "warn",
       what: `${methodLabel}: ${count} of ${requests} calls ${problem} in the last minute`,
@@ -123,14 +123,14 @@ export function checkMissingServices({ registered, answers, watching }: MeshSnap
       countFailedCalls(value, service) > countFailedCalls(watching?.earlier.get(node.id), service)
     ).map(({ service, from = record.name }) => ({ service, from }))
   );
-  return Array.from(Map.groupBy(failingCalls, ({ service }) => service), ([service, nodeCounters]) => ({
+  return Array.from(Map.groupBy(failingCalls, ({ service }) => service), ([service, callsToService]) => ({
     ok: "warn",
     isUrgent: true,
     what: `${service} has no node, and calls of ${
-      [...new Set(nodeCounters.map(({ from }) => from))].join(", ")
+      [...new Set(callsToService.map(({ from }) => from))].join(", ")
     } to it have failed`,
     next: "start it, or compare the names: muon list",
-    about: { kind: "service", service: nodeCounters[0]!.from },
+    about: { kind: "service", service: callsToService[0]!.from },
   }));
 }
 
@@ -198,19 +198,21 @@ function failureFindingOf(
 
 /** Returns a text that names the failing nodes. It also names their version if no healthy node runs that version. */
 function describeBadNodes(
-  bad: readonly NodeCounters[],
+  badNodeCounters: readonly NodeCounters[],
   { good: goodNodeCounters, survey: snapshot }: {
     readonly good: readonly NodeCounters[];
     readonly survey: MeshSnapshot;
   },
 ): string {
-  const versions = new Set(bad.map(({ answer }) => answer.record.version));
-  const nodes = [
-    ...new Set(bad.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
+  const versions = new Set(badNodeCounters.map(({ answer }) => answer.record.version));
+  const nodeLabels = [
+    ...new Set(badNodeCounters.map(({ answer: { node } }) => `${snapshot.ids.get(node)} at ${node.address}`)),
   ];
-  const nodesPhrase = nodes.length === 1 ? `on the node ${nodes[0]}` : `on ${nodes.length} nodes`;
+  const nodesPhrase = nodeLabels.length === 1
+    ? `on the node ${nodeLabels[0]}`
+    : `on ${nodeLabels.length} nodes`;
   if (!goodNodeCounters.some(({ answer }) => versions.has(answer.record.version))) {
     return `in version ${[...versions].join(" and ")}, ${nodesPhrase}`;
   }
-  return nodes.length === 1 ? nodesPhrase : `${nodesPhrase}, such as ${nodes[0]}`;
+  return nodeLabels.length === 1 ? nodesPhrase : `${nodesPhrase}, such as ${nodeLabels[0]}`;
 }

@@ -116,10 +116,10 @@ export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonl
       watching?.backlog ?? readBacklog(line, { records, signal, timeout, patience: timeout }),
     ]);
     const now = line.system.clock.wall();
-    const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
+    const ownBrokerName = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
     const backlogFindings = [
       ...queueFindings(backlog, { now, survey: snapshot }),
-      ...outboxFindings(backlog, { now, own: broker }),
+      ...outboxFindings(backlog, { now, own: ownBrokerName }),
     ];
     const { unreadBrokers = [] } = await deadLettersPromise.catch((): Partial<UnreadSources> => ({}));
     const brokerFailureFindings = mergeUnreadBrokers(unreadBrokers, backlog.unreadBrokers ?? []).map((
@@ -138,13 +138,13 @@ export async function checkStoredEvents(snapshot: MeshSnapshot): Promise<readonl
 }
 
 /** Returns the finding that the broker, or a part of the broker, cannot be read. */
-function brokerFailure(part: string, error: unknown, address = "--broker_address"): Finding {
+function brokerFailure(partLabel: string, error: unknown, addressLabel = "--broker_address"): Finding {
   return {
     ok: false,
-    what: `${part} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
+    what: `${partLabel} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
     next: engineFailureOf(error) === "denied"
       ? "ask the operator of the broker's server for this right, or use another account"
-      : `check ${address} and that its server runs`,
+      : `check ${addressLabel} and that its server runs`,
   };
 }
 
@@ -164,7 +164,7 @@ async function checkDeadLetters(deadLettersPromise: Promise<LetterList>): Promis
 }
 
 function* queueFindings(
-  { queues, left, stranded }: Backlog,
+  { queues, left: leftoverFile, stranded }: Backlog,
   { now, survey: snapshot }: { now: number; survey: MeshSnapshot },
 ): Iterable<Omit<Finding, "ok">> {
   // Do not advise `--delete_queue` for an external topic: that would delete the queue on the external broker, instead
@@ -177,35 +177,36 @@ function* queueFindings(
     };
   }
   for (const queueState of queues) {
-    const { topic, queue, members, waiting: waitingCount, oldest = now } = queueState;
+    const { topic, queue, members: consumerCount, waiting: waitingCount, oldest: oldestEventAt = now } =
+      queueState;
     const problemText = `${topic} has ${eventCount(waitingCount)} in the queue ${queue}`;
     if (stranded?.queues.includes(queueState)) {
       yield {
         what: `${problemText} of muon's own broker, although the topic is external`,
         next: strandedAdvice,
       };
-    } else if (members === 0 && waitingCount > 0) {
+    } else if (consumerCount === 0 && waitingCount > 0) {
       yield {
         what: `${problemText}, which has no member`,
         next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
       };
-    } else if (now - oldest > MAX_EVENT_AGE) {
+    } else if (now - oldestEventAt > MAX_EVENT_AGE) {
       const consumerService = snapshot.answers.find(({ value }) =>
         value?.handled.some((row) => row.topic === topic && row.queue === queue)
       )?.record.name;
       yield {
-        what: `${problemText}, the oldest for ${formatDuration((now - oldest) / 1_000)}`,
+        what: `${problemText}, the oldest for ${formatDuration((now - oldestEventAt) / 1_000)}`,
         next: consumerService === undefined
           ? "look at the log of its members, or start more of them"
           : `start more nodes of ${consumerService}, or look at their log: muon logs ${consumerService}`,
       };
     }
   }
-  if (left === undefined) return;
-  const waitingCount = left.queues.reduce((sum, { waiting: waitingCount }) => sum + waitingCount, 0);
+  if (leftoverFile === undefined) return;
+  const waitingCount = leftoverFile.queues.reduce((sum, { waiting: waitingCount }) => sum + waitingCount, 0);
   yield {
-    what: `${left.path} still has ${eventCount(waitingCount)} for ${
-      [...new Set(left.queues.map(({ queue }) => queue))].join(", ")
+    what: `${leftoverFile.path} still has ${eventCount(waitingCount)} for ${
+      [...new Set(leftoverFile.queues.map(({ queue }) => queue))].join(", ")
     }`,
     next: "run their subscribers with --broker sqlite until they are handled",
   };
@@ -215,7 +216,7 @@ function* outboxFindings(
   { outboxes }: Backlog,
   { now, own: ownBroker }: { now: number; own: string },
 ): Iterable<Omit<Finding, "ok">> {
-  for (const { name, lanes, refused, problem, stranded = [] } of outboxes) {
+  for (const { name, lanes, refused: refusedCount, problem, stranded = [] } of outboxes) {
     if (problem !== undefined) {
       yield { what: `the outbox ${name} cannot be read: ${problem}`, next: "check that its server runs" };
     }
@@ -225,9 +226,9 @@ function* outboxFindings(
         next: "move its rows to the table of the outbox, unless another program publishes them",
       };
     }
-    if (refused > 0) {
+    if (refusedCount > 0) {
       yield {
-        what: `the outbox ${name} has ${eventCount(refused)} that cannot be published`,
+        what: `the outbox ${name} has ${eventCount(refusedCount)} that cannot be published`,
         next: "the reasons are in the column refused of muon_outbox, or in the bucket muon.outbox.refused",
       };
     }

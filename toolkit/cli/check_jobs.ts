@@ -34,9 +34,9 @@ export async function checkJobs(
       return Array.from(Map.groupBy(jobs, ({ name }) => name)).flatMap(
         ([name, nodeReports]): Finding | [] => {
           const { method } = nodeReports[0]!;
-          const fact = facts.find((fact) => fact.name === name);
-          const lastStoredRun = parseLastRunText(fact?.note);
-          const dueAt = parseNextRunText(fact?.value);
+          const jobFact = facts.find((jobFact) => jobFact.name === name);
+          const lastStoredRun = parseLastRunText(jobFact?.note);
+          const dueAt = parseNextRunText(jobFact?.value);
           const overdueMs = line.system.clock.wall() - dueAt;
           // Ignore a due time that is not later than the last stored run: while a job runs, a node of an earlier release
           // reports the time of that run as the next due time.

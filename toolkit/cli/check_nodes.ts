@@ -17,10 +17,12 @@ import { isAlive, type NodeResponse } from "./nodes.ts";
 const MAX_CLOCK_SKEW = 2;
 
 /** Returns findings about nodes that do not respond, have a wrong clock, or cannot reach their registry. */
-export function checkNodes({ line, answers, ids, watching }: MeshSnapshot): readonly Finding[] {
+export function checkNodes(
+  { line, answers, ids: shortIdByNode, watching }: MeshSnapshot,
+): readonly Finding[] {
   const now = line.system.clock.wall();
   const findings = answers.flatMap((answer) =>
-    diagnoseNode(answer, ids.get(answer.node)!, now).map((finding): Finding => ({
+    diagnoseNode(answer, shortIdByNode.get(answer.node)!, now).map((finding): Finding => ({
       ...finding,
       about: { kind: "service", service: answer.record.name },
     }))
@@ -34,7 +36,7 @@ export function checkNodes({ line, answers, ids, watching }: MeshSnapshot): read
 
 /** Returns the findings about one node. */
 function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: number): readonly Finding[] {
-  const { record, node, value, error, ms } = answer;
+  const { record, node, value: nodeStats, error, ms: responseTimeMs } = answer;
   const nodeLabel = `${record.name} ${id} at ${node.address}`;
   if (!isAlive(answer)) {
     const advice = error!.status === "unavailable"
@@ -45,8 +47,8 @@ function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: num
     return [{ ok: false, what: `${nodeLabel}: ${error!.detail}`, next: advice }];
   }
   const findings: Finding[] = [];
-  const clockSkewSeconds = value?.timestamp === undefined ? 0 : value.timestamp - now / 1_000;
-  if (Math.abs(clockSkewSeconds) > MAX_CLOCK_SKEW + ms / 1_000) {
+  const clockSkewSeconds = nodeStats?.timestamp === undefined ? 0 : nodeStats.timestamp - now / 1_000;
+  if (Math.abs(clockSkewSeconds) > MAX_CLOCK_SKEW + responseTimeMs / 1_000) {
     findings.push({
       ok: "warn",
       what: `${nodeLabel}: its clock is ${Math.round(Math.abs(clockSkewSeconds))} s ${
@@ -55,10 +57,10 @@ function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: num
       next: "synchronize the clocks: records expire by them",
     });
   }
-  if (value?.registryAway !== undefined) {
+  if (nodeStats?.registryAway !== undefined) {
     findings.push({
       ok: "warn",
-      what: `${nodeLabel} has not reached its registry for ${value.registryAway} s`,
+      what: `${nodeLabel} has not reached its registry for ${nodeStats.registryAway} s`,
       next: "check that the registry runs, and that this node can connect to it",
     });
   }
@@ -67,7 +69,7 @@ function diagnoseNode(answer: NodeResponse<NodeStatistics>, id: string, now: num
 
 /** Returns findings about nodes that are not ready, and about their subscriptions and outboxes that do not work. */
 export async function checkHealth(
-  { line, answers, ids, signal, watching }: MeshSnapshot,
+  { line, answers, ids: shortIdByNode, signal, watching }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const respondingRecords = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
   // Do not trigger the nodes' health checks for the dashboard: an open page must not make them run more often.
@@ -78,7 +80,7 @@ export async function checkHealth(
   const unreadyFindings = nodeHealthResults.flatMap(({ record, node, failing }): Finding | [] =>
     failing === undefined ? [] : {
       ok: false,
-      what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${
+      what: `${record.name} ${shortIdByNode.get(node)} at ${node.address} is not ready: ${
         formatFailingChecks(failing)
       }`,
       next: "check the settings of this node, and that it can reach what the check needs",

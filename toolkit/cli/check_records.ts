@@ -25,18 +25,18 @@ export function registryFailure(registry: MeshSnapshot["registry"], error: unkno
  * format than this release can read.
  */
 export function checkRegistry({ registry }: MeshSnapshot): readonly Finding[] {
-  const { away = 0 } = registry;
+  const { away: unreachableMs = 0 } = registry;
   const unreadableText = unreadableRecordText(registry);
   const findings: Finding[] = [];
   if (unreadableText !== undefined) {
     findings.push({ ok: false, what: unreadableText, next: "install a newer muon" });
   }
-  if (away > 0) {
+  if (unreachableMs > 0) {
     findings.push({
       ok: "warn",
       isUrgent: true,
       what: `the ${registryLabelOf(registry)} has not responded for ${
-        formatDuration(away / 1_000)
+        formatDuration(unreachableMs / 1_000)
       }; these are its last known services`,
       next: REGISTRY_ADVICE,
     });
@@ -65,13 +65,15 @@ export async function checkRoutes({ registered: records }: MeshSnapshot): Promis
 
 /** Returns a finding for each method whose schemas differ between the running versions of its service. */
 export function checkVersions({ registered }: MeshSnapshot): readonly Finding[] {
-  return [...Map.groupBy(registered, ({ name }) => name)].flatMap(([name, versions]) => {
-    if (versions.length < 2) return [];
+  return [...Map.groupBy(registered, ({ name }) => name)].flatMap(([name, versionRecords]) => {
+    if (versionRecords.length < 2) return [];
     const versionsByEndpoint = Map.groupBy(
-      versions.flatMap(({ version, endpoints }) => endpoints.map((endpoint) => ({ version, endpoint }))),
+      versionRecords.flatMap(({ version, endpoints }) =>
+        endpoints.map((endpoint) => ({ version, endpoint }))
+      ),
       ({ endpoint }) => endpoint.name,
     );
-    return methodsOf(versions).flatMap((method): Finding | [] => {
+    return methodsOf(versionRecords).flatMap((method): Finding | [] => {
       const versionsWithMethod = versionsByEndpoint.get(method.name)!;
       if (new Set(versionsWithMethod.map(({ endpoint }) => endpoint.metadata.schema)).size < 2) return [];
       const versionList = versionsWithMethod.map(({ version }) => version).join(" and ");

@@ -18,7 +18,7 @@ import type { Finding, MeshSnapshot } from "./findings.ts";
 
 /** Compares the stored access rules with the running services, and returns a finding for each rule that has no effect. */
 export async function checkRules(
-  { line, registered: records, records: responding, signal }: MeshSnapshot,
+  { line, registered: records, records: respondingRecords, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   // Without services, no rule can match.
   if (records.length === 0) return [];
@@ -56,20 +56,23 @@ export async function checkRules(
     } else if (rule.access === "denied") denyRules.push(rule);
   }
   const unguardedResults = await Promise.all(
-    [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]): Promise<Finding[]> => {
-      const rule = denyRules.find(({ service }) => service !== "*" && matches(service, name));
-      if (rule === undefined) return [];
-      const { node, resources } = await readResourceUsage(line, record!, signal, [
-        authenticatorWithRules.name,
-      ]);
-      return node === undefined || resources.some((resource) => resource.name === authenticatorWithRules.name)
-        ? []
-        : [{
-          ok: "warn",
-          what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
-          next: "add allow() to the service; without it, only muon api --api_rules applies the rule",
-        }];
-    }),
+    [...Map.groupBy(respondingRecords, ({ name }) => name)].map(
+      async ([name, [record]]): Promise<Finding[]> => {
+        const rule = denyRules.find(({ service }) => service !== "*" && matches(service, name));
+        if (rule === undefined) return [];
+        const { node, resources } = await readResourceUsage(line, record!, signal, [
+          authenticatorWithRules.name,
+        ]);
+        return node === undefined ||
+            resources.some((resource) => resource.name === authenticatorWithRules.name)
+          ? []
+          : [{
+            ok: "warn",
+            what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
+            next: "add allow() to the service; without it, only muon api --api_rules applies the rule",
+          }];
+      },
+    ),
   );
   return [...findings, ...unguardedResults.flat()];
 }

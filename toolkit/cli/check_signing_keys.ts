@@ -32,7 +32,7 @@ interface KeyUser {
  * Two stores that were chosen with `--kv` are not compared, because different URLs may lead to the same server.
  */
 export async function checkSigningKeys({ line, records, signal }: MeshSnapshot): Promise<readonly Finding[]> {
-  const nodes = await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
+  const nodeKeyUsers = await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
     const { resources, error } = await readResourceUsage(line, { ...record, nodes: [node] }, signal, [
       authenticator.name,
       authenticatorWithRules.name,
@@ -44,8 +44,11 @@ export async function checkSigningKeys({ line, records, signal }: MeshSnapshot):
   });
   // Include this command in place of `muon token` and `muon api`: they register no node, but usually have the same
   // settings.
-  const keyUsers: readonly KeyUser[] = [...nodes, { name: "this command", store: storeOfCommand(line) }];
-  return nodes.filter(({ store }) => store === "default").flatMap(({ name, node }): Finding | [] => {
+  const keyUsers: readonly KeyUser[] = [...nodeKeyUsers, {
+    name: "this command",
+    store: storeOfCommand(line),
+  }];
+  return nodeKeyUsers.filter(({ store }) => store === "default").flatMap(({ name, node }): Finding | [] => {
     const namesWithOtherKeys = new Set(
       keyUsers.filter((user) => hasOtherKeys(user, node)).map((user) => user.name),
     );
@@ -74,8 +77,8 @@ function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser[
   const authResource = resources.find(({ name }) =>
     name === authenticator.name || name === authenticatorWithRules.name
   );
-  const factValueOf = (wanted: string): string | undefined =>
-    authResource?.facts.find(({ name }) => name === wanted)?.value;
+  const factValueOf = (factName: string): string | undefined =>
+    authResource?.facts.find(({ name }) => name === factName)?.value;
   if (splitUrl(factValueOf("issuer") ?? "").name !== "store") return undefined;
   const url = factValueOf("store");
   // Nodes of earlier releases do not report the store.

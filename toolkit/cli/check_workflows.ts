@@ -42,17 +42,17 @@ export async function checkWorkflows(
   { line, records, signal }: MeshSnapshot,
 ): Promise<readonly Finding[]> {
   const processRecords = records.filter(({ nodes }) => !nodes.every(isOnEdge));
-  const nodes = new WorkflowOperatorClient(line, signal);
-  const [workflows, orphans] = await Promise.all([
-    nodes.overview(processRecords),
-    nodes.orphans(processRecords),
+  const operatorClient = new WorkflowOperatorClient(line, signal);
+  const [overviews, orphans] = await Promise.all([
+    operatorClient.overview(processRecords),
+    operatorClient.orphans(processRecords),
   ]);
-  const findingsByWorkflow = await Promise.all(workflows.map(async (overview) => {
+  const findingsByWorkflow = await Promise.all(overviews.map(async (overview) => {
     const { service, workflow, blocked = 0 } = overview;
     const findingSubject = { kind: "workflow", service, name: workflow } as const;
     const target = { service, workflow, records: processRecords.filter(({ name }) => name === service) };
-    const cause = blocked > 0 ? await blockedReasonOf(nodes, target) : undefined;
-    const retryFindings = overview.error === undefined ? await retryFindingsOf(nodes, target) : [];
+    const cause = blocked > 0 ? await blockedReasonOf(operatorClient, target) : undefined;
+    const retryFindings = overview.error === undefined ? await retryFindingsOf(operatorClient, target) : [];
     return [
       ...Array.from(
         problemsOf(overview, cause),
@@ -72,10 +72,10 @@ export async function checkWorkflows(
 
 /** Returns why the first blocked run is blocked, or `undefined` if no node reports a reason. */
 function blockedReasonOf(
-  nodes: WorkflowOperatorClient,
+  operatorClient: WorkflowOperatorClient,
   target: DeployedWorkflow,
 ): Promise<string | undefined> {
-  return nodes.ask(target, { action: "list", state: "blocked", limit: 1 })
+  return operatorClient.ask(target, { action: "list", state: "blocked", limit: 1 })
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
 
@@ -84,19 +84,21 @@ function blockedReasonOf(
  * example.
  */
 async function retryFindingsOf(
-  nodes: WorkflowOperatorClient,
+  operatorClient: WorkflowOperatorClient,
   target: DeployedWorkflow,
 ): Promise<readonly Finding[]> {
   const { service, workflow } = target;
   // Ignore errors here: older nodes do not know this action, and the overview already reports a store that is down.
-  const { runs = [] } = await nodes.ask(target, { action: "retried" }).catch((): Partial<RunPage> => ({}));
+  const { runs = [] } = await operatorClient.ask(target, { action: "retried" }).catch((): Partial<
+    RunPage
+  > => ({}));
   if (runs.length === 0) return [];
   const problemText = `${service} ${workflow} retries a step in ${
     runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
   }`;
-  for (const { id, account: starter, isOwned } of runs) {
-    const account = isOwned ? starter : undefined;
-    const runDetails = await nodes.ask(target, { action: "show", id, account }).catch((error) =>
+  for (const { id, account: starterAccount, isOwned } of runs) {
+    const account = isOwned ? starterAccount : undefined;
+    const runDetails = await operatorClient.ask(target, { action: "show", id, account }).catch((error) =>
       MuonError.from(error)
     );
     if (runDetails instanceof MuonError) {
@@ -123,12 +125,13 @@ async function retryFindingsOf(
  * declined cards in a shop. Failed runs never change the exit code.
  */
 function* failureFindingsOf(overview: WorkflowOverview): Iterable<Finding> {
-  const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted } = overview;
+  const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted: uncountedReason } =
+    overview;
   const workflowLabel = `${service} ${workflow}`;
-  if (uncounted !== undefined) {
+  if (uncountedReason !== undefined) {
     yield {
       ok: "warn",
-      what: `the failed runs of ${workflowLabel} are not counted: ${uncounted}`,
+      what: `the failed runs of ${workflowLabel} are not counted: ${uncountedReason}`,
       next: `muon workflows ${workflowLabel} --state failed`,
     };
   }
@@ -167,8 +170,16 @@ function causeText({ step, error }: FailureGroup): string {
 }
 
 function* problemsOf(
-  { service, workflow, version, blocked = 0, overdue = 0, newer = 0, error }: WorkflowOverview,
-  blockedBy: string | undefined,
+  {
+    service,
+    workflow,
+    version,
+    blocked: blockedCount = 0,
+    overdue: overdueMs = 0,
+    newer: newerVersionRunCount = 0,
+    error,
+  }: WorkflowOverview,
+  blockedReason: string | undefined,
 ): Iterable<Omit<Finding, "ok">> {
   const workflowLabel = `${service} ${workflow}`;
   if (error !== undefined) {
@@ -177,24 +188,24 @@ function* problemsOf(
       next: `muon workflows ${workflowLabel}`,
     };
   }
-  if (blocked > 0) {
+  if (blockedCount > 0) {
     yield {
-      what: `${workflowLabel} has ${countText(blocked)} blocked ${blocked === 1 ? "run" : "runs"}`,
-      cause: blockedBy,
+      what: `${workflowLabel} has ${countText(blockedCount)} blocked ${blockedCount === 1 ? "run" : "runs"}`,
+      cause: blockedReason,
       next: `muon workflows ${workflowLabel} --state blocked`,
     };
   }
-  if (newer > 0) {
+  if (newerVersionRunCount > 0) {
     yield {
-      what: `${workflowLabel} has ${countText(newer)} ${
-        newer === 1 ? "run that waits" : "runs that wait"
+      what: `${workflowLabel} has ${countText(newerVersionRunCount)} ${
+        newerVersionRunCount === 1 ? "run that waits" : "runs that wait"
       } for a version above ${version}`,
       next: "deploy the newer code again: a node leaves the runs of a higher version alone",
     };
   }
-  if (overdue > MAX_OVERDUE_TIME) {
+  if (overdueMs > MAX_OVERDUE_TIME) {
     yield {
-      what: `${workflowLabel} has a run that has been due for ${formatDuration(overdue / 1_000)}`,
+      what: `${workflowLabel} has a run that has been due for ${formatDuration(overdueMs / 1_000)}`,
       next: "look at the log of its nodes, start more of them, or raise the workflow's concurrency",
     };
   }

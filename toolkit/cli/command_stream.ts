@@ -48,7 +48,7 @@ export function streamCommand(
   // Also listen to the request's signal, because not every runtime cancels the body of a response when the client
   // disconnects.
   request.signal.addEventListener("abort", () => endController.abort(), { once: true });
-  const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
+  const startStream = (controller: ReadableStreamDefaultController<Uint8Array>) => {
     const sendOutput = (output: CommandOutput) => {
       if (signal.aborted) return;
       let outputToSend = output;
@@ -61,9 +61,9 @@ export function streamCommand(
       controller.close();
       endController.abort();
     };
-    const keepAlive = () => {
+    const sendKeepAlive = () => {
       sendOutput({});
-      if (!signal.aborted) clock.after(KEEP_ALIVE_INTERVAL, keepAlive, { background: true });
+      if (!signal.aborted) clock.after(KEEP_ALIVE_INTERVAL, sendKeepAlive, { background: true });
     };
     const io: Io = {
       out: (out) => sendOutput({ out }),
@@ -84,11 +84,11 @@ export function streamCommand(
       });
       signal.addEventListener("abort", repeatedCheck.cancel, { once: true });
     }
-    keepAlive();
+    sendKeepAlive();
     void run(io, sendOutput).then((code) => sendOutput({ code }));
   };
   const body = new ReadableStream<Uint8Array>(
-    { start, cancel: () => endController.abort() },
+    { start: startStream, cancel: () => endController.abort() },
     { highWaterMark: MAX_BUFFERED_BYTES, size: (chunk) => chunk.length },
   );
   return { status: 200, headers: { "content-type": OUTPUT_CONTENT_TYPE, "cache-control": "no-store" }, body };

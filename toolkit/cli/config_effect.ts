@@ -86,8 +86,10 @@ export async function reportConfigEffect(
   );
   for (const [text, group] of Map.groupBy(effects, ({ service, what }) => `${service} ${what}`)) {
     const { service, next: advice } = group[0]!;
-    const nodes = new Set(effects.filter((entry) => entry.service === service).map(({ node }) => node)).size;
-    writeNote(io, nodes === 1 ? text : `${text} (${group.length} of ${nodes} nodes)`, advice);
+    const nodeCount = new Set(
+      effects.filter((entry) => entry.service === service).map(({ node }) => node),
+    ).size;
+    writeNote(io, nodeCount === 1 ? text : `${text} (${group.length} of ${nodeCount} nodes)`, advice);
   }
   if (effects.length > 0 || change.elsewhere.size > 0) return;
   writeNote(
@@ -157,13 +159,19 @@ function effectsOf(
   },
 ): readonly ChangeEffect[] | undefined {
   const layerSourceLabel = `kv ${CONFIG_BUCKET}/${change.layer}`;
-  const versions = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
-  const prefix = versionNote(change.layer, "");
-  const version = versions?.find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
+  const layerVersionTexts = facts.findLast(({ name }) => name === STORE_FACT)?.note?.split(", ");
+  const layerVersionPrefix = versionNote(change.layer, "");
+  const readVersionText = layerVersionTexts?.find((entry) => entry.startsWith(layerVersionPrefix))?.slice(
+    layerVersionPrefix.length,
+  );
   const advice = `muon get ${service}`;
   // A node that does not list this layer runs in another environment, so the change has no effect there.
-  if (versions !== undefined && version === undefined) return [];
-  if (version === undefined ? waitedMs < UNCONFIRMED_READ_DELAY : Number(version) < change.version) {
+  if (layerVersionTexts !== undefined && readVersionText === undefined) return [];
+  if (
+    readVersionText === undefined
+      ? waitedMs < UNCONFIRMED_READ_DELAY
+      : Number(readVersionText) < change.version
+  ) {
     return waitedMs < READ_WAIT.most ? undefined : [{ what: "has not read the change yet", next: advice }];
   }
   const ignoredFact = facts.find(({ name, note }) => name === IGNORED_FACT && note === layerSourceLabel);
@@ -171,7 +179,7 @@ function effectsOf(
   const isFromStore = ({ note }: ResourceFacts[number]): boolean =>
     note === layerSourceLabel || note?.startsWith(`${layerSourceLabel},`) === true;
   if (
-    versions === undefined && change.layer.includes("@") && ignoredFact === undefined &&
+    layerVersionTexts === undefined && change.layer.includes("@") && ignoredFact === undefined &&
     !settingFacts.some(isFromStore)
   ) {
     return [{ what: "uses nothing of this environment, and does not tell its own", next: advice }];

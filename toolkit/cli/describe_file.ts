@@ -72,7 +72,7 @@ async function describeOnRuntime<T>(
     NO_COLOR: "1",
   };
   const effectiveTimeout = Math.max(MIN_DESCRIBE_TIMEOUT, Math.ceil(timeout));
-  const [stdout, stderr, hasTimedOut] = await new Promise<[string, string, boolean]>((done) => {
+  const [stdout, stderr, hasTimedOut] = await new Promise<[string, string, boolean]>((resolveOutput) => {
     const args = isWorker
       ? evalArguments(workerScript(path), { file: path, runtime })
       : [...runtimeArgumentsFor(path, runtime), path, flag];
@@ -80,7 +80,7 @@ async function describeOnRuntime<T>(
     let isExpired = false;
     const child = execFile(runtime.path, args, options, (_error, out, err) => {
       timer.cancel();
-      done([out, err, isExpired]);
+      resolveOutput([out, err, isExpired]);
     });
     const timer = clock.after(effectiveTimeout, () => {
       isExpired = true;

@@ -20,10 +20,10 @@ interface EditionAdvice extends EditionRow {
 /** Returns the edition's rules that a service does not meet yet, in the order of the edition's table. */
 export function editionAdviceFor({ editionRows }: EditionInfo): EditionAdvice[] {
   // Validate the value, because the description may come from any kind of node.
-  const concerns = Array.isArray(editionRows) ? editionRows.map(Object) : [];
+  const unmetRuleReports = Array.isArray(editionRows) ? editionRows.map(Object) : [];
   return Object.entries(EDITION_ROWS).flatMap(([name, row]) => {
     const affectedParts = new Set(
-      concerns.filter((concern) => concern.row === name).map(({ at }) => String(at)),
+      unmetRuleReports.filter((ruleReport) => ruleReport.row === name).map(({ at }) => String(at)),
     );
     return affectedParts.size === 0 ? [] : [{ ...row, parts: [...affectedParts] }];
   });
@@ -34,18 +34,18 @@ export function editionAdviceFor({ editionRows }: EditionInfo): EditionAdvice[] 
  * nothing if no rule of the edition affects the service.
  */
 export function writeEditionAdvice(io: Io, service: EditionInfo): void {
-  const advice = editionAdviceFor(service);
-  if (advice.length === 0) return;
+  const unmetRules = editionAdviceFor(service);
+  if (unmetRules.length === 0) return;
   const { name, version, edition } = service;
-  const latestEdition = Math.max(...advice.map(({ since }) => since));
+  const latestEdition = Math.max(...unmetRules.map(({ since }) => since));
   const title = edition === undefined
     ? `${name} ${version} has no edition. This would change with edition: ${latestEdition}`
     : `${name} ${version} does not start until it answers the questions of its edition`;
   if (io.json) writeNote(io, title);
   else io.err(`${styleOf(io).yellow("!")} ${sanitize(title)}\n`);
-  for (const { parts: affectedParts, what, write } of advice) {
-    const findingText = `${affectedParts.join(", ")}: ${what}`;
-    if (io.json) writeNote(io, findingText, write);
-    else io.err(`    ${sanitize(findingText)}\n        → ${write}\n`);
+  for (const { parts: affectedParts, what: effectText, write: suggestedCodeText } of unmetRules) {
+    const findingText = `${affectedParts.join(", ")}: ${effectText}`;
+    if (io.json) writeNote(io, findingText, suggestedCodeText);
+    else io.err(`    ${sanitize(findingText)}\n        → ${suggestedCodeText}\n`);
   }
 }

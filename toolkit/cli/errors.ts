@@ -93,13 +93,13 @@ function adviceOf(error: MuonError, command: CommandFlags | undefined): string {
   if (service === undefined) {
     return status === "unavailable" ? "muon doctor" : `muon help ${command?.name ?? ""}`.trim();
   }
-  const method = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
+  const methodLabel = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
   const isPlain404 = errorReason(error) === "plain_not_found" ||
     cause instanceof MuonError && cause.code === 404;
   if (id === "muon.http" && isPlain404 && endpoint !== undefined) {
     return `check the method's name, and that the program serves POST ${pathOf({ service, endpoint })}`;
   }
-  if (declaredOf(error) !== undefined) return `muon get ${method}`;
+  if (declaredOf(error) !== undefined) return `muon get ${methodLabel}`;
   switch (status) {
     case "unavailable":
       return `muon health ${service}`;
@@ -119,7 +119,7 @@ function adviceOf(error: MuonError, command: CommandFlags | undefined): string {
     case "unimplemented":
       return `muon get ${service}`;
     default:
-      return `muon get ${method}`;
+      return `muon get ${methodLabel}`;
   }
 }
 

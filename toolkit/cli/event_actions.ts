@@ -30,34 +30,49 @@ type DeadLetterSelection = LetterQuery & { readonly id: string };
 
 /** Redelivers dead letters. Returns the exit code. */
 export const redeliverAction: EventAction<DeadLetterSelection> = async (io, line, options) => {
-  const { again, skipped = 0, letters = [], notRemoved = [], ...unchanged } = await redriveDeadLetters(
+  const {
+    again: redeliveredCount,
+    skipped: skippedCount = 0,
+    letters: skippedDeadLetters = [],
+    notRemoved: unremovedDeadLetters = [],
+    ...unreachedSources
+  } = await redriveDeadLetters(
     line,
     options,
   );
-  const isPartial = reportUnchanged(io, unchanged, { ...options, flag: "again" });
-  if (again + skipped === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unchanged);
-  for (const { id, letterId = id, topic, reason } of letters) {
+  const isPartial = reportUnchanged(io, unreachedSources, { ...options, flag: "again" });
+  if (redeliveredCount + skippedCount === 0 && options.id !== "all") {
+    throw missingDeadLetterError(options.id, unreachedSources);
+  }
+  for (const { id, letterId = id, topic, reason } of skippedDeadLetters) {
     writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
   }
-  for (const { id, letterId = id, reason } of notRemoved) {
+  for (const { id, letterId = id, reason } of unremovedDeadLetters) {
     writeNote(io, reason, `muon events --discard ${letterId}`);
   }
-  const skippedText = skipped === 0 ? "" : `, and skipping ${skipped}`;
+  const skippedText = skippedCount === 0 ? "" : `, and skipping ${skippedCount}`;
   printResult(io, {
-    again,
-    ...skipped > 0 && { skipped },
-    ...notRemoved.length > 0 && { notRemoved: notRemoved.length },
-  }, `Delivering ${eventCount(again)} again${skippedText}`);
-  return skipped > 0 || notRemoved.length > 0 || (options.id === "all" && isPartial) ? 1 : 0;
+    again: redeliveredCount,
+    ...skippedCount > 0 && { skipped: skippedCount },
+    ...unremovedDeadLetters.length > 0 && { notRemoved: unremovedDeadLetters.length },
+  }, `Delivering ${eventCount(redeliveredCount)} again${skippedText}`);
+  return skippedCount > 0 || unremovedDeadLetters.length > 0 || (options.id === "all" && isPartial) ? 1 : 0;
 };
 
 /** Deletes dead letters. Returns the exit code. */
 export const discardAction: EventAction<DeadLetterSelection> = async (io, line, options) => {
   const unreadBrokers = options.id === "all" ? [] : await checkOneTopic(line, options);
-  const { removed, ...unchanged } = await discardDeadLetters(line, { ...options, unreadBrokers });
-  const isPartial = reportUnchanged(io, unchanged, { ...options, flag: "discard" });
-  if (removed === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unchanged);
-  printResult(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
+  const { removed: removedCount, ...unreachedSources } = await discardDeadLetters(line, {
+    ...options,
+    unreadBrokers,
+  });
+  const isPartial = reportUnchanged(io, unreachedSources, { ...options, flag: "discard" });
+  if (removedCount === 0 && options.id !== "all") throw missingDeadLetterError(options.id, unreachedSources);
+  printResult(
+    io,
+    { discarded: removedCount },
+    `Deleted ${removedCount} dead ${removedCount === 1 ? "letter" : "letters"}`,
+  );
   return options.id === "all" && isPartial ? 1 : 0;
 };
 
@@ -115,17 +130,20 @@ export const reassignAction: EventAction<{ readonly from: string; readonly to: s
       "choose another with --broker or --to",
     );
   }
-  const { moved, unread } = await reassignEvents(line, { ...options, to: targetBroker });
-  reportUnreadNodes(io, unread, { all: false });
-  if (moved === 0) {
+  const { moved: movedCount, unread: unreadNodes } = await reassignEvents(line, {
+    ...options,
+    to: targetBroker,
+  });
+  reportUnreadNodes(io, unreadNodes, { all: false });
+  if (movedCount === 0) {
     throw new CommandError(`No outbox has events for ${options.from}`, { next: "muon events" });
   }
   printResult(
     io,
-    { reassigned: moved, to: targetBroker },
-    `Reassigned ${eventCount(moved)} to ${targetBroker}`,
+    { reassigned: movedCount, to: targetBroker },
+    `Reassigned ${eventCount(movedCount)} to ${targetBroker}`,
   );
-  return unread.length > 0 ? 1 : 0;
+  return unreadNodes.length > 0 ? 1 : 0;
 };
 
 /** Reports the brokers that could not be read. */
@@ -138,10 +156,10 @@ export function reportUnreadBrokers(io: Io, brokers: readonly UnreadBroker[]): v
 /** Reports the nodes, brokers and queues whose dead letters an action has not reached. Returns whether there are any. */
 function reportUnchanged(
   io: Io,
-  { unread, unreadBrokers, otherQueues }: UnreachedDeadLetters,
+  { unread: unreadNodes, unreadBrokers, otherQueues }: UnreachedDeadLetters,
   { flag, topic }: DeadLetterSelection & { readonly flag: "again" | "discard" },
 ): boolean {
-  reportUnreadNodes(io, unread, { all: false });
+  reportUnreadNodes(io, unreadNodes, { all: false });
   reportUnreadBrokers(io, unreadBrokers);
   for (const queue of [...otherQueues].sort()) {
     const ownerText = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
@@ -152,7 +170,7 @@ function reportUnchanged(
       `if they are yours: muon events --${flag} all ${filterFlags}`,
     );
   }
-  return unread.length + unreadBrokers.length + otherQueues.size > 0;
+  return unreadNodes.length + unreadBrokers.length + otherQueues.size > 0;
 }
 
 /**
@@ -188,6 +206,6 @@ function missingDeadLetterError(id: string, { unreadBrokers }: UnreachedDeadLett
   return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
 }
 
-function printResult(io: Io, json: object, text: string): void {
-  io.out(`${io.json ? jsonLine(json) : sanitize(text)}\n`);
+function printResult(io: Io, jsonResult: object, text: string): void {
+  io.out(`${io.json ? jsonLine(jsonResult) : sanitize(text)}\n`);
 }

@@ -21,7 +21,7 @@ const INSPECTION_OPTIONS = { [INSPECT_ONLY]: true };
 export async function printEvents(
   io: Io,
   line: Pick<CommandLine, "words" | "mesh" | "system">,
-  { since, after, trace, follow, first = Infinity }: {
+  { since: sinceText, after: afterPosition, trace: traceId, follow, first: maxEventCount = Infinity }: {
     readonly since?: string | undefined;
     readonly after?: string | undefined;
     readonly trace?: string | undefined;
@@ -35,10 +35,12 @@ export async function printEvents(
       status: "permission_denied",
     });
   }
-  if (!(first >= 1)) {
-    throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help events");
+  if (!(maxEventCount >= 1)) {
+    throw wrongUse(`--first must be at least 1: current value is ${maxEventCount}`, "muon help events");
   }
-  if (after === "") throw wrongUse("--after is empty", "take a position from muon events TOPIC --json");
+  if (afterPosition === "") {
+    throw wrongUse("--after is empty", "take a position from muon events TOPIC --json");
+  }
   const wildcardTopic = line.words.find((word) => /[*>]/.test(word));
   if (wildcardTopic !== undefined) {
     throw wrongUse(`${wildcardTopic} is a pattern: name each topic`, "muon events");
@@ -53,9 +55,9 @@ export async function printEvents(
     : configuredHistory;
   const filter = {
     topics: line.words.flatMap((word) => word.split(",")),
-    since: since === undefined ? 0 : Math.max(0, parseSinceTime(since, line.system.clock.wall())),
-    ...after !== undefined && { after },
-    ...trace !== undefined && { root: trace },
+    since: sinceText === undefined ? 0 : Math.max(0, parseSinceTime(sinceText, line.system.clock.wall())),
+    ...afterPosition !== undefined && { after: afterPosition },
+    ...traceId !== undefined && { root: traceId },
   };
   const { dim } = styleOf(io);
   let eventCount = 0;
@@ -67,7 +69,7 @@ export async function printEvents(
           ? `${jsonLine({ ...record, time: timeText })}\n`
           : `${dim(timeText)} ${sanitize(record.topic ?? "")} ${jsonLine(record.event)}\n`,
       );
-      if (++eventCount >= first) break;
+      if (++eventCount >= maxEventCount) break;
     }
   } catch (error) {
     const isUsageError = error instanceof MuonError && error.status === "invalid_argument";
@@ -79,9 +81,9 @@ export async function printEvents(
 }
 
 /** Returns the time that `--since` means, in ms since the epoch. */
-function parseSinceTime(since: string, now: number): number {
-  if (!/^\d{4}-/.test(since)) return now - (parseValue("period", [since], "--since") as number);
-  const timestamp = /^\d{4}-\d\d-\d\d(T|$)/.test(since) ? Date.parse(since) : NaN;
+function parseSinceTime(sinceText: string, now: number): number {
+  if (!/^\d{4}-/.test(sinceText)) return now - (parseValue("period", [sinceText], "--since") as number);
+  const timestamp = /^\d{4}-\d\d-\d\d(T|$)/.test(sinceText) ? Date.parse(sinceText) : NaN;
   if (!Number.isNaN(timestamp)) return timestamp;
-  throw wrongUse(`--since has no valid date: current value is ${since}`, "--since 2026-01-31T12:00Z");
+  throw wrongUse(`--since has no valid date: current value is ${sinceText}`, "--since 2026-01-31T12:00Z");
 }

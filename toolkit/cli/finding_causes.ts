@@ -21,7 +21,7 @@ export async function withCauses(
   },
 ): Promise<readonly Finding[]> {
   const failingServices = new Set(
-    findings.flatMap(({ about }) => about?.kind === "failure" ? [about.service] : []),
+    findings.flatMap(({ about: subject }) => subject?.kind === "failure" ? [subject.service] : []),
   );
   if (failingServices.size === 0) return findings;
   const recordings: Recording[] = [];

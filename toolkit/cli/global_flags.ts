@@ -63,7 +63,7 @@ export function withoutUnusedFlags(
   command: CommandFlags,
 ): { readonly rest: readonly string[]; readonly notes: readonly string[] } {
   const remainingArgs = [...args];
-  const notes = new Set<string>();
+  const notices = new Set<string>();
   for (let index = 0; index < remainingArgs.length && remainingArgs[index] !== "--"; index++) {
     const word = remainingArgs[index]!;
     const name = flagNameOf(word);
@@ -71,12 +71,12 @@ export function withoutUnusedFlags(
     if (name === "proxy_address") {
       throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
     }
-    notes.add(noEffectNotice(`--${name}`, { name, command }));
+    notices.add(noEffectNotice(`--${name}`, { name, command }));
     const hasValue = globalTakesValue(word) && !word.includes("=") &&
       !remainingArgs[index + 1]?.startsWith("--");
     remainingArgs.splice(index--, hasValue ? 2 : 1);
   }
-  return { rest: remainingArgs, notes: [...notes] };
+  return { rest: remainingArgs, notes: [...notices] };
 }
 
 /**

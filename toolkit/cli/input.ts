@@ -134,21 +134,21 @@ async function* readJsonLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
 }
 
 function objectFromPairs(
-  pairs: readonly RegExpExecArray[],
+  assignmentMatches: readonly RegExpExecArray[],
   type: ValueRecord | null | undefined,
 ): Record<string, unknown> {
-  const fields = new Map<string, unknown>();
-  for (const [word, key = "", jsonMarker, value = ""] of pairs) {
-    if (fields.has(key)) throw wrongUse(`${key} is given twice`, `write a list as ${key}:='["a","b"]'`);
+  const valueByField = new Map<string, unknown>();
+  for (const [word, key = "", jsonMarker, value = ""] of assignmentMatches) {
+    if (valueByField.has(key)) throw wrongUse(`${key} is given twice`, `write a list as ${key}:='["a","b"]'`);
     const field = type?.values?.find(({ name }) => name === key);
-    fields.set(
+    valueByField.set(
       key,
       jsonMarker === ":"
         ? parseJsonInput(value, word, { typed: true })
         : convertToFieldType(value, { key, type: field?.type }),
     );
   }
-  return Object.fromEntries(fields);
+  return Object.fromEntries(valueByField);
 }
 
 /**
@@ -164,17 +164,17 @@ function convertToFieldType(
     return value.trim() === "" || Number.isNaN(Number(value)) ? value : Number(value);
   }
   if (type === "bool") return /^(?:true|1)$/.test(value) ? true : /^(?:false|0)$/.test(value) ? false : value;
-  const isValue = type.startsWith("[]") || type.startsWith("map[") || type === "object";
-  return isValue && /^\s*[[{]/.test(value) ? parseJsonInput(value, key, { typed: true }) : value;
+  const isCollectionType = type.startsWith("[]") || type.startsWith("map[") || type === "object";
+  return isCollectionType && /^\s*[[{]/.test(value) ? parseJsonInput(value, key, { typed: true }) : value;
 }
 
 function parseJsonInput(
   text: string,
-  from = "The input",
+  sourceLabel = "The input",
   {
     firstLine = 1,
-    typed: isFromArguments = from === "The input",
-    next = isFromArguments ? INPUT_FORMATS_ADVICE : `write one JSON value, such as {"name":"John"}`,
+    typed: isFromArguments = sourceLabel === "The input",
+    next: advice = isFromArguments ? INPUT_FORMATS_ADVICE : `write one JSON value, such as {"name":"John"}`,
   }: {
     readonly firstLine?: number;
     readonly typed?: boolean;
@@ -187,7 +187,7 @@ function parseJsonInput(
     // Add the parser's message, which has the position, only for a file or stdin. The user can see what was typed on
     // the command line.
     const parserDetail = isFromArguments ? "" : `: ${(cause as Error).message}`;
-    throw wrongUse(`${from} is not JSON${parserDetail}`, next);
+    throw wrongUse(`${sourceLabel} is not JSON${parserDetail}`, advice);
   }
 }
 
@@ -196,26 +196,26 @@ function parseJsonInput(
  *
  * @throws {CommandError} If the input is too large for a message, or is neither UTF-8 nor UTF-16.
  */
-export async function readAllText(chunks: AsyncIterable<Uint8Array>, name = "stdin"): Promise<string> {
+export async function readAllText(chunks: AsyncIterable<Uint8Array>, sourceLabel = "stdin"): Promise<string> {
   const byteChunks: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of chunks) {
-    if ((size += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(name);
+    if ((size += chunk.length) > MAX_INPUT_BYTES) throw tooLargeError(sourceLabel);
     byteChunks.push(chunk);
   }
   try {
     return fileText(Buffer.concat(byteChunks));
   } catch (cause) {
-    throw unreadableError(name, (cause as Error).message);
+    throw unreadableError(sourceLabel, (cause as Error).message);
   }
 }
 
-function unreadableError(name: string, reason: string): CommandError {
-  return wrongUse(`Cannot read ${name}: ${reason}`, "save it as UTF-8");
+function unreadableError(sourceLabel: string, reason: string): CommandError {
+  return wrongUse(`Cannot read ${sourceLabel}: ${reason}`, "save it as UTF-8");
 }
 
-function tooLargeError(name: string): CommandError {
-  return wrongUse(`${name} is larger than 16 MiB`, "send it in parts: a message takes at most 4 MiB");
+function tooLargeError(sourceLabel: string): CommandError {
+  return wrongUse(`${sourceLabel} is larger than 16 MiB`, "send it in parts: a message takes at most 4 MiB");
 }
 
 /**

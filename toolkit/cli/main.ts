@@ -36,9 +36,9 @@ export async function main(args: readonly string[], baseIo: Io, options: MainOpt
 }
 
 async function runCommand(args: readonly string[], io: Io, options: MainOptions): Promise<number> {
-  const { entry, rest, word } = splitCommand(args);
-  if (entry === undefined) {
-    if (word !== undefined) throw unknownCommandError(word);
+  const { entry: commandEntry, rest: remainingArgs, word: unknownCommandName } = splitCommand(args);
+  if (commandEntry === undefined) {
+    if (unknownCommandName !== undefined) throw unknownCommandError(unknownCommandName);
     if (hasFlag(args, "--version") || hasFlag(args, "-v")) {
       return await run(findCommand("version")!, [], io, options);
     }
@@ -46,16 +46,16 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
     const { printOverview } = await import("./overview.ts");
     const flags = { ...COMMON_FLAGS, ...PROXY_FLAGS };
     return await withCommandLine(
-      rest,
+      remainingArgs,
       { flags, signal: io.signal, ...options },
       (line) =>
         line.flags.proxy_address === undefined
           ? printOverview(io, line)
-          : run(findCommand("list")!, rest, io, options),
+          : run(findCommand("list")!, remainingArgs, io, options),
     );
   }
-  if (asksForHelp(rest)) return await run(findCommand("help")!, [entry.name], io, options);
-  return await run(entry, rest, io, options);
+  if (asksForHelp(remainingArgs)) return await run(findCommand("help")!, [commandEntry.name], io, options);
+  return await run(commandEntry, remainingArgs, io, options);
 }
 
 /**
@@ -86,7 +86,7 @@ function splitCommand(
 }
 
 /** Whether the word after a flag is its value. */
-function hasValue(flag: string, rest: readonly string[]): boolean {
+function hasValue(flag: string, followingArgs: readonly string[]): boolean {
   if (flag.includes("=")) return false;
   const commonFlag = COMMON_FLAGS[flag.slice(2) as keyof typeof COMMON_FLAGS];
   if (commonFlag !== undefined) return commonFlag.type !== "boolean";
@@ -94,7 +94,8 @@ function hasValue(flag: string, rest: readonly string[]): boolean {
   // Guess for a command-specific flag, whose type is not known yet: the next word is its value if that word is not a
   // command or a flag, and a command follows later.
   return takesValue(flag) ?? globalTakesValue(flag) ??
-    (!isCommand(rest[0]) && !rest[0]?.startsWith("-") && rest.some((word) => isCommand(word)));
+    (!isCommand(followingArgs[0]) && !followingArgs[0]?.startsWith("-") &&
+      followingArgs.some((word) => isCommand(word)));
 }
 
 function unknownCommandError(word: string): Error {

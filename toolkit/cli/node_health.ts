@@ -37,12 +37,15 @@ export async function healthOfNodes(
   });
   const failingChecksByNode = new Map(readyResponses.map(({ node, value }) => [node, value?.failing]));
   return responses.map((response) => {
-    const { unready, deaf, warnings } = response.value ?? {};
-    const failingChecks = [unready, failingChecksByNode.get(response.node)].filter(isObject)
+    const { unready: lastFailingChecks, deaf: problemBySubscription, warnings: warningBySubscription } =
+      response.value ?? {};
+    const failingChecks = [lastFailingChecks, failingChecksByNode.get(response.node)].filter(isObject)
       .flatMap((checks) => Object.entries(checks))
       // Leave out the subscriptions that have a problem or a warning: `Debug.Ready` lists them too, but they are
       // reported separately.
-      .filter(([name]) => !Object.hasOwn({ ...Object(deaf), ...Object(warnings) }, name));
+      .filter(([name]) =>
+        !Object.hasOwn({ ...Object(problemBySubscription), ...Object(warningBySubscription) }, name)
+      );
     return {
       ...response,
       failing: failingChecks.length === 0 ? undefined : Object.fromEntries(failingChecks),

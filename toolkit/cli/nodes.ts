@@ -40,7 +40,7 @@ export interface NodeResponse<T> {
 export async function callEachNode<T>(
   line: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
   records: readonly ServiceRecord[],
-  { endpoint, signal, warm = false, patience = NODE_TIMEOUT }: {
+  { endpoint, signal, warm: warmsUpConnection = false, patience: defaultTimeout = NODE_TIMEOUT }: {
     readonly endpoint: string;
     readonly signal: AbortSignal;
     /** Whether to call twice and time only the second call, because the first call also opens the connection. */
@@ -51,14 +51,14 @@ export async function callEachNode<T>(
 ): Promise<readonly NodeResponse<T>[]> {
   const mesh = await line.caller();
   const { clock } = line.system;
-  const timeout = line.flags.timeout ?? patience;
+  const timeout = line.flags.timeout ?? defaultTimeout;
   return await queryEachNode(registeredNodesOf(records), async ({ record, node }) => {
     const callNode = () =>
       mesh.call<T>(record.name, endpoint, undefined, { ...pinToNodeOptions(node), timeout, signal });
     let startedAt = clock.now();
     try {
       let value = await callNode();
-      if (warm) {
+      if (warmsUpConnection) {
         startedAt = clock.now();
         value = await callNode();
       }

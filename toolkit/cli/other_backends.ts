@@ -34,12 +34,12 @@ export async function warnOfOtherBrokers(io: Io, line: CommonCommandLine): Promi
   // Ignore a broker that cannot be opened, because the command itself reports that error.
   const broker = await line.broker().catch((): undefined => undefined);
   if (broker === undefined) return;
-  const { name } = broker;
+  const { name: commandBrokerName } = broker;
   await runCheckOnRecords(io, line, (records) => {
-    for (const [otherBackend, services] of servicesWithOtherBrokers(records, name)) {
+    for (const [otherBackend, services] of servicesWithOtherBrokers(records, commandBrokerName)) {
       writeNote(
         io,
-        `This command uses the broker ${name}, but these services use ${otherBackend}: ${
+        `This command uses the broker ${commandBrokerName}, but these services use ${otherBackend}: ${
           [...services].join(", ")
         }`,
         "to reach their events, run it with the same MUON_BROKER or --broker as the services",
@@ -52,7 +52,7 @@ export async function warnOfOtherBrokers(io: Io, line: CommonCommandLine): Promi
 export async function warnOfOtherStores(
   io: Io,
   line: CommonCommandLine,
-  { config, url }: { readonly config: string; readonly url: string },
+  { config: configName, url }: { readonly config: string; readonly url: string },
 ): Promise<ReadonlySet<string>> {
   const commandStoreName = storeName(url);
   if (commandStoreName === undefined) return new Set();
@@ -60,9 +60,16 @@ export async function warnOfOtherStores(
   await runCheckOnRecords(io, line, (records, signal) =>
     Promise.all(
       records.filter(hasMuonNodes).map(async (record) => {
-        const store = await otherStoreOf(line, record, { config, own: commandStoreName, signal });
-        if (store === undefined) return;
-        servicesByStore.set(store, (servicesByStore.get(store) ?? new Set<string>()).add(record.name));
+        const otherStoreName = await otherStoreOf(line, record, {
+          config: configName,
+          own: commandStoreName,
+          signal,
+        });
+        if (otherStoreName === undefined) return;
+        servicesByStore.set(
+          otherStoreName,
+          (servicesByStore.get(otherStoreName) ?? new Set<string>()).add(record.name),
+        );
       }),
     ));
   for (const [otherBackend, services] of servicesByStore) {
@@ -84,13 +91,13 @@ export async function warnOfOtherStores(
 async function otherStoreOf(
   line: CommonCommandLine,
   record: ServiceRecord,
-  { config, own: commandStoreName, signal }: {
+  { config: configName, own: commandStoreName, signal }: {
     readonly config: string;
     readonly own: string;
     readonly signal: AbortSignal;
   },
 ): Promise<string | undefined> {
-  const resourceName = `config ${config}`;
+  const resourceName = `config ${configName}`;
   const { resources } = await readResourceUsage(line, record, signal);
   const report = resources.find(({ name }) => name === resourceName);
   const url = report?.facts.findLast(({ name }) => name === STORE_FACT)?.value;
@@ -100,15 +107,15 @@ async function otherStoreOf(
   // Fall back to the nodes' metadata, which identifies a default file. Nodes of other users and of earlier releases do
   // not report their store.
   if (report === undefined) {
-    const { describe } = await describeRecord(line, record, signal);
-    if (!describe?.uses?.includes(resourceName)) return undefined;
+    const { describe: description } = await describeRecord(line, record, signal);
+    if (!description?.uses?.includes(resourceName)) return undefined;
   }
-  const storeFiles = record.nodes.flatMap(({ metadata }): string | string[] =>
+  const localStoreIds = record.nodes.flatMap(({ metadata }): string | string[] =>
     metadata.muon_local_store ?? []
   );
-  if (commandStoreName !== DEFAULT_STORE) return storeFiles.length > 0 ? DEFAULT_STORE : undefined;
-  if (storeFiles.length === 0) return url === undefined ? "another store" : undefined;
-  return storeFiles.includes(localStoreId(line.system.platform))
+  if (commandStoreName !== DEFAULT_STORE) return localStoreIds.length > 0 ? DEFAULT_STORE : undefined;
+  if (localStoreIds.length === 0) return url === undefined ? "another store" : undefined;
+  return localStoreIds.includes(localStoreId(line.system.platform))
     ? undefined
     : "the default file of another user or host";
 }

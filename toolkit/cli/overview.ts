@@ -27,7 +27,8 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
     if (io.json) throw error;
     problem = failureOf(error)?.detail ?? String(error);
   }
-  const nodes = new Set(services.flatMap(({ records }) => records.flatMap((record) => record.nodes))).size;
+  const nodeCount =
+    new Set(services.flatMap(({ records }) => records.flatMap((record) => record.nodes))).size;
   if (io.json) {
     const commandNames = COMMANDS.map(({ name }) => name);
     io.out(
@@ -36,7 +37,7 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
           version: VERSION,
           registry: registry.name,
           services: services.length,
-          nodes,
+          nodes: nodeCount,
           commands: commandNames,
         })
       }\n`,
@@ -47,8 +48,8 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
     COMMANDS.filter(({ group }) => group !== undefined),
     ({ group }) => group!,
   );
-  const lines = [...commandsByGroup].map(([group, commandNames]) =>
-    `  ${dim(group.padEnd(10))}${commandNames.map(({ name }) => name).join("  ")}`
+  const lines = [...commandsByGroup].map(([group, groupCommands]) =>
+    `  ${dim(group.padEnd(10))}${groupCommands.map(({ name }) => name).join("  ")}`
   );
   io.out(
     `${bold(`muon ${VERSION}`)}: services that find, call and explain each other\n\n${lines.join("\n")}\n\n`,
@@ -65,7 +66,9 @@ export async function printOverview(io: Io, line: CommandLine): Promise<number> 
     );
   } else {
     io.out(
-      `Here: ${countText(services.length, "service")} on ${countText(nodes, "node")} (${registryLabel}). ` +
+      `Here: ${countText(services.length, "service")} on ${
+        countText(nodeCount, "node")
+      } (${registryLabel}). ` +
         `Try  ${bold(`muon get ${sanitize(firstService.name)}`)}  or  ${bold("muon web")}\n`,
     );
   }

@@ -27,14 +27,14 @@ export const VENDOR_FOLDER = "./vendor/muon";
  *
  * @returns `undefined` if muon runs as a single binary, which has no package.
  */
-export async function shareOwnPackage(project: string): Promise<OwnPackage | undefined> {
+export async function shareOwnPackage(projectFolder: string): Promise<OwnPackage | undefined> {
   const ownPackage = await findOwnPackage();
   if (ownPackage === undefined) return undefined;
   if (import.meta.url.endsWith(".ts")) {
-    return { path: relative(project, ownPackage.home).replaceAll(sep, "/"), isClone: true };
+    return { path: relative(projectFolder, ownPackage.home).replaceAll(sep, "/"), isClone: true };
   }
   for (const name of ["dist", "LICENSE"]) {
-    await cp(join(ownPackage.home, name), join(project, VENDOR_FOLDER, name), {
+    await cp(join(ownPackage.home, name), join(projectFolder, VENDOR_FOLDER, name), {
       recursive: true,
       dereference: true,
       filter: (path) => existsSync(path) && !path.endsWith(".mts"),
@@ -48,9 +48,12 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
     devDependencies: undefined,
     overrides: undefined,
   };
-  await writeFile(join(project, VENDOR_FOLDER, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   await writeFile(
-    join(project, VENDOR_FOLDER, ".gitignore"),
+    join(projectFolder, VENDOR_FOLDER, "package.json"),
+    `${JSON.stringify(manifest, null, 2)}\n`,
+  );
+  await writeFile(
+    join(projectFolder, VENDOR_FOLDER, ".gitignore"),
     "# Most projects ignore dist, but this one is muon.\n!dist\n",
   );
   return { path: VENDOR_FOLDER, isClone: false };
@@ -61,8 +64,8 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
  * the types. npm links that folder, and outside of `node_modules`, Deno finds a declaration file only by its full name.
  * tsc accepts such names only with `skipLibCheck`.
  */
-export async function useFullDeclarationNames(project: string): Promise<void> {
-  const distFolder = join(project, VENDOR_FOLDER, "dist");
+export async function useFullDeclarationNames(projectFolder: string): Promise<void> {
+  const distFolder = join(projectFolder, VENDOR_FOLDER, "dist");
   for (const file of await readdir(distFolder, { recursive: true })) {
     if (!file.endsWith(".d.ts")) continue;
     const text = await readFile(join(distFolder, file), "utf8");

@@ -42,7 +42,7 @@ export async function withProjectFlags(
   const commandLineFlags = (args.includes("--") ? args.slice(0, args.indexOf("--")) : args)
     .map((word) => /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_"));
   const addedArgs: string[] = [];
-  const notes: string[] = [];
+  const notices: string[] = [];
   for (const [key, value] of Object.entries(await projectSectionOf(command.name))) {
     const flagName = key.replaceAll("-", "_");
     const variableNames = command.withoutVariables.includes(flagName)
@@ -53,7 +53,7 @@ export async function withProjectFlags(
       variableNames.some((variable) => process.env[variable])
     ) continue;
     if (!knownFlags.includes(flagName)) {
-      notes.push(
+      notices.push(
         `"${command.name}.${key}" in ${PROJECT_FILE} is no flag of muon ${command.name}${
           didYouMean(flagName, [FILES_KEY, ...knownFlags])
         }`,
@@ -68,7 +68,7 @@ export async function withProjectFlags(
     const flagValues = command.flags[flagName]?.type === "string" ? [values.join(",")] : values;
     addedArgs.push(...flagValues.map((text) => `--${flagName}=${text}`));
   }
-  return { args: [...addedArgs, ...args], notes };
+  return { args: [...addedArgs, ...args], notes: notices };
 }
 
 /**
@@ -76,13 +76,13 @@ export async function withProjectFlags(
  *
  * @throws {UsageError} If `files` is not a list of strings, or the file is not valid JSON.
  */
-export async function projectFiles(command: string): Promise<readonly string[]> {
-  const files = (await projectSectionOf(command))[FILES_KEY] ?? [];
+export async function projectFiles(commandName: string): Promise<readonly string[]> {
+  const files = (await projectSectionOf(commandName))[FILES_KEY] ?? [];
   if (Array.isArray(files) && files.every((file) => typeof file === "string")) return files;
-  throw new UsageError(`"${command}.${FILES_KEY}" in ${PROJECT_FILE} must be a list, as ["main.ts"]`);
+  throw new UsageError(`"${commandName}.${FILES_KEY}" in ${PROJECT_FILE} must be a list, as ["main.ts"]`);
 }
 
-async function projectSectionOf(command: string): Promise<Readonly<Record<string, unknown>>> {
-  const section = await projectEntry(PROJECT_FILE, command);
+async function projectSectionOf(commandName: string): Promise<Readonly<Record<string, unknown>>> {
+  const section = await projectEntry(PROJECT_FILE, commandName);
   return isObject(section) ? section as Record<string, unknown> : {};
 }

@@ -54,16 +54,19 @@ const DOCKERIGNORE = `# The image installs its own packages, and must contain no
 `;
 
 /** Returns the `Dockerfile` and `.dockerignore` of a server project, by file name. */
-export function imageFilesOf(runtime: string, { path }: OwnPackage): Readonly<Record<string, string>> {
-  const { from, install, entrypoint } = IMAGES_BY_RUNTIME[runtime]!;
-  const outsideContextWarning = path === VENDOR_FOLDER
+export function imageFilesOf(
+  runtime: string,
+  { path: muonPackagePath }: OwnPackage,
+): Readonly<Record<string, string>> {
+  const { from: baseImage, install: installCommand, entrypoint } = IMAGES_BY_RUNTIME[runtime]!;
+  const outsideContextWarning = muonPackagePath === VENDOR_FOLDER
     ? ""
-    : `# Docker copies only this folder, and muon is in ${path}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;
+    : `# Docker copies only this folder, and muon is in ${muonPackagePath}. First move muon to ${VENDOR_FOLDER}, and change its path in the manifest.\n`;
   return {
-    "Dockerfile": `${outsideContextWarning}FROM ${from}
+    "Dockerfile": `${outsideContextWarning}FROM ${baseImage}
 WORKDIR /app
 COPY . .
-RUN ${install}
+RUN ${installCommand}
 # The default store and broker keep their files in /state. Mount a volume there, or set MUON_KV and MUON_BROKER.
 ENV XDG_STATE_HOME=/state
 RUN mkdir /state && chown 1000:1000 /state

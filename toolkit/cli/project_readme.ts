@@ -22,30 +22,38 @@ export interface NewProject {
 
 /** Returns the text of a project's README. */
 export function readmeOf(name: string, project: NewProject): string {
-  const { template: { install, muon, test, dev }, runtime, sections } = project;
-  const entryFileArgument = dev === undefined ? "" : runtime === "deno" ? " deploy.ts" : " worker.ts";
-  const needsEnvFlag = dev === undefined && runtime !== "bun";
+  const {
+    template: { install: installCommand, muon: muonCommand, test: testCommand, dev: edgeDevCommand },
+    runtime,
+    sections: databaseSections,
+  } = project;
+  const entryFileArgument = edgeDevCommand === undefined
+    ? ""
+    : runtime === "deno"
+    ? " deploy.ts"
+    : " worker.ts";
+  const needsEnvFlag = edgeDevCommand === undefined && runtime !== "bun";
   return `# ${name}
 
 \`\`\`sh
-${install}
-${dev ?? `${muon} dev`}
-${test}
+${installCommand}
+${edgeDevCommand ?? `${muonCommand} dev`}
+${testCommand}
 \`\`\`
 
 \`main.ts\` has the service, and \`web.ts\` says what browsers can reach. Put
 further code and tests into \`src/\`. Git ignores \`.env\`.${
-    !needsEnvFlag ? "" : ` To load that file, write\n\`${muon} dev -- --env-file=.env\`.`
+    !needsEnvFlag ? "" : ` To load that file, write\n\`${muonCommand} dev -- --env-file=.env\`.`
   }
 
-${sections ?? ""}## Check a change
+${databaseSections ?? ""}## Check a change
 
 Run the first command for each release, and commit its file. Run the second
 command in CI. It fails if the code would break a caller or stored data.
 
 \`\`\`sh
-${muon} check${entryFileArgument} --save services.json
-${muon} check${entryFileArgument} --against services.json
+${muonCommand} check${entryFileArgument} --save services.json
+${muonCommand} check${entryFileArgument} --against services.json
 \`\`\`
 
 ## Update muon
@@ -54,21 +62,27 @@ ${howToUpdate(project)}
 `;
 }
 
-function howToUpdate({ template: { install, dev, muon: command }, runtime, muon }: NewProject): string {
-  if (muon?.isClone !== false) {
+function howToUpdate(
+  {
+    template: { install: installCommand, dev: edgeDevCommand, muon: muonCommand },
+    runtime,
+    muon: muonPackage,
+  }: NewProject,
+): string {
+  if (muonPackage?.isClone !== false) {
     return `This project uses a clone of muon. Delete the project's \`node_modules\`, and run:
 
 \`\`\`sh
-git -C "${muon?.path ?? VENDOR_FOLDER}" pull
-${install}
+git -C "${muonPackage?.path ?? VENDOR_FOLDER}" pull
+${installCommand}
 \`\`\``;
   }
   return `\`vendor/muon\` is this project's copy of muon, so commit it. To update it:
 
 1. Install the new release in another folder, and run this command there:
-   \`${command} new fresh --runtime ${runtime}${dev === undefined ? "" : " --edge"}\`
+   \`${muonCommand} new fresh --runtime ${runtime}${edgeDevCommand === undefined ? "" : " --edge"}\`
 2. Replace \`vendor/muon\` with \`fresh/vendor/muon\`.${
     runtime === "deno" ? " Copy the entry `@muon/muon`\n   from `fresh/deno.json`." : ""
   }
-3. Delete \`node_modules\` and the lock file, and run \`${install}\`.`;
+3. Delete \`node_modules\` and the lock file, and run \`${installCommand}\`.`;
 }

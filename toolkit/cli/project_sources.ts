@@ -19,17 +19,19 @@ export function jsonFileText(value: object): string {
 }
 
 /** Formats a statement that has a list in braces: on one line if that fits, and otherwise with one line for each member. */
-export function withBraces(before: string, members: readonly string[], after: string): string {
-  const line = `${before}{ ${members.join(", ")} }${after}`;
+export function withBraces(leadingText: string, members: readonly string[], trailingText: string): string {
+  const line = `${leadingText}{ ${members.join(", ")} }${trailingText}`;
   if (line.length <= LINE_WIDTH) return line;
-  const indent = /^ */.exec(before)![0];
-  return `${before}{\n${members.map((member) => `${indent}  ${member},\n`).join("")}${indent}}${after}`;
+  const indent = /^ */.exec(leadingText)![0];
+  return `${leadingText}{\n${
+    members.map((member) => `${indent}  ${member},\n`).join("")
+  }${indent}}${trailingText}`;
 }
 
 /** Formats a statement that ends in a call with one argument: on one line if that fits, and otherwise on three lines. */
-export function withParentheses(before: string, argument: string): string {
-  const line = `${before}(${argument});`;
-  return line.length <= LINE_WIDTH ? line : `${before}(\n    ${argument},\n  );`;
+export function withParentheses(calleeText: string, argument: string): string {
+  const line = `${calleeText}(${argument});`;
+  return line.length <= LINE_WIDTH ? line : `${calleeText}(\n    ${argument},\n  );`;
 }
 
 /** Derives a project's namespace from the name of its service. The services `shop.orders` and `shop.users` share `shop`. */
@@ -61,12 +63,12 @@ export function classNamesOf(name: string): { readonly type: string; readonly ha
  */
 export function projectSourcesOf(
   name: string,
-  { route = false }: { readonly route?: boolean } = {},
+  { route: isForEdge = false }: { readonly route?: boolean } = {},
 ): ProjectFiles {
-  const { type, handler: handlerOptions } = classNamesOf(name);
-  const httpOptionSource = route ? '\n    http: "GET /hello/:name",' : "";
-  const constructorSource = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
-  const greetingSource = route ? "${this.greeting}" : "Hello";
+  const { type: className, handler: handlerOptions } = classNamesOf(name);
+  const httpOptionSource = isForEdge ? '\n    http: "GET /hello/:name",' : "";
+  const constructorSource = isForEdge ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
+  const greetingSource = isForEdge ? "${this.greeting}" : "Hello";
   return {
     "main.ts": `import { Method, run, Service } from "@muon/muon";
 import * as z from "zod";
@@ -78,7 +80,7 @@ const HelloReply = z.object({ greeting: z.string() });
 
 // The edition turns on safe defaults. Give it to each service that you add.
 ${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', ...handlerOptions], ")")}
-export class ${type} {
+export class ${className} {
 ${constructorSource}  @Method({
     input: HelloRequest,
     output: HelloReply,
@@ -92,26 +94,26 @@ ${constructorSource}  @Method({
 
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
 if (import.meta.main) {
-${withBraces(`  await run(${type}, `, ["namespace: project.namespace", "web"], ");")}
+${withBraces(`  await run(${className}, `, ["namespace: project.namespace", "web"], ");")}
 }
 `,
     "main_test.ts": `import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService } from "@muon/muon";
 import { inMemory } from "@muon/muon/testing";
-import { ${type} } from "./main.ts";
+import { ${className} } from "./main.ts";
 
 test("hello greets by name", async () => {
   const memory = inMemory({ isolated: true });
   await using service = createService(memory);
-  await service.handle(${type}).start();
+  await service.handle(${className}).start();
   await using mesh = await connect(memory);
-${withParentheses(`  const client = mesh.client<${type}>`, `"${name}"`)}
+${withParentheses(`  const client = mesh.client<${className}>`, `"${name}"`)}
   const reply = await client.hello({ name: "John" });
   assert.deepEqual(reply, { greeting: "Hello John" });
 });
 `,
-    "web.ts": siteSourceOf(name, { isForEdge: route, method: "hello" }),
+    "web.ts": siteSourceOf(name, { isForEdge, method: "hello" }),
     [PROJECT_FILE]: jsonFileText({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
   };
 }

@@ -60,11 +60,11 @@ export async function runAtProxy(
       `--${variable.slice(5).toLowerCase()} has no effect with --proxy_address: the sidecar uses its own`,
     );
   }
-  const { out: file, ...values }: CommandLine["flags"] = line.flags;
+  const { out: outputFile, ...flagValues }: CommandLine["flags"] = line.flags;
   const { registerTtl } = line.options;
   const args = [
     command.name,
-    ...argumentsOf(command.flags, values),
+    ...argumentsOf(command.flags, flagValues),
     ...(registerTtl === undefined ? [] : [`--register_ttl=${registerTtl}ms`]),
     "--",
     ...await Promise.all(
@@ -73,15 +73,15 @@ export async function runAtProxy(
   ];
   const stdinText = line.words.includes("-") ? await readAllText(io.input()) : undefined;
   const { terminal, width, colour, signal } = io;
-  let text = "";
+  let bufferedOutput = "";
   try {
     const body = JSON.stringify({ args, stdin: stdinText, terminal, width, colour });
-    for await (const { out = "", err = "", code } of requestOutput(line, { url, body, signal })) {
-      if (file === undefined) io.out(out);
-      else text += out;
+    for await (const { out = "", err = "", code: exitCode } of requestOutput(line, { url, body, signal })) {
+      if (outputFile === undefined) io.out(out);
+      else bufferedOutput += out;
       io.err(err);
-      if (code === 0 && typeof file === "string") await writeOutput(io, text, file);
-      if (code !== undefined) return code;
+      if (exitCode === 0 && typeof outputFile === "string") await writeOutput(io, bufferedOutput, outputFile);
+      if (exitCode !== undefined) return exitCode;
     }
     throw new Error("it closed the connection");
   } catch (cause) {
@@ -97,7 +97,7 @@ async function* requestOutput(
 ): AsyncGenerator<CommandOutput> {
   const idleController = new AbortController();
   const startIdleTimer = () => clock.after(4 * KEEP_ALIVE_INTERVAL, () => idleController.abort());
-  let timer = startIdleTimer();
+  let idleTimer = startIdleTimer();
   try {
     const sendRequest = (tls && platform.fetchWith?.(tls)) ?? fetch;
     const response = await sendRequest(url, {
@@ -112,12 +112,12 @@ async function* requestOutput(
     });
     if (response.headers.get("content-type") !== OUTPUT_CONTENT_TYPE) throw await refusalOf(response, url);
     for await (const text of linesOf(response.body!)) {
-      timer.cancel();
+      idleTimer.cancel();
       yield JSON.parse(text);
-      timer = startIdleTimer();
+      idleTimer = startIdleTimer();
     }
   } finally {
-    timer.cancel();
+    idleTimer.cancel();
   }
 }
 

@@ -50,9 +50,9 @@ function withLowerCaseFields(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withLowerCaseFields);
   if (typeof value !== "object" || value === null) return value;
   return Object.fromEntries(
-    Object.entries(value).map(([name, inner]) => {
-      const field = name.toLowerCase();
-      return [field, field === "metadata" ? inner : withLowerCaseFields(inner)];
+    Object.entries(value).map(([name, fieldValue]) => {
+      const lowerCaseName = name.toLowerCase();
+      return [lowerCaseName, lowerCaseName === "metadata" ? fieldValue : withLowerCaseFields(fieldValue)];
     }),
   );
 }

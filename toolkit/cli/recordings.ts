@@ -53,10 +53,10 @@ export async function readRecordings(
 export function reportUnreadNodes(
   io: Io,
   failures: readonly NodeReadFailure[],
-  { all }: { readonly all: boolean },
+  { all: haveAllFailed }: { readonly all: boolean },
 ): void {
   const [firstFailure] = failures;
-  if (all && firstFailure !== undefined) {
+  if (haveAllFailed && firstFailure !== undefined) {
     const { record: { name }, node: { id }, error: { status, detail } } = firstFailure;
     throw new CommandError(`Cannot read from ${id}: ${detail}`, {
       status,

@@ -104,8 +104,10 @@ export async function runAsRemoteUser(
     });
     const flags: CommandLine["flags"] = line.flags;
     checkCommonFlags(flags);
-    const { changes = false } = command;
-    if (typeof changes === "function" ? changes(flags, line.words) : changes) {
+    const { changes: commandMakesChanges = false } = command;
+    if (
+      typeof commandMakesChanges === "function" ? commandMakesChanges(flags, line.words) : commandMakesChanges
+    ) {
       checkChangeAllowed(remoteUser, `muon ${commandEntry.name}`);
     }
     const reservedKey = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL_METADATA_KEY.test(key));
@@ -145,11 +147,13 @@ export function writeRemoteUserFailure(
 
 function redactFailure(
   failure: Failure,
-  { outside, trace: traceId }: Pick<RemoteUser, "outside"> & { readonly trace?: string | undefined },
+  { outside: isOutsideCaller, trace: traceId }: Pick<RemoteUser, "outside"> & {
+    readonly trace?: string | undefined;
+  },
 ): Failure {
   if (failure.error === undefined) return { ...failure, detail: redactForCaller(failure.detail) };
   const { service } = failure.error.where;
-  const error = outside && service !== undefined
+  const error = isOutsideCaller && service !== undefined
     ? errorForOutside(failure.error, service)
     : redactedError(failure.error);
   const isHidden = traceId !== undefined && errorReason(error) === "hidden";
@@ -165,18 +169,18 @@ export function exposedMethod(
   remoteUser: RemoteUser,
   { records, method }: { readonly records: readonly ServiceRecord[]; readonly method: string },
 ): EndpointRecord {
-  const service = records[0]!;
+  const serviceRecord = records[0]!;
   const endpoint = findMethod(records, method);
-  if (endpoint === undefined || !remoteUser.exposure.allows(service, endpoint)) {
-    throw new CommandError(`${service.name} ${method} is not exposed here`, {
+  if (endpoint === undefined || !remoteUser.exposure.allows(serviceRecord, endpoint)) {
+    throw new CommandError(`${serviceRecord.name} ${method} is not exposed here`, {
       next: "--expose of the sidecar or bot names the methods that may be called",
       status: "permission_denied",
     });
   }
   if (remoteUser.callsAreChanges && endpoint.metadata.readOnly !== "true") {
-    checkChangeAllowed(remoteUser, `${service.name} ${memberOf(endpoint)}`);
+    checkChangeAllowed(remoteUser, `${serviceRecord.name} ${memberOf(endpoint)}`);
   }
-  remoteUser.calls?.({ record: service, method: endpoint });
+  remoteUser.calls?.({ record: serviceRecord, method: endpoint });
   return endpoint;
 }
 
@@ -186,8 +190,8 @@ export function exposedMethod(
  * @param action A description of the change, for the error message.
  * @throws {CommandError} If the user may not make changes.
  */
-export function checkChangeAllowed({ changes, confirm }: RemoteUser, action: string): void {
-  if (changes) return;
+export function checkChangeAllowed({ changes: mayMakeChanges, confirm }: RemoteUser, action: string): void {
+  if (mayMakeChanges) return;
   confirm?.(action);
   throw new CommandError(`${action} is not allowed here, because it may change something`, {
     next: "start the sidecar or bot with --allow_changes",

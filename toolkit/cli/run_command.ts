@@ -56,17 +56,17 @@ export async function run(
   options: MainOptions,
 ): Promise<number> {
   const { default: command } = await entry.load();
-  const { name, remote = false } = entry;
-  const { serviceFlags = [], logLevel = "error", withoutVariables = [] } = command;
+  const { name, remote: canRunRemotely = false } = entry;
+  const { serviceFlags = [], logLevel = "error", withoutVariables: flagsWithoutVariables = [] } = command;
   const ownVariableMatcher = {
-    test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !withoutVariables.includes(flag),
+    test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !flagsWithoutVariables.includes(flag),
   };
   const commandFlags = { ...COMMON_FLAGS, ...command.flags };
-  const hasWorker = WORKER_COMMANDS.includes(name);
+  const acceptsWorkerFlag = WORKER_COMMANDS.includes(name);
   const flags = {
     ...commandFlags,
-    ...remote && PROXY_FLAGS,
-    ...hasWorker && WORKER_FLAGS,
+    ...canRunRemotely && PROXY_FLAGS,
+    ...acceptsWorkerFlag && WORKER_FLAGS,
   } as typeof commandFlags;
   const acceptedFlags = { name, flags: [...Object.keys(flags), ...serviceFlags] };
   const projectDefaults = command.hasProjectSection
@@ -74,15 +74,18 @@ export async function run(
       name,
       flags,
       serviceFlags,
-      withoutVariables,
+      withoutVariables: flagsWithoutVariables,
     })
     : undefined;
-  const { rest, notes } = withoutUnusedFlags(projectDefaults?.args ?? args, acceptedFlags);
+  const { rest: remainingArgs, notes: unusedFlagNotices } = withoutUnusedFlags(
+    projectDefaults?.args ?? args,
+    acceptedFlags,
+  );
   // Only a server applies `--timeout` to its whole mesh. The other commands pass the flag to each call, because some of
   // their calls have their own default.
   const timeoutFlag = command.serves ? "timeout" : undefined;
   return await withCommandLine(
-    rest,
+    remainingArgs,
     {
       flags,
       serviceFlags,
@@ -100,7 +103,9 @@ export async function run(
       const variableNotices = command.needs === "nothing"
         ? []
         : [...unusedVariables(line.system.platform, acceptedFlags), ...line.misspelt];
-      for (const note of [...projectDefaults?.notes ?? [], ...notes, ...variableNotices]) writeNote(io, note);
+      for (const note of [...projectDefaults?.notes ?? [], ...unusedFlagNotices, ...variableNotices]) {
+        writeNote(io, note);
+      }
       if (!hasProxy(line)) return await command.run({ ...io, json: io.json || line.flags.json }, line);
       const { runAtProxy } = await import("./proxy.ts");
       return await runAtProxy(io, line, { name, flags: commandFlags });
@@ -121,7 +126,7 @@ function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {
  */
 export async function withCommandLine<F extends OwnFlags>(
   args: readonly string[],
-  { code, signal, ...options }:
+  { code: defaultMeshOptions, signal, ...options }:
     & { readonly flags: F; readonly signal: AbortSignal; readonly serviceFlags?: readonly string[] }
     & { readonly ownVariables?: Pick<RegExp, "test">; readonly timeoutFlag?: string | undefined }
     & { readonly repeats?: boolean }
@@ -131,7 +136,7 @@ export async function withCommandLine<F extends OwnFlags>(
   const line = await readCommandLine(args, {
     ownVariables: COMMAND_VARIABLES,
     ...options,
-    code: { logLevel: "error", namespace: await currentProjectNamespace(), ...code },
+    code: { logLevel: "error", namespace: await currentProjectNamespace(), ...defaultMeshOptions },
   }).catch((error) => {
     // Report a usage error. Nothing has started yet, so the cause is a flag that names an unreadable file or plugin.
     throw error instanceof StartError ? new UsageError(error.message) : error;

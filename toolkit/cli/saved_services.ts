@@ -24,17 +24,17 @@ const USER_KEYED_MEMBERS: readonly string[] = ["properties", "$defs", "signals",
  * may be random or depend on the time.
  */
 export function toStableFormat(services: readonly SavedService[]): SavedService[] {
-  const byName = ({ name }: { readonly name: string }): string => name;
+  const nameOf = ({ name }: { readonly name: string }): string => name;
   return sortedByKey(services, ({ name, version }) => `${name} ${version}`).map((
     { editionRows: _, ...service },
   ) =>
     withoutDefaults({
       ...service,
-      endpoints: sortedByKey(service.endpoints, byName),
+      endpoints: sortedByKey(service.endpoints, nameOf),
       subscriptions: sortedByKey(service.subscriptions, ({ topic, queue }) => `${topic} ${queue}`),
       uses: service.uses?.toSorted(),
-      buckets: service.buckets && sortedByKey(service.buckets, byName),
-      workflows: service.workflows && sortedByKey(service.workflows, byName),
+      buckets: service.buckets && sortedByKey(service.buckets, nameOf),
+      workflows: service.workflows && sortedByKey(service.workflows, nameOf),
     }) as SavedService
   );
 }
@@ -47,11 +47,13 @@ function withoutDefaults(value: unknown, hasUserKeys = false): unknown {
   if (Array.isArray(value)) return value.map((item) => withoutDefaults(item));
   if (!isObject(value)) return value;
   return Object.fromEntries(
-    Object.entries(value).map(([key, part]) => {
-      if (hasUserKeys) return [key, withoutDefaults(part)];
+    Object.entries(value).map(([key, memberValue]) => {
+      if (hasUserKeys) return [key, withoutDefaults(memberValue)];
       return [
         key,
-        key === "default" ? placeholderOf(part) : withoutDefaults(part, USER_KEYED_MEMBERS.includes(key)),
+        key === "default"
+          ? placeholderOf(memberValue)
+          : withoutDefaults(memberValue, USER_KEYED_MEMBERS.includes(key)),
       ];
     }),
   );
@@ -79,17 +81,17 @@ export async function saveServices(file: string, services: readonly SavedService
   });
 }
 
-/** @throws {CommandError} If the file was not written by {@link saveServices}. The error carries the advice `next`. */
-export async function readServices(file: string, next: string): Promise<readonly SavedService[]> {
+/** @throws {CommandError} If the file was not written by {@link saveServices}. The error carries the given `advice`. */
+export async function readServices(file: string, advice: string): Promise<readonly SavedService[]> {
   const bytes = await readFile(file).catch((error) => {
-    throw wrongUse(`Cannot read ${file}: ${describeFileError(error)}`, next);
+    throw wrongUse(`Cannot read ${file}: ${describeFileError(error)}`, advice);
   });
   const { format, services } = Object(parseOrUndefined(bytes));
   if (typeof format === "number") checkFormat(file, format);
   if (format === 1 && Array.isArray(services) && services.length > 0 && services.every(isService)) {
     return services;
   }
-  throw wrongUse(`${file} is not a file of muon check --save`, next);
+  throw wrongUse(`${file} is not a file of muon check --save`, advice);
 }
 
 function parseOrUndefined(bytes: Uint8Array): unknown {
@@ -102,13 +104,13 @@ function parseOrUndefined(bytes: Uint8Array): unknown {
 
 function isService(value: unknown): value is SavedService {
   const { name, version, endpoints, subscriptions, buckets = [], workflows = [] } = Object(value);
-  const hasItems = (list: unknown, nameKey: string, schemas: readonly string[]): boolean =>
+  const isListOfValidItems = (list: unknown, nameKey: string, schemaKeys: readonly string[]): boolean =>
     Array.isArray(list) &&
     list.every((item) =>
-      typeof item?.[nameKey] === "string" && schemas.every((key) => typeof item[key] === "object")
+      typeof item?.[nameKey] === "string" && schemaKeys.every((key) => typeof item[key] === "object")
     );
   return typeof name === "string" && typeof version === "string" &&
-    hasItems(endpoints, "name", ["input", "output"]) &&
-    hasItems(subscriptions, "topic", ["event"]) && hasItems(buckets, "name", ["value"]) &&
-    hasItems(workflows, "name", ["input", "signals"]);
+    isListOfValidItems(endpoints, "name", ["input", "output"]) &&
+    isListOfValidItems(subscriptions, "topic", ["event"]) && isListOfValidItems(buckets, "name", ["value"]) &&
+    isListOfValidItems(workflows, "name", ["input", "signals"]);
 }

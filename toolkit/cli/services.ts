@@ -32,8 +32,8 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
     if (event.type !== "sync") continue;
     // If the registry is unreachable, do a lookup to get an error with the reason. A watch would only keep waiting.
     if (event.services.length === 0 && registry.away) await registry.listServices({ signal });
-    const byName = Map.groupBy(event.services, ({ name }) => name);
-    return [...byName]
+    const recordsByName = Map.groupBy(event.services, ({ name }) => name);
+    return [...recordsByName]
       .filter(([name]) => name !== BROKER_SERVICE)
       .map(([name, records]) => ({
         name,
@@ -97,8 +97,8 @@ export function unreadableRecordText(
   registry: Pick<Registry, "unreadable">,
   service?: string,
 ): string | undefined {
-  const record = registry.unreadable?.(service);
-  return record && `Cannot read the registry record ${record}`;
+  const recordLabel = registry.unreadable?.(service);
+  return recordLabel && `Cannot read the registry record ${recordLabel}`;
 }
 
 /**
@@ -142,13 +142,13 @@ export function withoutLeadingWord(words: readonly string[], word: string): read
 
 /** Returns the endpoints that can be called. The subscriptions, which a record also lists as endpoints, are left out. */
 export function methodsOf(records: readonly ServiceRecord[]): readonly EndpointRecord[] {
-  const byName = new Map<string, EndpointRecord>();
+  const endpointByName = new Map<string, EndpointRecord>();
   for (const { endpoints } of records) {
     for (const endpoint of endpoints) {
-      if (endpoint.metadata.subscriber !== "true") byName.set(endpoint.name, endpoint);
+      if (endpoint.metadata.subscriber !== "true") endpointByName.set(endpoint.name, endpoint);
     }
   }
-  return [...byName.values()];
+  return [...endpointByName.values()];
 }
 
 /** Returns the name that commands use for a method, such as `hello`. */
@@ -166,13 +166,13 @@ export function memberOf({ name, metadata }: EndpointRecord): string {
 export function findMethod(records: readonly ServiceRecord[], word: string): EndpointRecord | undefined {
   const methods = methodsOf(records);
   const lowerCaseWord = word.toLowerCase();
-  const byLastPart = methods.filter(({ name }) =>
+  const methodsMatchingLastPart = methods.filter(({ name }) =>
     name.slice(name.indexOf(".") + 1).toLowerCase() === lowerCaseWord
   );
   // Accept a match by the last part only if it is unique, because two handlers of a service may have methods of the
   // same name.
   const match = methods.find((method) => memberOf(method) === word || method.name === word) ??
-    (byLastPart.length === 1 ? byLastPart[0] : undefined);
+    (methodsMatchingLastPart.length === 1 ? methodsMatchingLastPart[0] : undefined);
   if (match !== undefined) return match;
   const unlistedEndpoint = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
   if (unlistedEndpoint !== undefined) return unlistedEndpoint;
@@ -199,9 +199,9 @@ export function noSuchMethod(records: readonly ServiceRecord[], word: string): C
 
 /** Builds an endpoint record for a method of a program that was registered without a list of its methods. */
 function unlistedMethod({ name: service, nodes }: ServiceRecord, word: string): EndpointRecord | undefined {
-  const isMember = /^\w+$/.test(word) && nodes.some(({ metadata }) => metadata.muon === "connect");
-  if (!isMember && !/^\w+\.\w+$/.test(word)) return undefined;
-  const endpointName = isMember ? endpointOf(service, word) : word;
+  const isMemberName = /^\w+$/.test(word) && nodes.some(({ metadata }) => metadata.muon === "connect");
+  if (!isMemberName && !/^\w+\.\w+$/.test(word)) return undefined;
+  const endpointName = isMemberName ? endpointOf(service, word) : word;
   return {
     name: endpointName,
     request: null,
@@ -226,23 +226,25 @@ const MIN_SHORT_ID_LENGTH = 8;
  * ids stay unique.
  */
 export function shortIds(records: readonly ServiceRecord[]): ReadonlyMap<Node, string> {
-  const unprefixedIds = new Map<Node, string>();
+  const unprefixedIdByNode = new Map<Node, string>();
   // Keep the full ids of other programs' nodes: they are names and addresses, which truncation would garble.
   const nodesWithFullId = new Set(
     records.flatMap(({ metadata, nodes }) => metadata[UNLISTED] === "true" ? nodes : []),
   );
   for (const { name, nodes } of records) {
     for (const node of nodes) {
-      if (!nodesWithFullId.has(node)) unprefixedIds.set(node, idWithoutService(name, node));
+      if (!nodesWithFullId.has(node)) unprefixedIdByNode.set(node, idWithoutService(name, node));
     }
   }
-  const ids = [...new Set(unprefixedIds.values())];
-  let length = MIN_SHORT_ID_LENGTH;
-  while (new Set(ids.map((id) => id.slice(0, length))).size < ids.length) length++;
+  const distinctIds = [...new Set(unprefixedIdByNode.values())];
+  let shortIdLength = MIN_SHORT_ID_LENGTH;
+  while (new Set(distinctIds.map((id) => id.slice(0, shortIdLength))).size < distinctIds.length) {
+    shortIdLength++;
+  }
   return new Map(
     records.flatMap(({ nodes }) => nodes).map((
       node,
-    ) => [node, unprefixedIds.get(node)?.slice(0, length) ?? node.id]),
+    ) => [node, unprefixedIdByNode.get(node)?.slice(0, shortIdLength) ?? node.id]),
   );
 }
 
@@ -259,8 +261,9 @@ export function findNode(records: readonly ServiceRecord[], word: string): Node 
     idWithoutService(name, node).startsWith(word)
   );
   if (matchingNodes.length === 1) return matchingNodes[0]!;
-  const ids = shortIds(records);
-  const idListOf = (listedNodes: readonly Node[]) => listedNodes.map((node) => ids.get(node)).join(", ");
+  const shortIdByNode = shortIds(records);
+  const idListOf = (listedNodes: readonly Node[]) =>
+    listedNodes.map((node) => shortIdByNode.get(node)).join(", ");
   throw matchingNodes.length === 0
     ? new CommandError(`${name} has no node ${word}; it has ${idListOf(nodes)}`, { next: `muon get ${name}` })
     : wrongUse(

@@ -65,10 +65,10 @@ export async function printBuckets(
 export async function printEntry(
   io: Io,
   [name = "", key = ""]: readonly string[],
-  chosen: ChosenStores,
+  chosenStores: ChosenStores,
 ): Promise<0> {
   await checked(() => fullKeyOf(name, key), `muon store find ${name}`);
-  const entry = await (await openTable(name, chosen)).entry(key);
+  const entry = await (await openTable(name, chosenStores)).entry(key);
   if (entry === undefined) {
     throw new CommandError(`${name} has no entry ${key}`, {
       status: "not_found",
@@ -83,18 +83,18 @@ export async function printEntry(
 export async function printRows(
   io: Io,
   [name = "", ...words]: readonly string[],
-  chosen: ChosenStores,
+  chosenStores: ChosenStores,
 ): Promise<0> {
   const input = await readInput(words, { io });
   const query = (/^\w+:?=/.test(words[0] ?? "") ? { where: input } : input ?? {}) as AnyQuery;
   compileQuery(name, query);
-  const { limit = DEFAULT_ROW_LIMIT, ...search } = query;
-  const bucket = await openTable(name, chosen);
+  const { limit = DEFAULT_ROW_LIMIT, ...queryWithoutLimit } = query;
+  const bucket = await openTable(name, chosenStores);
   // Use `list` if the query has no conditions, because a store that cannot search can still list a bucket.
-  const rows: AsyncIterable<Entry<unknown>> = Object.keys(search).length === 0
+  const rows: AsyncIterable<Entry<unknown>> = Object.keys(queryWithoutLimit).length === 0
     ? bucket.list()
     : (await withDateFields(bucket, { name, query })).find({
-      ...search,
+      ...queryWithoutLimit,
       limit: query.limit ?? DEFAULT_ROW_LIMIT + 1,
     });
   let rowCount = 0;
@@ -133,15 +133,15 @@ async function withDateFields(
     mayBeDate: () => false,
     isDate: (field) => (possibleDateFields.add(field), false),
   });
-  const properties: Record<string, unknown> = {};
+  const dateSchemaByField: Record<string, unknown> = {};
   for (const field of possibleDateFields) {
     const dateRangeFilter = { [field]: { from: "0000", to: "9999-13" } };
     for await (const { value } of bucket.find({ where: dateRangeFilter, limit: 1 })) {
-      if (isStoredDate(Object(value)[field])) properties[field] = { "x-type": "Date" };
+      if (isStoredDate(Object(value)[field])) dateSchemaByField[field] = { "x-type": "Date" };
     }
   }
   // Declare the date fields only in the output schema, so that the rows are printed as they are stored.
-  const jsonSchema = { input: () => ({}), output: () => ({ properties }) };
+  const jsonSchema = { input: () => ({}), output: () => ({ properties: dateSchemaByField }) };
   const schema = { "~standard": { ...PASS_THROUGH_SCHEMA["~standard"], jsonSchema } };
   return new TableCore({ ...bucket.binding().options, schema, index: [], indexed: true });
 }
@@ -150,7 +150,10 @@ async function withDateFields(
  * Opens a table or bucket by name. The command knows no declarations, so it looks for the name in the store of `--db`,
  * and then in the store of `--kv`.
  */
-async function openTable(name: string, { mesh, opened, namespace }: ChosenStores): Promise<TableCore> {
+async function openTable(
+  name: string,
+  { mesh, opened: openedStores, namespace }: ChosenStores,
+): Promise<TableCore> {
   await checked(() => checkName("bucket", name), BUCKETS_COMMAND);
   if (/^muon\./i.test(name)) {
     throw wrongUse(
@@ -160,7 +163,7 @@ async function openTable(name: string, { mesh, opened, namespace }: ChosenStores
   }
   const searchedUrls = new Set<string>();
   for (const storeSet of [mesh.use(databases), mesh.use(stores)]) {
-    const { url, isCreated, canList } = await opened.inspect(storeSet.urlOf(name), namespace);
+    const { url, isCreated, canList } = await openedStores.inspect(storeSet.urlOf(name), namespace);
     searchedUrls.add(url);
     if (!isCreated) continue;
     const store = storeSet.of(name);

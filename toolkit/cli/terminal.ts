@@ -17,10 +17,10 @@ const RETRY_DELAY = 5;
 /**
  * Returns an `Io` for the stdin, stdout and stderr of this process, and handles Ctrl-C.
  *
- * The first Ctrl-C aborts `signal`; the second ends the process. Aborting `replaced` also aborts `signal`, and removes
+ * The first Ctrl-C aborts `signal`; the second ends the process. Aborting `replacedSignal` also aborts `signal`, and removes
  * the signal handlers, so that other code can handle Ctrl-C.
  */
-export function terminal(replaced?: AbortSignal): Io {
+export function terminal(replacedSignal?: AbortSignal): Io {
   const { env } = process;
   const isTerminal = isatty(1);
   const interruptController = new AbortController();
@@ -33,9 +33,9 @@ export function terminal(replaced?: AbortSignal): Io {
   const onInterrupt = (): void => onSignal(new Error("interrupted"));
   const onTerminate = (): void => onSignal(new Terminated("interrupted"));
   process.on("SIGINT", onInterrupt).on("SIGTERM", onTerminate);
-  replaced?.addEventListener("abort", () => {
+  replacedSignal?.addEventListener("abort", () => {
     process.off("SIGINT", onInterrupt).off("SIGTERM", onTerminate);
-    interruptController.abort(replaced.reason);
+    interruptController.abort(replacedSignal.reason);
   });
   return {
     out: (text) => writeAllSync(1, text),

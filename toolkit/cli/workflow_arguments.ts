@@ -135,10 +135,10 @@ export function checkFlags({ action, workflow, id }: WorkflowArguments, flags: W
  */
 export function checkRemoteUserAction(
   { action, id }: WorkflowArguments,
-  { values, no_effect: noEffect }: WorkflowFlags,
+  { values: showsValues, no_effect: noEffect }: WorkflowFlags,
 ): void {
   const advice = "run muon itself, as the user who runs the service";
-  if (action === "export" || values) {
+  if (action === "export" || showsValues) {
     throw wrongUse("A journal has all values of its run, so it cannot be exported here", advice);
   }
   if (noEffect) throw wrongUse("A step cannot get a new key here", advice);
@@ -149,7 +149,7 @@ export function checkRemoteUserAction(
 
 /** Returns the criteria by which the flags select runs. */
 export function criteriaOf(
-  { state, prefix, step, group, account, older_than: age }: WorkflowFlags,
+  { state, prefix, step, group, account, older_than: minAgeMs }: WorkflowFlags,
 ): RunCriteria {
   if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
     throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP_COMMAND);
@@ -160,16 +160,16 @@ export function criteriaOf(
     step,
     group,
     account,
-    olderThan: age && Math.ceil(age),
+    olderThan: minAgeMs && Math.ceil(minAgeMs),
   };
 }
 
 /** Returns the filter and the paging options for a list of runs. */
 export function filterOf(flags: WorkflowFlags): RunFilter & { readonly limit: number } {
-  const { after, first = PAGE_SIZE.usual } = flags;
+  const { after, first: maxRunCount = PAGE_SIZE.usual } = flags;
   const criteria = criteriaOf(flags);
-  if (!Number.isInteger(first) || first < 1) {
+  if (!Number.isInteger(maxRunCount) || maxRunCount < 1) {
     throw wrongUse("--first must be a whole number from 1", HELP_COMMAND);
   }
-  return { ...criteria, after: after || undefined, latest: flags.latest || undefined, limit: first };
+  return { ...criteria, after: after || undefined, latest: flags.latest || undefined, limit: maxRunCount };
 }

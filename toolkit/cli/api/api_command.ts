@@ -33,7 +33,7 @@ export interface ApiCommandOptions extends Pick<ServeOptions, "web" | "withScope
 }
 
 /** Returns the `muon api` command. */
-export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}): Command {
+export function apiCommand({ web, withScope, started: onStarted }: ApiCommandOptions = {}): Command {
   const { api_web: _, ...flagsWithoutWeb } = API_FLAGS;
   return defineCommand({
     summary: "Serves methods as a REST API to browsers, phones and partners",
@@ -88,7 +88,7 @@ export function apiCommand({ web, withScope, started }: ApiCommandOptions = {}):
       for (const name of missingServices) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      const timeAfterDrain = (errorReporter === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
+      const timeAfterDrain = (errorReporter === undefined ? 0 : REPORT_TIMEOUT) + (onStarted?.(line) ?? 0);
       io.endWithin?.(DRAIN_TIMEOUT + timeAfterDrain + 1_000);
       if (isForDev) io.out(gatewayMessageLine({ state: "ready", paths: gateway.paths }));
       else printRoutes(io, { url: api.url, gateway, isWaiting: missingServices.length > 0 });

@@ -60,7 +60,7 @@ export async function runGateway(
     startedCommandLine = line;
     return afterStop === undefined ? 0 : stopTimeout;
   };
-  const [replacedController, whenEnded] = [new AbortController(), Promise.withResolvers<void>()];
+  const [replacedController, endResolvers] = [new AbortController(), Promise.withResolvers<void>()];
   const io = terminal(replacedController.signal);
   const [command, args] = [apiCommand({ web, withScope, started: onStarted }), process.argv.slice(2)];
   if (asksForHelp(args)) {
@@ -79,7 +79,7 @@ export async function runGateway(
     isInterrupted: () => io.signal.reason !== replacedController.signal.reason,
     stop() {
       replacedController.abort();
-      return whenEnded.promise;
+      return endResolvers.promise;
     },
   };
   const currentSystem = meshOptions.system ?? await system();
@@ -101,7 +101,7 @@ export async function runGateway(
     for (const error of errors) startedCommandLine.log.error("afterStop has failed", { error });
   }
   sigintListener?.[Symbol.dispose]();
-  whenEnded.resolve();
+  endResolvers.resolve();
   if (hotRun.isReplaced) return new Promise(() => {});
   process.exit(errors.length > 0 ? 1 : exitCode);
 }

@@ -84,8 +84,9 @@ export async function serveApi(line: ApiCommandLine, options: ServeOptions = {})
 
 async function startGateway(
   line: ApiCommandLine,
-  { flags = line.flags, web: webFromCode, withScope, isPrivate = false, claimPort, record }: ServeOptions,
-  opened: AsyncDisposable[],
+  { flags = line.flags, web: webFromCode, withScope, isPrivate = false, claimPort, record: recordRequest }:
+    ServeOptions,
+  openedResources: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
   const { api_address: address, api_trusted_proxies: trustedProxies } = flags;
@@ -127,16 +128,16 @@ async function startGateway(
     () => listOf(flags.api_cors).map((origin) => parseOrigin(origin, "--api_cors")),
     "muon help api",
   );
-  const { files, fallback } = await checked(
+  const { files: fileHandlers, fallback: fallbackHandlers } = await checked(
     () => staticHandlers(flags.api_static, flags.api_static_fallback),
     "--api_static dist --api_static_fallback index.html",
   );
   const handlers: GatewayHandler[] = webDefinition === undefined
-    ? [exposedMethods, ...files, openApiDocument, docsPage, typedCalls]
-    : [...files];
+    ? [exposedMethods, ...fileHandlers, openApiDocument, docsPage, typedCalls]
+    : [...fileHandlers];
   if (flags.enable_rpc) handlers.unshift(rpc);
-  const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
-  const goMicroHandlers = await handlersForName(name, {
+  const { api_handler: handlerName, api_namespace: namespace, api_topics: topics } = flags;
+  const goMicroHandlers = await handlersForName(handlerName, {
     mesh,
     clock,
     namespace,
@@ -145,8 +146,8 @@ async function startGateway(
     line,
   });
   handlers.push(
-    ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${name})`], handler)),
-    ...fallback,
+    ...goMicroHandlers.map((handler) => withPaths([`ALL /* (--api_handler ${handlerName})`], handler)),
+    ...fallbackHandlers,
   );
   const gateway = await checked(
     async () =>
@@ -174,16 +175,16 @@ async function startGateway(
         hasProbe: true,
         webTimeout: line.flags.timeout,
         auth: flags.api_auth,
-        requests: record && new RequestRecorder(line.system, record),
+        requests: recordRequest && new RequestRecorder(line.system, recordRequest),
       }),
     "muon help api",
   );
-  opened.push(gateway);
-  const isProxy = ["http", "proxy", "web"].includes(name);
+  openedResources.push(gateway);
+  const isProxy = ["http", "proxy", "web"].includes(handlerName);
   const siteNeeds = siteOptions && serverNeedsOf(siteOptions);
   if (siteNeeds?.native !== undefined) {
     const otherFeatures = {
-      [`--api_handler ${name}`]: isProxy,
+      [`--api_handler ${handlerName}`]: isProxy,
       "client certificates (--tls_client_ca_file)": tls?.clientCa !== undefined && line.tlsEnabled !== false,
     };
     checkNativeServer(siteNeeds.native, {
@@ -201,7 +202,7 @@ async function startGateway(
     prefix: siteOptions?.prefix,
   });
   const opsEndpoints = await openOps(line, { mesh, routeOf: routeNameOf });
-  opened.push(opsEndpoints);
+  openedResources.push(opsEndpoints);
   const startListening = (): Promise<GuardedServer> =>
     serveGuarded(line, {
       name: "api",
@@ -229,7 +230,7 @@ async function startGateway(
     });
   claimPort?.();
   const server = await (claimPort === undefined ? startListening() : whenPortIsFree(startListening));
-  opened.push(server);
+  openedResources.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
     await server.handOver?.(signal, claimPort === undefined);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
@@ -245,15 +246,17 @@ async function startGateway(
  */
 function staticHandlers(
   folder: string | undefined,
-  fallback: string | undefined,
+  fallbackPage: string | undefined,
 ): Readonly<Record<"files" | "fallback", readonly GatewayHandler[]>> {
   if (folder === undefined) {
-    if (fallback !== undefined) throw new TypeError("--api_static_fallback needs the folder of --api_static");
+    if (fallbackPage !== undefined) {
+      throw new TypeError("--api_static_fallback needs the folder of --api_static");
+    }
     return { files: [], fallback: [] };
   }
   return {
     files: [staticFiles(folder)],
-    fallback: fallback === undefined ? [] : [staticFiles(folder, { fallback })],
+    fallback: fallbackPage === undefined ? [] : [staticFiles(folder, { fallback: fallbackPage })],
   };
 }
 
@@ -261,8 +264,8 @@ function staticHandlers(
  * Returns the limits for the mesh, raised where needed so that every request that the gateway accepts can be forwarded.
  * Lower request limits are ignored, because they must not restrict the responses and schemas of services.
  */
-function meshLimits(requestLimits: Limits, given: Partial<Limits> | undefined): Limits {
-  const configuredLimits = limitsOf(given);
+function meshLimits(requestLimits: Limits, meshLimitOptions: Partial<Limits> | undefined): Limits {
+  const configuredLimits = limitsOf(meshLimitOptions);
   const largerOf = (name: "maxMessage" | "maxMetadata" | "maxDepth") =>
     Math.max(configuredLimits[name], requestLimits[name]);
   return {
@@ -285,7 +288,7 @@ function parseNumberAssignments(list: string | undefined): Readonly<Record<strin
 
 /** Returns the Go Micro handlers that a value of `--api_handler` selects. */
 async function handlersForName(
-  name: string,
+  handlerName: string,
   { mesh, clock, namespace, topics, expose, line: { options, log } }: {
     readonly line: Pick<CommandLine, "options" | "log">;
     readonly mesh: Mesh;
@@ -295,7 +298,7 @@ async function handlersForName(
     readonly expose: string | undefined;
   },
 ): Promise<readonly GatewayHandler[]> {
-  switch (name) {
+  switch (handlerName) {
     case "rpc":
       return namespace === undefined ? [] : [seedPaths(namespace)];
     case "event": {
@@ -310,7 +313,13 @@ async function handlersForName(
     case "web": {
       const { proxy } = await import("../../../web/handlers/proxy.ts");
       return [
-        proxy({ exposure: exposureOf(expose), namespace, strip: name === "web", ca: options.tls?.ca, log }),
+        proxy({
+          exposure: exposureOf(expose),
+          namespace,
+          strip: handlerName === "web",
+          ca: options.tls?.ca,
+          log,
+        }),
       ];
     }
     case "api": {
@@ -319,7 +328,9 @@ async function handlersForName(
     }
     default:
       throw wrongUse(
-        `--api_handler must be rpc, event, http, proxy, web or api: current value is ${JSON.stringify(name)}`,
+        `--api_handler must be rpc, event, http, proxy, web or api: current value is ${
+          JSON.stringify(handlerName)
+        }`,
         "muon help api",
       );
   }

@@ -54,19 +54,19 @@ export default defineCommand({
       );
     }
     const inputNames = [...new Set(listOf(flags.inputs))];
-    const botFor = (expose: string | undefined, changes: boolean, outside = false) =>
+    const createBot = (exposePatterns: string | undefined, allowsChanges: boolean, outside = false) =>
       new Bot(
         {
           line,
-          exposure: exposureOf(expose),
-          changes,
+          exposure: exposureOf(exposePatterns),
+          changes: allowsChanges,
           outside,
           callsAreChanges: true,
           report: (error) => reportBug(io, error),
         },
         flags.bot_namespace,
       );
-    const bot = botFor(flags.expose, flags.allow_changes, true);
+    const bot = createBot(flags.expose, flags.allow_changes, true);
     const allowedUsers = listOf(flags.bot_allow);
     const endController = new AbortController();
     const signal = AbortSignal.any([io.signal, endController.signal]);
@@ -75,21 +75,24 @@ export default defineCommand({
         inputNames.filter((name) => name !== "terminal").map(async (name) => {
           const log = (text: string) =>
             io.err(`${io.json ? jsonLine({ input: name, text }) : sanitize(`${name}  ${text}`)}\n`);
-          const context = { clock, signal, log };
-          return { context, input: await createInput(name, { line, context }) };
+          const adapterContext = { clock, signal, log };
+          return {
+            context: adapterContext,
+            input: await createInput(name, { line, context: adapterContext }),
+          };
         }),
       );
       await using _ = await openOps(line, { mesh: await line.mesh() });
-      const chatPromises = chats.map(async ({ input, context }) => {
+      const chatPromises = chats.map(async ({ input, context: adapterContext }) => {
         if (allowedUsers.length === 0) {
-          context.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
+          adapterContext.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
         }
-        await serveChat(input, { bot, allowed: allowedUsers, context });
+        await serveChat(input, { bot, allowed: allowedUsers, context: adapterContext });
         return 0;
       });
       // Give the terminal user a bot without restrictions, because that user can run every command anyway.
       if (inputNames.includes("terminal") || inputNames.length === 0) {
-        chatPromises.push(runShell({ ...io, signal }, { bot: botFor("*", true), line }));
+        chatPromises.push(runShell({ ...io, signal }, { bot: createBot("*", true), line }));
       }
       const exitCodes = await Promise.all(chatPromises);
       io.signal.throwIfAborted();

@@ -40,20 +40,28 @@ export default defineCommand({
   },
   needs: "mesh",
   async run(io, line) {
-    const [service, method, ...words] = line.words;
+    const [service, methodName, ...inputWords] = line.words;
     if (service === undefined) {
       throw wrongUse("Which service? Write it and a method after call", "muon list");
     }
-    if (method === undefined) {
+    if (methodName === undefined) {
       throw wrongUse(`Which method of ${service}? Write it after the service`, `muon get ${service}`);
     }
-    const { why, node, metadata, first = Infinity, timeout } = line.flags;
-    if (!(first >= 1)) {
-      throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help call");
+    const {
+      why: explainsRouting,
+      node: nodeIdOrAddress,
+      metadata,
+      first: maxValueCount = Infinity,
+      timeout,
+    } = line.flags;
+    if (!(maxValueCount >= 1)) {
+      throw wrongUse(`--first must be at least 1: current value is ${maxValueCount}`, "muon help call");
     }
     const mesh = await line.mesh();
     // Accept a direct address only from a local user: a remote user must not choose where this process connects to.
-    const address = io.guest === undefined && /^wss?:\/\//.test(node ?? "") ? node : undefined;
+    const address = io.guest === undefined && /^wss?:\/\//.test(nodeIdOrAddress ?? "")
+      ? nodeIdOrAddress
+      : undefined;
     const recordAtAddress = address === undefined ? undefined : await checked(
       () => describeAt(mesh, service, { address, timeout, metadata, signal: io.signal }),
       "muon help call",
@@ -61,8 +69,8 @@ export default defineCommand({
     const records = recordAtAddress === undefined
       ? await withAllMethods(line, await findService(mesh.registry, service, io.signal), io.signal)
       : [recordAtAddress];
-    const endpoint = io.guest?.method(records, method) ?? findMethod(records, method);
-    const { kind, stream } = endpoint?.metadata ?? {};
+    const endpoint = io.guest?.method(records, methodName) ?? findMethod(records, methodName);
+    const { kind, stream: streamMarker } = endpoint?.metadata ?? {};
     const inputOptions = { io, type: endpoint?.request };
     let descriptionPromise: Promise<EndpointDescription | undefined> | undefined;
     const describeEndpoint = () =>
@@ -78,10 +86,10 @@ export default defineCommand({
       : undefined;
     const toNativeTypes = (value: unknown) => schema ? withNativeTypes(Shape.of(schema), value) : value;
     let input = kind === "client" || kind === "bidi"
-      ? mapAsync(readItems(words, inputOptions), toNativeTypes)
-      : toNativeTypes(await readInput(words, inputOptions));
-    const fields = endpoint?.request?.values?.map(({ name }) => name);
-    if (fields !== undefined && (input === undefined || unknownFields(input, fields).length > 0)) {
+      ? mapAsync(readItems(inputWords, inputOptions), toNativeTypes)
+      : toNativeTypes(await readInput(inputWords, inputOptions));
+    const fieldNames = endpoint?.request?.values?.map(({ name }) => name);
+    if (fieldNames !== undefined && (input === undefined || unknownFields(input, fieldNames).length > 0)) {
       const description = await describeEndpoint();
       if (input !== undefined) warnOfIgnoredFields(io, { input, schema: description?.input });
       // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
@@ -95,29 +103,31 @@ export default defineCommand({
     const sentMetadata = { ...metadata, ...io.guest?.metadata };
     // Read the routes only if several versions are running. Routes only choose among versions, so most calls need no
     // store.
-    const routeWeights = records.length > 1 && node === undefined
+    const routeWeights = records.length > 1 && nodeIdOrAddress === undefined
       ? await routeWeightsOf(io, { mesh, service, sent: sentMetadata })
       : [];
     let routingDecision: Decision | undefined;
     const { clock } = line.system;
     const startedAt = clock.now();
-    const start = () =>
-      mesh.call(service, endpoint?.name ?? method, input, {
+    const startCall = () =>
+      mesh.call(service, endpoint?.name ?? methodName, input, {
         ...(address !== undefined
           ? { address, retries: 0 }
-          : node === undefined
+          : nodeIdOrAddress === undefined
           ? {}
-          : pinToNodeOptions(findNode(records, node))),
+          : pinToNodeOptions(findNode(records, nodeIdOrAddress))),
         ...(timeout === undefined ? {} : { timeout }),
         metadata: sentMetadata,
         ...(routeWeights.length === 0 ? {} : { weights: routeWeights }),
-        ...(why ? { explain: (nodeDecision: Decision) => void (routingDecision = nodeDecision) } : {}),
+        ...(explainsRouting
+          ? { explain: (nodeDecision: Decision) => void (routingDecision = nodeDecision) }
+          : {}),
         credentials: mesh.use(osCredentials),
         signal: io.signal,
       });
     // Wrap the call in an object, so that `await` does not wait for the call itself.
-    const { call } = await checked(() => ({ call: start() }), "muon help call");
-    const isStream = stream === "true" && kind !== "client";
+    const { call } = await checked(() => ({ call: startCall() }), "muon help call");
+    const isStream = streamMarker === "true" && kind !== "client";
     const formatValue = (value: unknown) =>
       io.json || !io.terminal || isStream ? jsonLine(value) : jsonText(value, io.width);
     let outputCount = 0;
@@ -125,10 +135,10 @@ export default defineCommand({
       // This loop also handles a unary call, which iterates as a stream with one value.
       for await (const value of call) {
         io.out(`${formatValue(value)}\n`);
-        if (++outputCount >= first) break;
+        if (++outputCount >= maxValueCount) break;
       }
     } finally {
-      if (why && routingDecision !== undefined) {
+      if (explainsRouting && routingDecision !== undefined) {
         const timingText = `${(clock.now() - startedAt).toFixed(1)} ms, ${outputCount} ${
           outputCount === 1 ? "answer" : "answers"
         }`;
@@ -150,14 +160,14 @@ export default defineCommand({
  * Returns the weights that direct a call according to the stored routes. If the routes cannot be read, it warns and
  * returns no weights.
  */
-async function routeWeightsOf(io: Io, { mesh, service, sent }: {
+async function routeWeightsOf(io: Io, { mesh, service, sent: sentMetadata }: {
   readonly mesh: Mesh;
   readonly service: string;
   readonly sent: Readonly<Record<string, string>>;
 }): Promise<readonly Weight[]> {
   const { routeOfCall } = await import("../../../os/router/for_tools.ts");
   try {
-    return await untilAborted(mesh.use(routeOfCall)(service, sent), io.signal);
+    return await untilAborted(mesh.use(routeOfCall)(service, sentMetadata), io.signal);
   } catch (error) {
     io.signal.throwIfAborted();
     // Hide the error's text from a remote user, because it may reveal the store's location.
@@ -183,10 +193,12 @@ async function* mapAsync(
  * Returns the keys of an input that are not fields of the method. A key such as `user_id` matches the field `userId`,
  * as in Protobuf.
  */
-function unknownFields(input: unknown, fields: readonly string[]): readonly string[] {
+function unknownFields(input: unknown, fieldNames: readonly string[]): readonly string[] {
   if (typeof input !== "object" || input === null || Array.isArray(input)) return [];
   const toCamelCase = (key: string) => key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase());
-  return Object.keys(input).filter((key) => !fields.includes(key) && !fields.includes(toCamelCase(key)));
+  return Object.keys(input).filter((key) =>
+    !fieldNames.includes(key) && !fieldNames.includes(toCamelCase(key))
+  );
 }
 
 /**
@@ -198,9 +210,9 @@ function warnOfIgnoredFields(
   { input, schema }: { readonly input: unknown; readonly schema: Record<string, unknown> | null | undefined },
 ): void {
   if (!schema?.properties || schema.additionalProperties !== undefined) return;
-  const fields = Object.keys(schema.properties);
-  for (const key of unknownFields(input, fields)) {
-    const suggestion = nearest(key, fields);
+  const fieldNames = Object.keys(schema.properties);
+  for (const key of unknownFields(input, fieldNames)) {
+    const suggestion = nearest(key, fieldNames);
     printWarning(
       io,
       `The method has no field ${key}${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,

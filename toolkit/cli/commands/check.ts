@@ -64,10 +64,10 @@ export default defineCommand({
     "Without a word, it checks the files that muon.json lists for muon dev.",
   needs: "mesh",
   async run(io, line) {
-    const { save, against } = line.flags;
-    const isOffline = (save ?? against) !== undefined;
-    const { pairs: versionPairs, alone: unpairedServices, checked } =
-      await (isOffline ? pairsWithSaved(io, line, against) : pairsWithRunning(io, line));
+    const { save: savePath, against: baselinePath } = line.flags;
+    const isOffline = (savePath ?? baselinePath) !== undefined;
+    const { pairs: versionPairs, alone: unpairedServices, checked: checkedServices } =
+      await (isOffline ? pairsWithSaved(io, line, baselinePath) : pairsWithRunning(io, line));
     const acceptedNames = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
       ...isOffline ? findingsIn(versionPairs) : await withCallers(io, line, findingsIn(versionPairs)),
@@ -83,16 +83,18 @@ export default defineCommand({
         alone: unpairedServices,
         findings,
         accepted: acceptedNames,
-        against,
+        against: baselinePath,
       });}
-    for (const service of checked) writeEditionAdvice(io, service);
-    const cannotStart = checked.some(({ edition, editionRows }) =>
+    for (const service of checkedServices) writeEditionAdvice(io, service);
+    const cannotStart = checkedServices.some(({ edition, editionRows }) =>
       edition !== undefined && editionRows !== undefined
     );
     if (findings.length > 0 || isOffline && cannotStart) return 1;
-    if (save !== undefined) {
-      await saveServices(save, checked);
-      if (!io.json) io.out(`${save} describes ${sanitize(checked.map(({ name }) => name).join(", "))}\n`);
+    if (savePath !== undefined) {
+      await saveServices(savePath, checkedServices);
+      if (!io.json) {
+        io.out(`${savePath} describes ${sanitize(checkedServices.map(({ name }) => name).join(", "))}\n`);
+      }
     }
     return 0;
   },
@@ -128,11 +130,11 @@ async function pairsWithRunning(io: Io, line: CheckCommandLine): Promise<Compari
 async function pairsWithSaved(
   io: Io,
   line: CheckCommandLine,
-  against: string | undefined,
+  baselinePath: string | undefined,
 ): Promise<Comparison> {
-  const savedServices = against === undefined
+  const savedServices = baselinePath === undefined
     ? undefined
-    : await readServices(against, `muon check --save ${against}`);
+    : await readServices(baselinePath, `muon check --save ${baselinePath}`);
   const entryPaths = line.words.length > 0 ? line.words : await projectFiles("dev");
   const checkedServices: ServiceDescription[] = [];
   for (const file of await requireEntries(entryPaths, ({ message }) => writeNote(io, message))) {
@@ -142,8 +144,8 @@ async function pairsWithSaved(
   const services = toStableFormat(checkedServices);
   const versionPairs = savedServices.flatMap((before): VersionPair | VersionPair[] => {
     const { name, version } = before;
-    const versions = services.filter((service) => service.name === name);
-    if (versions.length === 0) {
+    const servicesOfSameName = services.filter((service) => service.name === name);
+    if (servicesOfSameName.length === 0) {
       // Keep the buckets that other services still declare, so that they are not reported as removed. A service's
       // description lists the buckets of its whole process.
       const buckets = services.flatMap((service) => service.buckets ?? [])
@@ -155,8 +157,8 @@ async function pairsWithSaved(
       };
     }
     // Prefer the service with the same version, because a project may run two versions of a service side by side.
-    const servicesOfSameVersion = versions.filter((service) => service.version === version);
-    return (servicesOfSameVersion.length > 0 ? servicesOfSameVersion : versions).map((after) => ({
+    const servicesOfSameVersion = servicesOfSameName.filter((service) => service.version === version);
+    return (servicesOfSameVersion.length > 0 ? servicesOfSameVersion : servicesOfSameName).map((after) => ({
       before,
       after,
     }));
@@ -201,7 +203,7 @@ async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly stri
   const otherServices = (await allServices(registry, io.signal)).filter(({ name }) =>
     !services.some((service) => service.name === name)
   );
-  const sharedProcesses = new Set(
+  const otherProcessKeys = new Set(
     registeredNodesOf(otherServices.flatMap(({ records }) => records)).map(processKey),
   );
   const versionPairs: VersionPair[] = [];
@@ -211,7 +213,7 @@ async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly stri
     if (records.length === 0) unpairedServices.push(newVersion);
     for (const [index, before] of (await describeRecords(io, line, records)).entries()) {
       const isShared = registeredNodesOf([records[index]!]).some((location) =>
-        sharedProcesses.has(processKey(location))
+        otherProcessKeys.has(processKey(location))
       );
       versionPairs.push({
         before: isShared ? withOwnBuckets({ before, after: newVersion }) : before,
@@ -235,9 +237,20 @@ function withOwnBuckets({ before, after }: VersionPair): ServiceDescription {
 }
 
 async function pairsOfService(io: Io, line: CheckCommandLine, name: string): Promise<Comparison> {
-  const versions = await describeRecords(io, line, await findService(await line.registry(), name, io.signal));
-  const versionPairs = versions.slice(1).map((after, index) => ({ before: versions[index]!, after }));
-  return { pairs: versionPairs, alone: versions.length === 1 ? versions : [], checked: versions.slice(-1) };
+  const versionDescriptions = await describeRecords(
+    io,
+    line,
+    await findService(await line.registry(), name, io.signal),
+  );
+  const versionPairs = versionDescriptions.slice(1).map((after, index) => ({
+    before: versionDescriptions[index]!,
+    after,
+  }));
+  return {
+    pairs: versionPairs,
+    alone: versionDescriptions.length === 1 ? versionDescriptions : [],
+    checked: versionDescriptions.slice(-1),
+  };
 }
 
 async function describeRecords(
@@ -371,11 +384,11 @@ function uncomparableValues({ before, after }: VersionPair): ReadonlySet<string>
     ...Object.entries(method.errors ?? {}).filter(([, { data }]) => isEmpty(data))
       .map(([type]) => `errors.${type}.data`),
   ];
-  return new Set(before.endpoints.flatMap((old) => {
-    const newEndpoint = after.endpoints.find(({ name }) => name === old.name);
+  return new Set(before.endpoints.flatMap((oldEndpoint) => {
+    const newEndpoint = after.endpoints.find(({ name }) => name === oldEndpoint.name);
     return newEndpoint === undefined
       ? []
-      : [old, newEndpoint].flatMap(pathsOf).map((path) => `${old.name} ${path}`);
+      : [oldEndpoint, newEndpoint].flatMap(pathsOf).map((path) => `${oldEndpoint.name} ${path}`);
   }));
 }
 
@@ -406,7 +419,7 @@ async function callersOf(io: Io, line: CheckCommandLine): Promise<ReadonlyMap<st
 
 function printReport(
   io: Io,
-  { pairs: versionPairs, alone: unpairedServices, findings, accepted: acceptedNames, against }:
+  { pairs: versionPairs, alone: unpairedServices, findings, accepted: acceptedNames, against: baselinePath }:
     & Omit<Comparison, "checked">
     & {
       readonly against: string | undefined;
@@ -415,7 +428,7 @@ function printReport(
     },
 ): void {
   const { green, red, yellow, dim } = styleOf(io);
-  const reason = against === undefined ? "no other version is running" : `it is not in ${against}`;
+  const reason = baselinePath === undefined ? "no other version is running" : `it is not in ${baselinePath}`;
   for (const { name, version } of unpairedServices) {
     io.out(
       `${yellow("!")} ${sanitize(name)} ${sanitize(version)}: nothing to compare, ${reason}\n`,
@@ -437,7 +450,7 @@ function printReport(
     }
   }
   for (const advice of new Set(findings.map(adviceFor))) io.err(`    → ${advice}\n`);
-  if (against !== undefined && findings.length > 0) {
+  if (baselinePath !== undefined && findings.length > 0) {
     io.err(`    → if you intend these changes, replace --against with --save once\n`);
   }
   const dataNames = new Set(findings.flatMap(({ data }) => data?.name ?? []));

@@ -69,8 +69,8 @@ export default defineCommand({
       if (action === undefined) {
         return printConfigs(
           io,
-          await fetchAllPages<StoredConfig>((last) =>
-            store.search({ limit: PAGE_SIZE, ...last && { after: last.name } })
+          await fetchAllPages<StoredConfig>((lastItem) =>
+            store.search({ limit: PAGE_SIZE, ...lastItem && { after: lastItem.name } })
           ),
         );
       }
@@ -94,14 +94,14 @@ export default defineCommand({
         options: { author, comment },
       });
       printConfigs(io, [config]);
-      const elsewhere = await warnOfOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
+      const otherStoreUsers = await warnOfOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
       const storedPaths = [...leaves(config.values).keys()];
       await reportConfigEffect(io, line, {
         layer: name,
         version: config.version,
         paths,
         stored: storedPaths,
-        elsewhere,
+        elsewhere: otherStoreUsers,
       });
     }, HELP_COMMAND);
     return 0;
@@ -122,7 +122,7 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
   }
   if (action === "unset" && words.length > 0) {
     const { values } = await store.read(name);
-    const configPatch = words.reduce<Tree>((all, path) => {
+    const configPatch = words.reduce<Tree>((mergedPatch, path) => {
       const keys = splitPathIntoKeys(values, path);
       if (keys === undefined) {
         throw wrongUse(
@@ -130,7 +130,7 @@ async function applyChange(store: ConfigStore, { action, name, words, io, option
           `muon config get ${name.split("@")[0]}`,
         );
       }
-      return merge(all, treeOf(keys, null));
+      return merge(mergedPatch, treeOf(keys, null));
     }, {});
     return { config: await store.update(name, configPatch, options), paths: words };
   }
@@ -155,12 +155,12 @@ async function parseSettingValues(words: readonly string[], io: Io): Promise<Tre
   if (!assignmentMatches.every((pair) => pair !== null)) {
     return toStorable(await readInput(words, { io })) as Tree;
   }
-  return assignmentMatches.reduce<Tree>((all, [word, path, text]) => {
+  return assignmentMatches.reduce<Tree>((mergedPatch, [word, path, text]) => {
     const [value] = jsonOrText(text!);
     if (typeof value === "number" && String(value) !== text && word.startsWith(`${path}=`)) {
       writeNote(io, `${path} is stored as the number ${value}`, `for a text, write ${path}='"${text}"'`);
     }
-    return merge(all, treeOf(path!.split("."), toStorable(value)));
+    return merge(mergedPatch, treeOf(path!.split("."), toStorable(value)));
   }, {});
 }
 
@@ -169,7 +169,7 @@ function toStorable(value: unknown): unknown {
   if (typeof value === "bigint") return String(value);
   if (typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return value.map(toStorable);
-  return Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, toStorable(inner)]));
+  return Object.fromEntries(Object.entries(value).map(([key, childValue]) => [key, toStorable(childValue)]));
 }
 
 /**
@@ -178,11 +178,11 @@ function toStorable(value: unknown): unknown {
  */
 function splitPathIntoKeys(tree: unknown, path: string): string[] | undefined {
   if (typeof tree !== "object" || tree === null || Array.isArray(tree)) return undefined;
-  for (const [key, inner] of Object.entries(tree)) {
+  for (const [key, subtree] of Object.entries(tree)) {
     const remainingKeys = path === key
       ? []
       : path.startsWith(`${key}.`)
-      ? splitPathIntoKeys(inner, path.slice(key.length + 1))
+      ? splitPathIntoKeys(subtree, path.slice(key.length + 1))
       : undefined;
     if (remainingKeys !== undefined) return [key, ...remainingKeys];
   }
@@ -212,11 +212,11 @@ function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
 }
 
 async function printAuditLog(io: Io, store: ConfigStore, name: string): Promise<void> {
-  const changes = await fetchAllPages<AuditEntry>((last) =>
+  const auditEntries = await fetchAllPages<AuditEntry>((last) =>
     store.auditLog(name, { limit: PAGE_SIZE, ...last && { before: last.version } })
   );
-  if (io.json) return changes.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
-  const rows = changes.map(({ version, time, author, comment, paths, values }) => {
+  if (io.json) return auditEntries.forEach((entry) => io.out(`${jsonLine(entry)}\n`));
+  const rows = auditEntries.map(({ version, time, author, comment, paths, values }) => {
     const currentValues = leaves(values);
     const changeTexts = paths.map((path) =>
       currentValues.has(path) ? `${path}=${formatSetting(path, currentValues.get(path))}` : `${path} removed`

@@ -43,10 +43,16 @@ export default defineCommand({
     const words = line.words.slice(0, line.words.length - line.afterDashes.length);
     const entryPaths = words.length > 0 ? words : await projectFiles("dev");
     const addresses = { web: line.flags.web_address, api: line.flags.api_address };
-    for (const [name, address] of line.flags.no_web ? [] : Object.entries(addresses)) {
-      const { hostname } = await checked(() => parseAddress(address, `--${name}_address`), "muon help dev");
+    for (const [serverName, address] of line.flags.no_web ? [] : Object.entries(addresses)) {
+      const { hostname } = await checked(
+        () => parseAddress(address, `--${serverName}_address`),
+        "muon help dev",
+      );
       if (!isLoopback(hostname)) {
-        throw wrongUse(`dev serves every method, so it will not listen on ${address}`, `muon help ${name}`);
+        throw wrongUse(
+          `dev serves every method, so it will not listen on ${address}`,
+          `muon help ${serverName}`,
+        );
       }
     }
     const registry = await line.registry();
@@ -61,9 +67,9 @@ export default defineCommand({
       if (message !== lastWarning) writeNote(io, message);
       lastWarning = message;
     };
-    const files = await requireEntries(entryPaths, warnOnce);
+    const initialEntryFiles = await requireEntries(entryPaths, warnOnce);
     using watcher = new Watcher();
-    await watcher.add({ files, folders: [process.cwd()] });
+    await watcher.add({ files: initialEntryFiles, folders: [process.cwd()] });
     const runtimes = new FileRuntimes({ runtimeArgs: line.afterDashes, signal: io.signal });
     const workspace = new Workspace(watcher, {
       folder: process.cwd(),
@@ -85,7 +91,10 @@ export default defineCommand({
         if (event.event === "ready") editionHint.consider(event);
       },
     });
-    await Promise.all([...files.map((file) => supervisor.replace(file)), workspace.track(files)]);
+    await Promise.all([
+      ...initialEntryFiles.map((file) => supervisor.replace(file)),
+      workspace.track(initialEntryFiles),
+    ]);
     io.signal.throwIfAborted();
     // Load the dashboard and the gateway only after the services have started, because the services matter most.
     await using servers = line.flags.no_web
@@ -178,8 +187,8 @@ function reportDevEvent(io: Io, event: DevEvent, { isGuess }: { readonly isGuess
     io.err(`${yellow("skipped")}  ${fileLabel}  imports run or createService, but starts no service\n`);
     return io.err(`    → ${NAME_ENTRIES_ADVICE}\n`);
   }
-  const suffix = event.event === "failed" && event.running ? "; the old process keeps running" : "";
-  io.err(`${red(event.event)}  ${fileLabel}: ${sanitize(event.detail)}${suffix}\n`);
+  const oldProcessText = event.event === "failed" && event.running ? "; the old process keeps running" : "";
+  io.err(`${red(event.event)}  ${fileLabel}: ${sanitize(event.detail)}${oldProcessText}\n`);
   io.err(`    → fix ${sanitize(brokenFile ?? file)} and save it to start it again\n`);
   if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${sanitize(event.hint)}\n`);
 }

@@ -33,10 +33,10 @@ export default defineCommand({
     const findings: Finding[] = line.notes.map((findingText) => ({ ok: "warn", what: findingText }));
     const registry = await line.registry();
     const runtimeName = RUNTIME_NAMES[platform.runtime] ?? platform.runtime;
-    const namespace = registry.namespace === undefined ? "" : `; namespace ${registry.namespace}`;
+    const namespaceText = registry.namespace === undefined ? "" : `; namespace ${registry.namespace}`;
     findings.unshift({
       ok: true,
-      what: `${runtimeName} ${platform.version}; registry ${registry.name}${namespace}`,
+      what: `${runtimeName} ${platform.version}; registry ${registry.name}${namespaceText}`,
     });
     const startedAt = clock.now();
     let records: readonly ServiceRecord[] = [];
@@ -76,7 +76,7 @@ export default defineCommand({
       signal: io.signal,
       timeout: line.flags.timeout,
     };
-    for (const { find } of CHECKS) findings.push(...await find(snapshot));
+    for (const { find: runCheck } of CHECKS) findings.push(...await runCheck(snapshot));
     const findingsWithCauses = await withCauses(findings, { ...snapshot, line });
     if (io.json) {
       io.out(

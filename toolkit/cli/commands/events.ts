@@ -65,19 +65,27 @@ export default defineCommand({
   needs: "mesh",
   changes: (flags) => ACTION_FLAGS.some((name) => flags[name] !== undefined),
   async run(io, line) {
-    const { again, discard, delete_queue: queue, topic, reassign: from, to, timeout } = line.flags;
-    const { later, id, now } = line.flags;
+    const {
+      again: idToRedeliver,
+      discard: idToDiscard,
+      delete_queue: queueToDelete,
+      topic,
+      reassign: oldBrokerName,
+      to: newBrokerName,
+      timeout,
+    } = line.flags;
+    const { later: listsDelayedEvents, id, now: idToDeliverNow } = line.flags;
     const [firstAction, secondAction] = [...ACTION_FLAGS, "later" as const].filter((name) =>
       (line.flags[name] ?? false) !== false
     );
     if (secondAction !== undefined) {
       throw wrongUse(`Choose --${firstAction} or --${secondAction}, not both`, "muon help events");
     }
-    if (id !== undefined && !later) throw wrongUse("--id goes with --later", "muon help events");
-    if (to !== undefined && from === undefined) {
+    if (id !== undefined && !listsDelayedEvents) throw wrongUse("--id goes with --later", "muon help events");
+    if (newBrokerName !== undefined && oldBrokerName === undefined) {
       throw wrongUse("--to goes with --reassign", "muon help events");
     }
-    if (topic !== undefined && (from !== undefined || line.words.length > 0)) {
+    if (topic !== undefined && (oldBrokerName !== undefined || line.words.length > 0)) {
       throw wrongUse("--topic goes neither with --reassign nor with topics after events", "muon help events");
     }
     const concernsDeadLetters = line.words.length === 0 &&
@@ -91,31 +99,41 @@ export default defineCommand({
       return await (await import("../event_history.ts")).printEvents(io, line, line.flags);
     }
     const givenFilterFlag = FILTER_FLAGS.find((name) => (line.flags[name] ?? false) !== false);
-    if (givenFilterFlag !== undefined && !(later && givenFilterFlag === "first")) {
+    if (givenFilterFlag !== undefined && !(listsDelayedEvents && givenFilterFlag === "first")) {
       throw wrongUse(`--${givenFilterFlag} needs topics: write them after events`, "muon events");
     }
     const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
     await warnOfOtherBrokers(io, line);
     const queryOptions = { records, signal: io.signal, timeout };
-    if (later) {
+    if (listsDelayedEvents) {
       return await printDelayedEvents(io, line, { ...queryOptions, topic, id, limit: line.flags.first });
     }
-    if (now !== undefined) return await deliverDelayedEvent(io, line, { ...queryOptions, topic, id: now });
+    if (idToDeliverNow !== undefined) {
+      return await deliverDelayedEvent(io, line, { ...queryOptions, topic, id: idToDeliverNow });
+    }
     const deadLetterQuery = { ...queryOptions, topic, queue: line.flags.queue };
-    if (again !== undefined) {
-      return await actions.redeliverAction(io, line, { ...deadLetterQuery, id: again });
+    if (idToRedeliver !== undefined) {
+      return await actions.redeliverAction(io, line, { ...deadLetterQuery, id: idToRedeliver });
     }
-    if (discard !== undefined) {
-      return await actions.discardAction(io, line, { ...deadLetterQuery, id: discard });
+    if (idToDiscard !== undefined) {
+      return await actions.discardAction(io, line, { ...deadLetterQuery, id: idToDiscard });
     }
-    if (queue !== undefined) return await actions.deleteQueue(io, line, { ...queryOptions, queue, topic });
-    if (from !== undefined) return await actions.reassignAction(io, line, { ...queryOptions, from, to });
+    if (queueToDelete !== undefined) {
+      return await actions.deleteQueue(io, line, { ...queryOptions, queue: queueToDelete, topic });
+    }
+    if (oldBrokerName !== undefined) {
+      return await actions.reassignAction(io, line, {
+        ...queryOptions,
+        from: oldBrokerName,
+        to: newBrokerName,
+      });
+    }
     const deadLettersPromise = readDeadLetters(line, {
       ...deadLetterQuery,
       most: io.json ? Infinity : MAX_SHOWN_DEAD_LETTERS,
       connectTimeout: timeout,
     });
-    const [deadLetterSummary, publishers, backlog] = await Promise.all([
+    const [deadLetterSummary, publishersByTopic, backlog] = await Promise.all([
       deadLettersPromise.catch((): undefined => undefined),
       publishersOf(line, queryOptions),
       readBacklog(line, { ...queryOptions, topic, patience: timeout }),
@@ -129,7 +147,7 @@ export default defineCommand({
       isCounted: (topic) =>
         !deadLetterSummary?.unreadBrokers.some((entry) => entry.broker === brokerOf(broker, topic)),
       handlers: subscribersByTopicOf(records),
-      publishers,
+      publishers: publishersByTopic,
       backlog,
       only: filterArguments,
       now: line.system.clock.wall(),
@@ -198,7 +216,15 @@ async function publishersOf(
 
 function printTopics(
   io: Io,
-  { letters, isCounted, handlers, publishers, backlog, only: filterArguments, now }: {
+  {
+    letters: deadLetterList,
+    isCounted: hasDeadLetterCountFor,
+    handlers: subscribersByTopic,
+    publishers: publishersByTopic,
+    backlog,
+    only: filterArguments,
+    now,
+  }: {
     /** Whether the dead letters of a topic could be read from the topic's broker. */
     readonly isCounted: (topic: string) => boolean;
     /** The `--topic` and `--queue` flags that filtered the dead letters, as text for the suggested command. */
@@ -211,28 +237,28 @@ function printTopics(
   },
 ): void {
   const topicNames = new Set([
-    ...handlers.keys(),
-    ...publishers.keys(),
-    ...letters?.topics.map(({ topic }) => topic) ?? [],
+    ...subscribersByTopic.keys(),
+    ...publishersByTopic.keys(),
+    ...deadLetterList?.topics.map(({ topic }) => topic) ?? [],
   ]);
-  const topics = [...topicNames].sort().map((topic) => ({
+  const topicSummaries = [...topicNames].sort().map((topic) => ({
     topic,
-    publishedBy: [...publishers.get(topic)?.services ?? []],
-    events: publishers.get(topic)?.events ?? 0,
-    perSecond: publishers.get(topic)?.rate ?? 0,
-    handledBy: [...handlers.get(topic) ?? []],
-    deadLetters: letters === undefined || !isCounted(topic)
+    publishedBy: [...publishersByTopic.get(topic)?.services ?? []],
+    events: publishersByTopic.get(topic)?.events ?? 0,
+    perSecond: publishersByTopic.get(topic)?.rate ?? 0,
+    handledBy: [...subscribersByTopic.get(topic) ?? []],
+    deadLetters: deadLetterList === undefined || !hasDeadLetterCountFor(topic)
       ? null
-      : letters.topics.find((row) => row.topic === topic)?.count ?? 0,
+      : deadLetterList.topics.find((row) => row.topic === topic)?.count ?? 0,
   }));
   if (io.json) {
-    const deadLetters = letters?.latest.map((letter) => ({
+    const deadLetters = deadLetterList?.latest.map((letter) => ({
       ...letter,
       time: new Date(letter.time).toISOString(),
     })) ?? null;
-    return io.out(`${jsonLine({ topics, deadLetters, ...backlogJson(backlog) })}\n`);
+    return io.out(`${jsonLine({ topics: topicSummaries, deadLetters, ...backlogJson(backlog) })}\n`);
   }
-  if (topics.length === 0) io.out("No service subscribes to a topic.\n");
+  if (topicSummaries.length === 0) io.out("No service subscribes to a topic.\n");
   else {
     const columns = [
       "TOPIC",
@@ -242,7 +268,7 @@ function printTopics(
       { title: "PER S", right: true },
       { title: "DEAD LETTERS", right: true },
     ];
-    const rows = topics.map((row) => [
+    const rows = topicSummaries.map((row) => [
       row.topic,
       row.publishedBy.join(", ") || "–",
       row.handledBy.join(", ") || "–",
@@ -253,8 +279,8 @@ function printTopics(
     io.out(table(columns, rows, { io }));
   }
   io.out(backlogText(backlog, { io, now }));
-  if (letters === undefined) return;
-  const deadLetterCount = letters.topics.reduce((sum, { count }) => sum + count, 0);
+  if (deadLetterList === undefined) return;
+  const deadLetterCount = deadLetterList.topics.reduce((sum, { count }) => sum + count, 0);
   if (deadLetterCount === 0) return;
   const columns = [
     "LETTER",
@@ -262,7 +288,7 @@ function printTopics(
     "QUEUE",
     { title: "REASON", flexible: true },
   ];
-  const rows = letters.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
+  const rows = deadLetterList.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
     // Fall back to the event's id, because a node of an earlier release reports no id for the dead letter itself.
     return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });

@@ -36,7 +36,7 @@ export default defineCommand({
     if (!statSync(folder).isDirectory()) {
       throw wrongUse("gen takes a folder, not a file", `muon gen ${dirname(folder)}`);
     }
-    const { out = folder } = line.flags;
+    const { out: outputFolder = folder } = line.flags;
     const nodeModulesPath = join(folder, "node_modules");
     const inputArgs = [
       `${folder}#format=dir`,
@@ -50,27 +50,27 @@ export default defineCommand({
     // Set `erasable_syntax`, because the generated code would otherwise contain enums, which Node cannot run.
     const plugin = {
       local: protobufToolCommand("protoc-gen-es"),
-      out,
+      out: outputFolder,
       opt: `${PLUGIN_OPTIONS},erasable_syntax=true`,
       strategy: "all",
     };
     const bufTemplate = JSON.stringify({ version: "v2", plugins: [plugin] });
-    const image: BufImage = JSON.parse(
+    const bufImage: BufImage = JSON.parse(
       await runBuf(["build", ...inputArgs, "--output", "-#format=json"], bufOptions),
     );
-    checkDeclarations(io, image, folder);
+    checkDeclarations(io, bufImage, folder);
     await runBuf(["generate", ...inputArgs, "--include-imports", "--template", bufTemplate], bufOptions);
 
-    const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) =>
+    const sourceFiles = bufImage.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) =>
       name
     );
-    const services = generateServices(image, sourceFiles);
-    for (const { name, content } of services) await writeOutput(io, content, join(out, name));
+    const serviceFiles = generateServices(bufImage, sourceFiles);
+    for (const { name, content } of serviceFiles) await writeOutput(io, content, join(outputFolder, name));
     const writtenFiles = [
       ...sourceFiles.map((name) => name.replace(/\.proto$/, "_pb.ts")),
-      ...services.map(({ name }) => name),
+      ...serviceFiles.map(({ name }) => name),
     ]
-      .map((name) => join(out, name)).sort();
+      .map((name) => join(outputFolder, name)).sort();
     io.out(`${io.json ? jsonLine(writtenFiles) : writtenFiles.join("\n")}\n`);
     return 0;
   },
@@ -80,8 +80,8 @@ export default defineCommand({
  * Fails if the `.proto` files declare nothing, or if their line endings hide declarations. buf accepts such files, and
  * empty generated code would then overwrite working code.
  */
-function checkDeclarations(io: Io, image: BufImage, folder: string): void {
-  const sourceFiles = image.file.filter(({ bufExtension }) => !bufExtension?.isImport);
+function checkDeclarations(io: Io, bufImage: BufImage, folder: string): void {
+  const sourceFiles = bufImage.file.filter(({ bufExtension }) => !bufExtension?.isImport);
   for (const { name } of sourceFiles) {
     const path = join(folder, name);
     // Skip a file that is not at this path: with a `buf.yaml`, file names are relative to their module, and not to the
@@ -107,11 +107,11 @@ function checkDeclarations(io: Io, image: BufImage, folder: string): void {
 }
 
 /** Runs `protoc-gen-muon` in this process, because there is no script that buf could start if muon is a single binary. */
-function generateServices(image: BufImage, fileToGenerate: string[]) {
+function generateServices(bufImage: BufImage, fileToGenerate: string[]) {
   const packages = loadPackages();
   const request = packages.protobuf.fromJson(
     packages.wkt.CodeGeneratorRequestSchema,
-    { fileToGenerate, parameter: PLUGIN_OPTIONS, protoFile: image.file },
+    { fileToGenerate, parameter: PLUGIN_OPTIONS, protoFile: bufImage.file },
     { ignoreUnknownFields: true },
   );
   return createPlugin(packages).run(request).file;

@@ -48,23 +48,23 @@ export default defineCommand({
   examples: ["get shop.orders", "get shop.orders place", "get shop.orders --json"],
   needs: "mesh",
   async run(io, line) {
-    const [name, method, unexpectedWord] = withoutLeadingWord(line.words, "service");
+    const [name, methodName, unexpectedWord] = withoutLeadingWord(line.words, "service");
     if (name === undefined) throw wrongUse("Which service? Write its name after get", "muon list");
     if (unexpectedWord !== undefined) {
       throw wrongUse(`get takes a service and a method, but also got ${unexpectedWord}`, "muon help get");
     }
     const registeredRecords = await findService(await line.registry(), name, io.signal);
-    const records = method === undefined
+    const records = methodName === undefined
       ? registeredRecords
       : await withAllMethods(line, registeredRecords, io.signal);
-    const endpoint = method === undefined ? undefined : findMethod(records, method);
-    if (method !== undefined && endpoint === undefined) throw noSuchMethod(records, method);
+    const endpoint = methodName === undefined ? undefined : findMethod(records, methodName);
+    if (methodName !== undefined && endpoint === undefined) throw noSuchMethod(records, methodName);
     const describedRecords = await Promise.all(records.map(async (record) => {
-      const [description, uses] = await Promise.all([
+      const [description, resourceUsage] = await Promise.all([
         describeRecord(line, record, io.signal),
         endpoint === undefined ? readResourceUsage(line, record, io.signal) : undefined,
       ]);
-      return { ...description, uses };
+      return { ...description, uses: resourceUsage };
     }));
     if (io.json) io.out(`${jsonLine(describedRecords)}\n`);
     else if (endpoint !== undefined) showMethod(io, describedRecords, endpoint);
@@ -83,9 +83,9 @@ function showService(io: Io, record: DescribedRecord, needsSeparator: boolean): 
   const { name, version, metadata, nodes } = record;
   const ownerText = metadata.owner === undefined ? "" : style.dim(`  owner ${sanitize(metadata.owner)}`);
   io.out(`${needsSeparator ? "\n" : ""}${style.bold(sanitize(name))} ${sanitize(version)}${ownerText}\n\n`);
-  const ids = shortIds([record]);
+  const shortIdByNode = shortIds([record]);
   const rows = nodes.map((node) => [
-    ids.get(node)!,
+    shortIdByNode.get(node)!,
     node.address,
     node.metadata.muon ?? node.metadata.protocol ?? "",
     Object.entries(node.metadata)
@@ -215,23 +215,23 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
   const recordsWithMethod = records.filter(({ endpoints }) =>
     endpoints.some(({ name }) => name === endpoint.name)
   );
-  const printedKeys = new Set<string>();
-  const keyOf = (record: DescribedRecord) => {
+  const printedSignatureKeys = new Set<string>();
+  const signatureKeyOf = (record: DescribedRecord) => {
     const { signature, errors } = methodText(record, endpoint, style);
     return [signature, ...errors].join("\n");
   };
   for (const record of recordsWithMethod) {
     const methodTextParts = methodText(record, endpoint, style);
-    const key = keyOf(record);
-    if (printedKeys.has(key)) continue;
-    const recordsWithSameMethod = recordsWithMethod.filter((entry) => keyOf(entry) === key);
+    const key = signatureKeyOf(record);
+    if (printedSignatureKeys.has(key)) continue;
+    const recordsWithSameMethod = recordsWithMethod.filter((entry) => signatureKeyOf(entry) === key);
     const title = `${style.bold(sanitize(record.name))} ${style.green(sanitize(memberOf(endpoint)))}`;
     io.out(
-      `${printedKeys.size > 0 ? "\n" : ""}${title}  ${
+      `${printedSignatureKeys.size > 0 ? "\n" : ""}${title}  ${
         recordsWithSameMethod.map(({ version }) => sanitize(version)).join(", ")
       }${methodTextParts.notes}\n`,
     );
-    printedKeys.add(key);
+    printedSignatureKeys.add(key);
     if (methodTextParts.description !== undefined) io.out(`    ${sanitize(methodTextParts.description)}\n`);
     io.out(
       `\n  ${style.dim(methodTextParts.takesStream ? "takes a stream of" : "takes")}  ${
@@ -245,10 +245,10 @@ function showMethod(io: Io, records: readonly DescribedRecord[], endpoint: Endpo
     );
     for (const error of methodTextParts.errors) io.out(`  ${style.dim("fails")}  ${sanitize(error)}\n`);
   }
-  const fields = endpoint.request?.values?.map(({ name }) => ` ${name}=…`).join("") ?? "";
+  const exampleArgumentsText = endpoint.request?.values?.map(({ name }) => ` ${name}=…`).join("") ?? "";
   io.out(
     `\n${style.dim("Try")}  muon call ${sanitize(records[0]!.name)} ${sanitize(memberOf(endpoint))}${
-      sanitize(fields)
+      sanitize(exampleArgumentsText)
     }\n`,
   );
 }

@@ -23,10 +23,18 @@ export default defineCommand({
     runOrWatch(io, line, async (io) => {
       const records = await servicesOf(line, io.signal);
       const responses = await healthOfNodes(line, records, { signal: io.signal, warm: true });
-      const statuses = responses.map((response) => ({ ...response, status: statusOf(response) }));
+      const responsesWithStatus = responses.map((response) => ({ ...response, status: statusOf(response) }));
       if (io.json) {
-        const nodes = statuses.map((
-          { record: { name, version }, node: { id, address }, status, ms, error, failing, value },
+        const nodeSummaries = responsesWithStatus.map((
+          {
+            record: { name, version },
+            node: { id, address },
+            status,
+            ms,
+            error,
+            failing: failingChecks,
+            value,
+          },
         ) => ({
           service: name,
           version,
@@ -35,18 +43,18 @@ export default defineCommand({
           status,
           ms: Math.round(ms * 10) / 10,
           ...(status === "ok" || error === undefined ? {} : { error: error.detail }),
-          ...(failing === undefined ? {} : { failing }),
+          ...(failingChecks === undefined ? {} : { failing: failingChecks }),
           ...(value?.warnings === undefined ? {} : { warnings: value.warnings }),
           ...(value?.stalled === undefined ? {} : { stalled: value.stalled }),
         }));
-        io.out(`${jsonLine(nodes)}\n`);
+        io.out(`${jsonLine(nodeSummaries)}\n`);
       } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
       else {
-        const ids = shortIds(records);
-        const rows = statuses.map(({ record: { name, version }, node, status, ms, error }) => [
+        const shortIdByNode = shortIds(records);
+        const rows = responsesWithStatus.map(({ record: { name, version }, node, status, ms, error }) => [
           name,
           version,
-          ids.get(node)!,
+          shortIdByNode.get(node)!,
           node.address,
           status === "ok"
             ? { text: "ok", colour: "green" as const }
@@ -62,20 +70,26 @@ export default defineCommand({
           { title: "MS", right: true },
         ];
         io.out(table(columns, rows, { io }));
-        for (const { record, node, failing, value } of statuses) {
+        for (const { record, node, failing: failingChecks, value } of responsesWithStatus) {
           for (const [subscription, warning] of Object.entries(Object(value?.warnings))) {
-            io.out(`${sanitize(`${record.name} ${ids.get(node)}, ${subscription}: ${warning}`)}\n`);
+            io.out(`${sanitize(`${record.name} ${shortIdByNode.get(node)}, ${subscription}: ${warning}`)}\n`);
           }
           for (const [outbox, reason] of Object.entries(Object(value?.stalled))) {
-            io.out(`${sanitize(`${record.name} ${ids.get(node)}, outbox ${outbox}: ${reason}`)}\n`);
+            io.out(`${sanitize(`${record.name} ${shortIdByNode.get(node)}, outbox ${outbox}: ${reason}`)}\n`);
           }
-          if (failing === undefined) continue;
+          if (failingChecks === undefined) continue;
           io.out(
-            `${sanitize(`${record.name} ${ids.get(node)} is not ready: ${formatFailingChecks(failing)}`)}\n`,
+            `${
+              sanitize(
+                `${record.name} ${shortIdByNode.get(node)} is not ready: ${
+                  formatFailingChecks(failingChecks)
+                }`,
+              )
+            }\n`,
           );
         }
       }
-      return statuses.every(({ status }) => status === "ok") ? 0 : 1;
+      return responsesWithStatus.every(({ status }) => status === "ok") ? 0 : 1;
     }),
 });
 

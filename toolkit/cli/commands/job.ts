@@ -30,7 +30,7 @@ export default defineCommand({
       system: line.system,
       timeout: line.flags.timeout ?? Infinity,
     };
-    const call = { endpoint: "Debug.RunJob", input: { job: jobName }, signal: io.signal };
+    const runJobRequest = { endpoint: "Debug.RunJob", input: { job: jobName }, signal: io.signal };
     let refusalError: Error | undefined;
     // Try the ready nodes first, and among them those with the newest version.
     for (
@@ -38,7 +38,7 @@ export default defineCommand({
         Number(isReady(b.node)) - Number(isReady(a.node))
       )
     ) {
-      const result = await callAsOwner<JobResult>(nodeAccess, registeredNode, call).catch((error) =>
+      const result = await callAsOwner<JobResult>(nodeAccess, registeredNode, runJobRequest).catch((error) =>
         MuonError.from(error)
       );
       if (!(result instanceof MuonError)) return reportJobResult(io, `${service} ${jobName}`, result);
@@ -61,11 +61,11 @@ export default defineCommand({
   },
 });
 
-function reportJobResult(io: Io, name: string, result: JobResult): number {
+function reportJobResult(io: Io, jobLabel: string, result: JobResult): number {
   const { status, detail, trace } = result;
   if (status !== "ok") {
-    throw new CommandError(`${name} has failed: ${detail}`, { next: `muon trace ${trace}`, status });
+    throw new CommandError(`${jobLabel} has failed: ${detail}`, { next: `muon trace ${trace}`, status });
   }
-  io.out(io.json ? `${jsonLine(result)}\n` : `${styleOf(io).green("✓")} ${sanitize(name)} is done\n`);
+  io.out(io.json ? `${jsonLine(result)}\n` : `${styleOf(io).green("✓")} ${sanitize(jobLabel)} is done\n`);
   return 0;
 }

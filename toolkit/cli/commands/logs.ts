@@ -27,30 +27,30 @@ export default defineCommand({
   details: "Each node keeps its latest 1,000 lines in memory.",
   needs: "mesh",
   async run(io, line) {
-    const { level = "debug", since, follow } = line.flags;
+    const { level = "debug", since: maxAgeMs, follow } = line.flags;
     const minLevel = LOG_LEVELS.find((candidate) => candidate === level);
     if (minLevel === undefined) {
       throw wrongUse(`There is no level ${level}; it is one of ${LOG_LEVELS.join(", ")}`, "muon help logs");
     }
     const query = {
       level: minLevel,
-      since: since === undefined ? undefined : line.system.clock.wall() - since,
+      since: maxAgeMs === undefined ? undefined : line.system.clock.wall() - maxAgeMs,
     };
     let neighbourServiceNames: ReadonlySet<unknown> = new Set();
     // Hide the lines that concern only other services of the same process. A log line about a call has the caller in
     // `from`, and the called service in `service`.
-    const isOfNeighbour = ({ record, line: { from, service } }: NodeLine): boolean =>
+    const isLineOfOtherService = ({ record, line: { from, service } }: NodeLine): boolean =>
       ![from, service].includes(record.name) &&
       (neighbourServiceNames.has(from) || neighbourServiceNames.has(service));
     const printLines = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
       // Look up short ids by the node's id, because a followed stream keeps the node object from when it began, which
       // may not be in `records`.
-      const byId = new Map(Array.from(shortIds(records), ([{ id }, short]) => [id, short]));
-      const ids = new Map(lines.map(({ node }) => [node, byId.get(node.id) ?? node.id]));
+      const shortIdByNodeId = new Map(Array.from(shortIds(records), ([{ id }, shortId]) => [id, shortId]));
+      const shortIdByNode = new Map(lines.map(({ node }) => [node, shortIdByNodeId.get(node.id) ?? node.id]));
       const matchingLines = lines.filter((entry) =>
-        matchesLogQuery(entry.line, query) && !isOfNeighbour(entry)
+        matchesLogQuery(entry.line, query) && !isLineOfOtherService(entry)
       );
-      for (const entry of matchingLines) io.out(formatNodeLogLine(entry, { io, ids }));
+      for (const entry of matchingLines) io.out(formatNodeLogLine(entry, { io, ids: shortIdByNode }));
       return matchingLines.length;
     };
     const findRecords = () => servicesOf(line, io.signal);
@@ -66,8 +66,8 @@ export default defineCommand({
       return 0;
     }
     const batches = followLines(await nodeAccessOf(line), { records: findRecords, signal: io.signal });
-    for await (const { lines, records, unread } of batches) {
-      reportUnreadNodes(io, unread, { all: false });
+    for await (const { lines, records, unread: unreadNodes } of batches) {
+      reportUnreadNodes(io, unreadNodes, { all: false });
       printLines(lines, records);
     }
     throw io.signal.reason;
@@ -99,7 +99,10 @@ async function servicesInSameProcesses(
 /** Formats a node's log line, as text for people or as JSON. */
 export function formatNodeLogLine(
   { record, node, line }: NodeLine,
-  { io, ids }: { readonly io: Pick<Io, "json" | "colour">; readonly ids: ReadonlyMap<Node, string> },
+  { io, ids: shortIdByNode }: {
+    readonly io: Pick<Io, "json" | "colour">;
+    readonly ids: ReadonlyMap<Node, string>;
+  },
 ): string {
   const { time, level, message, service = record.name, ...fields } = line;
   if (io.json) return `${jsonLine({ time, level, message, service, node: node.id, ...fields })}\n`;
@@ -107,7 +110,7 @@ export function formatNodeLogLine(
   const fieldTexts = Object.entries(fields).map(([key, value]) =>
     `${key}=${typeof value === "string" && /^[^\s"=]+$/.test(value) ? value : jsonLine(value)}`
   );
-  const prefix = `${String(time).slice(11, 19)} ${service} ${ids.get(node) ?? node.id}`;
+  const prefix = `${String(time).slice(11, 19)} ${service} ${shortIdByNode.get(node) ?? node.id}`;
   const colour = LEVEL_COLOURS[level];
   const paddedLevel = String(level).padEnd(5);
   return `${style.dim(sanitize(prefix))} ${colour === undefined ? paddedLevel : style[colour](paddedLevel)} ${

@@ -53,29 +53,37 @@ export default defineCommand({
         `muon mcp --expose ${unexpectedWord}`,
       );
     }
-    const { expose, allow_changes: allowChanges, mcp_address: address, mcp_host: host, mcp_token: token } =
-      line.flags;
-    const { mcp_max_result: maxResult } = line.flags;
-    if (maxResult !== undefined && maxResult < 1) {
-      throw wrongUse(`--mcp_max_result must be at least 1: current value is ${maxResult}`, "muon help mcp");
+    const {
+      expose: exposePatterns,
+      allow_changes: allowChanges,
+      mcp_address: address,
+      mcp_host: host,
+      mcp_token: token,
+    } = line.flags;
+    const { mcp_max_result: maxResultLength } = line.flags;
+    if (maxResultLength !== undefined && maxResultLength < 1) {
+      throw wrongUse(
+        `--mcp_max_result must be at least 1: current value is ${maxResultLength}`,
+        "muon help mcp",
+      );
     }
-    const exposure = exposureOf(expose);
+    const exposure = exposureOf(exposePatterns);
     const mesh = await line.mesh();
     const { clock } = line.system;
     const isOverHttp = address !== undefined;
-    const { mcp_auth: auth, mcp_rules: rules } = line.flags;
-    if (!isOverHttp && (auth !== undefined || rules)) {
+    const { mcp_auth: authSetting, mcp_rules: usesRules } = line.flags;
+    if (!isOverHttp && (authSetting !== undefined || usesRules)) {
       throw wrongUse("--mcp_auth and --mcp_rules are for callers over HTTP", "--mcp_address 127.0.0.1:8083");
     }
     const identifyCaller = await serverIdentify(line, { server: "mcp", mesh });
     let onCatalogChange = () => {};
     await using catalog = await Catalog.open({ mesh, clock, changed: () => onCatalogChange() });
-    const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult };
+    const toolOptions = { catalog, mesh, clock, exposure, allowChanges, maxResult: maxResultLength };
     const tools = new MeshTools(toolOptions);
     const server = new McpServer(tools, { notifies: !isOverHttp });
     const lookupInfo = {
       registry: mesh.registry,
-      lacksExpose: expose === undefined && catalog.records.length > 0,
+      lacksExpose: exposePatterns === undefined && catalog.records.length > 0,
     };
     await using opsEndpoints = await openOps(line, { mesh });
     if (!isOverHttp) {
@@ -91,7 +99,7 @@ export default defineCommand({
       address,
       hosts: host === undefined ? [] : [host],
       token,
-      authenticates: auth !== undefined,
+      authenticates: authSetting !== undefined,
       ops: opsEndpoints,
       fetch: identifyCaller === undefined
         ? (request) => handleMcpRequest(request, server)
@@ -124,14 +132,14 @@ async function reportOfferedTools(
   { registry, lacksExpose }: { readonly registry: Registry; readonly lacksExpose: boolean },
 ): Promise<void> {
   const offeredTools = await tools.list();
-  const { leftOut } = tools;
+  const { leftOut: omittedMethodCount } = tools;
   const countText = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
   const summary = `muon mcp: ${countText(offeredTools.length, "tool")}`;
-  if (leftOut > 0) {
+  if (omittedMethodCount > 0) {
     writeNote(
       io,
-      `${summary}; ${countText(leftOut, "method")} may change something, and ${
-        leftOut === 1 ? "is" : "are"
+      `${summary}; ${countText(omittedMethodCount, "method")} may change something, and ${
+        omittedMethodCount === 1 ? "is" : "are"
       } left out`,
       "declare readOnly: true at those that do not, or start it with --allow_changes",
     );
@@ -164,8 +172,8 @@ async function serveStdio(
     pendingRequests.add(whenHandled);
     void whenHandled.finally(() => pendingRequests.delete(whenHandled));
   };
-  for await (const value of iterateUntil(io.input(), io.signal)) {
-    const lines = (partialLine + decoder.decode(value, { stream: true })).split("\n");
+  for await (const chunk of iterateUntil(io.input(), io.signal)) {
+    const lines = (partialLine + decoder.decode(chunk, { stream: true })).split("\n");
     partialLine = lines.pop()!;
     if (partialLine.length > MAX_MCP_MESSAGE_SIZE) {
       throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");

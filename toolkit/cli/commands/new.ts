@@ -33,15 +33,15 @@ export default defineCommand({
       throw wrongUse(`new takes one name, but also got ${unexpectedWord}`, "muon help new");
     }
     await checked(() => checkServiceName(name), "muon new hello");
-    const { edge = false, drizzle = false } = line.flags;
-    if (edge && drizzle) {
+    const { edge: isForEdge = false, drizzle: usesDrizzle = false } = line.flags;
+    if (isForEdge && usesDrizzle) {
       throw wrongUse(
         "--drizzle cannot be combined with --edge. The guide drizzle.md shows how to add a Worker to such a project",
         "muon new hello --drizzle",
       );
     }
-    const runtimeName = line.flags.runtime ?? (edge ? "node" : line.system.platform.runtime);
-    if (edge && !Object.hasOwn(EDGE_TEMPLATES, runtimeName)) {
+    const runtimeName = line.flags.runtime ?? (isForEdge ? "node" : line.system.platform.runtime);
+    if (isForEdge && !Object.hasOwn(EDGE_TEMPLATES, runtimeName)) {
       throw wrongUse(
         "--edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy",
         "muon new hello --edge",
@@ -53,7 +53,7 @@ export default defineCommand({
         "muon help new",
       );
     }
-    const edgeTemplate = edge ? EDGE_TEMPLATES[runtimeName] : undefined;
+    const edgeTemplate = isForEdge ? EDGE_TEMPLATES[runtimeName] : undefined;
     const template = edgeTemplate ?? TEMPLATES[runtimeName]!;
     await mkdir(name).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EEXIST") {
@@ -71,21 +71,21 @@ export default defineCommand({
     });
     const folder = resolve(name);
     const muonPackage = await shareOwnPackage(folder);
-    if (edge && muonPackage?.isClone === false) await useFullDeclarationNames(folder);
+    if (isForEdge && muonPackage?.isClone === false) await useFullDeclarationNames(folder);
     const muonLocation = muonPackage ?? { path: VENDOR_FOLDER, isClone: true };
     const project = { template, runtime: runtimeName, muon: muonPackage };
-    const baseFiles = {
-      ...projectSourcesOf(name, { route: edge }),
+    const baseContentByPath = {
+      ...projectSourcesOf(name, { route: isForEdge }),
       ...template.manifests(name, muonLocation),
       "README.md": readmeOf(name, project),
-      ...!edge && imageFilesOf(runtimeName, muonLocation),
+      ...!isForEdge && imageFilesOf(runtimeName, muonLocation),
     };
-    const files = drizzle ? withDrizzle(name, baseFiles, project) : baseFiles;
-    for (const [file, text] of Object.entries(files)) {
+    const contentByPath = usesDrizzle ? withDrizzle(name, baseContentByPath, project) : baseContentByPath;
+    for (const [file, text] of Object.entries(contentByPath)) {
       await mkdir(dirname(join(folder, file)), { recursive: true });
       await writeFile(join(folder, file), text);
     }
-    const paths = Object.keys(files).map((file) => `${name}/${file}`);
+    const paths = Object.keys(contentByPath).map((file) => `${name}/${file}`);
     if (muonPackage?.isClone === false) paths.push(`${name}/${VENDOR_FOLDER.slice(2)}`);
     if (muonPackage === undefined) {
       writeNote(
@@ -99,14 +99,14 @@ export default defineCommand({
       return 0;
     }
     const { bold } = styleOf(io);
-    const exampleCall = drizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
+    const exampleCall = usesDrizzle ? "register email=ada@example.com name=Ada" : "hello name=John";
     const followUpText = edgeTemplate
       ? `Then:  ${bold(`curl http://localhost:${edgeTemplate.port}/hello/John`)}`
       : `Then open the page that it prints, or:  ${bold(`${template.muon} call ${name} ${exampleCall}`)}`;
     const devCommand = edgeTemplate?.dev ?? `${template.muon} dev`;
     io.out(`${paths.join("  ")}\n`);
     // Print no namespace for a service on the edge, because it is called by its URL, and not through a registry.
-    if (!edge) {
+    if (!isForEdge) {
       const namespace = namespaceOf(name);
       io.out(
         `Namespace:  ${namespace} (in muon.json). A client needs connect({ namespace: "${namespace}" })\n`,

@@ -58,11 +58,11 @@ export default defineCommand({
     io.signal.throwIfAborted();
     await service.start();
     const { address = "" } = service;
-    const services = osParts.map((part) => `muon.${part}`);
+    const serviceNames = osParts.map((part) => `muon.${part}`);
     io.out(
       io.json
-        ? `${jsonLine({ address, services })}\n`
-        : `muon os on ${styleOf(io).bold(address)}\n${services.map((name) => `  ${name}\n`).join("")}`,
+        ? `${jsonLine({ address, services: serviceNames })}\n`
+        : `muon os on ${styleOf(io).bold(address)}\n${serviceNames.map((name) => `  ${name}\n`).join("")}`,
     );
     await whenStopped;
     throw io.signal.reason;

@@ -27,11 +27,11 @@ export default defineCommand({
   needs: "nothing",
   async run(io, line) {
     const [file, service, unexpectedWord] = line.words;
-    const { out, against } = line.flags;
+    const { out: outputPath, against: baselinePath } = line.flags;
     if (file === undefined || unexpectedWord !== undefined) {
       throw wrongUse("proto takes the file that starts a service", "muon proto main.ts");
     }
-    for (const path of [file, against ?? file]) {
+    for (const path of [file, baselinePath ?? file]) {
       if (!pathExists(path)) throw wrongUse(`There is no file ${path}`, "muon help proto");
     }
     const sources = await describeFile<ProtoSource>(file, {
@@ -41,14 +41,18 @@ export default defineCommand({
       clock: line.system.clock,
     });
     const source = chooseSource(sources, { file, service });
-    if (against === undefined) {
-      await writeOutput(io, io.json && out === undefined ? `${jsonLine(source)}\n` : source.proto, out);
+    if (baselinePath === undefined) {
+      await writeOutput(
+        io,
+        io.json && outputPath === undefined ? `${jsonLine(source)}\n` : source.proto,
+        outputPath,
+      );
       return 0;
     }
-    const changes = await breakingChanges(source.proto, { against, signal: io.signal });
-    printChanges(io, changes, against);
+    const changes = await breakingChanges(source.proto, { against: baselinePath, signal: io.signal });
+    printChanges(io, changes, baselinePath);
     if (changes.length > 0) return 1;
-    if (out !== undefined) await writeOutput(io, source.proto, out);
+    if (outputPath !== undefined) await writeOutput(io, source.proto, outputPath);
     return 0;
   },
 });
@@ -76,28 +80,28 @@ function chooseSource(
  * own temporary folder.
  */
 async function breakingChanges(
-  text: string,
-  { against, signal }: { readonly against: string; readonly signal: AbortSignal },
+  newProtoText: string,
+  { against: baselinePath, signal }: { readonly against: string; readonly signal: AbortSignal },
 ): Promise<string[]> {
   const folder = await mkdtemp(join(tmpdir(), "muon-proto-"));
   const bufOptions = { signal, next: "--against takes a file that muon proto --out wrote" };
   const compileProto = async (version: string, content: string) => {
     const path = join(folder, version);
     await mkdir(path);
-    await writeFile(join(path, `${basename(against, ".proto")}.proto`), content);
+    await writeFile(join(path, `${basename(baselinePath, ".proto")}.proto`), content);
     // Compile in a separate step, because `buf breaking` would report a syntax error as if it were a breaking change.
     await runBuf(["build", path, "--output", `${path}.binpb`], bufOptions).catch((error) => {
       // Replace the path of the temporary copy in the message with the path that the user gave.
       if (error instanceof CommandError && version === "old") {
-        error.message = error.message.replaceAll(/^.*?\.proto(?=:\d)/gm, () => against);
+        error.message = error.message.replaceAll(/^.*?\.proto(?=:\d)/gm, () => baselinePath);
       }
       throw error;
     });
     return `${path}.binpb`;
   };
   try {
-    const oldImage = await compileProto("old", await readInputFile(against));
-    const newImage = await compileProto("new", text);
+    const oldImage = await compileProto("old", await readInputFile(baselinePath));
+    const newImage = await compileProto("new", newProtoText);
     // Pass an empty configuration, so that buf ignores the project's `buf.yaml`, which is meant for other files.
     const args = [
       "breaking",
@@ -116,10 +120,10 @@ async function breakingChanges(
   }
 }
 
-function printChanges(io: Io, changes: readonly string[], against: string): void {
+function printChanges(io: Io, changes: readonly string[], baselinePath: string): void {
   if (io.json) return io.out(`${jsonLine(changes)}\n`);
   const { green, red } = styleOf(io);
-  if (changes.length === 0) io.out(`${green("✓")} breaks no client of ${against}\n`);
+  if (changes.length === 0) io.out(`${green("✓")} breaks no client of ${baselinePath}\n`);
   for (const change of changes) io.out(`${red("✗")} ${sanitize(change)}\n`);
   if (changes.length > 0) {
     io.err("    → undo these changes, or generate the clients again from the new file\n");

@@ -29,7 +29,7 @@ export default defineCommand({
       throw wrongUse("Which topic? Write it after publish", "muon publish order.placed id=o1");
     }
     const event = await readInput(words, { io });
-    const { required, metadata, key } = line.flags;
+    const { required: requiresSubscriber, metadata, key } = line.flags;
     const mesh = await line.mesh();
     const publisher = io.guest?.publisher;
     publisher?.check(topic);
@@ -39,17 +39,17 @@ export default defineCommand({
     );
     const token = io.guest === undefined ? line.setting("auth_token")?.trim() : undefined;
     const options = {
-      required,
+      required: requiresSubscriber,
       signal: io.signal,
       ...await withAccount(io, { mesh, metadata: eventMetadata, token }),
       ...(key === undefined ? {} : { key }),
     };
-    const { id, accepted } = await checked(
+    const { id, accepted: acceptedCount } = await checked(
       () => mesh.publish(topic, event ?? {}, options),
       "muon help publish",
     );
-    if (io.json) io.out(`${jsonLine({ id, accepted })}\n`);
-    else io.out(`${id} taken by ${accepted}\n`);
+    if (io.json) io.out(`${jsonLine({ id, accepted: acceptedCount })}\n`);
+    else io.out(`${id} taken by ${acceptedCount}\n`);
     return 0;
   },
 });

@@ -74,10 +74,10 @@ export default defineCommand({
   serves: true,
   needs: "mesh",
   async run(io, line) {
-    const { flags, words, afterDashes: command, system: { clock } } = line;
-    const { sidecar_address: address, sidecar_token: token, sidecar_auth: auth } = flags;
+    const { flags, words, afterDashes: programCommand, system: { clock } } = line;
+    const { sidecar_address: address, sidecar_token: token, sidecar_auth: authSetting } = flags;
     const { stopTimeout = SERVICE_DEFAULTS.stopTimeout, tls } = line.options;
-    if (words.length > command.length) {
+    if (words.length > programCommand.length) {
       throw wrongUse("The program comes after --", `muon sidecar --server_name NAME -- ${words.join(" ")}`);
     }
     const corsOrigins = await checked(
@@ -86,7 +86,7 @@ export default defineCommand({
     );
     if (
       corsOrigins.includes("*") && token === undefined &&
-      (auth === undefined || listOf(auth).includes("none"))
+      (authSetting === undefined || listOf(authSetting).includes("none"))
     ) {
       throw wrongUse(
         "With --sidecar_cors '*', every website could use your services",
@@ -100,26 +100,27 @@ export default defineCommand({
       origins: corsOrigins,
       hosts: listOf(flags.sidecar_host),
       types: ACCEPTED_CONTENT_TYPES,
-      authenticates: auth !== undefined,
+      authenticates: authSetting !== undefined,
     };
     await checkListening(line, listenOptions);
     const isLocal = isLoopback(parseAddress(address).hostname);
-    const isTrusted = isLocal && token === undefined && auth === undefined && tls?.clientCa === undefined;
+    const isTrusted = isLocal && token === undefined && authSetting === undefined &&
+      tls?.clientCa === undefined;
     const exposure = exposureOf(flags.expose ?? (isTrusted ? "*" : undefined), { areInMesh: isTrusted });
-    const settings = await readProgramSettings(line);
+    const programSettings = await readProgramSettings(line);
 
     // Give the sidecar's own service a free port, because `--server_address` and `--server_advertise` describe the
     // program that runs behind the sidecar.
-    const sidecarAddress = {
-      address: isLocal && settings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
+    const sidecarAddressOptions = {
+      address: isLocal && programSettings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
       advertise: undefined,
     };
-    const node = settings && new ProgramNode(line, settings);
+    const programNode = programSettings && new ProgramNode(line, programSettings);
     await using service = await checked(async () => {
       const registry = withoutOwnRecord(await line.registry());
-      const options = { ...sidecarAddress, callInterceptors: [routedIfStored] };
+      const options = { ...sidecarAddressOptions, callInterceptors: [routedIfStored] };
       const service =
-        await (node?.service(options) ?? line.service({ ...options, name: "muon.sidecar", registry }));
+        await (programNode?.service(options) ?? line.service({ ...options, name: "muon.sidecar", registry }));
       await service.start();
       return service;
     }, "muon help sidecar");
@@ -128,15 +129,15 @@ export default defineCommand({
       service,
       catalog,
       origins: corsOrigins,
-      check: settings?.check,
+      check: programSettings?.check,
       identify: await serverIdentify(line, { server: "sidecar", mesh: service }),
-      guardsAudit: auth !== undefined,
+      guardsAudit: authSetting !== undefined,
       secrets: token === undefined ? [] : ["authorization", "cookie"],
       guest: {
         line,
         exposure,
         changes: isTrusted || flags.allow_changes,
-        service: { ...sidecarAddress, id: undefined },
+        service: { ...sidecarAddressOptions, id: undefined },
         report: (error) => reportBug(io, error),
       },
     });
@@ -160,26 +161,35 @@ export default defineCommand({
     const env = {
       MUON_SIDECAR_URL: url.replace("//0.0.0.0:", "//127.0.0.1:"),
       ...(token === undefined ? {} : { MUON_SIDECAR_TOKEN: token }),
-      ...(settings && { HOST: settings.listens.hostname, PORT: String(settings.listens.port) }),
+      ...(programSettings &&
+        { HOST: programSettings.listens.hostname, PORT: String(programSettings.listens.port) }),
     };
-    const program = command.length === 0
-      ? undefined
-      : await startProgram(command, { env, clock, stopTimeout, signal: io.signal, output: io.json ? 2 : 1 });
-    const healthLoopPromise = node &&
-      followHealth(io, { line, node, settings, signal: endController.signal });
+    const program = programCommand.length === 0 ? undefined : await startProgram(programCommand, {
+      env,
+      clock,
+      stopTimeout,
+      signal: io.signal,
+      output: io.json ? 2 : 1,
+    });
+    const healthLoopPromise = programNode &&
+      followHealth(io, { line, node: programNode, settings: programSettings, signal: endController.signal });
     try {
       const exitCode = await Promise.race([
         untilInterrupted(io),
         ...(program === undefined ? [] : [program.exited]),
       ]);
-      reportProgramEvent(io, { event: "ended", code: exitCode }, `${command[0]}, with exit code ${exitCode}`);
+      reportProgramEvent(
+        io,
+        { event: "ended", code: exitCode },
+        `${programCommand[0]}, with exit code ${exitCode}`,
+      );
       return exitCode;
     } finally {
       // Deregister the node first, so that calls stop arriving. Drain the sidecar last, so that the program can use it
       // until the program has ended.
       endController.abort();
       await healthLoopPromise;
-      await node?.[Symbol.asyncDispose]();
+      await programNode?.[Symbol.asyncDispose]();
       await program?.[Symbol.asyncDispose]();
       await sidecarServer.drain(AbortSignal.timeout(stopTimeout));
     }
@@ -193,11 +203,11 @@ async function followHealth(io: Io, { line, node, settings, signal }: {
   readonly settings: ProgramSettings;
   readonly signal: AbortSignal;
 }): Promise<void> {
-  const { name: service, address, check } = settings;
+  const { name: service, address, check: healthCheck } = settings;
   const { system: { clock }, flags: { healthcheck_interval: interval } } = line;
   while (!signal.aborted) {
     try {
-      for await (const detail of healthChanges(check, { clock, interval, signal })) {
+      for await (const detail of healthChanges(healthCheck, { clock, interval, signal })) {
         if (detail === undefined) {
           await node.register();
           reportProgramEvent(io, { event: "ready", service, address }, `${service} at ${address}`);

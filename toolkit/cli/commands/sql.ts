@@ -77,8 +77,8 @@ function checkTarget(componentNames: readonly string[], { dialect, schema }: Sql
   }
 }
 
-async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): Promise<string> {
-  if (part === "outbox") {
+async function sqlOf(componentName: string, { dialect, schema, namespace }: SqlTarget): Promise<string> {
+  if (componentName === "outbox") {
     // Ignore the namespace for the outbox: all namespaces share one outbox, which sits among the program's own tables.
     const sql = createOutboxTablesSql(dialect).map((statement) => `${statement};`).join("\n");
     return schema === undefined ? sql : wrapInSchema(schema, () => sql);
@@ -88,14 +88,17 @@ async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): P
       const { schemaOf } = await import("../../../engines/postgres/client/tables_location.ts");
       const { storeSql } = await import("../../../engines/postgres/store/sql.ts");
       const { brokerSql } = await import("../../../engines/postgres/broker/schema.ts");
-      return wrapInSchema(schema ?? schemaOf(namespace) ?? "public", part === "store" ? storeSql : brokerSql);
+      return wrapInSchema(
+        schema ?? schemaOf(namespace) ?? "public",
+        componentName === "store" ? storeSql : brokerSql,
+      );
     }
     case "mysql": {
       const { storeSql, tableOf } = await import("../../../engines/mysql/store/table.ts");
       return storeSql(tableOf(namespace));
     }
     case "sqlite":
-      return part === "store" ? SQLITE_STORE : SQLITE_BROKER;
+      return componentName === "store" ? SQLITE_STORE : SQLITE_BROKER;
   }
 }
 
@@ -103,11 +106,11 @@ async function sqlOf(part: string, { dialect, schema, namespace }: SqlTarget): P
  * Wraps SQL so that it runs in a PostgreSQL schema, which is created if it is missing. It avoids `CREATE SCHEMA IF NOT
  * EXISTS`, which would need a privilege on the database even if the schema exists.
  */
-function wrapInSchema(name: string, sqlIn: (schema: string) => string): string {
-  const schema = `"${name}"`;
-  return `DO $$ BEGIN IF to_regnamespace('${schema}') IS NULL THEN CREATE SCHEMA ${schema}; END IF; END $$;
+function wrapInSchema(name: string, buildSqlForSchema: (quotedSchemaName: string) => string): string {
+  const quotedSchemaName = `"${name}"`;
+  return `DO $$ BEGIN IF to_regnamespace('${quotedSchemaName}') IS NULL THEN CREATE SCHEMA ${quotedSchemaName}; END IF; END $$;
 SELECT set_config('muon.search_path', current_setting('search_path'), false);
-SET search_path = ${schema};
-${sqlIn(schema).trim()}
+SET search_path = ${quotedSchemaName};
+${buildSqlForSchema(quotedSchemaName).trim()}
 SELECT set_config('search_path', current_setting('muon.search_path'), false);`;
 }

@@ -34,10 +34,10 @@ export default defineCommand({
         io.out(`${jsonLine(nodeStats)}\n`);
       } else if (records.length === 0) io.out(emptyRegistryText(await line.registry()));
       else {
-        const ids = shortIds(records);
+        const shortIdByNode = shortIds(records);
         const hasMemory = responses.some((response) => memoryTextOf(response) !== "");
         const rows = responses.flatMap((response) =>
-          rowsOf(response, ids.get(response.node)!).map((row) =>
+          rowsOf(response, shortIdByNode.get(response.node)!).map((row) =>
             hasMemory ? [...row, memoryTextOf(response)] : row
           )
         );
@@ -63,9 +63,9 @@ function memoryTextOf({ node, value }: NodeResponse<Stats>): string {
   return `${Math.round(value.memory / 2 ** 20)} MiB`;
 }
 
-function rowsOf(response: NodeResponse<Stats>, id: string): readonly (readonly Cell[])[] {
-  const { record, value, error } = response;
-  const leadingCells = [record.name, id];
+function rowsOf(response: NodeResponse<Stats>, shortNodeId: string): readonly (readonly Cell[])[] {
+  const { record, value: nodeStats, error } = response;
+  const leadingCells = [record.name, shortNodeId];
   const blankCells = ["", "", "", "", "", ""];
   if (error !== undefined) {
     const noStatsText = isAlive(response) ? "(no stats)" : shortReasonOf(error);
@@ -78,16 +78,18 @@ function rowsOf(response: NodeResponse<Stats>, id: string): readonly (readonly C
   if (response.node.metadata.sidecar !== undefined) {
     return [[...leadingCells, "(its sidecar does not see its calls)", ...blankCells]];
   }
-  if (typeof value?.endpoints !== "object" || value.endpoints === null) {
+  if (typeof nodeStats?.endpoints !== "object" || nodeStats.endpoints === null) {
     return [[...leadingCells, "(no stats)", ...blankCells]];
   }
   const memberByEndpoint = new Map(
     methodsOf([record]).map(({ name, metadata }) => [name, metadata.member ?? name]),
   );
-  const rows = Object.entries(value.endpoints).map(([endpoint, counts]): readonly Cell[] => {
-    const { requests, errors, inflight, latency } = counts;
-    const quantileText = (q: number) => {
-      const latencyMs = latency === undefined ? undefined : quantile(latency.counts, value.buckets ?? [], q);
+  const rows = Object.entries(nodeStats.endpoints).map(([endpoint, endpointStats]): readonly Cell[] => {
+    const { requests, errors, inflight, latency } = endpointStats;
+    const formatQuantile = (q: number) => {
+      const latencyMs = latency === undefined
+        ? undefined
+        : quantile(latency.counts, nodeStats.buckets ?? [], q);
       return latencyMs === undefined ? "–" : formatMillis(latencyMs);
     };
     return [
@@ -96,12 +98,12 @@ function rowsOf(response: NodeResponse<Stats>, id: string): readonly (readonly C
       String(requests),
       errors > 0 ? { text: String(errors), colour: "red" } : "0",
       String(inflight),
-      quantileText(0.5),
-      quantileText(0.99),
-      formatDuration(value.uptime),
+      formatQuantile(0.5),
+      formatQuantile(0.99),
+      formatDuration(nodeStats.uptime),
     ];
   });
   return rows.length > 0
     ? rows
-    : [[...leadingCells, "(no methods)", ...blankCells.slice(1), formatDuration(value.uptime)]];
+    : [[...leadingCells, "(no methods)", ...blankCells.slice(1), formatDuration(nodeStats.uptime)]];
 }

@@ -116,55 +116,55 @@ export default defineCommand({
     }
     const { flags, system } = line;
     if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP_COMMAND);
-    const selection = selectionOf(action, flags);
+    const bucketSelection = selectionOf(action, flags);
     const { namespace = "" } = line.options;
-    const { from_namespace: source = namespace } = flags;
+    const { from_namespace: sourceNamespace = namespace } = flags;
     if (flags.from_namespace !== undefined && action !== "copy") {
       throw wrongUse("Only copy has --from_namespace", HELP_COMMAND);
     }
-    await checked(() => parseValue("namespace", [source], "--from_namespace"), HELP_COMMAND);
-    if (source !== namespace && /^muon(:|$)/.test(words[0]!)) {
+    await checked(() => parseValue("namespace", [sourceNamespace], "--from_namespace"), HELP_COMMAND);
+    if (sourceNamespace !== namespace && /^muon(:|$)/.test(words[0]!)) {
       throw wrongUse("muon: has only the namespace of its service", "name the store that muon os uses");
     }
     const mesh = await line.mesh();
     const storeUrls = await checked(() => mesh.use(chosenStoreUrls), HELP_COMMAND);
     await using openedStores = new OpenedStores(mesh);
-    const urlOf = (url: string | undefined): string => {
+    const resolveStoreUrl = (url: string | undefined): string => {
       if (url !== undefined || storeUrls.length === 1) return url ?? storeUrls[0]!;
       throw wrongUse(
         "--kv and --db choose several stores: name one at a time",
         `muon store ${action} ${action === "drop_unique" ? "TABLE FIELD" : "FILE"} STORE`,
       );
     };
-    const context = { system, signal: io.signal, note: (text: string) => writeNote(io, text) };
-    const readOptions = { ...context, withoutExpiries: flags.without_expiries === true };
+    const transferContext = { system, signal: io.signal, note: (text: string) => writeNote(io, text) };
+    const readOptions = { ...transferContext, withoutExpiries: flags.without_expiries === true };
     const reportProgress = progressReporter(io, system.clock);
 
     const applySelection = (wholeSource: TransferSource, target?: OpenStore): TransferSource =>
-      sourceWithSelection(wholeSource, selection, {
-        ...context,
+      sourceWithSelection(wholeSource, bucketSelection, {
+        ...transferContext,
         allowsEmpty: flags.force === true,
-        groupsOfTarget: target && (() => bucketGroupsIn(target, context)),
+        groupsOfTarget: target && (() => bucketGroupsIn(target, transferContext)),
       });
     /**
      * Fails if a source store is empty, unless `--force` is set. Takes a snapshot of a live store, whose services
      * continue to write while it is read.
      */
     const prepareSource = async (store: OpenStore): Promise<Snapshot | undefined> => {
-      if (!flags.force && !await hasEntries(store, context)) {
+      if (!flags.force && !await hasEntries(store, transferContext)) {
         throw preconditionError(`${store.url} ${NO_ENTRIES_TEXT}, or add --force`);
       }
       const liveStore = liveStoreOf(store.kv);
-      return liveStore && await takeSnapshot(liveStore, { ...context, progress: reportProgress });
+      return liveStore && await takeSnapshot(liveStore, { ...transferContext, progress: reportProgress });
     };
     const openSource = async (url: string): Promise<OpenStore> => {
-      const store = await openedStores.inspect(url, source);
-      if (store.isCreated || flags.force) return await openedStores.open(url, source);
+      const store = await openedStores.inspect(url, sourceNamespace);
+      if (store.isCreated || flags.force) return await openedStores.open(url, sourceNamespace);
       throw preconditionError(`${store.url} does not exist: check its address and namespace`);
     };
     const warnIfChanged = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
       if (!(snapshot?.lacksChanges ?? liveStoreOf(kv)?.changedDuringDump())) return;
-      context.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
+      transferContext.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
     };
     if (action === "get") return await printEntry(io, words, { mesh, opened: openedStores, namespace });
     if (action === "find") return await printRows(io, words, { mesh, opened: openedStores, namespace });
@@ -173,32 +173,35 @@ export default defineCommand({
       for (const url of words.length > 0 ? words : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
         if (store.isCreated && store.canList) listedStores.push(await openedStores.open(url, namespace));
-        else context.note(`${store.url} ${store.canList ? NO_ENTRIES_TEXT : "cannot list its keys"}`);
+        else transferContext.note(`${store.url} ${store.canList ? NO_ENTRIES_TEXT : "cannot list its keys"}`);
       }
-      return await printBuckets(io, listedStores, context);
+      return await printBuckets(io, listedStores, transferContext);
     }
     if (action === "migrate") {
       for (const url of words.length > 0 ? words : storeUrls) {
         const store = await openedStores.inspect(url, namespace);
         const hasFormat = store.isCreated && store.canList;
         const openStore = hasFormat ? await openedStores.open(url, namespace) : undefined;
-        if (!store.isCreated || (openStore && !await hasEntries(openStore, context))) {
-          context.note(`${store.url} ${NO_ENTRIES_TEXT}`);
+        if (!store.isCreated || (openStore && !await hasEntries(openStore, transferContext))) {
+          transferContext.note(`${store.url} ${NO_ENTRIES_TEXT}`);
         }
-        await migrateStore(io, openStore ?? store, { ...context, dryRun: flags.dry_run === true });
+        await migrateStore(io, openStore ?? store, { ...transferContext, dryRun: flags.dry_run === true });
       }
       return 0;
     }
     if (action === "drop_unique") {
-      return await dropUnique(io, await openSource(urlOf(words[2])), { table: words[0]!, field: words[1]! });
+      return await dropUnique(io, await openSource(resolveStoreUrl(words[2])), {
+        table: words[0]!,
+        field: words[1]!,
+      });
     }
     if (action === "backup") {
-      const store = await openSource(urlOf(words[1]));
+      const store = await openSource(resolveStoreUrl(words[1]));
       await using snapshot = await prepareSource(store);
       const backupOptions = {
         store: store.url,
         time: Math.round(system.clock.wall()),
-        selection,
+        selection: bucketSelection,
         progress: reportProgress,
       };
       await backUp(io, applySelection(storeSource(store, readOptions, snapshot)), {
@@ -210,7 +213,7 @@ export default defineCommand({
       return 0;
     }
     const sourceStore = action === "copy" ? await openSource(words[0]!) : undefined;
-    const targetStore = await openedStores.open(urlOf(words[1]), namespace);
+    const targetStore = await openedStores.open(resolveStoreUrl(words[1]), namespace);
     if (sourceStore === targetStore) {
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
@@ -231,18 +234,18 @@ export default defineCommand({
       selectedSource,
       targetStore,
       {
-        ...context,
+        ...transferContext,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
-        beforeWrites: () => Promise.resolve(selectedSource.warnings().forEach(context.note)),
+        beforeWrites: () => Promise.resolve(selectedSource.warnings().forEach(transferContext.note)),
         progress: reportProgress,
       },
     );
     if (sourceStore !== undefined) warnIfChanged(sourceStore, snapshot, "copy");
     // Ignore errors of this last check: the copy is complete, so a source that has become unreachable must not fail the
     // command.
-    if (sourceStore !== undefined && await countHeldLocks(sourceStore, context).catch(() => 0) > 0) {
-      context.note(IN_USE_WARNING);
+    if (sourceStore !== undefined && await countHeldLocks(sourceStore, transferContext).catch(() => 0) > 0) {
+      transferContext.note(IN_USE_WARNING);
     }
     return printTransferResult(io, { from: sourceStore?.url ?? words[0]!, to: targetStore.url, ...result });
   },
@@ -270,19 +273,22 @@ function selectionOf(action: string, flags: Partial<Record<keyof BucketSelection
 async function backUp(
   io: Io,
   source: TransferSource,
-  { to, ...backupOptions }: BackupOptions & { readonly to: string },
+  { to: targetPath, ...backupOptions }: BackupOptions & { readonly to: string },
 ): Promise<0> {
-  const fromAndTo = { from: backupOptions.store, to };
-  if (!await isPipe(to)) {
-    return printTransferResult(io, { ...fromAndTo, entries: await writeBackup(to, source, backupOptions) });
+  const fromAndTo = { from: backupOptions.store, to: targetPath };
+  if (!await isPipe(targetPath)) {
+    return printTransferResult(io, {
+      ...fromAndTo,
+      entries: await writeBackup(targetPath, source, backupOptions),
+    });
   }
-  if (to === "-" && io.terminal) {
+  if (targetPath === "-" && io.terminal) {
     throw wrongUse(
       "A backup has secrets, so it is not written to a terminal",
       "muon store backup - | gzip > shop.jsonl.gz",
     );
   }
-  await using pipe = await openPipe(to, io);
+  await using pipe = await openPipe(targetPath, io);
   // Print the summary to stderr, because the backup itself may be going to stdout.
   return printTransferResult({ ...io, out: io.err }, {
     ...fromAndTo,
@@ -297,12 +303,18 @@ const IN_USE_WARNING =
 async function migrateStore(
   io: Io,
   { kv, url }: Pick<OpenStore, "url"> & Partial<OpenStore>,
-  { dryRun, signal, note }: TransferContext & { readonly dryRun: boolean },
+  { dryRun, signal, note: reportProgress }: TransferContext & { readonly dryRun: boolean },
 ): Promise<void> {
-  const { from, to } = await kv?.migrate?.({ dryRun, signal, progress: note }) ?? { from: 1, to: 1 };
-  if (io.json) io.out(`${jsonLine({ store: url, from, to, migrated: from !== to && !dryRun })}\n`);
-  else if (from === to) io.out(`${url} needs no migration\n`);
-  else io.out(`${url} ${dryRun ? "would be" : "is"} migrated from format ${from} to ${to}\n`);
+  const { from: oldFormat, to: newFormat } =
+    await kv?.migrate?.({ dryRun, signal, progress: reportProgress }) ?? { from: 1, to: 1 };
+  if (io.json) {
+    io.out(
+      `${
+        jsonLine({ store: url, from: oldFormat, to: newFormat, migrated: oldFormat !== newFormat && !dryRun })
+      }\n`,
+    );
+  } else if (oldFormat === newFormat) io.out(`${url} needs no migration\n`);
+  else io.out(`${url} ${dryRun ? "would be" : "is"} migrated from format ${oldFormat} to ${newFormat}\n`);
 }
 
 async function dropUnique(io: Io, { kv, url }: OpenStore, { table, field }: DbField): Promise<0> {
@@ -341,15 +353,15 @@ function printTransferResult(
   io: Io,
   result: Readonly<Record<"from" | "to", string> & { entries: number; expired?: number; deleted?: number }>,
 ): 0 {
-  const { from, to, entries, expired, deleted } = result;
-  const extraCountsText = `${expired ? `, ${expired} had expired` : ""}${
-    deleted ? `, ${deleted} deleted` : ""
+  const { from, to, entries: entryCount, expired: expiredCount, deleted: deletedCount } = result;
+  const extraCountsText = `${expiredCount ? `, ${expiredCount} had expired` : ""}${
+    deletedCount ? `, ${deletedCount} deleted` : ""
   }`;
   io.out(
     `${
       io.json
         ? jsonLine(result)
-        : `${entries} ${entries === 1 ? "entry" : "entries"} from ${from} to ${to}${extraCountsText}`
+        : `${entryCount} ${entryCount === 1 ? "entry" : "entries"} from ${from} to ${to}${extraCountsText}`
     }\n`,
   );
   return 0;

@@ -26,11 +26,11 @@ export default defineCommand({
     if (unexpectedWord !== undefined) {
       throw wrongUse(`subscribe takes one topic, but also got ${unexpectedWord}`, "muon help subscribe");
     }
-    const { queue, first = Infinity } = line.flags;
-    if (!(first >= 1)) {
-      throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help subscribe");
+    const { queue, first: maxEventCount = Infinity } = line.flags;
+    if (!(maxEventCount >= 1)) {
+      throw wrongUse(`--first must be at least 1: current value is ${maxEventCount}`, "muon help subscribe");
     }
-    const whenEnded = Promise.withResolvers<void>();
+    const endResolvers = Promise.withResolvers<void>();
     const service = await line.service({
       name: "muon.subscriber",
       registry: withoutOwnRecord(await line.registry()),
@@ -38,13 +38,13 @@ export default defineCommand({
     });
     let eventCount = 0;
     const printEvent = (event: unknown, { eventId: id, eventKey: key, endpoint }: Context) => {
-      if (eventCount >= first) return;
+      if (eventCount >= maxEventCount) return;
       io.out(
         io.json
           ? `${jsonLine({ id, topic: endpoint, ...key !== undefined && { key }, event })}\n`
           : `${sanitize(endpoint)} ${jsonLine(event)}\n`,
       );
-      if (++eventCount >= first) whenEnded.resolve();
+      if (++eventCount >= maxEventCount) endResolvers.resolve();
     };
     await checked(async () => {
       service.subscribe(topic, printEvent, { tombstones: true, ...queue !== undefined && { queue } });
@@ -54,7 +54,7 @@ export default defineCommand({
     if (io.terminal && !io.json) {
       io.err(`${styleOf(io).dim(`Waiting for ${sanitize(topic)}. Ctrl-C ends.`)}\n`);
     }
-    await Promise.race([whenEnded.promise, untilInterrupted(io)]);
+    await Promise.race([endResolvers.promise, untilInterrupted(io)]);
     return 0;
   },
 });

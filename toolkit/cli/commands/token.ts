@@ -16,14 +16,14 @@ export default defineCommand({
   needs: "mesh",
   changes: true,
   async run(io, line) {
-    const [id, ...scopes] = line.words;
-    if (id === undefined) {
+    const [accountId, ...scopes] = line.words;
+    if (accountId === undefined) {
       throw wrongUse("For which account? Write it after token", "muon token ada orders:write");
     }
     const mesh = await line.mesh();
     mesh.use(stores).of(AUTH_BUCKET).leaveEvents();
     const token = await checked(
-      () => mesh.use(auth).issue({ id, scopes }, { ttl: line.flags.ttl }),
+      () => mesh.use(auth).issue({ id: accountId, scopes }, { ttl: line.flags.ttl }),
       "muon help token",
     );
     io.out(`${io.json ? jsonLine({ token }) : token}\n`);

@@ -25,9 +25,9 @@ export default defineCommand({
 begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so; of others those that failed or were slow.`,
   needs: "mesh",
   async run(io, line) {
-    const [word, unexpectedWord] = line.words;
-    const traceId = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(word ?? "")?.[1];
-    if (word !== undefined && traceId === undefined || unexpectedWord !== undefined) {
+    const [traceArgument, unexpectedWord] = line.words;
+    const traceId = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(traceArgument ?? "")?.[1];
+    if (traceArgument !== undefined && traceId === undefined || unexpectedWord !== undefined) {
       throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon trace");
     }
     const services = await allServices(await line.registry(), io.signal);
@@ -41,26 +41,26 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     }
     const recordings = await readRecordings(line, records, { request: { trace: traceId }, io });
     const spans = spansOf(recordings);
-    const lines = linesOf(recordings);
-    if (spans.length + lines.length === 0) {
+    const logLines = linesOf(recordings);
+    if (spans.length + logLines.length === 0) {
       throw new CommandError(`No node has recorded anything of trace ${traceId}`, {
         next: "run a service on a terminal, or with OTEL_TRACES_SAMPLER_ARG=1, to record all traces",
       });
     }
     if (io.json) {
-      const recorderOf = ({ record, node }: RegisteredNode) => ({
+      const recordedByFieldOf = ({ record, node }: RegisteredNode) => ({
         recordedBy: { service: record.name, node: node.id },
       });
       io.out(`${
         jsonLine({
           trace: traceId,
-          spans: spans.map((entry) => ({ ...entry.span, ...recorderOf(entry) })),
-          lines: lines.map((entry) => ({ ...entry.line, ...recorderOf(entry) })),
+          spans: spans.map((entry) => ({ ...entry.span, ...recordedByFieldOf(entry) })),
+          lines: logLines.map((entry) => ({ ...entry.line, ...recordedByFieldOf(entry) })),
         })
       }\n`);
       return 0;
     }
-    const ids = shortIds(records);
+    const shortIdByNode = shortIds(records);
     if (spans.length > 0) {
       const columns = [
         { title: "CALL", flexible: true },
@@ -70,17 +70,18 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
         { title: "STATUS" },
       ];
       const traceStartAt = Math.min(...spans.map(({ span }) => span.start));
-      io.out(table(columns, rowsOf(spans, { ids, from: traceStartAt }), { io }));
+      io.out(table(columns, rowsOf(spans, { ids: shortIdByNode, from: traceStartAt }), { io }));
     }
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
     }
-    const logTexts = lines.map(({ line: { trace: _, ...line }, ...entry }) => {
+    const logTexts = logLines.map(({ line: { trace: _, ...line }, ...entry }) => {
       const stacks = stacksOf(line.error ?? line);
       if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
       const stackLines = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
       const indentedText = stackLines.map((row) => `    ${sanitize(row)}\n`).join("");
-      return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids }) + indentedText;
+      return formatNodeLogLine({ ...entry, line: line as RecordedLine }, { io, ids: shortIdByNode }) +
+        indentedText;
     });
     if (logTexts.length > 0) io.out(`\n${logTexts.join("")}`);
     return 0;
@@ -94,8 +95,8 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
 function stacksOf(error: unknown): readonly string[] {
   const { stack, name, message = "", cause, errors } = Object(error);
   if (typeof stack !== "string") return [];
-  const causeStacks = [cause ?? [], errors ?? []].flat().flatMap((inner) =>
-    typeof inner?.stack === "string" ? stacksOf(inner) : jsonLine(inner)
+  const causeStacks = [cause ?? [], errors ?? []].flat().flatMap((innerError) =>
+    typeof innerError?.stack === "string" ? stacksOf(innerError) : jsonLine(innerError)
   );
   return [name === undefined || stack.includes(message) ? stack : `${message}\n${stack}`, ...causeStacks];
 }
@@ -140,7 +141,10 @@ function showLatestTraces(io: Io, spans: readonly NodeSpan[]): void {
 /** Returns table rows that show the spans as a tree: the calls that a handler makes are indented below the handler. */
 function rowsOf(
   spans: readonly NodeSpan[],
-  { ids, from }: { readonly ids: ReadonlyMap<Node, string>; readonly from: number },
+  { ids: shortIdByNode, from: traceStartAt }: {
+    readonly ids: ReadonlyMap<Node, string>;
+    readonly from: number;
+  },
 ): readonly (readonly Cell[])[] {
   const spanIds = new Set(spans.map(({ span }) => span.id));
   const childrenByParent = Map.groupBy(
@@ -153,8 +157,9 @@ function rowsOf(
     const children = span.id === undefined ? [] : childrenByParent.get(span.id) ?? [];
     const [firstChild] = children;
     // Merge a client span with its server span into one row, unless the call was retried and handled more than once.
-    const isPair = span.kind === "client" && children.length === 1 && firstChild!.span.kind === "server";
-    if (isPair) {
+    const isClientServerPair = span.kind === "client" && children.length === 1 &&
+      firstChild!.span.kind === "server";
+    if (isClientServerPair) {
       return addRows(
         { ...firstChild!, span: { ...firstChild!.span, start: span.start, ms: span.ms } },
         depth,
@@ -165,8 +170,8 @@ function rowsOf(
     rows.push([
       "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? entry.record.name} calls ` : "") +
       spanNameOf(span),
-      ids.get(node) ?? node.id,
-      formatMillis(span.start - from),
+      shortIdByNode.get(node) ?? node.id,
+      formatMillis(span.start - traceStartAt),
       formatMillis(span.ms),
       hasFailed ? { text: detail, colour: "red" } : detail,
     ]);

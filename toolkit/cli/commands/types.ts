@@ -15,8 +15,8 @@ export default defineCommand({
   flags: OUT_FLAG,
   needs: "mesh",
   async run(io, line) {
-    const versions = await describedServices(io, line);
-    const uniqueServices = [...new Map(versions.map((service) => [service.name, service])).values()];
+    const describedRecords = await describedServices(io, line);
+    const uniqueServices = [...new Map(describedRecords.map((service) => [service.name, service])).values()];
     if (uniqueServices.length === 0) {
       throw new CommandError("No service is running, so there are no types to write", {
         next: "muon doctor",

@@ -44,10 +44,10 @@ export default defineCommand({
       throw wrongUse(`web takes no name, and ${unexpectedWord} was given`, "muon help web");
     }
     const { web_address: address, web_host: host, web_token: token } = line.flags;
-    const { web_namespace: namespace, web_cors: cors, web_apps_address: appsAddress } = line.flags;
+    const { web_namespace: namespace, web_cors: corsOriginsText, web_apps_address: appsAddress } = line.flags;
     const listenOptions = { name: "web", address, token, hosts: host === undefined ? [] : [host] };
     const corsOrigins = await checked(
-      () => listOf(cors).map((origin) => parseOrigin(origin, "--web_cors")),
+      () => listOf(corsOriginsText).map((origin) => parseOrigin(origin, "--web_cors")),
       "muon help web",
     );
     if (namespace === "") throw wrongUse("--web_namespace is empty", "--web_namespace go.micro.web");
@@ -57,7 +57,7 @@ export default defineCommand({
     await checkListening(line, listenOptions);
     await using monitor = new MeshMonitor(line);
     await using opsEndpoints = await openOps(line, { mesh: await line.mesh() });
-    await using webAppsServer = (namespace ?? cors ?? appsAddress) === undefined
+    await using webAppsServer = (namespace ?? corsOriginsText ?? appsAddress) === undefined
       ? undefined
       : await (await import("../../dashboard/apps.ts")).serveWebApps(line, {
         ...listenOptions,

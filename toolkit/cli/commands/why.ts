@@ -42,31 +42,37 @@ export default defineCommand({
     const endpoint = findMethod(records, method)?.name ?? method;
     const request = { service, endpoint };
     const nodeAccess = { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
-    const ids = new Map([...shortIds(records)].map(([{ id }, short]) => [id, short]));
-    const { from } = line.flags;
+    const shortIdByNodeId = new Map([...shortIds(records)].map(([{ id }, shortId]) => [id, shortId]));
+    const { from: callerServiceName } = line.flags;
     const decisions: { readonly caller: string; readonly decision: Decision }[] = [];
-    if (from === undefined) decisions.push({ caller: "muon", decision: await line.explain(request) });
-    else {
-      const callerRecords = await findService(registry, from, io.signal);
-      const callerIds = shortIds(callerRecords);
+    if (callerServiceName === undefined) {
+      decisions.push({ caller: "muon", decision: await line.explain(request) });
+    } else {
+      const callerRecords = await findService(registry, callerServiceName, io.signal);
+      const shortIdByCallerNode = shortIds(callerRecords);
       decisions.push(
         ...await Promise.all(
           processesOf(callerRecords).map(async ({ record, node }) => {
-            const call = { endpoint: "Debug.Explain", input: request, signal: io.signal };
-            const decision = await callAsOwner<Decision>(nodeAccess, { record, node }, call);
+            const explainCall = { endpoint: "Debug.Explain", input: request, signal: io.signal };
+            const decision = await callAsOwner<Decision>(nodeAccess, { record, node }, explainCall);
             if (!Array.isArray(decision?.nodes)) {
               throw new CommandError(`${node.id} does not explain its calls`, {
                 next: "leave out --from: only services that use muon can explain their calls",
                 status: "unimplemented",
               });
             }
-            return { caller: io.json ? node.id : `${from} ${callerIds.get(node)}`, decision };
+            return {
+              caller: io.json ? node.id : `${callerServiceName} ${shortIdByCallerNode.get(node)}`,
+              decision,
+            };
           }),
         ),
       );
     }
     if (io.json) io.out(`${jsonLine(decisions)}\n`);
-    else for (const entry of decisions) io.out(formatDecisionText(entry, { io, ids, method }));
+    else {for (const entry of decisions) {
+        io.out(formatDecisionText(entry, { io, ids: shortIdByNodeId, method }));
+      }}
     return decisions.every(({ decision }) => callSharesOf(decision).size > 0) ? 0 : 1;
   },
 });
@@ -84,42 +90,59 @@ function callSharesOf({ nodes }: Decision): ReadonlyMap<string, number> {
 
 function formatDecisionText(
   { caller, decision }: { readonly caller: string; readonly decision: Decision },
-  { io, ids, method }: {
+  { io, ids: shortIdByNodeId, method }: {
     readonly io: Pick<Io, "colour">;
     readonly ids: ReadonlyMap<string, string>;
     readonly method: string;
   },
 ): string {
-  const { service, strategy, known, nodes } = decision;
+  const { service, strategy, known: knownNodeCount, nodes } = decision;
   const style = styleOf(io);
-  const shareByNode = callSharesOf(decision);
-  const title = known === 0
+  const callShareByNodeId = callSharesOf(decision);
+  const title = knownNodeCount === 0
     ? `knows no node of ${service}`
-    : `would call ${service} ${method} on ${shareByNode.size} of ${known} ${known === 1 ? "node" : "nodes"}`;
+    : `would call ${service} ${method} on ${callShareByNodeId.size} of ${knownNodeCount} ${
+      knownNodeCount === 1 ? "node" : "nodes"
+    }`;
   const versionWidth = Math.max(...nodes.map(({ version }) => version.length));
-  const idWidth = Math.max(...nodes.map(({ id }) => (ids.get(id) ?? id).length));
-  const lines = nodes.map(({ id, version, leftOutBy, ejectedFor, zeroBy, unready }) => {
-    const zeroWeightText = leftOutBy === "weight" && zeroBy !== undefined ? ` (${zeroBy})` : "";
-    const callShare = shareByNode.get(id);
-    const ejectionText = ejectedFor === undefined || leftOutBy !== "ejected"
-      ? ""
-      : `, for ${Math.ceil(ejectedFor / 1_000)} s more`;
-    const outcomeText = callShare === undefined
-      ? style.yellow(
-        sanitize(
-          `left out: ${
-            EXCLUSION_REASONS[leftOutBy] ?? `filter ${leftOutBy}`
-          }${zeroWeightText}${ejectionText}`,
-        ),
-      )
-      : PROPORTIONAL_STRATEGIES.has(strategy)
-      ? `gets ${Math.round(100 * callShare)}% of the calls`
-      : `may be picked by ${sanitize(strategy)}`;
-    const unreadyRemark = leftOutBy === "unready" ? "" : "; it is not ready";
-    const unreadyText = unready === undefined ? "" : style.yellow(sanitize(`${unreadyRemark} (${unready})`));
-    return `  ${sanitize(ids.get(id) ?? id).padEnd(idWidth)}  ${
-      sanitize(version.padEnd(versionWidth))
-    }  ${outcomeText}${unreadyText}`;
-  });
+  const idWidth = Math.max(...nodes.map(({ id }) => (shortIdByNodeId.get(id) ?? id).length));
+  const lines = nodes.map(
+    (
+      {
+        id,
+        version,
+        leftOutBy,
+        ejectedFor: remainingEjectionMs,
+        zeroBy: zeroWeightCause,
+        unready: unreadyReason,
+      },
+    ) => {
+      const zeroWeightText = leftOutBy === "weight" && zeroWeightCause !== undefined
+        ? ` (${zeroWeightCause})`
+        : "";
+      const callShare = callShareByNodeId.get(id);
+      const ejectionText = remainingEjectionMs === undefined || leftOutBy !== "ejected"
+        ? ""
+        : `, for ${Math.ceil(remainingEjectionMs / 1_000)} s more`;
+      const outcomeText = callShare === undefined
+        ? style.yellow(
+          sanitize(
+            `left out: ${
+              EXCLUSION_REASONS[leftOutBy] ?? `filter ${leftOutBy}`
+            }${zeroWeightText}${ejectionText}`,
+          ),
+        )
+        : PROPORTIONAL_STRATEGIES.has(strategy)
+        ? `gets ${Math.round(100 * callShare)}% of the calls`
+        : `may be picked by ${sanitize(strategy)}`;
+      const unreadyRemark = leftOutBy === "unready" ? "" : "; it is not ready";
+      const unreadyText = unreadyReason === undefined
+        ? ""
+        : style.yellow(sanitize(`${unreadyRemark} (${unreadyReason})`));
+      return `  ${sanitize(shortIdByNodeId.get(id) ?? id).padEnd(idWidth)}  ${
+        sanitize(version.padEnd(versionWidth))
+      }  ${outcomeText}${unreadyText}`;
+    },
+  );
   return `${[sanitize(`${caller} ${title}`), ...lines].join("\n")}\n`;
 }

@@ -71,23 +71,24 @@ export default defineCommand({
     const records = service === undefined
       ? (await allServices(registry, io.signal)).flatMap(({ records }) => records)
       : await findService(registry, service, io.signal);
-    const nodes = new WorkflowOperatorClient(line, io.signal);
+    const operatorClient = new WorkflowOperatorClient(line, io.signal);
     if (workflow === undefined) {
-      const overview = await nodes.overview(records);
-      const orphans = (await nodes.orphans(records)).filter((orphan) =>
+      const overviews = await operatorClient.overview(records);
+      const orphans = (await operatorClient.orphans(records)).filter((orphan) =>
         service === undefined || orphan.service === records[0]!.name
       );
       io.out(
         io.json
-          ? `${jsonLine([...overview, ...orphans.map((orphan) => ({ ...orphan, isOrphaned: true }))])}\n`
-          : overviewText(overview, io) + orphansText(orphans, io),
+          ? `${jsonLine([...overviews, ...orphans.map((orphan) => ({ ...orphan, isOrphaned: true }))])}\n`
+          : overviewText(overviews, io) + orphansText(orphans, io),
       );
-      return overview.some(({ error }) => error !== undefined) ? 1 : 0;
+      return overviews.some(({ error }) => error !== undefined) ? 1 : 0;
     }
-    const knownWorkflow = await nodes.named(records, workflow);
+    const knownWorkflow = await operatorClient.named(records, workflow);
     try {
-      if (id !== undefined) await actOnRun(io, { nodes, known: knownWorkflow }, { ...flags, action, id });
-      else if (isBulk(action)) {
+      if (id !== undefined) {
+        await actOnRun(io, { nodes: operatorClient, known: knownWorkflow }, { ...flags, action, id });
+      } else if (isBulk(action)) {
         const bulkChange = new BulkChange(line, {
           known: knownWorkflow,
           action,
@@ -97,7 +98,7 @@ export default defineCommand({
         });
         return await changeManyRuns(io, bulkChange, { isConfirmed: flags.yes, clock: line.system.clock });
       } else {
-        const page = await fillPage({ nodes, known: knownWorkflow }, filterOf(flags));
+        const page = await fillPage({ nodes: operatorClient, known: knownWorkflow }, filterOf(flags));
         io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
       }
       return 0;
@@ -122,29 +123,34 @@ export default defineCommand({
  * for each request.
  */
 async function fillPage(
-  { nodes, known: knownWorkflow }: WorkflowTarget,
+  { nodes: operatorClient, known: knownWorkflow }: WorkflowTarget,
   filter: ReturnType<typeof filterOf>,
 ): Promise<RunPage> {
   const runs: ListedRun[] = [];
-  let { after } = filter;
+  let { after: pageCursor } = filter;
   for (
     let requestCount = 0;
     requestCount < MAX_REQUESTS_PER_PAGE && runs.length < filter.limit;
     requestCount++
   ) {
     const limit = Math.min(filter.limit - runs.length, PAGE_SIZE.most);
-    const page = await nodes.ask(knownWorkflow, { ...filter, action: "list", after, limit });
+    const page = await operatorClient.ask(knownWorkflow, {
+      ...filter,
+      action: "list",
+      after: pageCursor,
+      limit,
+    });
     runs.push(...page.runs);
     if (page.next === undefined) return { runs };
-    after = page.next;
+    pageCursor = page.next;
   }
-  return { runs, next: after };
+  return { runs, next: pageCursor };
 }
 
 async function actOnRun(
   io: Io,
-  { nodes, known: knownWorkflow }: WorkflowTarget,
-  { action, id, account, values: showsValues, no_effect: noEffect, out }:
+  { nodes: operatorClient, known: knownWorkflow }: WorkflowTarget,
+  { action, id, account, values: showsValues, no_effect: noEffect, out: outputPath }:
     & WorkflowFlags
     & Pick<WorkflowArguments, "action">
     & {
@@ -152,9 +158,9 @@ async function actOnRun(
     },
 ): Promise<void> {
   if (action === undefined) {
-    const run = await nodes.ask(knownWorkflow, { action: "show", id, account });
+    const run = await operatorClient.ask(knownWorkflow, { action: "show", id, account });
     const recordedValues = showsValues
-      ? recordedValuesOf(await nodes.ask(knownWorkflow, { action: "export", id, account }))
+      ? recordedValuesOf(await operatorClient.ask(knownWorkflow, { action: "export", id, account }))
       : undefined;
     const valuesSection = recordedValues === undefined ? "" : `\n${valuesText(recordedValues, io)}`;
     io.out(
@@ -163,9 +169,13 @@ async function actOnRun(
         : runText(run, knownWorkflow.service, io) + valuesSection,
     );
   } else if (action === "export") {
-    await writeOutput(io, `${jsonLine(await nodes.ask(knownWorkflow, { action, id, account }))}\n`, out);
+    await writeOutput(
+      io,
+      `${jsonLine(await operatorClient.ask(knownWorkflow, { action, id, account }))}\n`,
+      outputPath,
+    );
   } else {
-    const { warning } = await nodes.ask(knownWorkflow, {
+    const { warning } = await operatorClient.ask(knownWorkflow, {
       action,
       id,
       account,

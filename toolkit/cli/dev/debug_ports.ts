@@ -19,9 +19,9 @@ export class DebugPorts {
   /** Whether the debugger uses fixed ports. If so, the old and the new process of a file cannot run at the same time. */
   readonly areFixed: boolean;
   readonly #runtimeArgs: readonly string[];
-  readonly #files: string[] = [];
+  readonly #filesInPortOrder: string[] = [];
   /** A fixed secret path for Bun's debugger URL. Otherwise Bun would choose a new path at each start. */
-  readonly #path = `/${randomUUID()}`;
+  readonly #bunDebuggerUrlPath = `/${randomUUID()}`;
 
   constructor(runtimeArgs: readonly string[]) {
     this.#runtimeArgs = runtimeArgs;
@@ -32,9 +32,9 @@ export class DebugPorts {
   argumentsFor(file: string, runtime: Runtime = OWN_RUNTIME): readonly string[] {
     // Leave the arguments unchanged if the user chooses the port with Node's `--inspect-port`.
     if (this.#runtimeArgs.some((word) => word.startsWith("--inspect-port"))) return this.#runtimeArgs;
-    if (!this.#files.includes(file)) this.#files.push(file);
+    if (!this.#filesInPortOrder.includes(file)) this.#filesInPortOrder.push(file);
     const inspectorDefaults = runtime.name === "bun"
-      ? { host: "localhost", port: 6499, path: this.#path }
+      ? { host: "localhost", port: 6499, path: this.#bunDebuggerUrlPath }
       : { host: "127.0.0.1", port: 9229, path: "" };
     return this.#runtimeArgs.map((word) => {
       if (!hasFixedPort(word)) return word;
@@ -47,7 +47,7 @@ export class DebugPorts {
       ] = INSPECT_FLAG.exec(
         word,
       )!;
-      return `${flag}=${host}:${Number(port) + this.#files.indexOf(file)}${path}`;
+      return `${flag}=${host}:${Number(port) + this.#filesInPortOrder.indexOf(file)}${path}`;
     });
   }
 }

@@ -41,9 +41,9 @@ export async function requireEntries(
   patterns: readonly string[],
   onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
-  for (const name of patterns) {
-    if ((await filesMatching(name)).length === 0) {
-      throw wrongUse(`There is no source file ${relative("", name)}`, "muon help dev");
+  for (const pathOrPattern of patterns) {
+    if ((await filesMatching(pathOrPattern)).length === 0) {
+      throw wrongUse(`There is no source file ${relative("", pathOrPattern)}`, "muon help dev");
     }
   }
   const entryFiles = await findEntries(patterns, onUnreadable);
@@ -53,12 +53,12 @@ export async function requireEntries(
   });
 }
 
-async function filesMatching(name: string): Promise<readonly string[]> {
-  const isPattern = /[*?{[]/.test(name) && !existsSync(name);
+async function filesMatching(pathOrPattern: string): Promise<readonly string[]> {
+  const isPattern = /[*?{[]/.test(pathOrPattern) && !existsSync(pathOrPattern);
   const paths = isPattern
-    ? (await Array.fromAsync(glob(name, { exclude: ["**/node_modules"] }))).filter((path) =>
+    ? (await Array.fromAsync(glob(pathOrPattern, { exclude: ["**/node_modules"] }))).filter((path) =>
       !isInstalled(path)
     )
-    : [name];
+    : [pathOrPattern];
   return [...(await readFileStats(paths.map((path) => resolve(path)))).keys()].sort();
 }

@@ -59,8 +59,8 @@ function loadedEnvFiles(): readonly string[] {
  * comes from the shell.
  */
 function namesLoadedFrom(files: readonly string[]): readonly string[] {
-  const values = variableValuesIn(files, variablesWithout(files.flatMap(variableNamesIn)));
-  return Object.keys(values).filter((name) => values[name] === process.env[name]);
+  const valueByName = variableValuesIn(files, variablesWithout(files.flatMap(variableNamesIn)));
+  return Object.keys(valueByName).filter((name) => valueByName[name] === process.env[name]);
 }
 
 /**
@@ -70,10 +70,10 @@ function namesLoadedFrom(files: readonly string[]): readonly string[] {
 function variableValuesIn(files: readonly string[], env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const variableNames = files.flatMap(variableNamesIn);
   if (variableNames.length === 0) return {};
-  const flags = "Bun" in globalThis
+  const envFileFlags = "Bun" in globalThis
     ? []
     : files.filter((file) => existsSync(file)).map((file) => `--env-file=${file}`);
-  const args = [...flags, "--print", "'muon.env' + JSON.stringify(process.env)"];
+  const args = [...envFileFlags, "--print", "'muon.env' + JSON.stringify(process.env)"];
   // Use `Deno.Command` on Deno, because Deno's `spawnSync` adds the variables of this process to `env`.
   const { stdout } = "Deno" in globalThis
     ? new Deno.Command(process.execPath, {

@@ -128,9 +128,9 @@ function canLoad(
  * modules before it evaluates the first one, and that first module exits the process.
  */
 function probeScriptOf(file: string): string {
-  const imports = [dataUrlOf("process.exit(0)"), pathToFileURL(file).href];
+  const importUrls = [dataUrlOf("process.exit(0)"), pathToFileURL(file).href];
   return `await import(${
-    JSON.stringify(dataUrlOf(imports.map((url) => `import ${JSON.stringify(url)};`).join("")))
+    JSON.stringify(dataUrlOf(importUrls.map((url) => `import ${JSON.stringify(url)};`).join("")))
   });`;
 }
 
@@ -191,8 +191,10 @@ export class FileRuntimes {
   choose(file: string): Promise<Runtime> {
     const ownRuntimeOptions = { ...this.#options, runtime: OWN_RUNTIME };
     const chosenRuntime =
-      this.#runtimeByFile.get(file)?.then(async (last) =>
-        last === OWN_RUNTIME || await canLoad(file, ownRuntimeOptions) ? OWN_RUNTIME : last
+      this.#runtimeByFile.get(file)?.then(async (previousRuntime) =>
+        previousRuntime === OWN_RUNTIME || await canLoad(file, ownRuntimeOptions)
+          ? OWN_RUNTIME
+          : previousRuntime
       ) ??
         firstRuntime(file, this.#options);
     this.#runtimeByFile.set(file, chosenRuntime);
@@ -203,8 +205,8 @@ export class FileRuntimes {
    * Switches a file to another runtime after a failed start, if another one can load the file. Returns whether the file
    * was switched.
    */
-  async switchAfterFailure(file: string, failed: Runtime): Promise<boolean> {
-    const fallbackRuntime = await nextRuntime(file, { ...this.#options, failed });
+  async switchAfterFailure(file: string, failedRuntime: Runtime): Promise<boolean> {
+    const fallbackRuntime = await nextRuntime(file, { ...this.#options, failed: failedRuntime });
     if (fallbackRuntime !== undefined) this.#runtimeByFile.set(file, Promise.resolve(fallbackRuntime));
     return fallbackRuntime !== undefined;
   }

@@ -61,19 +61,19 @@ export async function importGraph(
   const files = new Set([entryPath]);
   // Find the root of muon's own sources, to leave them out of the graph: a project may import a clone of muon by its
   // path.
-  const cloneRoot = import.meta.url.endsWith(".ts")
+  const muonCloneRoot = import.meta.url.endsWith(".ts")
     ? resolve(fileURLToPath(import.meta.url), "..", "..", "..", "..")
     : undefined;
-  const isOfClone = (path: string): boolean =>
-    cloneRoot !== undefined && isInside(path, cloneRoot) && !isInside(entryPath, cloneRoot);
-  const visitImport = (imported: string): boolean => {
-    const path = realPath(imported);
-    if (isInstalled(path) || isOfClone(path)) return false;
+  const isInMuonClone = (path: string): boolean =>
+    muonCloneRoot !== undefined && isInside(path, muonCloneRoot) && !isInside(entryPath, muonCloneRoot);
+  const visitImport = (importedPath: string): boolean => {
+    const path = realPath(importedPath);
+    if (isInstalled(path) || isInMuonClone(path)) return false;
     files.add(path);
     return true;
   };
   const findImports = {
-    deno: cloneRoot === undefined ? searchWithDeno : searchWithDenoOfflineFirst,
+    deno: muonCloneRoot === undefined ? searchWithDeno : searchWithDenoOfflineFirst,
     bun: runtime === OWN_RUNTIME ? searchWithBun : searchWithBunProcess,
     node: searchWithEsbuild,
   }[runtime.name];
@@ -109,14 +109,14 @@ async function searchWithDeno(
   { entry, runtime, runtimeArgs, visit: visitImport }: ImportSearch,
   extraFlags: readonly string[] = [],
 ): Promise<SearchOutcome> {
-  const flags = ["--config", "-c", "--import-map"].flatMap((flag) =>
+  const configFlags = ["--config", "-c", "--import-map"].flatMap((flag) =>
     flagValuesOf(runtimeArgs, flag).flatMap((value) => [flag, value])
   );
   const { stdout } = await promisify(execFile)(runtime.path, [
     "info",
     "--json",
     "--no-lock",
-    ...flags,
+    ...configFlags,
     ...extraFlags,
     entry,
   ], {
@@ -136,10 +136,10 @@ async function searchWithDeno(
     const { error, dependencies = [] } = modulesBySpecifier.get(url) ?? {};
     if (error !== undefined) isComplete = false;
     if (/SyntaxError|could not be parsed/.test(error ?? "")) brokenFile ??= fileURLToPath(url);
-    for (const { specifier, code } of dependencies) {
-      if (code === undefined || MUON_SPECIFIER.test(specifier)) continue;
-      if (code.specifier === undefined) isComplete = false;
-      else reachedSpecifiers.add(denoInfo.redirects[code.specifier] ?? code.specifier);
+    for (const { specifier, code: runtimeImport } of dependencies) {
+      if (runtimeImport === undefined || MUON_SPECIFIER.test(specifier)) continue;
+      if (runtimeImport.specifier === undefined) isComplete = false;
+      else reachedSpecifiers.add(denoInfo.redirects[runtimeImport.specifier] ?? runtimeImport.specifier);
     }
   }
   return { isComplete, broken: brokenFile };
@@ -210,8 +210,8 @@ async function searchWithEsbuild(search: ImportSearch): Promise<SearchOutcome> {
     plugins: [visitorPlugin(search)],
     logLevel: "silent",
   }).catch((failure: BuildFailure) => failure);
-  const file = errors.find(({ text }) => !text.startsWith("Could not resolve"))?.location?.file;
-  return { isComplete: errors.length === 0, broken: file && resolve(file) };
+  const brokenFile = errors.find(({ text }) => !text.startsWith("Could not resolve"))?.location?.file;
+  return { isComplete: errors.length === 0, broken: brokenFile && resolve(brokenFile) };
 }
 
 /**
@@ -231,8 +231,8 @@ function visitorPlugin({ visit: visitImport }: ImportSearch): Plugin {
         ({ path, importer }): undefined => void visitImport(resolve(dirname(importer), path)),
       );
       build.onLoad({ filter: /./, namespace: "file" }, ({ path }) => {
-        const isRead = visitImport(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
-        return isRead ? undefined : { contents: STUB_MODULE, loader: "js" };
+        const shouldReadFile = visitImport(path) && (SCRIPT_FILE.test(path) || path.endsWith(".json"));
+        return shouldReadFile ? undefined : { contents: STUB_MODULE, loader: "js" };
       });
     },
   };

@@ -30,11 +30,11 @@ export async function withoutFrontEndFiles(
   let remainingFiles = files.filter((file) =>
     !FRONT_END_MARKER.test(basename(file)) && !frontEndFolders.some((folder) => isInside(file, folder))
   );
-  for (const page of markers.filter((marker) => marker.endsWith(".html"))) {
+  for (const htmlFile of markers.filter((marker) => marker.endsWith(".html"))) {
     if (remainingFiles.length === 0) break;
-    const html = await readFile(page, "utf8").catch(() => "");
-    for (const [, script] of html.matchAll(SCRIPT_SOURCE)) {
-      const importedFiles = (await importGraph(join(dirname(page), script!))).files;
+    const html = await readFile(htmlFile, "utf8").catch(() => "");
+    for (const [, scriptPath] of html.matchAll(SCRIPT_SOURCE)) {
+      const importedFiles = (await importGraph(join(dirname(htmlFile), scriptPath!))).files;
       remainingFiles = remainingFiles.filter((file) => !importedFiles.has(file));
     }
   }

@@ -54,7 +54,9 @@ export function linkedPackages(file: string): readonly string[] {
   for (const folder of packageFolders) {
     const manifestPath = join(folder, "package.json");
     for (const name of dependenciesIn(manifestPath)) {
-      const candidatePaths = foldersAbove(manifestPath).map((above) => join(above, "node_modules", name));
+      const candidatePaths = foldersAbove(manifestPath).map((ancestorFolder) =>
+        join(ancestorFolder, "node_modules", name)
+      );
       const installedPath = candidatePaths.find((candidate) => existsSync(candidate));
       if (installedPath !== undefined && !isInstalled(realPath(installedPath))) {
         packageFolders.add(realPath(installedPath));
@@ -64,9 +66,9 @@ export function linkedPackages(file: string): readonly string[] {
   return [...packageFolders];
 }
 
-function dependenciesIn(manifest: string): readonly string[] {
+function dependenciesIn(manifestPath: string): readonly string[] {
   try {
-    const { dependencies = {} } = JSON.parse(readFileSync(manifest, "utf8"));
+    const { dependencies = {} } = JSON.parse(readFileSync(manifestPath, "utf8"));
     return Object.keys(dependencies).filter((name) => name !== "@muon/muon");
   } catch {
     return []; // Ignore a broken manifest, because the runtime reports it.

@@ -16,11 +16,11 @@ export type NodeLookup = (id: string) => Node | undefined;
  */
 export async function untilNodes(
   registry: Registry,
-  condition: (nodeOf: NodeLookup) => boolean,
+  condition: (findNodeOfProcess: NodeLookup) => boolean,
   signal: AbortSignal,
 ): Promise<NodeLookup | undefined> {
   const nodesById = new Map<string, Node>();
-  const nodeOf: NodeLookup = (id) => nodesById.values().find((node) => node.id.endsWith(id));
+  const findNodeOfProcess: NodeLookup = (id) => nodesById.values().find((node) => node.id.endsWith(id));
   for await (const event of registry.watch({ signal })) {
     if (event.type === "sync") nodesById.clear();
     const services = event.type === "sync" ? event.services : [event.service];
@@ -29,7 +29,7 @@ export async function untilNodes(
       if (event.type === "delete") nodesById.delete(node.id);
       else nodesById.set(node.id, node);
     }
-    if (condition(nodeOf)) return nodeOf;
+    if (condition(findNodeOfProcess)) return findNodeOfProcess;
   }
   return undefined;
 }

@@ -58,7 +58,7 @@ export async function startDevServers(
     for (const resource of openedResources.splice(0)) await resource[Symbol.asyncDispose]();
   };
   const requestStore = new RequestStore();
-  const record = (request: RecordedRequest): void => requestStore.add(request);
+  const recordRequest = (request: RecordedRequest): void => requestStore.add(request);
   // Call this only after the gateway has started, because the gateway's flags decide how the shared mesh is opened.
   const serveDashboard = async (): Promise<string> => {
     const dashboardHandler = createDashboardHandler({
@@ -77,16 +77,20 @@ export async function startDevServers(
     const isServingAll = servesEveryMethod(line.flags);
     const flags = isServingAll ? flagsForServingAll(line.flags, options.note) : line.flags;
     if (flags.api_web === undefined) {
-      const { url: api, gateway } = trackResource(
+      const { url: apiUrl, gateway } = trackResource(
         await serveWithPortFallback(
           flags.api_address,
           (address) =>
-            serveApi(line, { flags: { ...flags, api_address: address }, isPrivate: isServingAll, record }),
+            serveApi(line, {
+              flags: { ...flags, api_address: address },
+              isPrivate: isServingAll,
+              record: recordRequest,
+            }),
         ),
       );
       return {
         web: await serveDashboard(),
-        api,
+        api: apiUrl,
         site: undefined,
         paths: isServingAll ? undefined : gateway.paths,
         [Symbol.asyncDispose]: close,
@@ -94,13 +98,13 @@ export async function startDevServers(
     }
     // Find a usable address now, by listening briefly. The port is opened only when the site has started, but its
     // number is printed before that.
-    const address = await serveWithPortFallback(flags.api_address, async (wanted) => {
-      await using host = await line.system.platform.serve(parseAddress(wanted));
-      return host.addresses[0]!;
+    const address = await serveWithPortFallback(flags.api_address, async (candidateAddress) => {
+      await using probeServer = await line.system.platform.serve(parseAddress(candidateAddress));
+      return probeServer.addresses[0]!;
     });
     const siteOptions = {
       ...options,
-      record,
+      record: recordRequest,
       flags: { ...flags, api_address: address },
       env: line.variables,
       runtimeArgs: line.afterDashes,

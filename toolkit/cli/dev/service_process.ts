@@ -65,7 +65,7 @@ export class ServiceProcess {
   readonly #child: ChildProcess;
   #isStopping = false;
 
-  constructor(file: string, { env, runtime, runtimeArgs, output, args = [] }: ProcessOptions) {
+  constructor(file: string, { env, runtime, runtimeArgs, output: stdoutTarget, args = [] }: ProcessOptions) {
     this.file = file;
     this.runtime = runtime;
     const devVariables = {
@@ -83,7 +83,7 @@ export class ServiceProcess {
           ...variables,
           ...devVariables,
         },
-        stdio: ["ignore", output, "pipe"],
+        stdio: ["ignore", stdoutTarget, "pipe"],
       })
     );
     endWithThisProcess(child);
@@ -140,10 +140,10 @@ export class ServiceProcess {
     killProcess(this.#child);
   }
 
-  /** Asks the process to stop, kills it after `ms`, and resolves when it has ended. */
-  async endWithin(ms: number): Promise<void> {
+  /** Asks the process to stop, kills it after `timeoutMs`, and resolves when it has ended. */
+  async endWithin(timeoutMs: number): Promise<void> {
     this.stop();
-    const timer = setTimeout(() => this.kill(), ms);
+    const timer = setTimeout(() => this.kill(), timeoutMs);
     await this.ended;
     clearTimeout(timer);
   }

@@ -18,18 +18,20 @@ export class SitePort implements Disposable {
   target: number | undefined;
   /** The host on which the proxy and the gateway processes listen. */
   readonly hostname: string;
-  readonly #port: number;
+  readonly #listenPort: number;
   readonly #sockets = new Set<Socket>();
   readonly #server: Server = createServer(SOCKET_OPTIONS, (socket) => this.#forwardConnection(socket));
 
   /** @param address `host:port` to listen on. */
   constructor(address: string) {
-    ({ hostname: this.hostname, port: this.#port } = parseAddress(address));
+    ({ hostname: this.hostname, port: this.#listenPort } = parseAddress(address));
   }
 
   /** Opens the port, unless it is already open. Rejects with the operating system's error. */
   async open(): Promise<void> {
-    if (!this.#server.listening) await once(this.#server.listen(this.#port, this.hostname), "listening");
+    if (!this.#server.listening) {
+      await once(this.#server.listen(this.#listenPort, this.hostname), "listening");
+    }
   }
 
   /**
@@ -44,12 +46,20 @@ export class SitePort implements Disposable {
     return port;
   }
 
-  #forwardConnection(client: Socket): void {
-    if (this.target === undefined) return void client.destroy();
+  #forwardConnection(clientSocket: Socket): void {
+    if (this.target === undefined) return void clientSocket.destroy();
     const gatewaySocket = connect({ ...SOCKET_OPTIONS, host: this.hostname, port: this.target });
-    for (const [from, to] of [[client, gatewaySocket], [gatewaySocket, client]] as const) {
-      this.#sockets.add(from);
-      from.on("error", () => to.destroy()).on("close", () => this.#sockets.delete(from)).pipe(to);
+    for (
+      const [sourceSocket, destinationSocket] of [[clientSocket, gatewaySocket], [
+        gatewaySocket,
+        clientSocket,
+      ]] as const
+    ) {
+      this.#sockets.add(sourceSocket);
+      sourceSocket.on("error", () => destinationSocket.destroy()).on(
+        "close",
+        () => this.#sockets.delete(sourceSocket),
+      ).pipe(destinationSocket);
     }
   }
 

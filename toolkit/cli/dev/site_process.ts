@@ -65,14 +65,14 @@ export class SiteProcess implements AsyncDisposable {
   readonly #options: SiteProcessOptions;
   /** All running gateway processes: the one that serves, and those that are starting or stopping. */
   readonly #processes = new Set<ServiceProcess>();
-  readonly #port: SitePort;
+  readonly #portProxy: SitePort;
   #servingProcess: ServiceProcess | undefined;
   #latestStartToken: symbol | undefined;
 
   constructor(file: string, options: SiteProcessOptions) {
     this.file = file;
     this.#options = options;
-    this.#port = new SitePort(options.flags.api_address);
+    this.#portProxy = new SitePort(options.flags.api_address);
   }
 
   /**
@@ -86,7 +86,7 @@ export class SiteProcess implements AsyncDisposable {
     }
     try {
       const runtime = await this.#options.runtimes.choose(this.file);
-      const port = await this.#port.freePort();
+      const port = await this.#portProxy.freePort();
       if (this.#latestStartToken === startToken) await this.#runGateway(port, runtime);
     } catch (error) {
       const isRunning = this.#servingProcess !== undefined;
@@ -101,8 +101,11 @@ export class SiteProcess implements AsyncDisposable {
 
   async #runGateway(port: number, runtime: Runtime): Promise<void> {
     const { file } = this;
-    const { env, runtimeArgs, write, report, record } = this.#options;
-    const flags = { ...this.#options.flags, api_address: hostAndPort({ host: this.#port.hostname, port }) };
+    const { env, runtimeArgs, write: writeSiteOutput, report, record: recordRequest } = this.#options;
+    const flags = {
+      ...this.#options.flags,
+      api_address: hostAndPort({ host: this.#portProxy.hostname, port }),
+    };
     const apiFlags = Object.entries(flags).filter(([name, value]) =>
       name in API_FLAGS && value !== undefined
     );
@@ -117,13 +120,13 @@ export class SiteProcess implements AsyncDisposable {
     await new Promise<void>((resolve, reject) => {
       createInterface({ input: child.stdout! }).on("line", (line) => {
         const messagePrefixIndex = line.indexOf(GATEWAY_MESSAGE_PREFIX);
-        if (messagePrefixIndex < 0) return write(`${line}\n`);
+        if (messagePrefixIndex < 0) return writeSiteOutput(`${line}\n`);
         // Forward the text before the marker: the site has printed it without a line break.
-        if (messagePrefixIndex > 0) write(line.slice(0, messagePrefixIndex));
+        if (messagePrefixIndex > 0) writeSiteOutput(line.slice(0, messagePrefixIndex));
         const message: GatewayDevMessage = JSON.parse(
           line.slice(messagePrefixIndex + GATEWAY_MESSAGE_PREFIX.length),
         );
-        if (message.state === "request") return record(message.request);
+        if (message.state === "request") return recordRequest(message.request);
         if (message.state !== "ready" || child.isStopping) return;
         this.paths = message.paths;
         const startupMs = Math.round(performance.now() - child.startedAt);
@@ -141,7 +144,7 @@ export class SiteProcess implements AsyncDisposable {
       });
       void child.ended.then(async (detail) => {
         this.#processes.delete(child);
-        if (this.#servingProcess === child) this.#servingProcess = this.#port.target = undefined;
+        if (this.#servingProcess === child) this.#servingProcess = this.#portProxy.target = undefined;
         const latestStartToken = this.#latestStartToken;
         if (!child.isStopping) {
           const hasSwitchedRuntime = await this.#options.runtimes.switchAfterFailure(file, runtime);
@@ -159,11 +162,11 @@ export class SiteProcess implements AsyncDisposable {
     });
   }
 
-  async #switchToProcess(next: ServiceProcess, port: number): Promise<void> {
+  async #switchToProcess(newProcess: ServiceProcess, port: number): Promise<void> {
     const oldProcess = this.#servingProcess;
-    this.#servingProcess = next;
-    this.#port.target = port;
-    await this.#port.open();
+    this.#servingProcess = newProcess;
+    this.#portProxy.target = port;
+    await this.#portProxy.open();
     if (oldProcess === undefined) return;
     await delay(SWITCH_DELAY);
     void oldProcess.endWithin(DRAIN_TIMEOUTS.replaced);
@@ -172,6 +175,6 @@ export class SiteProcess implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#latestStartToken = undefined;
     await Promise.all([...this.#processes].map((gateway) => gateway.endWithin(DRAIN_TIMEOUTS.interrupted)));
-    this.#port[Symbol.dispose]();
+    this.#portProxy[Symbol.dispose]();
   }
 }

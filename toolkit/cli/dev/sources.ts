@@ -33,7 +33,7 @@ const SERVICE_IMPORT =
  */
 export async function readSources(folder: string, extraFiles: readonly string[]): Promise<SourceStats> {
   const statsByPath = new Map(await readFileStats(extraFiles));
-  const add = async (path: string) => {
+  const addFileStats = async (path: string) => {
     const stats = await stat(path).catch(ignoreDeniedOrMissing);
     if (stats?.isFile()) statsByPath.set(path, stats);
   };
@@ -48,7 +48,7 @@ export async function readSources(folder: string, extraFiles: readonly string[])
       else if (
         FRONT_END_MARKER.test(entry.name) || SOURCE_FILE.test(entry.name) && !TEST_FILE.test(entry.name)
       ) {
-        await add(childPath);
+        await addFileStats(childPath);
       }
     }));
   };
@@ -81,12 +81,12 @@ export function changedFiles(before: SourceStats, after: SourceStats): readonly 
  * @param onUnreadable Receives the error for each file that this user may not read.
  */
 export async function filesThatRunServices(
-  sources: SourceStats,
+  statsByPath: SourceStats,
   onUnreadable: (error: Error) => void,
 ): Promise<readonly string[]> {
   const files: string[] = [];
   // Read one file at a time, because a project may have more files than a process may keep open.
-  for (const file of sources.keys()) {
+  for (const file of statsByPath.keys()) {
     const text = await readFile(file, "utf8").catch((error): undefined => {
       if (isDenied(error)) onUnreadable(unreadableFileError(file, error));
       return ignoreDeniedOrMissing(error);

@@ -95,7 +95,7 @@ export class Supervisor implements AsyncDisposable {
   readonly #options: SupervisorOptions;
   readonly #debugPorts: DebugPorts;
   /** The process that currently serves, by entry file. */
-  readonly #servingByFile = new Map<string, ServiceProcess>();
+  readonly #servingProcessByFile = new Map<string, ServiceProcess>();
   /** The controller that cancels the latest start, by entry file. */
   readonly #startControllersByFile = new Map<string, AbortController>();
   /** The entry files that use a fixed port, so that their old and new processes cannot run at the same time. */
@@ -124,10 +124,10 @@ export class Supervisor implements AsyncDisposable {
    * never rejects.
    */
   replace(file: string): Promise<void> {
-    const start = new AbortController();
+    const startController = new AbortController();
     this.#startControllersByFile.get(file)?.abort();
-    this.#startControllersByFile.set(file, start);
-    const signal = AbortSignal.any([this.#options.signal, start.signal]);
+    this.#startControllersByFile.set(file, startController);
+    const signal = AbortSignal.any([this.#options.signal, startController.signal]);
     return new Promise((resolve) => {
       const report = (event: DevEvent): void => {
         if (!signal.aborted) this.#options.report(event);
@@ -135,7 +135,12 @@ export class Supervisor implements AsyncDisposable {
       };
       this.#runProcess(file, { signal, report })
         .catch((error) =>
-          report({ event: "failed", file, detail: String(error), running: this.#servingByFile.has(file) })
+          report({
+            event: "failed",
+            file,
+            detail: String(error),
+            running: this.#servingProcessByFile.has(file),
+          })
         )
         .finally(resolve);
     });
@@ -146,14 +151,14 @@ export class Supervisor implements AsyncDisposable {
     const processes = this.#processesOf(file);
     this.#startControllersByFile.get(file)?.abort();
     this.#startControllersByFile.delete(file);
-    this.#servingByFile.delete(file);
+    this.#servingProcessByFile.delete(file);
     for (const child of processes) child.stop();
     if (processes.length > 0) this.#options.report({ event: "stopped", file });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const start of this.#startControllersByFile.values()) start.abort();
-    this.#servingByFile.clear();
+    this.#servingProcessByFile.clear();
     await Promise.all([...this.#liveProcesses].map((child) => child.endWithin(STOP_TIMEOUT)));
     process.off("exit", this.#killAllProcesses);
   }
@@ -165,7 +170,7 @@ export class Supervisor implements AsyncDisposable {
     const runtime = await (start.isSecondTry ? runtimes.of(file) : runtimes.choose(file));
     signal.throwIfAborted();
     if (this.#debugPorts.areFixed || this.#filesWithFixedPort.has(file)) {
-      this.#servingByFile.delete(file);
+      this.#servingProcessByFile.delete(file);
       await Promise.all(
         this.#processesOf(file).map((oldProcess) => oldProcess.endWithin(PORT_RELEASE_TIMEOUT)),
       );
@@ -182,11 +187,13 @@ export class Supervisor implements AsyncDisposable {
     if (hasOtherProcesses) {
       void newProcess.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
     }
-    const nodeOf = await this.#untilMayServe(newProcess, start).catch((error) => {
+    const findNodeOfProcess = await this.#untilMayServe(newProcess, start).catch((error) => {
       newProcess.stop();
       throw error;
     });
-    if (nodeOf !== undefined) return await this.#switchToProcess(newProcess, nodeOf, start);
+    if (findNodeOfProcess !== undefined) {
+      return await this.#switchToProcess(newProcess, findNodeOfProcess, start);
+    }
     const detail = newProcess.hasSucceeded ? NO_SERVICE_DETAIL : await newProcess.ended;
     const brokenFile = await this.#options.brokenFile(file);
     // After a crash, try another runtime once: the edit may need it, such as when a file gets its first decorator.
@@ -194,8 +201,8 @@ export class Supervisor implements AsyncDisposable {
     if (maySwitchRuntime && await runtimes.switchAfterFailure(file, runtime)) {
       return await this.#runProcess(file, { ...start, isSecondTry: true });
     }
-    const cause = brokenFile ? { broken: brokenFile } : { hint: runtimeHint(file, runtime) };
-    report({ event: "failed", file, detail, running: this.#servingByFile.has(file), ...cause });
+    const causeFields = brokenFile ? { broken: brokenFile } : { hint: runtimeHint(file, runtime) };
+    report({ event: "failed", file, detail, running: this.#servingProcessByFile.has(file), ...causeFields });
   }
 
   #replaceWithoutOverlap(file: string): Promise<void> {
@@ -213,7 +220,7 @@ export class Supervisor implements AsyncDisposable {
    * Returns `undefined` if the process ends before that.
    */
   async #untilMayServe(
-    { file, id, pid, ended }: ServiceProcess,
+    { file, id, pid, ended: whenEnded }: ServiceProcess,
     { signal, report }: StartAttempt,
   ): Promise<NodeLookup | undefined> {
     const { registry, clock } = this.#options;
@@ -223,22 +230,22 @@ export class Supervisor implements AsyncDisposable {
       } s; still waiting`;
       report({ event: "starting", file, detail });
     });
-    let isWaiting = false;
-    const mayServe = (nodeOf: NodeLookup): boolean => {
-      const node = nodeOf(id);
+    let hasReportedWaiting = false;
+    const mayServe = (findNodeOfProcess: NodeLookup): boolean => {
+      const node = findNodeOfProcess(id);
       if (node === undefined) return false;
       slowStartTimer.cancel();
-      const oldProcess = this.#servingByFile.get(file);
-      const oldNode = oldProcess && nodeOf(oldProcess.id);
+      const oldProcess = this.#servingProcessByFile.get(file);
+      const oldNode = oldProcess && findNodeOfProcess(oldProcess.id);
       if (isReady(node) || oldNode === undefined || !isReady(oldNode)) return true;
-      if (!isWaiting) report({ event: "waiting", file, pid, unready: node.metadata[UNREADY]! });
-      isWaiting = true;
+      if (!hasReportedWaiting) report({ event: "waiting", file, pid, unready: node.metadata[UNREADY]! });
+      hasReportedWaiting = true;
       return false;
     };
     const waitController = new AbortController();
     const outcome = await Promise.race([
       untilNodes(registry, mayServe, AbortSignal.any([signal, waitController.signal])),
-      ended,
+      whenEnded,
     ])
       .finally(() => {
         slowStartTimer.cancel();
@@ -251,18 +258,18 @@ export class Supervisor implements AsyncDisposable {
 
   async #switchToProcess(
     newProcess: ServiceProcess,
-    nodeOf: NodeLookup,
+    findNodeOfProcess: NodeLookup,
     { report }: StartAttempt,
   ): Promise<void> {
-    const { file, id, pid, ended, startedAt, runtime } = newProcess;
+    const { file, id, pid, ended: whenEnded, startedAt, runtime } = newProcess;
     const startupMs = Math.round(performance.now() - startedAt);
-    const oldProcess = this.#servingByFile.get(file);
-    this.#servingByFile.set(file, newProcess);
+    const oldProcess = this.#servingProcessByFile.get(file);
+    this.#servingProcessByFile.set(file, newProcess);
     if (oldProcess !== undefined) {
       await delay(HANDOVER_DELAY);
       oldProcess.stop();
     }
-    const unreadyChecks = nodeOf(id)!.metadata[UNREADY];
+    const unreadyChecks = findNodeOfProcess(id)!.metadata[UNREADY];
     report({
       event: "ready",
       file,
@@ -272,9 +279,9 @@ export class Supervisor implements AsyncDisposable {
       ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
       ...unreadyChecks !== undefined && { unready: unreadyChecks },
     });
-    const detail = await ended;
-    if (this.#servingByFile.get(file) !== newProcess) return;
-    this.#servingByFile.delete(file);
+    const detail = await whenEnded;
+    if (this.#servingProcessByFile.get(file) !== newProcess) return;
+    this.#servingProcessByFile.delete(file);
     // Report through the supervisor, and not through this start, which a later start may have silenced. If that later
     // start failed, this process was still serving, so its end must be reported.
     if (!this.#options.signal.aborted) this.#options.report({ event: "ended", file, detail });

@@ -28,12 +28,12 @@ export class Watcher implements Disposable {
   readonly #files = new Set<string>();
   readonly #folders = new Set<string>();
   readonly #fsWatchersByFolder = new Map<string, FSWatcher>();
-  #lastStats: SourceStats = new Map();
-  #whenNotified = Promise.withResolvers<void>();
+  #lastStatsByPath: SourceStats = new Map();
+  #notificationResolvers = Promise.withResolvers<void>();
 
   /** The watched files that exist. */
   get files(): readonly string[] {
-    return [...this.#lastStats.keys()];
+    return [...this.#lastStatsByPath.keys()];
   }
 
   /**
@@ -54,7 +54,7 @@ export class Watcher implements Disposable {
     const existingFileEntries = [...await readScope({ files: newFiles, folders: newFolders })].filter((
       [, { mtimeMs }],
     ) => mtimeMs < readAt);
-    this.#lastStats = new Map([...existingFileEntries, ...this.#lastStats]);
+    this.#lastStatsByPath = new Map([...existingFileEntries, ...this.#lastStatsByPath]);
   }
 
   /**
@@ -64,15 +64,17 @@ export class Watcher implements Disposable {
    */
   async next(signal: AbortSignal): Promise<readonly string[]> {
     for (;;) {
-      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#whenNotified.promise]);
-      this.#whenNotified = Promise.withResolvers();
-      const currentStats = await readScope({ files: [...this.#files], folders: [...this.#folders] });
-      const changedPaths = changedFiles(this.#lastStats, currentStats);
+      await Promise.race([delay(POLL_INTERVAL, undefined, { signal }), this.#notificationResolvers.promise]);
+      this.#notificationResolvers = Promise.withResolvers();
+      const currentStatsByPath = await readScope({ files: [...this.#files], folders: [...this.#folders] });
+      const changedPaths = changedFiles(this.#lastStatsByPath, currentStatsByPath);
       if (changedPaths.length === 0) continue;
       await delay(SETTLE_TIME, undefined, { signal });
-      const settledStats = await readFileStats(changedPaths);
-      if (changedFiles(currentStats, settledStats).some((file) => changedPaths.includes(file))) continue;
-      this.#lastStats = currentStats;
+      const settledStatsByPath = await readFileStats(changedPaths);
+      if (changedFiles(currentStatsByPath, settledStatsByPath).some((file) => changedPaths.includes(file))) {
+        continue;
+      }
+      this.#lastStatsByPath = currentStatsByPath;
       return changedPaths;
     }
   }
@@ -85,7 +87,7 @@ export class Watcher implements Disposable {
     if (this.#fsWatchersByFolder.has(folder)) return;
     try {
       const fsWatcher = watch(folder, (_, name) => {
-        if (this.#files.has(join(folder, name ?? ""))) this.#whenNotified.resolve();
+        if (this.#files.has(join(folder, name ?? ""))) this.#notificationResolvers.resolve();
       });
       this.#fsWatchersByFolder.set(folder, fsWatcher.on("error", () => fsWatcher.close()));
     } catch {

@@ -59,10 +59,13 @@ export class Workspace {
     const readAt = Date.now();
     for (const entry of entries) this.#dependenciesByEntry.set(entry, dependenciesOf(entry, this.#options));
     const allDependencies = await Promise.all(entries.map((entry) => this.#dependenciesByEntry.get(entry)!));
-    const isSibling = (other: string): boolean => !isInside(other, folder) && !isInside(folder, other);
+    const isSeparateFromWorkingFolder = (other: string): boolean =>
+      !isInside(other, folder) && !isInside(folder, other);
     await this.#watcher.add({
       files: [...new Set([...entries, ...allDependencies.flatMap(({ files }) => [...files])])],
-      folders: [...new Set(allDependencies.flatMap(({ packages }) => [...packages]))].filter(isSibling),
+      folders: [...new Set(allDependencies.flatMap(({ packages }) => [...packages]))].filter(
+        isSeparateFromWorkingFolder,
+      ),
     }, readAt);
   }
 
@@ -78,7 +81,7 @@ export class Workspace {
    * @param site The entry that is the site's file. It restarts only for files that it may import itself.
    */
   async affected(
-    changed: readonly string[],
+    changedFiles: readonly string[],
     entries: readonly string[],
     site?: string,
   ): Promise<readonly string[]> {
@@ -88,7 +91,9 @@ export class Workspace {
       if (!entries.includes(entry)) this.#dependenciesByEntry.delete(entry);
     }
     const allDependencies = [...dependenciesByEntry.values()];
-    const changedModules = changed.filter((file) => !dependenciesByEntry.has(file) && !entries.includes(file))
+    const changedModules = changedFiles.filter((file) =>
+      !dependenciesByEntry.has(file) && !entries.includes(file)
+    )
       .map(
         realPath,
       );
@@ -113,7 +118,7 @@ export class Workspace {
       const entryDependencies = dependenciesByEntry.get(entry);
       if (
         entryDependencies === undefined ||
-        changed.some((file) => file === entry || entryDependencies.files.has(file))
+        changedFiles.some((file) => file === entry || entryDependencies.files.has(file))
       ) return true;
       if (!entryDependencies.isComplete || entryDependencies.mayLoadMore) {
         return importedModules.length + unimportedModules.length > 0;

@@ -24,23 +24,27 @@ type Manifest = Readonly<
 >;
 
 /** Returns the files of a plain project with the service replaced, and with all that the database needs. */
-export function withDrizzle(name: string, plain: ProjectFiles, project: NewProject): ProjectFiles {
+export function withDrizzle(
+  name: string,
+  plainProjectFiles: ProjectFiles,
+  project: NewProject,
+): ProjectFiles {
   const manifestFiles: ProjectFiles = project.runtime === "deno"
-    ? { "deno.json": jsonFileText(denoConfigOf(JSON.parse(plain["deno.json"]!))) }
-    : { "package.json": jsonFileText(packageJsonOf(JSON.parse(plain["package.json"]!))) };
+    ? { "deno.json": jsonFileText(denoConfigOf(JSON.parse(plainProjectFiles["deno.json"]!))) }
+    : { "package.json": jsonFileText(packageJsonOf(JSON.parse(plainProjectFiles["package.json"]!))) };
   return {
-    ...plain,
+    ...plainProjectFiles,
     ...drizzleSourcesOf(name),
     ...firstMigration(),
     ...manifestFiles,
     "README.md": readmeOf(name, { ...project, sections: readmeSectionsOf(project) }),
-    ".gitignore": `${plain[".gitignore"]}.pglite\n`,
-    ".dockerignore": `${plain[".dockerignore"]}.pglite\n`,
+    ".gitignore": `${plainProjectFiles[".gitignore"]}.pglite\n`,
+    ".dockerignore": `${plainProjectFiles[".dockerignore"]}.pglite\n`,
   };
 }
 
 function packageJsonOf(manifest: Manifest): object {
-  const { start, build } = manifest.scripts;
+  const { start: startScript, build: buildScript } = manifest.scripts;
   return {
     ...manifest,
     dependencies: { ...manifest.dependencies, ...DEPENDENCIES },
@@ -48,9 +52,9 @@ function packageJsonOf(manifest: Manifest): object {
     scripts: {
       ...manifest.scripts,
       // The binary contains the migrations.
-      build: build?.replace(" main.ts", " --asset=migrations main.ts"),
+      build: buildScript?.replace(" main.ts", " --asset=migrations main.ts"),
       generate: "drizzle-kit generate",
-      migrate: `${start} migrate`,
+      migrate: `${startScript} migrate`,
     },
   };
 }
@@ -73,8 +77,8 @@ function denoConfigOf(config: Manifest): object {
   };
 }
 
-function readmeSectionsOf({ runtime, template: { muon } }: NewProject): string {
-  const run = RUN_SCRIPT[runtime]!;
+function readmeSectionsOf({ runtime, template: { muon: muonCommand } }: NewProject): string {
+  const runScriptCommand = RUN_SCRIPT[runtime]!;
   const binaryNote = runtime === "bun"
     ? "\nThe binary of `bun run build` takes the argument `migrate`, too."
     : "";
@@ -87,7 +91,7 @@ inside the process. \`dev.ts\` keeps its data in the folder \`.pglite\`.
 change of the tables, write the next migration, and commit it:
 
 \`\`\`sh
-${run} generate
+${runScriptCommand} generate
 \`\`\`
 
 The test and \`muon dev\` apply new migrations. To begin again with an empty
@@ -99,14 +103,14 @@ a join, tenants and a Worker.
 
 \`\`\`sh
 export MUON_SQL=postgres://localhost/app
-${run} migrate
-${run} start
+${runScriptCommand} migrate
+${runScriptCommand} start
 \`\`\`
 
 Run \`migrate\` before each deployment. Several replicas may run it together.${binaryNote}
 
 On several hosts, also set \`MUON_BROKER\` and \`MUON_KV\` to a server, such as this
-database. To develop on the server, run \`${muon} dev main.ts\`.
+database. To develop on the server, run \`${muonCommand} dev main.ts\`.
 
 `;
 }

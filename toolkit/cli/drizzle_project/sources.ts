@@ -262,7 +262,7 @@ ${withParentheses("  const client = service.client<Customers>", `"${name}"`)}
 }
 
 function devSourceOf(name: string): string {
-  const port = LOCK_PORTS.first + Number.parseInt(fnv1a64(utf8(name)).slice(-8), 16) % LOCK_PORTS.count;
+  const lockPort = LOCK_PORTS.first + Number.parseInt(fnv1a64(utf8(name)).slice(-8), 16) % LOCK_PORTS.count;
   return `// Runs the services without a server, with the data in the folder .pglite.
 import { createServer } from "node:net";
 import process from "node:process";
@@ -279,7 +279,7 @@ import web from "./web.ts";
 // Two processes would damage the folder, so any fixed port serves as a lock.
 // If the port is in use at a restart, muon dev stops the old process first.
 await new Promise<void>((resolve) => {
-  const lock = createServer().listen(${port}, "127.0.0.1", resolve).unref();
+  const lock = createServer().listen(${lockPort}, "127.0.0.1", resolve).unref();
   lock.on("error", ({ message }) => {
     console.error(\`Another process still has .pglite: \${message}\`);
     process.exit(1);

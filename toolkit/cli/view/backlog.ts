@@ -12,14 +12,19 @@ import { sanitize } from "./style.ts";
 import { table } from "./table.ts";
 
 /** Returns the backlog as `--json` prints it. */
-export function backlogJson({ queues, scheduled, outboxes, left, stranded }: Backlog): object {
+export function backlogJson(
+  { queues, scheduled, outboxes, left: leftoverFile, stranded: strandedBacklog }: Backlog,
+): object {
   const toIsoTime = (time: number | undefined) =>
     time === undefined ? undefined : new Date(time).toISOString();
-  const queueJson = (queue: ListedQueue) => ({ ...queue, oldest: toIsoTime(queue.oldest) });
-  const scheduledJson = (topic: Backlog["scheduled"][number]) => ({ ...topic, next: toIsoTime(topic.next) });
+  const toQueueJson = (queue: ListedQueue) => ({ ...queue, oldest: toIsoTime(queue.oldest) });
+  const toScheduledJson = (topic: Backlog["scheduled"][number]) => ({
+    ...topic,
+    next: toIsoTime(topic.next),
+  });
   return {
-    queues: queues.filter((queue) => !stranded?.queues.includes(queue)).map(queueJson),
-    scheduled: scheduled.map(scheduledJson),
+    queues: queues.filter((queue) => !strandedBacklog?.queues.includes(queue)).map(toQueueJson),
+    scheduled: scheduled.map(toScheduledJson),
     outboxes: outboxes.map((outbox) => ({
       ...outbox,
       lanes: outbox.lanes.map((lane) => ({
@@ -28,36 +33,41 @@ export function backlogJson({ queues, scheduled, outboxes, left, stranded }: Bac
         next: toIsoTime(lane.next),
       })),
     })),
-    left: left && { ...left, queues: left.queues.map(queueJson) },
-    stranded: stranded &&
-      { queues: stranded.queues.map(queueJson), scheduled: stranded.scheduled.map(scheduledJson) },
+    left: leftoverFile && { ...leftoverFile, queues: leftoverFile.queues.map(toQueueJson) },
+    stranded: strandedBacklog &&
+      {
+        queues: strandedBacklog.queues.map(toQueueJson),
+        scheduled: strandedBacklog.scheduled.map(toScheduledJson),
+      },
   };
 }
 
 /** Returns the backlog as text tables, each preceded by an empty line. */
 export function backlogText(
-  { queues, scheduled, outboxes, left, stranded }: Backlog,
+  { queues, scheduled, outboxes, left: leftoverFile, stranded: strandedBacklog }: Backlog,
   { io, now }: { io: Io; now: number },
 ): string {
-  const ageText = (time: number | undefined) =>
+  const formatAge = (time: number | undefined) =>
     time === undefined ? "–" : formatDuration(Math.max(0, now - time) / 1_000);
-  const columnsOf = (names: string, numbers: string) => [
-    ...names.split(","),
-    ...numbers.split(",").map((title) => ({ title, right: true })),
+  const columnsOf = (textColumnTitles: string, numberColumnTitles: string) => [
+    ...textColumnTitles.split(","),
+    ...numberColumnTitles.split(",").map((title) => ({ title, right: true })),
   ];
   const formatSection = (sectionColumns: ReturnType<typeof columnsOf>, rows: readonly string[][]) =>
     rows.length === 0 ? "" : `\n${table(sectionColumns, rows, { io })}`;
-  const queueSection = (listedQueues: readonly ListedQueue[]) =>
+  const formatQueueSection = (listedQueues: readonly ListedQueue[]) =>
     formatSection(
       columnsOf("TOPIC,QUEUE", "MEMBERS,WAITING,OLDEST"),
       listedQueues.map((
         { topic, queue, members, waiting, oldest },
-      ) => [topic, queue || "–", `${members}`, `${waiting}`, ageText(oldest)]),
+      ) => [topic, queue || "–", `${members}`, `${waiting}`, formatAge(oldest)]),
     );
   return [
-    queueSection(queues.filter((queue) => !stranded?.queues.includes(queue))),
-    stranded?.queues.length
-      ? `\nLeft on muon's own broker by topics that are external now:${queueSection(stranded.queues)}`
+    formatQueueSection(queues.filter((queue) => !strandedBacklog?.queues.includes(queue))),
+    strandedBacklog?.queues.length
+      ? `\nLeft on muon's own broker by topics that are external now:${
+        formatQueueSection(strandedBacklog.queues)
+      }`
       : "",
     formatSection(
       columnsOf("TOPIC", "FOR LATER,NEXT IN"),
@@ -70,7 +80,7 @@ export function backlogText(
       outboxes.flatMap(({ name, lanes }) =>
         lanes.map((
           { broker, waiting, oldest, scheduled },
-        ) => [name, broker, `${waiting}`, ageText(oldest), `${scheduled}`])
+        ) => [name, broker, `${waiting}`, formatAge(oldest), `${scheduled}`])
       ),
     ),
     ...outboxes.map(({ name, refused, problem }) =>
@@ -80,9 +90,11 @@ export function backlogText(
         ? `\n${sanitize(`The outbox ${name} has ${eventCount(refused)} that cannot be published.`)}\n`
         : ""
     ),
-    left === undefined
+    leftoverFile === undefined
       ? ""
-      : `\nLeft in ${sanitize(left.path)}, the file of the broker sqlite:${queueSection(left.queues)}`,
+      : `\nLeft in ${sanitize(leftoverFile.path)}, the file of the broker sqlite:${
+        formatQueueSection(leftoverFile.queues)
+      }`,
   ].join("");
 }
 

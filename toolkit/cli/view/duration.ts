@@ -34,7 +34,7 @@ export function formatMillis(ms: number): string {
 export function quantile(
   counts: readonly number[],
   buckets: readonly number[],
-  q: number,
+  fraction: number,
 ): number | undefined {
   const totalCount = counts.reduce((sum, count) => sum + count, 0);
   if (totalCount === 0) return undefined;
@@ -42,11 +42,11 @@ export function quantile(
   for (const [index, count] of counts.entries()) {
     const lowerBound = buckets[index - 1] ?? 0;
     const upperBound = buckets[index];
-    if (countBelow + count >= q * totalCount && count > 0) {
+    if (countBelow + count >= fraction * totalCount && count > 0) {
       return 1_000 *
         (upperBound === undefined
           ? lowerBound
-          : lowerBound + (upperBound - lowerBound) * (q * totalCount - countBelow) / count);
+          : lowerBound + (upperBound - lowerBound) * (fraction * totalCount - countBelow) / count);
     }
     countBelow += count;
   }

@@ -52,26 +52,26 @@ function formatValue(original: unknown, layout: JsonLayout): string {
   if (layout.depth >= MAX_DEPTH) return `"…"`;
   const isList = Array.isArray(value);
   const [openingBracket, closingBracket] = isList ? "[]" : "{}";
-  const formatMembers = (inner: JsonLayout): readonly string[] =>
-    isList ? value.map((item) => formatValue(item, inner)) : Object.entries(value)
+  const formatMembers = (memberLayout: JsonLayout): readonly string[] =>
+    isList ? value.map((item) => formatValue(item, memberLayout)) : Object.entries(value)
       .filter(([, item]) => item !== undefined && typeof item !== "function")
       .map(([key, item]) =>
         `${escapeControlCharacters(JSON.stringify(key))}:${layout.spaced ? " " : ""}${
-          formatValue(item, inner)
+          formatValue(item, memberLayout)
         }`
       );
   const nestedLayout = { ...layout, depth: layout.depth + 1 };
   if (!layout.spaced) return `${openingBracket}${formatMembers(nestedLayout).join(",")}${closingBracket}`;
-  const singleLineText = formatMembers({ ...nestedLayout, width: Infinity });
-  if (singleLineText.length === 0) return `${openingBracket}${closingBracket}`;
+  const singleLineMembers = formatMembers({ ...nestedLayout, width: Infinity });
+  if (singleLineMembers.length === 0) return `${openingBracket}${closingBracket}`;
   const bracketPadding = isList ? "" : " ";
   const singleLineJson = `${openingBracket}${bracketPadding}${
-    singleLineText.join(", ")
+    singleLineMembers.join(", ")
   }${bracketPadding}${closingBracket}`;
   if (singleLineJson.length <= layout.width - layout.indent) return singleLineJson;
   const memberIndent = " ".repeat(layout.indent + 2);
-  const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((part) =>
-    memberIndent + part
+  const lines = formatMembers({ ...nestedLayout, indent: layout.indent + 2 }).map((memberText) =>
+    memberIndent + memberText
   );
   return `${openingBracket}\n${lines.join(",\n")}\n${" ".repeat(layout.indent)}${closingBracket}`;
 }

@@ -27,7 +27,7 @@ const MIN_COLUMN_WIDTH = 8;
  * Formats a table with a header line.
  *
  * @param rows The rows. Their cells may hold text from other programs, because control characters are replaced.
- * @param how The output for which the table is formatted, and the indentation.
+ * @param options The output for which the table is formatted, and the indentation.
  *
  * @example
  * ```ts
@@ -41,27 +41,29 @@ export function table(
 ): string {
   const style = styleOf(io);
   const columns = headers.map((header): Column => typeof header === "string" ? { title: header } : header);
-  const titles = columns.map(({ title }): Cell => ({ text: title, colour: "dim" }));
-  const cells = [titles, ...rows].map((row) =>
+  const titleCells = columns.map(({ title }): Cell => ({ text: title, colour: "dim" }));
+  const sanitizedRows = [titleCells, ...rows].map((row) =>
     row.map((cell) =>
       typeof cell === "string" ? { text: sanitize(cell) } : { ...cell, text: sanitize(cell.text) }
     )
   );
-  const widths = columns.map((_, index) => Math.max(...cells.map((row) => widthOf(row[index]!.text))));
-  let excessWidth = indent.length + widths.reduce((sum, width) => sum + width + 2, -2) - io.width;
+  const columnWidths = columns.map((_, index) =>
+    Math.max(...sanitizedRows.map((row) => widthOf(row[index]!.text)))
+  );
+  let excessWidth = indent.length + columnWidths.reduce((sum, width) => sum + width + 2, -2) - io.width;
   for (const [index, { flexible }] of columns.entries()) {
     if (flexible !== true || excessWidth <= 0) continue;
-    const width = Math.max(MIN_COLUMN_WIDTH, widths[index]! - excessWidth);
-    excessWidth -= Math.max(0, widths[index]! - width);
-    widths[index] = Math.min(widths[index]!, width);
+    const width = Math.max(MIN_COLUMN_WIDTH, columnWidths[index]! - excessWidth);
+    excessWidth -= Math.max(0, columnWidths[index]! - width);
+    columnWidths[index] = Math.min(columnWidths[index]!, width);
   }
-  const lines = cells.map((row) => {
+  const lines = sanitizedRows.map((row) => {
     const formattedCells = row.map(({ text, ...cell }, index) => {
       // Never truncate an error, which is a red cell. Its line gets longer instead.
       const shownText = "colour" in cell && cell.colour === "red"
         ? text
-        : truncateToWidth(text, widths[index]!);
-      const padding = " ".repeat(Math.max(0, widths[index]! - widthOf(shownText)));
+        : truncateToWidth(text, columnWidths[index]!);
+      const padding = " ".repeat(Math.max(0, columnWidths[index]! - widthOf(shownText)));
       const colouredText = "colour" in cell ? style[cell.colour as keyof Style](shownText) : shownText;
       return columns[index]!.right === true ? padding + colouredText : colouredText + padding;
     });

@@ -32,31 +32,33 @@ interface SchemaPosition {
 
 function typeTextOf(schemaNode: unknown, { root, depth }: SchemaPosition): string {
   if (!isObject(schemaNode) || depth > MAX_DEPTH) return "any";
-  const nestedTypeOf = (schema: unknown) => typeTextOf(schema, { root, depth: depth + 1 });
+  const formatNestedType = (schema: unknown) => typeTextOf(schema, { root, depth: depth + 1 });
   const { $ref, type = schemaNode["x-type"], format } = schemaNode;
   if (typeof $ref === "string") {
-    return depth > 2 ? referenceNameOf($ref) : nestedTypeOf(refTargetOf($ref, Object(root)));
+    return depth > 2 ? referenceNameOf($ref) : formatNestedType(refTargetOf($ref, Object(root)));
   }
   if ("const" in schemaNode) return JSON.stringify(schemaNode.const);
   if (Array.isArray(schemaNode.enum)) {
     return schemaNode.enum.map((value) => JSON.stringify(value)).join(" | ");
   }
   const unionMembers = schemaNode.anyOf ?? schemaNode.oneOf;
-  if (Array.isArray(unionMembers)) return [...new Set(unionMembers.map(nestedTypeOf))].join(" | ");
+  if (Array.isArray(unionMembers)) return [...new Set(unionMembers.map(formatNestedType))].join(" | ");
   if (Array.isArray(schemaNode.allOf)) {
-    return schemaNode.allOf.map(nestedTypeOf).map((part) => hasOperator(part) ? `(${part})` : part).join(
+    return schemaNode.allOf.map(formatNestedType).map((part) => hasOperator(part) ? `(${part})` : part).join(
       " & ",
     );
   }
   if (Array.isArray(type)) return type.join(" | ");
   if (type === "array") {
     if (Array.isArray(schemaNode.prefixItems)) {
-      return `[${schemaNode.prefixItems.map(nestedTypeOf).join(", ")}]`;
+      return `[${schemaNode.prefixItems.map(formatNestedType).join(", ")}]`;
     }
-    const itemType = nestedTypeOf(schemaNode.items);
+    const itemType = formatNestedType(schemaNode.items);
     return hasOperator(itemType) ? `(${itemType})[]` : `${itemType}[]`;
   }
-  if (type === "object" || isObject(schemaNode.properties)) return objectTypeText(schemaNode, nestedTypeOf);
+  if (type === "object" || isObject(schemaNode.properties)) {
+    return objectTypeText(schemaNode, formatNestedType);
+  }
   if (typeof type !== "string") return "any";
   return typeof format === "string" && type === "string" ? format : type;
 }
@@ -72,17 +74,17 @@ function hasOperator(type: string): boolean {
   return false;
 }
 
-function objectTypeText(schema: Schema, nestedTypeOf: (schema: unknown) => string): string {
+function objectTypeText(schema: Schema, formatNestedType: (schema: unknown) => string): string {
   const fields = isObject(schema.properties) ? Object.entries(schema.properties) : [];
   if (fields.length === 0) {
     return isObject(schema.additionalProperties)
-      ? `{ [key]: ${nestedTypeOf(schema.additionalProperties)} }`
+      ? `{ [key]: ${formatNestedType(schema.additionalProperties)} }`
       : "{}";
   }
   const requiredNames = Array.isArray(schema.required) ? schema.required : [];
   const fieldTexts = fields.map(([name, field]) => {
     const isOptional = !requiredNames.includes(name) || isObject(field) && field.default !== undefined;
-    return `${name}${isOptional ? "?" : ""}: ${nestedTypeOf(field)}`;
+    return `${name}${isOptional ? "?" : ""}: ${formatNestedType(field)}`;
   });
   return `{ ${fieldTexts.join(", ")} }`;
 }

@@ -37,16 +37,26 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
     right: true,
   }));
   const rows = workflows.map((overview): Cell[] => {
-    const { service, workflow, version, blocked = 0, overdue, newer, error } = overview;
-    const { failed, hasMoreFailed, uncounted = "" } = overview;
+    const {
+      service,
+      workflow,
+      version,
+      blocked: blockedCount = 0,
+      overdue: overdueMs,
+      newer: newerVersionRunCount,
+      error,
+    } = overview;
+    const { failed: failedCount, hasMoreFailed, uncounted: uncountedReason = "" } = overview;
     return error !== undefined ? [service, workflow, "?", "?", "?", "?", { text: error, colour: "red" }] : [
       service,
       workflow,
       String(version),
-      blocked === 0 ? "0" : { text: countText(blocked), colour: "red" },
-      overdue ? durationText(overdue) : "–",
-      `${failed ?? "?"}${hasMoreFailed ? "+" : ""}`,
-      newer ? { text: `${countText(newer)} of a higher version`, colour: "yellow" } : uncounted,
+      blockedCount === 0 ? "0" : { text: countText(blockedCount), colour: "red" },
+      overdueMs ? durationText(overdueMs) : "–",
+      `${failedCount ?? "?"}${hasMoreFailed ? "+" : ""}`,
+      newerVersionRunCount
+        ? { text: `${countText(newerVersionRunCount)} of a higher version`, colour: "yellow" }
+        : uncountedReason,
     ];
   });
   return table(["SERVICE", "WORKFLOW", ...numberColumns, ""], rows, { io }) +
@@ -55,10 +65,12 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
 
 /** Returns the problem and the advice for a workflow that has stored runs, but whose code no node has. */
 export function orphanAdvice(
-  { service, workflow, due, overdue, haveEnded }: OrphanedWorkflow,
+  { service, workflow, due: dueRunCount, overdue: overdueMs, haveEnded }: OrphanedWorkflow,
 ): Readonly<Record<"what" | "next", string>> {
-  const runCountText = `${countText(due)} ${haveEnded ? "ended" : "due"} ${due === 1 ? "run" : "runs"}`;
-  const waitText = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdue)}`;
+  const runCountText = `${countText(dueRunCount)} ${haveEnded ? "ended" : "due"} ${
+    dueRunCount === 1 ? "run" : "runs"
+  }`;
+  const waitText = `${haveEnded ? "deletion has" : "oldest has"} waited for ${durationText(overdueMs)}`;
   return {
     what: `no node has the code for ${runCountText} of ${service} ${workflow}; the ${waitText}`,
     next:
@@ -75,20 +87,20 @@ export function orphansText(orphans: readonly OrphanedWorkflow[], io: Io): strin
 }
 
 function failuresText(overview: WorkflowOverview, io: Io): string {
-  const { service, workflow, failed = 0, failures = [] } = overview;
+  const { service, workflow, failed: failedCount = 0, failures = [] } = overview;
   if (failures.length === 0) return "";
   const { bold, dim } = styleOf(io);
   const countWidth = String(failures[0]!.count).length;
   const indent = " ".repeat(countWidth + 4);
   const lines = failures.map((group) => {
-    const { count, step, error, latest } = group;
+    const { count, step, error, latest: lastFailedAt } = group;
     const locationText = step === undefined ? "in the method" : `in the step "${step}"`;
     return `  ${String(count).padStart(countWidth)}  ${sanitize(locationText)}, last at ${
-      dateText(latest)
+      dateText(lastFailedAt)
     }\n` +
       `${indent}${sanitize(error)}\n${indent}${dim(`→ ${sanitize(retryCommand(overview, group))}`)}\n`;
   });
-  const ungroupedCount = failures.reduce((sum, { count }) => sum - count, failed);
+  const ungroupedCount = failures.reduce((sum, { count }) => sum - count, failedCount);
   return `\n${bold(sanitize(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
     ungroupedCount === 0 ? "" : `  and ${ungroupedCount} in further groups\n`
   }`;
@@ -131,9 +143,13 @@ export function valuesText(values: readonly RunValue[], io: Io): string {
 }
 
 /** Formats a page of runs as a table. */
-export function runsText({ runs, next }: RunPage, io: Io): string {
-  const nextPageHint = next === undefined ? "" : `To go on, add:  --after=${quoteForShell(sanitize(next))}\n`;
-  if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${nextPageHint}`;
+export function runsText({ runs, next: nextPageCursor }: RunPage, io: Io): string {
+  const nextPageHint = nextPageCursor === undefined
+    ? ""
+    : `To go on, add:  --after=${quoteForShell(sanitize(nextPageCursor))}\n`;
+  if (runs.length === 0) {
+    return `No run is found${nextPageCursor === undefined ? "" : " so far"}.\n${nextPageHint}`;
+  }
   const hasAccounts = runs.some(({ account }) => account !== undefined);
   const columns = [
     "ID",
@@ -145,12 +161,12 @@ export function runsText({ runs, next }: RunPage, io: Io): string {
       flexible: true,
     },
   ];
-  const rows = runs.map(({ id, state, started, account = "–", reason, open }) => [
+  const rows = runs.map(({ id, state, started: startedAt, account = "–", reason, open: openTasks }) => [
     id,
     stateCell(state),
-    dateText(started),
+    dateText(startedAt),
     ...hasAccounts ? [account] : [],
-    reason ?? open.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
+    reason ?? openTasks.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
   ]);
   return table(columns, rows, { io }) + nextPageHint;
 }
@@ -158,22 +174,35 @@ export function runsText({ runs, next }: RunPage, io: Io): string {
 /** Formats the details of one run, with its time line. */
 export function runText(run: RunDetails, service: string, io: Io): string {
   const { bold, dim } = styleOf(io);
-  const { id, state, version, started, ended, reason, unread, trace, tasks, omitted, canceled, due } = run;
+  const {
+    id,
+    state,
+    version,
+    started: startedAt,
+    ended: endedAt,
+    reason,
+    unread: unreadSignals,
+    trace,
+    tasks,
+    omitted: omittedTaskCount,
+    canceled,
+    due: dueAt,
+  } = run;
   const detailLines = Object.entries({
     reason,
     account: run.account,
     parent: run.parent && showCommand(service, run.parent),
-    started: `${dateText(started)}, with version ${version}`,
+    started: `${dateText(startedAt)}, with version ${version}`,
     restarts: run.restarts && `${run.restarts}; the time line begins at the last one`,
-    ended: ended && `${dateText(ended)}, after ${durationText(ended - started)}`,
-    kept: ended && due && `until ${dateText(due)}`,
-    "next try": state === "blocked" && (due === undefined ? "when it is resumed" : dateText(due)),
-    begins: state === "waiting" && tasks.length === 0 && due && dateText(due),
-    unread: unread.join(", "),
+    ended: endedAt && `${dateText(endedAt)}, after ${durationText(endedAt - startedAt)}`,
+    kept: endedAt && dueAt && `until ${dateText(dueAt)}`,
+    "next try": state === "blocked" && (dueAt === undefined ? "when it is resumed" : dateText(dueAt)),
+    begins: state === "waiting" && tasks.length === 0 && dueAt && dateText(dueAt),
+    unread: unreadSignals.join(", "),
     trace: trace && `muon trace ${trace}`,
   }).flatMap(([name, text]) => text ? `${dim(name.padEnd(10))}${sanitize(text)}\n` : []);
   const heading = `${bold(sanitize(id))}  ${sanitize(state)}${
-    canceled && ended === undefined ? ", canceled" : ""
+    canceled && endedAt === undefined ? ", canceled" : ""
   }\n${detailLines.join("")}`;
   if (tasks.length === 0) return heading;
   const columns = [
@@ -185,14 +214,14 @@ export function runText(run: RunDetails, service: string, io: Io): string {
   ];
   const rows = tasks.map((task): Cell[] => [
     `${task.type} ${task.name}`,
-    `+${durationText(task.began - started)}`,
+    `+${durationText(task.began - startedAt)}`,
     durationText((task.ended ?? run.now) - task.began),
     timelineBarOf(task, run),
     task.outcome === "failed" ? { text: resultText(task), colour: "red" } : resultText(task),
   ]);
-  const omittedText = omitted === 0
+  const omittedText = omittedTaskCount === 0
     ? ""
-    : `The latest ${tasks.length} of ${tasks.length + omitted}; muon workflows export has all.\n`;
+    : `The latest ${tasks.length} of ${tasks.length + omittedTaskCount}; muon workflows export has all.\n`;
   const childRunLines = tasks.flatMap(({ type, name, child }) =>
     type === "call" && child !== undefined
       ? `${dim(sanitize(`child of ${name}`))}  ${sanitize(showCommand(service, child))}\n`
@@ -204,30 +233,39 @@ export function runText(run: RunDetails, service: string, io: Io): string {
 }
 
 /** Draws a task's bar in the time line. Elapsed time is solid, and the time that the task may still wait is shaded. */
-function timelineBarOf({ began, ended, until }: TimedTask, { tasks, now }: RunDetails): string {
+function timelineBarOf(
+  { began: taskStartedAt, ended: taskEndedAt, until: waitEndsAt }: TimedTask,
+  { tasks, now }: RunDetails,
+): string {
   const startAt = tasks[0]!.began;
   const endAt = Math.max(startAt + 1, ...tasks.map((task) => task.ended ?? Math.max(now, task.until ?? 0)));
   const columnOf = (time: number): number =>
     Math.round((time - startAt) / (endAt - startAt) * TIME_LINE_WIDTH);
-  return `${" ".repeat(Math.min(TIME_LINE_WIDTH - 1, columnOf(began)))}█`.padEnd(columnOf(ended ?? now), "█")
-    .padEnd(columnOf(until ?? startAt), "░");
+  return `${" ".repeat(Math.min(TIME_LINE_WIDTH - 1, columnOf(taskStartedAt)))}█`.padEnd(
+    columnOf(taskEndedAt ?? now),
+    "█",
+  )
+    .padEnd(columnOf(waitEndsAt ?? startAt), "░");
 }
 
 function resultText(task: TimedTask): string {
-  const { outcome, signal, failures, reason } = task;
+  const { outcome, signal, failures: failedAttemptCount, reason } = task;
   const awaitedDescription = awaitedText(task);
   const openText = awaitedDescription === "" ? "open" : `waits ${awaitedDescription}`;
   const outcomeText = outcome === "open" ? openText : signal === undefined ? outcome : `got ${signal}`;
-  return failures === 0 ? outcomeText : `${outcomeText}; error in attempt ${failures}: ${reason}`;
+  return failedAttemptCount === 0
+    ? outcomeText
+    : `${outcomeText}; error in attempt ${failedAttemptCount}: ${reason}`;
 }
 
-function awaitedText({ signals, child, until }: OpenTask): string {
+function awaitedText({ signals, child, until: waitEndsAt }: OpenTask): string {
   const awaitedDescription = child === undefined ? signals?.join(" or ") : `its child in ${child.workflow}`;
-  return [awaitedDescription && `for ${awaitedDescription}`, until && `until ${dateText(until)}`].filter(
-    Boolean,
-  ).join(
-    " ",
-  );
+  return [awaitedDescription && `for ${awaitedDescription}`, waitEndsAt && `until ${dateText(waitEndsAt)}`]
+    .filter(
+      Boolean,
+    ).join(
+      " ",
+    );
 }
 
 function stateCell(state: RunState): Cell {
