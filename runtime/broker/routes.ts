@@ -11,7 +11,7 @@ import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.t
 /** The property key under which a process's broker has its {@link Routes}, if the process has external topics. */
 export const ROUTES: unique symbol = Symbol.for("muon.broker.routes");
 
-/** The property key under which the options of a broker plugin have the {@link ExternalMarker} marker. */
+/** The property key under which the options of a broker plugin have the {@link ExternalMarker}. */
 export const EXTERNAL_MARKER_KEY: unique symbol = Symbol("muon.broker.external");
 
 /**
@@ -64,7 +64,7 @@ export interface Routes {
 export type ExternalMarker = Readonly<Record<never, never>>;
 
 /**
- * Returns only the {@link ExternalMarker} marker of a plugin's options, as an object that the plugin spreads into the options
+ * Returns only the {@link ExternalMarker} of a plugin's options, as an object that the plugin spreads into the options
  * of its driver.
  */
 export function pickExternalMarker(options: object): object {

@@ -3,7 +3,7 @@
  * the table {@link EDITION_ROWS}. A better default becomes a row if it would break a correct program. Other code calls
  * {@link applies}, and never compares years.
  *
- * An edition is frozen once it is released, and 2027 is released: a new row (one change) needs a new edition. No row
+ * An edition is frozen once it is released, and 2027 is released: a new row needs a new edition. No row
  * may move stored data, and an option that a program sets explicitly takes precedence over a row.
  *
  * @module

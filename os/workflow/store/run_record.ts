@@ -208,7 +208,7 @@ export function runIndexValueOf(runRecord: RunRecord): Uint8Array {
   return runRecord.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
 }
 
-/** Whether an {@link runIndexValueOf} marks its run as ended. Earlier releases never write that mark. */
+/** Whether a value of {@link runIndexValueOf} marks its run as ended. Earlier releases never write that mark. */
 export function isMarkedAsEnded(value: Uint8Array): boolean {
   return ENDED_TAG.every((byte, position) => value[position] === byte);
 }

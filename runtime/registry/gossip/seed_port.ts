@@ -44,7 +44,7 @@ export class SeedPort {
   #isTakingOver = false;
   /**
    * Whether a member that is configured for the port has ended. This member then leaves the port free for its return.
-   * Another process may still open the port meanwhile.
+   * This must be remembered, because a script may get the port by chance until that member is back.
    */
   #isReserved = false;
 
