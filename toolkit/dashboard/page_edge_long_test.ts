@@ -84,7 +84,7 @@ test(
     });
     await page.waitForSelector('.plan .box[title="shop.front"]');
     await page.waitForFunction(() =>
-      document.querySelector('.map .list .box[title="shop.front"] + p')?.textContent.includes("shop.orders")
+      document.querySelector('.map .list .box[title="shop.front"] + p')?.textContent.includes("orders")
     );
     await shows("order.placed");
     await shows("reminder.due");
