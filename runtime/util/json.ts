@@ -151,8 +151,7 @@ const ESCAPE_IN_KEY = /\\.[^"\\]*"\s*:/;
 
 /**
  * `JSON.parse` with a workaround for a V8 bug. Once a process has had an object with a backslash in a key, V8 may
- * confuse a key that contains an escape, such as `"
- * "`, with that other key.
+ * confuse a key that contains an escape, such as `"\n"`, with that other key.
  *
  * @param reviver Must change only numbers.
  */

@@ -22,8 +22,7 @@ export function encodingOf([a, b, c, d]: Uint8Array): "utf-8" | "utf-16le" | "ut
 }
 
 /**
- * Decodes UTF-8 or UTF-16. A byte order mark is removed, and all line endings become `
- * `.
+ * Decodes UTF-8 or UTF-16. A byte order mark is removed, and all line endings become `\n`.
  *
  * @throws {SyntaxError} If the file has another encoding. The message is written to follow "Cannot read FILE: ".
  */

@@ -10,7 +10,7 @@ import { unsupportedMediaError } from "../../runtime/rest/errors.ts";
 import { textReader } from "../../runtime/rest/fields.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 
-/** A header or a field with all its values, as Go Micro's `api.GoMicroPair`. */
+/** A header or a field with all its values, as Go Micro's `api.Pair`. */
 export interface GoMicroPair {
   /** Its name. */
   readonly key: string;

@@ -8,8 +8,8 @@
  * - A long tick without recent calls of the method is other work. Its length is subtracted from the long ticks that
  *   directly follow it.
  * - A call costs at most the length of a tick divided by the calls that ran in it. A single tick may be a stall of the
- *   machine, so the lower bound of two ticks is used. For calls that only wait, that bound never suggests more work
- *   than there is time.
+ *   machine, so the lower of two such upper bounds is used. For calls that only wait, that bound never suggests more
+ *   work than there is time.
  * - Calls that stay open, as idle streams do, have no known cost.
  *
  * @module

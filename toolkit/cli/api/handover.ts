@@ -11,8 +11,8 @@ import type { RecordedRequest } from "../../../runtime/model/span.ts";
 export { API_HANDOVER_VARIABLE } from "../../../runtime/system/under_dev.ts";
 
 /**
- * The value of the variable `API_HANDOVER_VARIABLE` with which `muon dev` also asks for a message about each request. These messages
- * are optional because the `muon dev` of an earlier release could not read them.
+ * The value of the variable `API_HANDOVER_VARIABLE` with which `muon dev` also asks for a message about each request.
+ * These messages are optional because the `muon dev` of an earlier release could not read them.
  */
 export const HANDOVER_WITH_REQUESTS = "requests";
 
