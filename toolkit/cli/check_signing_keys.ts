@@ -69,8 +69,8 @@ export async function checkSigningKeys({ line, records, signal }: MeshSnapshot):
 function hasOtherKeys(user: KeyUser, node: Node): boolean {
   if (user.store !== "default") return user.store === "chosen";
   const nodeStoreId = node.metadata.muon_local_store;
-  const userStoreId = user.node?.metadata.muon_local_store;
-  return nodeStoreId !== undefined && userStoreId !== undefined && nodeStoreId !== userStoreId;
+  const keyUserStoreId = user.node?.metadata.muon_local_store;
+  return nodeStoreId !== undefined && keyUserStoreId !== undefined && nodeStoreId !== keyUserStoreId;
 }
 
 function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser["store"] {
@@ -85,7 +85,10 @@ function storeOfNode(node: Node, resources: readonly ResourceReport[]): KeyUser[
   return url === undefined ? storeInMetadata(node) : storeKindOf(url);
 }
 
-/** Guesses the store from a node's metadata, which says only whether the node uses the default file for any purpose. */
+/**
+ * Guesses where a node keeps its signing keys. The node's metadata says only whether it uses the default store's file,
+ * and not whether the keys are in that file.
+ */
 function storeInMetadata(node: Node): KeyUser["store"] {
   return node.metadata.muon_local_store === undefined ? "chosen" : "default";
 }

@@ -52,7 +52,7 @@ function withoutDefaults(value: unknown, hasUserKeys = false): unknown {
       return [
         key,
         key === "default"
-          ? placeholderOf(memberValue)
+          ? placeholderForDefault(memberValue)
           : withoutDefaults(memberValue, USER_KEYED_MEMBERS.includes(key)),
       ];
     }),
@@ -63,8 +63,8 @@ function withoutDefaults(value: unknown, hasUserKeys = false): unknown {
  * Returns a placeholder with the same type as a default value. The exact value is not needed, because the check asks
  * only whether a query could find a default.
  */
-function placeholderOf(value: unknown): unknown {
-  if (Array.isArray(value)) return value.slice(0, 1).map(placeholderOf);
+function placeholderForDefault(value: unknown): unknown {
+  if (Array.isArray(value)) return value.slice(0, 1).map(placeholderForDefault);
   return value === null ? null : typeof value === "object" ? {} : `(a ${typeof value})`;
 }
 

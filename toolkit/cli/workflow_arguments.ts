@@ -67,7 +67,7 @@ export function readWorkflowArguments(words: readonly string[], flags: WorkflowF
   const action = [...RUN_CHANGING_ACTIONS, "export"].find((name) => name === words[0]) as
     | RunAction
     | undefined;
-  // Skip an explicit `show`, which makes it possible to name a service that has the same name as an action.
+  // Skip the optional word `show`. Users write it before a service that has the same name as an action.
   const [service, workflow, id, unexpectedWord] = words.slice(
     action !== undefined || words[0] === "show" ? 1 : 0,
   );

@@ -121,9 +121,13 @@ async function pairsWithRunning(io: Io, line: CheckCommandLine): Promise<Compari
     throw wrongUse(`check takes one file or service, but also got ${unexpectedWord}`, "muon help check");
   }
   return targetWord === undefined
-    ? await pairsOfFiles(io, line, await requireEntries(entryPaths, ({ message }) => writeNote(io, message)))
+    ? await pairWithRunningVersions(
+      io,
+      line,
+      await requireEntries(entryPaths, ({ message }) => writeNote(io, message)),
+    )
     : namesFile(io, targetWord)
-    ? await pairsOfFiles(io, line, [targetWord])
+    ? await pairWithRunningVersions(io, line, [targetWord])
     : await pairsOfService(io, line, targetWord);
 }
 
@@ -194,7 +198,11 @@ function describeOptionsOf({ signal }: Io, { flags, system }: CheckCommandLine):
   return { flag: "--describe", signal, timeout: flags.timeout, clock: system.clock };
 }
 
-async function pairsOfFiles(io: Io, line: CheckCommandLine, files: readonly string[]): Promise<Comparison> {
+async function pairWithRunningVersions(
+  io: Io,
+  line: CheckCommandLine,
+  files: readonly string[],
+): Promise<Comparison> {
   const services: ServiceDescription[] = [];
   for (const file of files) {
     services.push(...await describeFile<ServiceDescription>(file, describeOptionsOf(io, line)));

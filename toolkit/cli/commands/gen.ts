@@ -108,11 +108,11 @@ function checkDeclarations(io: Io, bufImage: BufImage, folder: string): void {
 
 /** Runs `protoc-gen-muon` in this process, because there is no script that buf could start if muon is a single binary. */
 function generateServices(bufImage: BufImage, fileToGenerate: string[]) {
-  const packages = loadPackages();
-  const request = packages.protobuf.fromJson(
-    packages.wkt.CodeGeneratorRequestSchema,
+  const protobufLibraries = loadPackages();
+  const request = protobufLibraries.protobuf.fromJson(
+    protobufLibraries.wkt.CodeGeneratorRequestSchema,
     { fileToGenerate, parameter: PLUGIN_OPTIONS, protoFile: bufImage.file },
     { ignoreUnknownFields: true },
   );
-  return createPlugin(packages).run(request).file;
+  return createPlugin(protobufLibraries).run(request).file;
 }
