@@ -41,7 +41,7 @@ import { EdgeSettings } from "./settings.ts";
 import type { EdgeSystemClient } from "./system_client.ts";
 import { EdgeInvocation, keepMeshOpenInterceptor, outgoingOf, type WaitUntil } from "./invocation.ts";
 import { checkWorkflows } from "./workflows.ts";
-import { OPEN_ENTRY_POINT, type SiteEntryPointOptions } from "../rest/web.ts";
+import { OPEN_DOOR, type SiteEntryPointOptions } from "../rest/web.ts";
 import type { Outgoing } from "../server/server_call.ts";
 
 /** The key of the method with which a platform's entry module gets the {@link EdgeCore} from the result of `edge`. */
@@ -373,7 +373,7 @@ export class EdgeCore {
       interceptors: options.interceptors,
       process: () => ({ ...this.parts, services, outgoing: this.#outgoing, hasMeshPerRequest: true }),
     };
-    const webEntryPoint = this.#dispatcher.web = options.web?.[OPEN_ENTRY_POINT](services, siteOptions);
+    const webEntryPoint = this.#dispatcher.web = options.web?.[OPEN_DOOR](services, siteOptions);
     log.debug("serves", {
       paths: webEntryPoint?.paths ?? routesOf(services),
       public: this.#hasRoutesOnlyService ? "routes" : "all",

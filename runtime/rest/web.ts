@@ -20,7 +20,7 @@ import type { Arrival } from "./entry_checks.ts";
 import type { ServiceRoutesOptions } from "./service_routes.ts";
 
 /** The key of the function with which a {@link Web} creates its entry point. */
-export const OPEN_ENTRY_POINT: unique symbol = Symbol.for("muon.web.open");
+export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
 
 /**
  * The settings of a site, for any entry point: a public port, a gateway or the edge. `defineWeb` of `@muon/muon/web`
@@ -28,7 +28,7 @@ export const OPEN_ENTRY_POINT: unique symbol = Symbol.for("muon.web.open");
  */
 export interface Web {
   /** Creates an entry point for the services of this process. */
-  [OPEN_ENTRY_POINT](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
+  [OPEN_DOOR](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
 }
 
 /** The options with which a process creates the HTTP entry point for its services. */
@@ -109,6 +109,6 @@ export type SiteEntryPoint = SiteProtocol & LocalDoor;
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */
 export function checkWeb(web: Web | undefined): void {
-  if (web === undefined || typeof web[OPEN_ENTRY_POINT] === "function") return;
+  if (web === undefined || typeof web[OPEN_DOOR] === "function") return;
   throw new TypeError('web must be the result of defineWeb({ … }) from "@muon/muon/web"');
 }

@@ -29,7 +29,7 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import {
   type LocalDoor,
   type LocalDoorOptions,
-  OPEN_ENTRY_POINT,
+  OPEN_DOOR,
   type SiteEntryPoint,
   type SiteEntryPointOptions,
 } from "../rest/web.ts";
@@ -325,7 +325,7 @@ export class Ports {
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
     };
-    const site: SiteEntryPoint = this.#webEntryPoint = web[OPEN_ENTRY_POINT](this.#services, options);
+    const site: SiteEntryPoint = this.#webEntryPoint = web[OPEN_DOOR](this.#services, options);
     this.#entryPoints.push(site);
     this.#publicPaths = site.paths;
     // Derive the scope from the current async context, because the server's tracer has started the request's span

@@ -9,7 +9,7 @@ import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { applies, commonEdition, type HasEditionRows } from "../../runtime/model/edition.ts";
 import {
   checkWeb,
-  OPEN_ENTRY_POINT,
+  OPEN_DOOR,
   type SiteEntryPoint,
   type SiteEntryPointOptions,
   type Web,
@@ -57,7 +57,7 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   const web = {} as Web;
   // Make the property non-enumerable, so that a copy such as `{ ...web, hosts }` is refused instead of silently
   // ignoring `hosts`.
-  Object.defineProperty(web, OPEN_ENTRY_POINT, { value: openEntryPoint.bind(undefined, settings) });
+  Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
   Object.defineProperty(web, "editionRows", { value: editionChangesOf(settings) });
   OPTIONS_BY_WEB.set(web, settings);
   return web;

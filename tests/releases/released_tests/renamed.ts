@@ -1413,7 +1413,6 @@ export const RENAMED: Renames = {
   },
   "runtime/rest/route_answer.ts": { routeAnswer: "finalizeRouteResponse" },
   "runtime/rest/typed_mark.ts": { markingItems: "withTypedItemMarks" },
-  "runtime/rest/web.ts": { OPEN_DOOR: "OPEN_ENTRY_POINT" },
   "runtime/rest/written_request.ts": { isWrittenFor: "matchesTypedCallHeader" },
   "runtime/selector/missing_nodes.ts": { ASK_AGAIN: "RETAINED_NODE_CHECK_INTERVAL" },
   "runtime/selector/node_state.ts": {
