@@ -96,9 +96,7 @@ export function cloudflare(
     ),
   );
   const jobNames = [...schedulersByJob.keys()];
-  const hasWorkflows = definitions.some(({ jobs }) =>
-    jobs?.some(({ workflow }) => workflow !== undefined)
-  );
+  const hasWorkflows = definitions.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined));
   const consumer = new QueueConsumer(definitions);
   const plugins = [BINDINGS_REGISTRY_PLUGIN, consumer.plugin, ...OBJECT_STORE_PLUGINS];
   const hostedOptionsOf = (environment: EdgeEnvironment): HostedOptions => {
