@@ -106,8 +106,8 @@ export function warnOfEscape(
   const error = new Error(`The function of a transaction has begun ${effect} without tx`);
   const loggedCallSites = loggedCallSitesByLogger.get(log) ?? new Set();
   // Remove the runtime's own frames before comparing stacks, because the frames of the event loop differ from run to
-  // run.
-  const callSite = error.stack?.replaceAll(/\n.*\b(?:node|native|ext):.*/g, "");
+  // run. Remove the awaiting frames, too: a stack has a limited length, so their number depends on the runtime's frames.
+  const callSite = error.stack?.replaceAll(/\n.*(?:\b(?:node|native|ext):| at async ).*/g, "");
   if (loggedCallSites.has(callSite)) return;
   if (loggedCallSites.size === MAX_STACKS) loggedCallSites.clear();
   loggedCallSitesByLogger.set(log, loggedCallSites.add(callSite));
